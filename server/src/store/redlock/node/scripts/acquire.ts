@@ -177,7 +177,8 @@ local function acquireAll(keys, value, px, token, rest)
   return 'o'
 end
 
-local function acquireAny(keys, value, px, token, rest)
+local function acquireAny(keys, value, px, token, rest, ballot)
+  if ballot then return tooLow(ballot) end
   return (type(keys) == 'table' and acquireAll or acquire)(keys, value, px, token, rest)
 end
 `;
@@ -186,11 +187,12 @@ end
 const ENTRIES = `
 for i = 1, #entries, 5 do
   local key, value, px, token = entries[i], entries[i + 1], entries[i + 2], entries[i + 3]
-  local t, letter = tonumber(token)
+  local t, letter, ballot = tonumber(token)
   if type(key) == 'string' and sub(value, 1, 1) ~= '~' and t <= highest and t >= lowest and not state[4] then
     local taken = pcall('SET', key, value, 'NX', 'PX', px)
     if taken and taken.ok then
-      if outbid(key, token) then
+      ballot = outbid(key, token)
+      if ballot then
         call('DEL', key)
       else
         letter, accepted = 'o', true
@@ -199,7 +201,7 @@ for i = 1, #entries, 5 do
   end
   if not letter then
     ${otherwise(DEFINITIONS, 'acquireAny')}
-    letter = otherwise(key, value, px, token, entries[i + 4])
+    letter = otherwise(key, value, px, token, entries[i + 4], ballot)
   end
   letters[#letters + 1] = letter
 end
