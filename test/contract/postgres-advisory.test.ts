@@ -1,7 +1,10 @@
 import { expect } from 'chai';
-import type pg from 'pg';
+import pg from 'pg';
 import { permitOwnerKey, permitsKey, slotKey } from '../../server/src/core/names.js';
+import { systemClock } from '../../server/src/process/system-clock.js';
 import type { AdvisoryStore } from '../../server/src/store/postgres/advisory/advisory-store.js';
+import { refusePooler } from '../../server/src/store/postgres/advisory/pooler-probe.js';
+import { Connection, type ConnectionOptions } from '../../server/src/store/postgres/connection.js';
 import { eventually } from '../support/deadline.js';
 import { blocksOf, pageText } from '../support/markdown-blocks.js';
 import { startPgBouncer } from '../support/postgres/pgbouncer.js';
@@ -143,4 +146,39 @@ describe('leases with advisory locks', function () {
       await bouncer.stop();
     }
   });
+
+  for (const [mode, backends, verdict] of [
+    ['transaction', 1, 'a pooler is in between'],
+    ['transaction', 4, 'a pooler is in between'],
+    ['session', 10, 'fit'],
+  ] as const) {
+    it(`F5: tell every time what a busy pooler with ${backends} connections in ${mode} mode is`, async function () {
+      this.timeout(180_000);
+      const bouncer = await startPgBouncer(database.server, backends, mode);
+      const url = new URL(database.url);
+      url.port = String(bouncer.port);
+      const others = new pg.Pool({ connectionString: url.href });
+      let isOver = false;
+      const traffic = [1, 2].map(async () => {
+        while (!isOver) await others.query('select 1');
+      });
+      const host = { host: '127.0.0.1', port: bouncer.port };
+      const address = { hosts: [host], user: url.username, database: url.pathname.slice(1), tls: { mode: 'disable' } };
+      const options = { address, host, deadlineMs: PATIENCE_MS, clock: systemClock } as unknown as ConnectionOptions;
+      try {
+        for (let probe = 0; probe < (mode === 'session' ? 2 : 30); probe += 1) {
+          const connection = await Connection.open(options, () => undefined);
+          const found = await refusePooler(connection, options).then(() => 'fit', String);
+          await connection.close();
+          expect(found).to.include(verdict);
+          expect(found === 'fit').to.equal(mode === 'session');
+        }
+      } finally {
+        isOver = true;
+        await Promise.all(traffic);
+        await others.end();
+        await bouncer.stop();
+      }
+    });
+  }
 });

@@ -14,14 +14,18 @@ const PACKAGE = 'pgbouncer';
 const PROGRAMS = [`/usr/sbin/${PACKAGE}`, `/usr/bin/${PACKAGE}`, `/usr/local/bin/${PACKAGE}`];
 const READY_MS = 10_000;
 
-/** A PgBouncer before a server of the tests, which gives clients a connection for one transaction at a time. */
+/** A PgBouncer before a server of the tests, which by default gives clients a connection for one transaction at a time. */
 export interface PgBouncer {
   readonly port: number;
   stop(): Promise<void>;
 }
 
 /** Installs it where it is missing and that is possible. `backends`: connections it makes for each database and user. */
-export async function startPgBouncer(server: PostgresServer, backends: number): Promise<PgBouncer> {
+export async function startPgBouncer(
+  server: PostgresServer,
+  backends: number,
+  mode = 'transaction',
+): Promise<PgBouncer> {
   const program = providePgBouncer();
   const port = await freePort();
   const path = (name: string): string => join(server.directory, name);
@@ -31,7 +35,7 @@ export async function startPgBouncer(server: PostgresServer, backends: number): 
     unix_socket_dir: '',
     auth_type: 'trust',
     auth_file: path('users'),
-    pool_mode: 'transaction',
+    pool_mode: mode,
     default_pool_size: backends,
     logfile: path('pgbouncer.log'),
   };

@@ -52,7 +52,7 @@ export const POSTGRES_ROWS: readonly Row[] = [
   ]),
   tested('F5', LOCKS, 'advisory locks are to be taken through a transaction-pooling PgBouncer', [
     'the look for a pooler',
-    edit('advisory/pooler-probe.ts', 'if (before?.[0] === after?.[0]) return;', 'if (before !== after) return;'),
+    edit('advisory/pooler-probe.ts', 'if (await keepsBackend(connection, other)) return;', 'if (other) return;'),
     /F5: .*a refusal/,
   ]),
   tested('F6', DATABASE, 'PostgreSQL has fewer connections to give than the server wants', [

@@ -1,4 +1,4 @@
-import { inspect } from '../inspection.js';
+import { inspect, UnfitDatabaseError } from '../inspection.js';
 import { type OpenPostgresStoreOptions, openPostgresStore } from '../open-postgres-store.js';
 import { AdvisoryStore } from './advisory-store.js';
 import type { LockKeyKind } from './lock-key.js';
@@ -18,7 +18,8 @@ export function openAdvisoryStore(options: OpenAdvisoryStoreOptions): AdvisorySt
     verify: async (connection) => {
       const facts = await inspect(connection, options);
       await refusePooler(connection, { ...connection.options }).catch((error: unknown) => {
-        options.events.unfit(error instanceof Error ? error.message : String(error));
+        // A database that has no second connection to spare, or goes away meanwhile, is tried again.
+        if (error instanceof UnfitDatabaseError) options.events.unfit(error.message);
         throw error;
       });
       connection.keepsPlans = true;
