@@ -71,6 +71,53 @@ describe('core: shared locks', () => {
     expect(has(reader, later)).to.equal(true);
   });
 
+  describe('with writers at several servers', () => {
+    const WAITS = { waitMs: 10_000 } as const;
+    let clock: CoreRig['clock'];
+    let held: number;
+
+    beforeEach(async () => {
+      const [a = rig, b = rig, c = rig] = CoreRig.several(3);
+      clock = a.clock;
+      [one, two, three] = [await a.client('one'), await b.client('two'), await c.client('three')];
+      held = three.acquire('report', READS);
+      await clock.settle();
+    });
+    const asks = async (client: HandClient, options: Parameters<HandClient['acquire']>[1]): Promise<number> => {
+      const id = client.acquire('report', options);
+      await clock.advance(20);
+      return id;
+    };
+
+    it('wait for the writer that stays when another one gives up (L2)', async () => {
+      const writer = await asks(one, WAITS);
+      await asks(two, { waitMs: 200 });
+      const later = await asks(three, { ...READS, ...WAITS });
+      await clock.advance(1_000);
+      expect(has(three, later)).to.equal(false);
+      three.release(held);
+      await clock.advance(200);
+      expect(has(one, writer)).to.equal(true);
+    });
+
+    it('do not wait for writers that came later, and wait for them in turn (L1)', async () => {
+      for (const client of [one, two]) await asks(client, { waitMs: 300 });
+      const [first, second] = [await asks(one, { ...READS, ...WAITS }), await asks(two, { ...READS, ...WAITS })];
+      for (const client of [one, two]) await asks(client, WAITS);
+      await clock.advance(1_000);
+      expect([has(one, first), has(two, second)]).to.deep.equal([true, true]);
+    });
+
+    it('do not wait for a writer whose client is away (L2)', async () => {
+      await asks(one, WAITS);
+      const later = await asks(three, { ...READS, ...WAITS });
+      expect(has(three, later)).to.equal(false);
+      one.cut();
+      await clock.advance(500);
+      expect(has(three, later)).to.equal(true);
+    });
+  });
+
   it('close a circle of waits with whoever waits before them, and else with nobody (L5)', async () => {
     const outer = one.acquire('report', READS);
     const other = two.acquire('list');

@@ -31,6 +31,15 @@ export const CORE_GUARDS: readonly Guard[] = [
     firstSeed: 200,
   },
   {
+    id: 'earlier-readers',
+    title: 'readers do not wait for a writer at another server that came later',
+    edits: [
+      { file: 'server/src/core/queues/waiting-writers.ts', original: 'sinceMs < arrivedAtMs', replacement: 'true' },
+    ],
+    test: 'do not wait for writers that came later, and wait for them in turn (L1)',
+    unseen: 'waits in the simulator are short, and end what stands still before a checker minds',
+  },
+  {
     id: 'anchor-before-call',
     title: 'an anchor was received before the store was called',
     edits: [

@@ -43,7 +43,11 @@ export class Scheduler {
     this.#ctx = ctx;
     this.#waiting = waiting;
     this.#reservations = new Reservations(ctx, waiting, (request) => this.pumpAll(request));
-    this.writers = new WaitingWriters(ctx, (key) => this.#mayGoOn(key));
+    this.writers = new WaitingWriters(
+      ctx,
+      (request) => waiting.isListening(request),
+      (key) => this.#mayGoOn(key),
+    );
     waiting.writers = this.writers;
     this.#sharesStore = ctx.ports.store.capabilities.severalServers;
     this.deadlocks = new Deadlocks(ctx, (request, failure) => this.#fail(request, failure));
