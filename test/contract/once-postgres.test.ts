@@ -270,6 +270,66 @@ describe('once, with records in a PostgreSQL of the user', function () {
     expect(await paying('l')).to.deep.equal({ result: 1, replayed: true });
   });
 
+  const effect = async (tx: pg.PoolClient, key: string): Promise<number> =>
+    (await tx.query('insert into effects (key) values ($1) returning number', [key])).rows[0].number;
+  const transacting = <Result>(key: string, work: (tx: pg.PoolClient, attempt: Attempt) => Promise<Result>) =>
+    client.once(key, { records: postgresRecords(pool) }, (attempt) =>
+      attempt.transaction(pool, (tx: pg.PoolClient) => work(tx, attempt)),
+    );
+
+  it('completes the transaction of an attempt with what it returns, and leaves no row of the guard', async () => {
+    const failure = new Error('after the effect');
+    expect(await refusal(transacting('w', (tx) => effect(tx, 'w').then(() => Promise.reject(failure))))).to.equal(
+      failure,
+    );
+    const first = await transacting('w', (tx) => effect(tx, 'w'));
+    expect(first).to.include({ replayed: false }).and.have.property('result').that.is.a('number');
+    expect(await transacting('w', (tx) => effect(tx, 'w'))).to.deep.equal({ ...first, replayed: true });
+    expect(await effects('w')).to.equal(1);
+    expect((await pool.query("select from holdfast_guard.tokens where name = 'intent:w'")).rowCount).to.equal(0);
+  });
+
+  it('answers with the first completion of a transaction that has several', async () => {
+    const send = () =>
+      transacting('w2', async (tx, attempt) => {
+        await attempt.complete(tx, 1);
+        await attempt.complete(tx, 2);
+        return 3;
+      });
+    expect([await send(), await send()]).to.deep.equal([
+      { result: 1, replayed: false },
+      { result: 1, replayed: true },
+    ]);
+  });
+
+  it('J10: commits nothing of an attempt that is overtaken in the middle of its transaction', async () => {
+    const overtaken = transacting('w3', async (tx) => {
+      await effect(tx, 'w3');
+      const later = { namespace: 'default', key: 'w3', attemptId: randomUUID(), token: 2n ** 62n };
+      await postgresRecords(pool).begin(later, { fingerprint: '', clientName: 'later', takeOver: true });
+    });
+    expect(await refusal(overtaken)).to.be.instanceOf(LeaseLostError);
+    expect(await effects('w3')).to.equal(0);
+  });
+
+  it('commits one transaction of an attempt that repeats it, and answers with that one (S7)', async () => {
+    let first: unknown;
+    const answer = await client.once('w4', { records: postgresRecords(pool) }, async (attempt) => {
+      first = await pay(attempt);
+      // So does a loop of retries when the answer to a commit was lost.
+      return await pay(attempt);
+    });
+    expect(answer).to.deep.equal({ result: first, replayed: false });
+    expect(await effects('w4')).to.equal(1);
+  });
+
+  it('begins no transaction where the record is at the server', async () => {
+    const elsewhere = client.once('w5', {}, (attempt) => attempt.transaction(pool, () => expect.fail('it has begun')));
+    expect(await refusal(elsewhere))
+      .to.have.property('message')
+      .that.includes('postgresRecords(pool)');
+  });
+
   it('says so when the transaction was not committed, and can be asked again', async () => {
     const rolledBack = client.once('m', { records: postgresRecords(pool) }, async (attempt) => {
       await guardedTransaction(pool, attempt.lease, async (tx) => {

@@ -1,4 +1,4 @@
-import type { Database } from '../postgres/guard.js';
+import type { Database } from '../postgres/database.js';
 
 /**
  * Where `once` keeps its records of intents: the port between `client.once` and their homes, which are a database of the user's

@@ -7,16 +7,16 @@
  * });
  * ```
  */
+
+export type { Database } from './database.js';
 export {
-  type Database,
   type Fence,
   type GuardOptions,
   guard,
   guardedTransaction,
   installGuard,
-  type Pool,
-  type PooledClient,
 } from './guard.js';
 export { GUARD_SCHEMA } from './guard-schema.js';
 export { installRecords, type PostgresRecordsOptions, postgresRecords } from './records.js';
 export { RECORDS_SCHEMA } from './records-schema.js';
+export type { Pool, PooledClient, TransactionOptions } from './transaction.js';

@@ -102,15 +102,29 @@ begin
 end
 $function$;
 
--- The same inside the transaction that does the work, which cannot be committed when the record is another attempt's.
+-- The same inside the transaction that does the work, which cannot be committed when the record is another attempt's, or when another
+-- transaction has completed this one: whoever repeats a transaction whose commit went unanswered would do the work twice.
 create or replace function holdfast_once.complete(wanted json, keep interval) returns void language plpgsql as $function$
+declare
+  w constant jsonb := wanted;
+  ignored text;
 begin
   -- Outside of a transaction this setting is gone, and the work would be committed without its completion.
   if current_setting('holdfast.guard', true) is distinct from 'on' then
     raise exception 'a completion belongs in the transaction that does the work' using errcode = 'HF002';
   end if;
-  if not holdfast_once.finish(wanted, keep) then
-    raise exception 'a later attempt at % has taken over', wanted ->> 'key' using errcode = 'HF001', detail = wanted ->> 'key';
+  if current_setting('synchronous_commit') = 'off' then
+    perform set_config('synchronous_commit', 'on', true);
+  end if;
+  update holdfast_once.intents i set state = 'done', result = w ->> 'result', message = w ->> 'message',
+      finished_at = clock_timestamp(), expires_at = clock_timestamp() + keep
+    where i.namespace = w ->> 'namespace' and i.key = w ->> 'key' and i.attempt = (w ->> 'attempt')::uuid and i.state = 'begun';
+  if found then
+    -- An assignment starts no executor, as perform does.
+    ignored := set_config('holdfast.completed', w ->> 'attempt', true);
+  elsif current_setting('holdfast.completed', true) is distinct from w ->> 'attempt' then
+    raise exception 'a later attempt at % has taken over, or an earlier transaction has completed it', w ->> 'key'
+      using errcode = 'HF001', detail = w ->> 'key';
   end if;
 end
 $function$;

@@ -8,9 +8,10 @@ import type {
   IntentResult,
   TransactionalRecords,
 } from '../once/records.js';
+import { CALL, type Database, run, staleError } from './database.js';
 import { GatheredCalls } from './gathered-calls.js';
-import { CALL, type Database, fateOf, run, staleError } from './guard.js';
 import { RECORDS_SCHEMA } from './records-schema.js';
+import { fateOf } from './transaction.js';
 
 const DEFAULT_KEEP_DAYS = 7;
 const DAY_MS = 86_400_000;

@@ -1,5 +1,5 @@
 import { connect } from '@holdfast/client';
-import { guardedTransaction, postgresRecords } from '@holdfast/client/postgres';
+import { postgresRecords } from '@holdfast/client/postgres';
 import pg from 'pg';
 import type { Driver } from './driver.js';
 import { BY_HAND_CONNECTIONS, workText } from './table-by-hand-driver.js';
@@ -15,9 +15,9 @@ export function onceDriver(target: string): Driver {
       return {
         once: async (key, worker) => {
           await client.once(key, { records, fingerprint: { worker } }, (attempt) =>
-            guardedTransaction(pool, attempt.lease, async (tx) => {
+            attempt.transaction(pool, async (tx) => {
               await tx.query(workText(worker));
-              return await attempt.complete(tx, { worker });
+              return { worker };
             }),
           );
         },

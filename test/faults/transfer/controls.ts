@@ -27,10 +27,8 @@ export const TRANSFER_CONTROLS: readonly (Control & { readonly by: readonly Stri
     edits: [
       {
         file: 'client/src/postgres/guard.ts',
-        original: 'async function pass(database: Database, text: string): Promise<void> {',
-        replacement:
-          'async function pass(database: Database, _: string): Promise<void> {\n' +
-          "  const text = `begin; select set_config('holdfast.guard', 'on', true)`;",
+        original: 'inTransaction(pool, options, () => [',
+        replacement: 'inTransaction(pool, options, () => fence ? [] : [',
       },
     ],
     breaks: /^money is not conserved|^account /,

@@ -36,7 +36,7 @@ export const ONCE_GUARDS: readonly Guard[] = [
   },
   {
     id: 'once-own-record',
-    title: 'an attempt that was overtaken cannot commit',
+    title: 'an attempt that was overtaken records nothing',
     edits: [
       {
         file: SCHEMA,
@@ -48,6 +48,24 @@ export const ONCE_GUARDS: readonly Guard[] = [
       },
     ],
     test: 'J10: lets no attempt commit when a later one has taken over',
+  },
+  {
+    id: 'once-own-completion',
+    title: 'an attempt that was overtaken cannot commit',
+    edits: [{ file: SCHEMA, original: " and i.attempt = (w ->> 'attempt')::uuid and", replacement: ' and' }],
+    test: 'J10: commits nothing of an attempt that is overtaken in the middle of its transaction',
+  },
+  {
+    id: 'once-one-transaction',
+    title: 'one transaction completes an attempt, however often it is repeated',
+    edits: [
+      {
+        file: SCHEMA,
+        original: "(w ->> 'attempt')::uuid and i.state = 'begun';",
+        replacement: "(w ->> 'attempt')::uuid;",
+      },
+    ],
+    test: 'commits one transaction of an attempt that repeats it, and answers with that one (S7)',
   },
   {
     id: 'once-late',
