@@ -4,6 +4,10 @@ import type { NodeFault } from '../coordinator/nodes/redis-node.js';
 import type { NodeAddress, NodeTls } from './node-address.js';
 import { CLOSED, FULL, nodeFault } from './node-fault.js';
 
+// ioredis has a class that extends String, for which V8 turns String.prototype into a dictionary: every method of every string in the
+// process is then looked up with each call, a tenth of a busy server's time. Enumerating an heir has V8 make the prototype fast again.
+for (const _ in Object.create(String.prototype)) break;
+
 /** What became of a command. */
 export type Outcome =
   | { readonly kind: 'reply'; readonly reply: unknown }

@@ -41,7 +41,7 @@ export function extendVote(letter: string, details: Details) {
 
 /** The digits of a value's token. */
 export function tokenDigits(value: LockValue): string {
-  return value.slice(value.lastIndexOf(':') + 1);
+  return value.slice(value.indexOf(':') + 1);
 }
 
 /** An expiry as Redis wants it: whole milliseconds, never fewer than were asked for. */
