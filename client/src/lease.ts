@@ -89,15 +89,21 @@ export class Lease implements AsyncDisposable {
    * says so, or when the client is closed. Not when it is released.
    */
   get signal(): AbortSignal {
-    this.#leases.check(this.#lease);
-    const { error, how } = this.#lease;
+    const { loss } = this;
     const controller = this.#controller ?? new AbortController();
     if (this.#controller === undefined) {
       this.#controller = controller;
       this.#abort = inCallersContext((reason) => controller.abort(reason));
     }
-    if (how !== undefined && how !== 'released') controller.abort(error);
+    if (loss !== undefined) controller.abort(loss);
     return controller.signal;
+  }
+
+  /** How it was lost, if it was; a lease that its holder gave back was not. @internal */
+  get loss(): LeaseLostError | undefined {
+    this.#leases.check(this.#lease);
+    const { how } = this.#lease;
+    return how === undefined || how === 'released' ? undefined : this.#lease.error;
   }
 
   /**

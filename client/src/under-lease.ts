@@ -13,14 +13,14 @@ export async function runUnderLease<T>(
   patienceMs: number,
 ): Promise<T> {
   const running = (async () => fn(lease))();
-  const overdue = afterLoss(lease.signal, clock, patienceMs);
+  const overdue = afterLoss(lease, clock, patienceMs);
   try {
     const result = await Promise.race([running, overdue.promise]);
-    const loss = lossOf(lease);
+    const { loss } = lease;
     if (loss !== undefined) throw loss;
     return result;
   } catch (error) {
-    const loss = lossOf(lease);
+    const { loss } = lease;
     if (loss === undefined || error === loss) throw error;
     throw new LeaseLostError(loss.message, loss.resource, loss.leaseId, loss.how, { cause: error });
   } finally {
@@ -30,29 +30,26 @@ export async function runUnderLease<T>(
 
 /** Rejects once a lease has been lost for as long as a holder may take to wind down. */
 export function afterLoss(
-  signal: AbortSignal,
+  lease: Lease,
   clock: Clock,
   patienceMs: number,
 ): { readonly promise: Promise<never>; readonly cancel: () => void } {
   let timer: Timer | undefined;
-  let lost: () => void = () => undefined;
+  let look: () => void = () => undefined;
   const promise = new Promise<never>((_, reject) => {
-    lost = () => {
-      timer = clock.after(patienceMs, () => reject(signal.reason));
+    look = () => {
+      const { loss } = lease;
+      if (loss !== undefined) timer ??= clock.after(patienceMs, () => reject(loss));
     };
   });
-  if (signal.aborted) lost();
-  else signal.addEventListener('abort', lost, { once: true });
+  look();
+  // Not by its signal: Node.js takes longer to make one than the client to take a lease.
+  lease.on('state', look);
   return {
     promise,
     cancel: () => {
-      signal.removeEventListener('abort', lost);
+      lease.off('state', look);
       timer?.cancel();
     },
   };
-}
-
-/** How a lease was lost, if it was; a lease that its holder gave back was not. */
-function lossOf({ signal }: Lease): LeaseLostError | undefined {
-  return signal.aborted ? (signal.reason as LeaseLostError) : undefined;
 }

@@ -25,7 +25,7 @@ export function checkWanted(
   maxBytes?: number,
 ): { readonly names: readonly string[]; readonly permitsOf?: number } {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    const other = [value].flat().find((each) => typeof each === 'object' && each !== null);
+    const other = Array.isArray(value) ? value.find((each) => typeof each === 'object' && each !== null) : undefined;
     if (other !== undefined) throw invalid('name', other, ONE_KIND, 'one of several');
     return { names: checkNames(value, maxBytes) };
   }

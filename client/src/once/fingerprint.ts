@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash as digest } from 'node:crypto';
 import canonicalize from 'canonicalize';
 import { invalid } from '../options.js';
 import { toJson } from './as-json.js';
@@ -40,10 +40,7 @@ function plainValue(value: unknown): unknown {
 }
 
 function hash(value: unknown): string {
-  return createHash('sha256')
-    .update(canonicalize(value) ?? '')
-    .digest('base64url')
-    .slice(0, 22);
+  return digest('sha256', canonicalize(value) ?? '', 'base64url').slice(0, 22);
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {

@@ -83,7 +83,7 @@ class OnceCall<Result> {
     const known = await this.#find();
     if (known !== undefined) return this.#replay(known);
     const lease = await this.#acquire();
-    const overdue = afterLoss(lease.signal, this.host.clock, this.host.patienceMs(lease.ttlMs));
+    const overdue = afterLoss(lease, this.host.clock, this.host.patienceMs(lease.ttlMs));
     let answer: OnceAnswer<Result> | undefined;
     try {
       // What the record says counts, also when the lease was lost on the way.

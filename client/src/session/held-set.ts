@@ -55,7 +55,7 @@ export class HeldSet {
   add(requestId: number, leaseId: string, lastFrameId: number): void {
     if (this.#members.has(requestId)) return;
     const high = (hexAt(leaseId, 19, 23) << 16) | hexAt(leaseId, 24, 28);
-    const low = hexAt(leaseId, 28, 36) | 0;
+    const low = hexAt(leaseId, 28, 36);
     this.#members.set(requestId, { requestId, high, low, since: lastFrameId });
     this.#toggle(high, low);
   }
@@ -97,6 +97,13 @@ export class HeldSet {
   }
 }
 
+/** Up to eight digits that are known to be hexadecimal; `parseInt` leaves compiled code for each call. */
 function hexAt(text: string, begin: number, end: number): number {
-  return Number.parseInt(text.slice(begin, end), 16);
+  let value = 0;
+  for (let at = begin; at < end; at += 1) {
+    const code = text.charCodeAt(at);
+    // Letters have bit 6 set, and count from 1 in their low bits.
+    value = (value << 4) | ((code & 0x0f) + 9 * (code >> 6));
+  }
+  return value;
 }

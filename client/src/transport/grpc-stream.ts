@@ -1,8 +1,15 @@
 import { type ChannelOptions, type ClientDuplexStream, connectivityState, type StatusObject } from '@grpc/grpc-js';
-import { type ClientFrame, LeaseServiceClient, type SessionRequest, type SessionResponse } from '@holdfast/protocol';
+import {
+  type ClientFrame,
+  LeaseServiceClient,
+  LeaseServiceService,
+  type SessionRequest,
+  type SessionResponse,
+} from '@holdfast/protocol';
 import type { Stream, StreamEnd, StreamHandler } from '../session/ports.js';
 import { type Access, Passport } from './access.js';
 import { grpcTarget } from './grpc-target.js';
+import { encodeRequest } from './request-encoder.js';
 import { ServerConnection } from './server-connection.js';
 
 const INVALID_ARGUMENT = 3;
@@ -105,7 +112,8 @@ export class GrpcStream implements Stream {
   }
 
   #start(client: LeaseServiceClient, passport: Passport): void {
-    const call = client.session(passport.metadata);
+    const { path, responseDeserialize } = LeaseServiceService.session;
+    const call = client.makeBidiStreamRequest(path, encodeRequest, responseDeserialize, passport.metadata);
     this.#call = call;
     call.on('data', ({ frames }: SessionResponse) => {
       this.#answered = true;
