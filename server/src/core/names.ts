@@ -100,6 +100,7 @@ export function lockKey(key: ResourceKey): ResourceKey {
 
 /** For people: what stands behind a name is left away. */
 export function resourceParts(key: ResourceKey): { readonly namespace: string; readonly name: string } {
+  if (isLockKey(key)) return keyParts(key);
   const { namespace, name } = keyParts(key);
   const [plain = name] = name.includes(PERMITS) ? name.split(PERMITS) : name.split(SHARED);
   return { namespace, name: plain };
@@ -109,6 +110,11 @@ export function resourceParts(key: ResourceKey): { readonly namespace: string; r
 export function keyParts(key: ResourceKey): { readonly namespace: string; readonly name: string } {
   const at = key.indexOf(SEPARATOR);
   return { namespace: key.slice(0, at), name: key.slice(at + 1) };
+}
+
+/** Counts only where it has to: no character takes more than three bytes for each of its code units. */
+export function isLonger(text: string, maxBytes: number): boolean {
+  return text.length * 3 > maxBytes && Buffer.byteLength(text) > maxBytes;
 }
 
 /** Neither names nor values have control characters. */

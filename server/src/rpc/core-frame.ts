@@ -122,7 +122,10 @@ function acquireRequest(wire: WireAcquire, caller: Caller): AcquireRequest {
     ttlMs: wire.ttlMs === undefined ? undefined : Number(wire.ttlMs),
     waitMs: Number(wire.waitMs),
     hash: caller.hashOf(secretOf(wire.secret, 'secret')),
-    earlierHashes: wire.earlierSecrets.flatMap((secret) => caller.earlierHashesOf(secretOf(secret, 'earlier_secrets'))),
+    earlierHashes:
+      wire.earlierSecrets.length === 0
+        ? []
+        : wire.earlierSecrets.flatMap((secret) => caller.earlierHashesOf(secretOf(secret, 'earlier_secrets'))),
     manualExtension: wire.manualExtension,
     trace: traceparent === '' ? undefined : { traceparent, tracestate },
   };

@@ -20,6 +20,6 @@ export function encodeMessage(frames: readonly ServerFrame[]): Buffer {
     writer = new BinaryWriter();
     throw error;
   }
-  const bytes = writer.finish();
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  // A copy: V8 keeps short arrays in its heap, and moving one out to share it takes longer than copying a long one.
+  return Buffer.from(writer.finish());
 }

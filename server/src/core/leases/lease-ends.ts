@@ -26,7 +26,8 @@ export class LeaseEnds {
 
   /** Frees what a request has, on its client's word. Whoever listens is told when that is done. */
   giveBack(request: LeaseRequest, end: LeaseEnd, listener?: ReleaseListener): void {
-    if (listener !== undefined) request.releaseListeners = request.releaseListeners.concat(listener);
+    const { releaseListeners: others } = request;
+    if (listener !== undefined) request.releaseListeners = others.length === 0 ? [listener] : [...others, listener];
     switch (request.state) {
       case 'waiting':
       case 'bidding':

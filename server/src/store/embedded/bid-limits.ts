@@ -1,4 +1,4 @@
-import type { ResourceKey } from '../../core/names.js';
+import { isLonger, type ResourceKey } from '../../core/names.js';
 import type { Claim, Grantee } from '../../core/ports.js';
 
 /** LMDB keys are at most 1,978 bytes; namespace and name are at most 256 each. */
@@ -37,11 +37,6 @@ export function problemOfClaims(bid: {
 function textProblem(field: string, text: string): string | undefined {
   if (!isLonger(text, MAX_TEXT_BYTES)) return undefined;
   return `${field}: ${Buffer.byteLength(text)} bytes, must be at most ${MAX_TEXT_BYTES}`;
-}
-
-/** Counts only where it has to: no character takes more than three bytes for each of its code units. */
-function isLonger(text: string, maxBytes: number): boolean {
-  return text.length * 3 > maxBytes && Buffer.byteLength(text) > maxBytes;
 }
 
 export function ttlProblem(ttlMs: number): string | undefined {

@@ -21,3 +21,10 @@ export function resourceColumns(
 export function claimed({ claims }: { readonly claims: readonly Claim[] }): readonly ResourceKey[] {
   return claims.map(({ resource }) => resource);
 }
+
+/** Those of several bids, in their order. */
+export function allClaimed(bids: readonly { readonly claims: readonly Claim[] }[]): readonly ResourceKey[] {
+  const resources: ResourceKey[] = [];
+  for (const { claims } of bids) for (const { resource } of claims) resources.push(resource);
+  return resources;
+}

@@ -24,7 +24,6 @@ import type {
 } from '../../core/ports.js';
 import { MAX_CLAIMS } from '../../core/store-port.js';
 import type { PostgresAddress } from './address.js';
-import { claimed } from './claimed-resources.js';
 import type { Connection } from './connection.js';
 import type { ConnectionError } from './connection-error.js';
 import type { ServerFacts } from './database.js';
@@ -177,7 +176,7 @@ export class PostgresStore implements LeaseStore {
     if (bids.some(({ waits }) => waits)) this.#wantsUntilMs = this.options.clock.nowMs() + WANTS_LAST_MS;
     this.#add(bids, answered, (bid) => {
       if (isShared(bid)) return this.#shared.acquire;
-      return claimed(bid).length === 1 ? this.#acquire : this.#acquireTogether;
+      return bid.claims.length === 1 ? this.#acquire : this.#acquireTogether;
     });
   }
 

@@ -19,25 +19,18 @@ const ZERO = 0x30;
 
 /** An array of texts as PostgreSQL reads one. No text may contain a zero byte. */
 export function textArray(texts: readonly string[]): string {
-  let literal = '{';
-  let before: string | undefined;
-  let quoted = '';
-  for (const text of texts) {
-    // Most columns say the same of every entry.
-    if (text !== before) {
-      before = text;
-      quoted = `"${text.includes('"') || text.includes('\\') ? text.replace(SPECIAL, '\\$&') : text}"`;
-    }
-    literal += literal.length === 1 ? quoted : `,${quoted}`;
-  }
-  return `${literal}}`;
+  if (texts.length === 0) return '{}';
+  const escaped = texts.map((text) =>
+    text.includes('"') || text.includes('\\') ? text.replace(SPECIAL, '\\$&') : text,
+  );
+  return `{"${escaped.join('","')}"}`;
 }
 
 /** An array of values whose text needs no quotes: numbers, hashes, truth values. */
 export function plainArray(values: readonly (string | number | bigint | boolean | undefined)[]): string {
-  let literal = '{';
-  for (const value of values) literal += literal.length === 1 ? (value ?? 'null') : `,${value ?? 'null'}`;
-  return `${literal}}`;
+  if (values.length === 0) return '{}';
+  if (values.length === 1) return `{${values[0] ?? 'null'}}`;
+  return `{${values.map((value) => value ?? 'null').join(',')}}`;
 }
 
 /** What is written of a column. */

@@ -1,4 +1,5 @@
 import type { ResourceKey } from '../../core/names.js';
+import { CellMap } from '../../core/structures/changing-maps.js';
 
 /** A place in the order of those who change the same resources. */
 export interface Turn {
@@ -14,7 +15,7 @@ export interface Turn {
  * one that met a row locked by another of ours would have no answer.
  */
 export class Turns {
-  readonly #last = new Map<ResourceKey, Turn>();
+  readonly #last = new CellMap<ResourceKey, Turn>();
 
   /** Calls `begin` as soon as everything that was entered before for any of the resources has left. */
   enter(resources: readonly ResourceKey[], begin: () => void): Turn {

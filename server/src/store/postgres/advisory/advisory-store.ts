@@ -21,6 +21,7 @@ import type {
   StoreNodes,
   Timer,
 } from '../../../core/ports.js';
+import { CellMap } from '../../../core/structures/changing-maps.js';
 import { claimed } from '../claimed-resources.js';
 import type { PostgresStore } from '../postgres-store.js';
 import { coverMs, type ExpiryTerms } from '../terms.js';
@@ -53,7 +54,7 @@ export class AdvisoryStore implements LeaseStore {
   readonly capabilities: StoreCapabilities;
   readonly insteadOfShared = 'start its servers with --postgres-scope row';
   readonly nodes: StoreNodes;
-  readonly #holdings = new Map<ResourceKey, Holding>();
+  readonly #holdings = new CellMap<ResourceKey, Holding>();
   #listener: StoreListener | undefined;
   #sweep: Timer | undefined;
   /** Then the rows say so. */
@@ -253,7 +254,7 @@ export class AdvisoryStore implements LeaseStore {
   #sweepLater(): void {
     this.#sweep = this.options.clock.after(SWEEP_MS, () => {
       const nowMs = this.options.clock.nowMs();
-      for (const [resource, { untilMs }] of this.#holdings) if (untilMs < nowMs) this.#drop(resource);
+      for (const [resource, { untilMs }] of this.#holdings.entries()) if (untilMs < nowMs) this.#drop(resource);
       this.#sweepLater();
     });
   }

@@ -193,9 +193,9 @@ export class SessionLocks {
   }
 
   #remember(resource: ResourceKey, key: string): void {
+    // All at once: a map finds its oldest entry only behind all that were deleted before.
+    if (this.#keys.size >= MOST_KEYS) this.#keys.clear();
     this.#keys.set(resource, key);
-    const [oldest] = this.#keys.keys();
-    if (this.#keys.size > MOST_KEYS && oldest !== undefined) this.#keys.delete(oldest);
   }
 
   #refuse(wishes: readonly Wish[]): void {

@@ -1,7 +1,7 @@
 import { type Hash, type LeaseId, readHolderText } from '../../../core/names.js';
 import type { AcquireAnswer, AcquireBid, StoredHolder } from '../../../core/ports.js';
 import { granteeProblem, hashesProblem, resourcesProblem } from '../bid-limits.js';
-import { claimed, resourceColumns } from '../claimed-resources.js';
+import { allClaimed, claimed, resourceColumns } from '../claimed-resources.js';
 import { granteeColumns } from '../grantee-columns.js';
 import { callForMany, callOf, inFull, plainArray, type Row, shortened, textArray, type Written } from '../sql-call.js';
 import type { Caller, Verb } from '../verb.js';
@@ -31,7 +31,7 @@ export function acquireVerb(mayHaveWants: () => boolean): Verb<AcquireBid, Acqui
           caller.serverId,
           ...caller.grantTerms(),
           String(mayHaveWants()),
-          ...resourceColumns(bids.flatMap(claimed), shortened),
+          ...resourceColumns(allClaimed(bids), shortened),
           ...biddersColumns(bids, caller, shortened),
         ],
         'outcome, claim, token, hash, lease_id, client_name, held_ms, left_ms',
@@ -46,8 +46,7 @@ export const acquireTogetherVerb = (
 ): Verb<AcquireBid, AcquireAnswer> => ({
   ...rules,
   call: (bids, caller) => {
-    const claims = bids.map(claimed);
-    const sizes = claims.map(({ length }) => length);
+    const sizes = bids.map(({ claims }) => claims.length);
     let first = 1;
     const firsts = sizes.map((size) => {
       first += size;
@@ -58,7 +57,7 @@ export const acquireTogetherVerb = (
       ...caller.grantTerms(),
       plainArray(firsts),
       plainArray(sizes),
-      ...resourceColumns(claims.flat()),
+      ...resourceColumns(allClaimed(bids)),
       ...biddersColumns(bids, caller, inFull),
     ]);
   },
