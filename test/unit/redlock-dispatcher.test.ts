@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { BatchVerb, RedisNode } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import { payloadOf } from '../../server/src/store/redlock/node/payload.js';
+import { payloadOf } from '../../server/src/store/redlock/node/script-codec.js';
 import { acquireBid, adoptBid, extendBid, grantee, handOffBid, releaseBid, resource } from '../contract/store-bids.js';
 import { CoordinatorRig, type RigServer } from '../support/redlock/coordinator-rig.js';
 

@@ -4,8 +4,7 @@ import fc from 'fast-check';
 import type { Failure } from '../../server/src/core/failure.js';
 import type { Holder, Limits, ServerFrame } from '../../server/src/core/frames.js';
 import type { LeaseId } from '../../server/src/core/names.js';
-import { encodeMessage } from '../../server/src/rpc/frame-encoder.js';
-import { frameBytesAtMost } from '../../server/src/rpc/frame-size.js';
+import { encodeMessage, frameBytesAtMost } from '../../server/src/rpc/frame-encoder.js';
 
 const LEASE_ID = '01923456-789a-7abc-8def-0123456789ab' as LeaseId;
 

@@ -92,7 +92,7 @@ export async function startServer(
   const core = new ServerCore(settings, {
     ...{ store, clock, random, telemetry: telemetry.port, quotas },
     overhears: (message) => agreement?.hears(message),
-    mayAcquire: (identity, resource) => access.mayAcquire(identity, resource),
+    mayAcquire: access.permissions && ((identity, resource) => access.mayAcquire(identity, resource)),
   });
   const intentMetrics = new IntentMetrics();
   rpc = createRpcServer({

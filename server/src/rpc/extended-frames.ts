@@ -1,6 +1,6 @@
 import type { ExtendedFrame } from '../core/frames.js';
 import type { RequestId } from '../core/names.js';
-import { EXTENDED_GROUP_BYTES, EXTENDED_LEASE_BYTES } from './frame-size.js';
+import { EXTENDED_GROUP_BYTES, EXTENDED_LEASE_BYTES } from './frame-encoder.js';
 
 type Group = ExtendedFrame['groups'][number];
 

@@ -1,9 +1,15 @@
 import { WireType } from '@bufbuild/protobuf/wire';
-import { ClientFrame as WireFrame } from '@holdfast/protocol';
-import type { Failure } from '../core/failure.js';
-import type { ClientFrame } from '../core/frames.js';
-import { ANYBODY } from './caller.js';
-import { coreFrame } from './core-frame.js';
+import {
+  LockMode,
+  type Acquire as WireAcquire,
+  ResumeEntry_Claim as WireClaim,
+  ClientFrame as WireFrame,
+  type ResumeEntry as WireResumeEntry,
+} from '@holdfast/protocol';
+import { type Failure, printable } from '../core/failure.js';
+import type { AcquireRequest, ClientFrame, ResumeEntry } from '../core/frames.js';
+import { isUuidV7, type LeaseId } from '../core/names.js';
+import { ANYBODY, type Caller } from './caller.js';
 import { strictReader } from './strict-reader.js';
 
 /** What a message from a client holds, or why it ends the stream. */
@@ -86,4 +92,209 @@ function frameIdTooGreat(id: bigint): Failure {
 
 function refused(failure: Failure): DecodedMessage {
   return { kind: 'refused', failure };
+}
+
+const SECRET_BYTES = 16;
+const MAX_EARLIER_SECRETS = 7;
+const MAX_SAFE = BigInt(Number.MAX_SAFE_INTEGER);
+
+/** A value without meaning, found somewhere in a frame. Thrown only within this file. */
+class MeaninglessValue extends Error {
+  constructor(
+    /** The field's name within its frame. */
+    readonly field: string,
+    readonly value: string,
+    readonly limit: string,
+  ) {
+    super(`${field} is ${value}`);
+  }
+
+  /** Names the field from the frame down, as the core does. */
+  failureOf(frame: WireFrame): Failure {
+    const { field: within, value, limit } = this;
+    const field = `${frameName(frame)}.${within}`;
+    return { reason: 'FIELD_INVALID', message: `${field} is ${value}; allowed: ${limit}`, field, value, limit };
+  }
+}
+
+/** What a frame is called in errors: the name of its field in `ClientFrame`. */
+function frameName({ kind }: WireFrame): string {
+  if (kind === undefined) return 'frame';
+  switch (kind.$case) {
+    case 'heldList':
+      return 'held_list';
+    case 'resume':
+      return 'resume.entries';
+    default:
+      return kind.$case;
+  }
+}
+
+/** A frame off the wire as the core sees it: secrets hashed, ids as numbers. A meaningless value makes it `invalid`. */
+function coreFrame(wire: WireFrame, id: number, caller: Caller): ClientFrame {
+  try {
+    return meaningOf(wire, id, caller);
+  } catch (error) {
+    if (error instanceof MeaninglessValue) return { kind: 'invalid', id, failure: error.failureOf(wire) };
+    throw error;
+  }
+}
+
+function meaningOf({ kind }: WireFrame, id: number, caller: Caller): ClientFrame {
+  switch (kind?.$case) {
+    case 'acquire':
+      return { kind: 'acquire', id, request: acquireRequest(kind.value, caller) };
+    case 'release':
+      return { kind: 'release', id, requestId: safeNumber(kind.value.requestId, 'request_id') };
+    case 'heartbeat':
+      return {
+        kind: 'heartbeat',
+        id,
+        pushSeen: safeNumber(kind.value.pushSeen, 'push_seen'),
+        heldCount: kind.value.heldCount,
+        heldHash: kind.value.heldHash,
+      };
+    case 'cancel':
+      return { kind: 'cancel', id, requestId: safeNumber(kind.value.requestId, 'request_id') };
+    case 'extend':
+      return { kind: 'extend', id, requestId: safeNumber(kind.value.requestId, 'request_id') };
+    case 'open': {
+      const secret = secretOf(kind.value.sessionSecret, 'session_secret');
+      return {
+        kind: 'open',
+        id,
+        protocolVersion: kind.value.protocolVersion,
+        sessionId: kind.value.sessionId,
+        secretHash: caller.hashOf(secret),
+        clientName: kind.value.clientName,
+        ...(caller.identity !== '' && { identity: caller.identity, formerHashes: caller.earlierHashesOf(secret) }),
+        namespace: kind.value.namespace,
+        resume: kind.value.resume,
+      };
+    }
+    case 'resume':
+      return {
+        kind: 'resume',
+        id,
+        entries: kind.value.entries.map((entry) => resumeEntry(entry, caller)),
+        last: kind.value.last,
+      };
+    case 'heldList':
+      return {
+        kind: 'held_list',
+        id,
+        heartbeatId: safeNumber(kind.value.heartbeatId, 'heartbeat_id'),
+        requestIds: kind.value.requestIds.map((requestId) => safeNumber(requestId, 'request_ids')),
+        last: kind.value.last,
+      };
+    case 'close':
+      return { kind: 'close', id };
+    case undefined:
+      return { kind: 'invalid', id, failure: unknownFrame() };
+  }
+}
+
+function acquireRequest(wire: WireAcquire, caller: Caller): AcquireRequest {
+  if (wire.earlierSecrets.length > MAX_EARLIER_SECRETS) {
+    const count = wire.earlierSecrets.length;
+    throw new MeaninglessValue('earlier_secrets', `${count} secrets`, `at most ${MAX_EARLIER_SECRETS} secrets`);
+  }
+  const { traceparent, tracestate, under, perhapsUnder, maxHoldMs, holdLeastMs, mode, permit, value } = wire;
+  const request = {
+    names: wire.resources.map(({ name }) => name),
+    // Beyond 2^53 the number is not exact, and far beyond every limit all the same.
+    ttlMs: wire.ttlMs === undefined ? undefined : Number(wire.ttlMs),
+    waitMs: Number(wire.waitMs),
+    hash: caller.hashOf(secretOf(wire.secret, 'secret')),
+    earlierHashes:
+      wire.earlierSecrets.length === 0
+        ? []
+        : wire.earlierSecrets.flatMap((secret) => caller.earlierHashesOf(secretOf(secret, 'earlier_secrets'))),
+    manualExtension: wire.manualExtension,
+    trace: traceparent === '' ? undefined : { traceparent, tracestate },
+  };
+  // Most have none of these, and spreading is dear.
+  const isPlain = maxHoldMs === undefined && holdLeastMs === undefined && mode === undefined;
+  if (isPlain && !(under || perhapsUnder || permit || value)) return request;
+  return {
+    ...request,
+    ...(under && { under: under.leaseIds.map((id) => leaseId(id, 'under')) }),
+    ...(perhapsUnder && { perhapsUnder: perhapsUnder.leaseIds.map((id) => leaseId(id, 'perhaps_under')) }),
+    ...(maxHoldMs !== undefined && { maxHoldMs: Number(maxHoldMs) }),
+    ...(holdLeastMs !== undefined && { holdLeastMs: Number(holdLeastMs) }),
+    ...(mode !== undefined && isShared(mode) && { isShared: true }),
+    ...(permit && { permit: { of: permit.of, slot: permit.slot } }),
+    ...(value && { value }),
+  };
+}
+
+function isShared(mode: LockMode): boolean {
+  if (mode > LockMode.LOCK_MODE_SHARED || mode < 0) {
+    throw new MeaninglessValue('mode', String(mode), 'LOCK_MODE_EXCLUSIVE or LOCK_MODE_SHARED');
+  }
+  return mode === LockMode.LOCK_MODE_SHARED;
+}
+
+function resumeEntry(wire: WireResumeEntry, caller: Caller): ResumeEntry {
+  const requestId = safeNumber(wire.requestId, 'request_id');
+  if (wire.acquire === undefined) throw new MeaninglessValue('acquire', 'nothing', 'the request as it was made');
+  const request = acquireRequest(wire.acquire, caller);
+  switch (wire.claim) {
+    case WireClaim.CLAIM_HELD:
+      return {
+        claim: 'held',
+        requestId,
+        request,
+        leaseId: leaseId(wire.leaseId, 'lease_id'),
+        token: commonToken(wire.tokens, request.names.length),
+        heldMs: Math.max(0, Number(wire.heldMs ?? 0n)),
+      };
+    case WireClaim.CLAIM_OPEN:
+      return { claim: 'open', requestId, request };
+    case WireClaim.CLAIM_GIVEN_UP:
+      return {
+        claim: 'given_up',
+        requestId,
+        request,
+        ...(wire.heldMs !== undefined && { heldMs: Math.max(0, Number(wire.heldMs)) }),
+      };
+    default:
+      throw new MeaninglessValue('claim', String(wire.claim), 'CLAIM_HELD, CLAIM_OPEN or CLAIM_GIVEN_UP');
+  }
+}
+
+function secretOf(secret: Uint8Array, field: string): Uint8Array {
+  if (secret.length !== SECRET_BYTES) {
+    throw new MeaninglessValue(field, `${secret.length} bytes`, `exactly ${SECRET_BYTES} bytes`);
+  }
+  return secret;
+}
+
+function leaseId(text: string, field: string): LeaseId {
+  if (!isUuidV7(text)) throw new MeaninglessValue(field, printable(text), 'a UUIDv7 in canonical text form');
+  return text as LeaseId;
+}
+
+/** A lease has one token for all that it has; the wire names it for each. */
+function commonToken(tokens: readonly bigint[], resources: number): bigint {
+  const [token] = tokens;
+  if (token === undefined || tokens.length !== resources || tokens.some((other) => other !== token)) {
+    throw new MeaninglessValue('tokens', `${tokens.length} tokens`, 'the token of the lease, once for each resource');
+  }
+  return token;
+}
+
+function safeNumber(value: bigint, field: string): number {
+  if (value > MAX_SAFE) throw new MeaninglessValue(field, String(value), `at most ${MAX_SAFE}`);
+  return Number(value);
+}
+
+function unknownFrame(): Failure {
+  return {
+    reason: 'UNKNOWN_FRAME',
+    message: 'This server does not know the kind of this frame; it speaks protocol version 1.',
+    field: 'frame.kind',
+    value: 'unknown',
+    limit: 'the kinds of ClientFrame in protocol version 1',
+  };
 }

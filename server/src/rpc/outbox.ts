@@ -1,8 +1,7 @@
 import type { ServerFrame } from '../core/frames.js';
 import type { RequestId } from '../core/names.js';
 import { extendedLeases, splitExtended, withoutLeases } from './extended-frames.js';
-import { encodeMessage } from './frame-encoder.js';
-import { frameBytesAtMost } from './frame-size.js';
+import { encodeMessage, frameBytesAtMost } from './frame-encoder.js';
 
 /** No message to a client is longer, nor carries more frames. */
 export const MAX_OUT_MESSAGE_BYTES = 64 * 1_024;

@@ -13,10 +13,10 @@ import type { ExplainedWaiter } from '../core/queues/explanation.js';
 import type { ServerCoreApi } from '../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../core/sessions/sessions.js';
 import type { Answer } from './admin-call.js';
+import { wireHolder } from './frame-encoder.js';
 import { leaseInfo } from './lease-listing.js';
 import { permitLocks } from './permit-locks.js';
 import { uint32, uint64 } from './uint32.js';
-import { wireHolder } from './wire-frame.js';
 
 const STATES: Readonly<Record<NodeLock['state'], NodeLock_State>> = {
   held: NodeLock_State.STATE_HELD,

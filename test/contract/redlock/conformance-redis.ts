@@ -3,9 +3,8 @@ import { sharesKeys } from '../../../server/src/store/redlock/coordinator/settin
 import type { Connection, Outcome } from '../../../server/src/store/redlock/node/connection.js';
 import { runErrand } from '../../../server/src/store/redlock/node/errands.js';
 import { lockPattern, nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
-import { payloadOf } from '../../../server/src/store/redlock/node/payload.js';
 import { configurationText } from '../../../server/src/store/redlock/node/record-text.js';
-import { readBatchReply } from '../../../server/src/store/redlock/node/reply.js';
+import { payloadOf, readBatchReply } from '../../../server/src/store/redlock/node/script-codec.js';
 import { type ScriptName, scriptTexts } from '../../../server/src/store/redlock/node/scripts/all-scripts.js';
 import type { ScriptConstants } from '../../../server/src/store/redlock/node/scripts/prelude.js';
 import { type ModelSide, realKey } from './conformance-model.js';

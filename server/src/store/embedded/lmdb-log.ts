@@ -4,19 +4,20 @@ import { join } from 'node:path';
 import type { RootDatabase } from 'lmdb';
 import type { ResourceKey, SessionId } from '../../core/names.js';
 import { checkAddressSpace } from './address-space.js';
-import { BatchBuffer, textBytesAtMost } from './batch-buffer.js';
 import type { CommitLog, DurableResource, LeaseRecord, LogBatch, LogContents, SessionRecord } from './commit-log.js';
 import { FileReserve } from './file-reserve.js';
 import type { IntentLog } from './intent-log.js';
 import { checkFile, damaged, exists, removeLockFile, sync } from './lmdb-file.js';
 import { LmdbIntents } from './lmdb-intents.js';
 import {
+  BatchBuffer,
   decodeResource,
   decodeSession,
   decodeToken,
   encodeResource,
   encodeSession,
   encodeToken,
+  textBytesAtMost,
 } from './record-codec.js';
 import { StoreRefusedError } from './store-refused-error.js';
 

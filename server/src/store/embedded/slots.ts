@@ -1,6 +1,6 @@
 import { type ResourceKey, resourceOfShared } from '../../core/names.js';
 import type { Clock } from '../../core/ports.js';
-import { CellMap, OrderedKeys } from '../../core/structures/changing-maps.js';
+import { type Cell, CellMap, OrderedKeys } from '../../core/structures/changing-maps.js';
 import type { LogBatch, LogContents } from './commit-log.js';
 import type { ExpiryRule } from './expiry-rule.js';
 import {
@@ -13,14 +13,13 @@ import {
   type SharedSlot,
   type Slot,
 } from './lease-slot.js';
-import { RoundTrip } from './round-trip.js';
 import { forAll, Sharers, standsForAll } from './shared-slots.js';
 
 /** Every resource the store knows of, when each runs out, and which of them the disk has yet to hear about. */
 export class Slots {
   readonly #slots = new CellMap<ResourceKey, Slot>();
   #changed = new Set<ResourceKey>();
-  readonly #round = new RoundTrip(this.#slots);
+  readonly #round = new SweepCursor(this.#slots);
   /** What was found at the start and nobody has proved to hold, in the order of its names. */
   readonly #recovered = new OrderedKeys<ResourceKey>();
   #recoveredCount = 0;
@@ -197,5 +196,28 @@ export class Slots {
     // One that is cleared refers to what it had before, and to what it gets next.
     this.#changed = new Set();
     return changes;
+  }
+}
+
+/** Goes round a map for ever, a few entries at a time, whatever is added and removed meanwhile. */
+class SweepCursor<Key, Value extends object> {
+  #cells: Iterator<Cell<Key, Value>>;
+
+  constructor(private readonly map: CellMap<Key, Value>) {
+    this.#cells = map.cells();
+  }
+
+  /** Shows the next entries, at most `steps` and at most once round. The visitor may remove what it is shown. */
+  visit(steps: number, visitor: (value: Value, key: Key) => void): void {
+    for (let left = Math.min(steps, this.map.size); left > 0; left -= 1) {
+      let next = this.#cells.next();
+      if (next.done) {
+        this.#cells = this.map.cells();
+        next = this.#cells.next();
+      }
+      if (next.done) return;
+      const { key, value } = next.value;
+      if (value !== undefined) visitor(value, key);
+    }
   }
 }

@@ -176,12 +176,12 @@ const ANY_VALUE: Control = {
   without: 'the look at what is in fields',
   edits: [
     {
-      file: 'server/src/rpc/core-frame.ts',
+      file: 'server/src/rpc/frame-decoder.ts',
       original: 'if (secret.length !== SECRET_BYTES) {',
       replacement: 'if (secret.length < 0) {',
     },
     {
-      file: 'server/src/rpc/core-frame.ts',
+      file: 'server/src/rpc/frame-decoder.ts',
       original: 'if (value > MAX_SAFE) throw',
       replacement: 'if (value < 0n) throw',
     },

@@ -1,6 +1,6 @@
 import type { ErrandReply, NodeErrand, NodeStanding } from '../coordinator/nodes/redis-node.js';
 import type { Outcome } from './connection.js';
-import { readErrandReply } from './reply.js';
+import { readErrandReply } from './script-codec.js';
 import {
   ERRAND_SCRIPTS,
   PAGED_SCRIPTS,

@@ -1,9 +1,8 @@
 import type { Hash } from '../../../../core/names.js';
 import type { AcquireEntry, AcquireVote, LockValue } from '../../coordinator/nodes/redis-node.js';
-import { type Details, entryFault } from './details.js';
 import { ANSWERING, BATCH, GRANTED, GRANTING, otherwise, SEATED, SHARING, WANTING } from './prelude.js';
 import { type BatchScript, type Packable, packedKeys } from './script.js';
-import { AHEAD, BEHIND, low, OK, tokenDigits, wholeMs } from './votes.js';
+import { AHEAD, BEHIND, type Details, entryFault, low, OK, tokenDigits, wholeMs } from './votes.js';
 
 /** Leases that may share a lock: all of them are read and written with each. */
 const MOST_SHARERS = 1_000;

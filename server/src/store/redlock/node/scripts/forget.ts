@@ -1,6 +1,6 @@
-import { entryFault } from './details.js';
 import { ANSWERING, BATCH, DONE, WANTING } from './prelude.js';
 import type { BatchScript } from './script.js';
+import { entryFault } from './votes.js';
 
 /**
  * What is no text is neither a lock nor a ballot, and would refuse every bid for as long as it is there. Where others share the

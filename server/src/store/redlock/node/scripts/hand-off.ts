@@ -1,9 +1,8 @@
 import type { HandOffVote } from '../../coordinator/nodes/redis-node.js';
-import { type Details, entryFault } from './details.js';
 import { AMONG, ANSWERING, BATCH, GRANTED, GRANTING, SEATED, WANTED } from './prelude.js';
 import { packedValues } from './release.js';
 import type { BatchScript } from './script.js';
-import { AHEAD, BEHIND, low, tokenDigits, wholeMs } from './votes.js';
+import { AHEAD, BEHIND, type Details, entryFault, low, tokenDigits, wholeMs } from './votes.js';
 
 /** Clients of other libraries leave no wants: where they share the keys, somebody may always be waiting. */
 const ENTRY = `

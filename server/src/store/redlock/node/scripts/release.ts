@@ -1,6 +1,6 @@
-import { entryFault } from './details.js';
 import { ANSWERING, BATCH, DONE, otherwise, SHARING, WANTING } from './prelude.js';
 import type { BatchScript } from './script.js';
+import { entryFault } from './votes.js';
 
 /** The tombstone writes an expiry first: a script that has written is not refused the memory for a ballot. */
 const DEFINITIONS = String.raw`${ANSWERING}${WANTING}${SHARING}

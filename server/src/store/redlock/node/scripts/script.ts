@@ -6,7 +6,7 @@ import {
   type LeaseLocks,
   type NodeErrand,
 } from '../../coordinator/nodes/redis-node.js';
-import type { Details } from './details.js';
+import type { Details } from './votes.js';
 
 /** What goes into a packed payload: everything `cmsgpack` reads back as the same thing. */
 export type Packable = string | number | readonly Packable[];
