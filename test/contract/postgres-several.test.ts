@@ -157,6 +157,32 @@ describe('several postgres stores on one database', function () {
     await busy.end();
   });
 
+  it('give back and hand on what another transaction has in hand for a moment (L1)', async () => {
+    const names = ['released', 'handed', 'other'];
+    const [, token = 0n] = (await here.batch.acquire(names.map((name) => acquireBid(name, grantee('h'))))).map(tokenOf);
+    const busy = await database.server.client(database.name);
+    await busy.query("begin; select from holdfast.leases where name <> 'other' for update");
+    const [released, handed] = [
+      here.release('released', 'h'),
+      here.handOff('handed', { secret: 'h', token }, grantee('next')),
+    ];
+    expect(await here.release('other', 'h')).to.equal('released');
+    await busy.end();
+    expect(await released).to.equal('released');
+    expect(await handed).to.include({ kind: 'granted' });
+  });
+
+  it('refuse readers without locking the row that its holder has to extend', async () => {
+    await here.granted('a', grantee('h'));
+    const locker = async () => (await database.client.query("select xmax from holdfast.leases where name = 'a'")).rows;
+    const before = await locker();
+    const bid = acquireBid('a', grantee('reader'));
+    const claims = bid.claims.map((claim) => ({ ...claim, mode: 'shared' }) as const);
+    const [answer] = await there.batch.acquire([{ ...bid, claims }]);
+    expect(answer).to.include({ kind: 'held' });
+    expect(await locker()).to.deep.equal(before);
+  });
+
   it('grant each of many resources to one of them when both ask for all at once (S1, S2)', async () => {
     const names = Array.from({ length: 300 }, (_, index) => `n${index}`);
     const bids = (who: string) => names.map((name) => acquireBid(name, grantee(`${who} ${name}`)));

@@ -22,6 +22,12 @@ export const POSTGRES_GUARDS: readonly Guard[] = [
     'l.hash is not distinct from',
   ]),
   {
+    id: 'postgres-insists',
+    title: 'a release that meets a locked row is made again',
+    edits: [{ file: `${STORE}/verbs/release.ts`, original: 'insists: true', replacement: 'insists: false' }],
+    test: 'give back and hand on what another transaction has in hand for a moment (L1)',
+  },
+  {
     id: 'postgres-ahead',
     title: 'a clock that was set ahead keeps every server from granting',
     edits: [

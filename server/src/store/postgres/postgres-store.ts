@@ -119,6 +119,12 @@ export class PostgresStore implements LeaseStore {
       caller: { ...options, grantTerms: () => this.#pulse.grantTerms() },
       turns: new Turns(),
       afterPulse: (again) => void this.#afterPulse(again),
+      after: (delayMs, again) => {
+        clock.after(delayMs, () => {
+          again();
+          this.#dispatcher.pump();
+        });
+      },
       pause: () => pauseText(this.#pulse.pauseLeftMs),
     };
     this.#release = new VerbQueue(

@@ -7,6 +7,8 @@ import type { Caller, Verb } from './verb.js';
 const MAX_BATCH = 128;
 /** How often a bid is made that came late, or met a database whose clock was not where it should be. */
 const MAX_ATTEMPTS = 5;
+/** Before each further try at a row that another transaction has in hand: that is mostly a commit away from its end. */
+const BUSY_PAUSES_MS = [2, 5, 10, 25, 50, 100, 250, 500];
 
 interface Entry<Bid, Answer> {
   readonly bid: Bid;
@@ -14,6 +16,8 @@ interface Entry<Bid, Answer> {
   readonly answered: Answered<Answer>;
   turn: Turn | undefined;
   attempts: number;
+  /** How often its row was in other hands. */
+  timesBusy: number;
 }
 
 /** A call, and what to do with what comes of it. */
@@ -28,6 +32,8 @@ export interface VerbQueuePorts {
   readonly turns: Turns;
   /** Calls back when the database's clock has been looked at. */
   readonly afterPulse: (again: () => void) => void;
+  /** Calls back after that time, and sends what is ready then. */
+  readonly after: (delayMs: number, again: () => void) => void;
   /** Why nothing is granted for a while, as far as it is known here. */
   readonly pause: () => string | undefined;
 }
@@ -47,7 +53,7 @@ export class VerbQueue<Bid, Answer> {
       answered(index, this.verb.failed(problem));
       return;
     }
-    const entry: Entry<Bid, Answer> = { bid, index, answered, turn: undefined, attempts: 0 };
+    const entry: Entry<Bid, Answer> = { bid, index, answered, turn: undefined, attempts: 0, timesBusy: 0 };
     entry.turn = this.ports.turns.enter(this.verb.resources(bid), () => void this.#ready.push(entry));
   }
 
@@ -93,7 +99,17 @@ export class VerbQueue<Bid, Answer> {
     const pause = this.ports.pause();
     if (hindrance === 'paused' && pause !== undefined) this.#fail(rest, pause);
     else if (hindrance !== undefined) this.#again(rest);
+    else if (this.verb.insists === true) this.#insist(rest);
     else for (const [index, { bid }] of entries.entries()) answers[index] ??= this.verb.busy(bid);
+  }
+
+  #insist(entries: readonly Entry<Bid, Answer>[]): void {
+    for (const entry of entries) {
+      const pauseMs = BUSY_PAUSES_MS[entry.timesBusy];
+      entry.timesBusy += 1;
+      if (pauseMs === undefined) this.#answer([entry], [this.verb.busy(entry.bid)]);
+      else this.ports.after(pauseMs, () => void this.#ready.push(entry));
+    }
   }
 
   /** Nothing has happened yet, so that the same bids can be made with a fresh look at the clock. */

@@ -24,6 +24,8 @@ export interface Verb<Bid, Answer> {
   answer(row: Row): Answer | ((bid: Bid) => Answer);
   /** Of a bid without a row: another transaction has its row in hand. */
   busy(bid: Bid): Answer;
+  /** Such a bid is made again for a while first: nobody else would, and its resource would stay taken for a whole time to live. */
+  readonly insists?: boolean;
   /** Nothing is known of what became of it. */
   failed(message: string): Answer;
 }

@@ -61,7 +61,7 @@ const SCHEMA = [
   PRIVILEGES,
 ];
 
-export const MIGRATIONS: readonly Migration[] = [{ version: 9, needsServer: 1, sql: SCHEMA.join('\n') }];
+export const MIGRATIONS: readonly Migration[] = [{ version: 10, needsServer: 1, sql: SCHEMA.join('\n') }];
 
 /** A step as it is applied, and recorded. */
 export function sqlOf({ version, needsServer, sql }: Migration): string {

@@ -31,6 +31,22 @@ const LOCK_ROWS = `
     order by l.namespace, l.name for update of l;
   now := clock_timestamp();`;
 
+/** Tells the row `l` from all others, whatever its names contain. */
+const ROW = 'array[l.namespace, l.name]::text';
+
+/**
+ * The same without what somebody holds alone, whose extension and release would find their row in other hands. What was left out counts
+ * as held to the end of the call, for without its lock nothing may be granted.
+ */
+const LOCK_SHAREABLE_ROWS = `
+  locked := array(
+    select ${ROW} from holdfast.leases l
+    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
+      on l.namespace = c.namespace and l.name = c.name
+    where l.hash = ${ALL} or l.expires_at <= clock_timestamp()
+    order by l.namespace, l.name for update of l);
+  now := clock_timestamp();`;
+
 /** Grants as `acquire_together` does. */
 const ACQUIRE_SHARED = sqlFunction({
   name: 'acquire_shared',
@@ -49,6 +65,7 @@ const ACQUIRE_SHARED = sqlFunction({
     'own uuid[];',
     'c_namespaces text[];',
     'c_names text[];',
+    'locked text[];',
     'other record;',
     'mine record;',
     'now timestamptz;',
@@ -57,7 +74,7 @@ const ACQUIRE_SHARED = sqlFunction({
   body: ifGrantable(
     'acquire_shared',
     `${INSERT_UNKNOWN_NAMES}
-    ${LOCK_ROWS.trim()}
+    ${LOCK_SHAREABLE_ROWS.trim()}
     for n in 1..cardinality(sizes) loop
       own := earlier[n]::uuid[] || hashes[n];
       c_namespaces := namespaces[firsts[n]:firsts[n] + sizes[n] - 1];
@@ -65,12 +82,12 @@ const ACQUIRE_SHARED = sqlFunction({
       select c.claim, l.* into other
         from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
         join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
-        where l.expires_at > now and l.hash is distinct from ${ALL}
+        where (l.expires_at > now and l.hash is distinct from ${ALL}) or ${ROW} <> all (locked)
         order by c.claim limit 1;
       if found then
         return query select n::bigint, 'held', other.claim::integer, other.token, other.hash, other.lease_id,
           other.client_name, extract(epoch from now - other.granted_at)::double precision * 1000,
-          extract(epoch from other.expires_at - now)::double precision * 1000;
+          extract(epoch from greatest(other.expires_at, now) - now)::double precision * 1000;
         if waits[n] then
           insert into holdfast.wants as w (namespace, name, server, until)
             select c.namespace, c.name, acquire_shared.server, now + interval '1 s'

@@ -32,6 +32,7 @@ export const handOffVerb: Verb<HandOffBid, HandOffAnswer> = {
           wanted: wanted === 't',
         }
       : { kind: 'lost' },
+  insists: true,
   busy: () => ({ kind: 'unavailable', message: 'another server is changing the lease' }),
   failed: (message) => ({ kind: 'unavailable', message }),
 };

@@ -38,6 +38,7 @@ export const releaseVerb = (
       return answer;
     };
   },
+  insists: true,
   busy: () => 'unknown',
   failed: () => 'unknown',
 });
