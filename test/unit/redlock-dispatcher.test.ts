@@ -41,6 +41,17 @@ describe('the traffic to the nodes', () => {
     expect(rig.values('a')[0]).to.equal(undefined);
   });
 
+  it('is not held up by nodes that hang over leftovers to delete, once their deadline has passed (L6)', async () => {
+    const nodes = [1, 2, 3].map((number) => rig.redis(number));
+    for (const redis of nodes) redis.failing = { kind: 'cannot_persist', message: 'takes no writes' };
+    const releases = Array.from({ length: 1_000 }, (_, index) => ({ ...releaseBid(`n${index}`, 'h'), token: 1n }));
+    server.coordinator.release(releases, () => undefined);
+    await rig.pass(50);
+    for (const redis of nodes) redis.pause();
+    await rig.pass(rig.settings.nodeDeadlineMs);
+    expect(await rig.during(server.on.extend('a', 'h', 1n, 1_000), rig.settings.nodeDeadlineMs)).to.equal('unknown');
+  });
+
   it('leaves no verb behind, however many others there are', async () => {
     const [node] = server.nodes;
     if (node === undefined) throw new Error('there is no node');

@@ -43,7 +43,7 @@ export interface LanePorts {
   readonly voters: Pick<Voters, 'reachable' | 'observed' | 'panel'>;
   /** A chore that is unanswered for so long counts as overdue. */
   readonly deadlineMs: number;
-  /** A call was answered: the lane may have room again. */
+  /** A call was answered, or is overdue: the lane may have room again. */
   readonly relieved: () => void;
 }
 
@@ -184,7 +184,11 @@ export class NodeLane {
   #sendChore<V extends BatchVerb>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
     const call = this.#send(batch, answered);
     // An answered call takes no notice of it.
-    this.ports.clock.after(this.ports.deadlineMs, () => call.expire());
+    this.ports.clock.after(this.ports.deadlineMs, () => {
+      call.expire();
+      // What has waited for room fails now, and not only when the connection is given up.
+      if (this.#stuck) this.ports.relieved();
+    });
   }
 
   #send<V extends BatchVerb>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): LaneCall {
