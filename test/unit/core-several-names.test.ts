@@ -346,3 +346,56 @@ describe('a lease that may be held for so long at most', () => {
     expect(rig.store.hashesOf('a')).to.have.length(1);
   });
 });
+
+describe('a request for several names, which clients of another server take one at a time', () => {
+  let clock: CoreRig['clock'];
+  let both: HandClient;
+  let others: HandClient;
+  const has = (client: HandClient, id: number): boolean => client.all('granted').some((frame) => frame.id === id);
+
+  beforeEach(async () => {
+    const [here, there] = CoreRig.several(2) as [CoreRig, CoreRig];
+    clock = here.clock;
+    [both, others] = [await here.client('both'), await there.client('others')];
+  });
+
+  /** One of them is always taken, unless it is kept from them. Ends with the first request that is not granted at once. */
+  async function takeTurns(): Promise<{ wanted: number; held: number; next: number; name: string }> {
+    let held = ask(others, ['a']);
+    await clock.settle();
+    const wanted = ask(both, ['a', 'b'], 10_000);
+    for (let turn = 0; turn < 40; turn += 1) {
+      await clock.advance(20);
+      const name = turn % 2 === 0 ? 'b' : 'a';
+      const next = ask(others, [name], 10_000);
+      await clock.advance(20);
+      if (!has(others, next)) return { wanted, held, next, name };
+      others.release(held);
+      held = next;
+    }
+    return expect.fail('nothing was ever kept for it');
+  }
+
+  it('has them kept at that server as well, and no longer than it waits (L2)', async () => {
+    const { held, next, wanted } = await takeTurns();
+    others.release(held);
+    await clock.advance(200);
+    expect(has(both, wanted)).to.equal(true);
+    both.release(wanted);
+    await clock.advance(200);
+    expect(has(others, next)).to.equal(true);
+  });
+
+  it('keeps a free name from them for one turn', async () => {
+    const { next } = await takeTurns();
+    await clock.advance(turnAt(0).leftMs);
+    expect(has(others, next)).to.equal(true);
+  });
+
+  it('keeps nothing from whoever asks under a lease', async () => {
+    const { held, name } = await takeTurns();
+    const nested = ask(others, [name], 10_000, [others.answer('granted', held).leaseId]);
+    await clock.settle();
+    expect(has(others, nested)).to.equal(true);
+  });
+});

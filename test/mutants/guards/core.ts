@@ -33,11 +33,18 @@ export const CORE_GUARDS: readonly Guard[] = [
   {
     id: 'earlier-readers',
     title: 'readers do not wait for a writer at another server that came later',
-    edits: [
-      { file: 'server/src/core/queues/waiting-writers.ts', original: 'sinceMs < arrivedAtMs', replacement: 'true' },
-    ],
+    edits: [{ file: 'server/src/core/queues/precedence.ts', original: 'sinceMs < arrivedAtMs', replacement: 'true' }],
     test: 'do not wait for writers that came later, and wait for them in turn (L1)',
     unseen: 'waits in the simulator are short, and end what stands still before a checker minds',
+  },
+  {
+    id: 'reserved-elsewhere',
+    title: 'names are kept at all servers for a request that wants several',
+    edits: [
+      { file: 'server/src/core/acquire/scheduler.ts', original: 'waiting.reserved = this.reserved;', replacement: '' },
+    ],
+    test: 'has them kept at that server as well, and no longer than it waits (L2)',
+    unseen: 'no checker minds that a short wait for several names is in vain',
   },
   {
     id: 'anchor-before-call',

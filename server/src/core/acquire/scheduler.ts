@@ -8,6 +8,7 @@ import { type ResourceKey, slotOf } from '../names.js';
 import type { ReleaseAnswer } from '../ports.js';
 import { backOffMs } from '../queues/back-off.js';
 import { PermitSizes } from '../queues/permit-sizes.js';
+import type { Precedence } from '../queues/precedence.js';
 import { Reservations } from '../queues/reservations.js';
 import type { Place, Resource } from '../queues/resource.js';
 import { EXCLUSIVE, SHARED } from '../queues/together.js';
@@ -36,20 +37,25 @@ export class Scheduler {
   readonly minimum: MinimumHold;
   readonly permitSizes: PermitSizes;
   readonly writers: WaitingWriters;
+  readonly reserved: Precedence;
   /** With other servers, of which somebody may wait for what is shared here. */
   readonly #sharesStore: boolean;
 
   constructor(ctx: CoreContext, waiting: WaitingRoom, displaced: (holder: LeaseRequest, from: Resource) => void) {
     this.#ctx = ctx;
     this.#waiting = waiting;
-    this.#reservations = new Reservations(ctx, waiting, (request) => this.pumpAll(request));
-    this.writers = new WaitingWriters(
-      ctx,
-      (request) => waiting.isListening(request),
-      (key) => this.#mayGoOn(key),
-    );
-    waiting.writers = this.writers;
+    const rules = {
+      isListening: (request: LeaseRequest) => waiting.isListening(request),
+      over: (key: ResourceKey) => this.#mayGoOn(key),
+    };
+    this.#reservations = new Reservations(ctx, waiting, (request) => this.pumpAll(request), rules);
+    this.reserved = this.#reservations.elsewhere;
+    this.writers = new WaitingWriters(ctx, rules);
     this.#sharesStore = ctx.ports.store.capabilities.severalServers;
+    if (this.#sharesStore) {
+      waiting.writers = this.writers;
+      waiting.reserved = this.reserved;
+    }
     this.deadlocks = new Deadlocks(ctx, (request, failure) => this.#fail(request, failure));
     this.permitSizes = new PermitSizes(ctx, (request, failure) => this.forbid(request, failure));
     this.minimum = new MinimumHold(ctx, (key) => this.freedAt(key));
@@ -57,6 +63,7 @@ export class Scheduler {
       granted: (request) => this.#served(request),
       refused: (request, resource, retryAfterMs, isShared) => {
         if (isShared) this.writers.refused(request, resource);
+        if (request.hasSeveral && this.#sharesStore) this.#reservations.refused(request, resource);
         this.#heldElsewhere(request, resource, retryAfterMs);
       },
       hasOne: (request) => this.#hasOne(request),

@@ -37,9 +37,9 @@ export class OtherServers implements StoreListener {
 
   told(message: string): void {
     this.ctx.ports.overhears?.(message);
-    const { permitSizes, writers } = this.scheduler;
-    const isTaken = [this.revocations, this.keyed, this.watches, this.givenUp, permitSizes, writers].some((each) =>
-      each.told(message),
+    const { permitSizes, reserved, writers } = this.scheduler;
+    const isTaken = [this.revocations, this.keyed, this.watches, this.givenUp, permitSizes, reserved, writers].some(
+      (each) => each.told(message),
     );
     if (!isTaken) this.scheduler.deadlocks.told(message);
   }

@@ -1,6 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest } from '../leases/lease-request.js';
 import { Deadline } from '../structures/timer-queue.js';
+import { Precedence, type PrecedenceRules } from './precedence.js';
 import type { Resource } from './resource.js';
 import type { WaitingRoom } from './waiting-room.js';
 
@@ -37,12 +38,21 @@ export function turnAt(elapsedMs: number): { readonly keeps: boolean; readonly l
  */
 export class Reservations {
   readonly #reservations = new Map<LeaseRequest, Reservation>();
+  /** Has other servers keep the names as well, and hears what they keep. */
+  readonly elsewhere: Precedence;
 
   constructor(
     private readonly ctx: CoreContext,
     private readonly waiting: WaitingRoom,
     private readonly onTurn: (request: LeaseRequest) => void,
-  ) {}
+    rules: Pick<PrecedenceRules, 'isListening' | 'over'>,
+  ) {
+    this.elsewhere = new Precedence(ctx, {
+      ...rules,
+      prefix: 'reserved ',
+      goesFirst: (request) => this.#keeps(request),
+    });
+  }
 
   /**
    * Whose turn it is once a resource is free. Requests of whose names another is taken are passed, unless those that are free are
@@ -71,12 +81,22 @@ export class Reservations {
     return next;
   }
 
+  /**
+   * The store has refused it this resource. It was passed at another server if the holder came after it. Where the store does not say
+   * since when, as Redis nodes do not, that is assumed after a while.
+   */
+  refused(request: LeaseRequest, { storedHolder }: Resource): void {
+    const waitedMs = this.ctx.nowMs() - request.arrivedAtMs;
+    if ((storedHolder?.holder.heldMs ?? FIRST_PASS_MS) < waitedMs) this.#passed(request);
+  }
+
   /** It waits no more. */
   end(request: LeaseRequest): void {
     const reservation = this.#reservations.get(request);
     if (reservation === undefined) return;
     this.ctx.timers.cancel(reservation.turn);
     this.#reservations.delete(request);
+    for (const { resource } of request.places) this.elsewhere.refresh(resource);
   }
 
   /** Whether a request could have it now: it is idle, and not kept for somebody who came before. */
@@ -108,6 +128,10 @@ export class Reservations {
     if (reservation === undefined) return;
     const nowMs = this.ctx.nowMs();
     this.ctx.timers.set(reservation.turn, nowMs + turnAt(nowMs - reservation.sinceMs).leftMs);
+    for (const { resource } of request.places) {
+      if (this.#keeps(request)) this.elsewhere.begin(resource);
+      else this.elsewhere.refresh(resource);
+    }
     this.onTurn(request);
   }
 }

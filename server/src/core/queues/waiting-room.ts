@@ -1,8 +1,8 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest } from '../leases/lease-request.js';
+import type { Precedence } from './precedence.js';
 import type { Place, Resource } from './resource.js';
 import { EXCLUSIVE, hasRoomFor, SHARED } from './together.js';
-import type { WaitingWriters } from './waiting-writers.js';
 
 /**
  * Whoever is this close to the queue's head is nominated: far enough ahead that a commit is done before their turn comes,
@@ -19,7 +19,9 @@ const ANYBODY = (): boolean => true;
 /** The queues: whether what they are for is free, as far as this server knows, who is next, who has moved up, and whom the store should expect. Serves nobody itself. */
 export class WaitingRoom {
   /** Those at other servers who go before whoever wants to share something. */
-  writers: Pick<WaitingWriters, 'goBefore'> | undefined;
+  writers: Pick<Precedence, 'goBefore'> | undefined;
+  /** Those at other servers who want several names, and for whom these are kept at the moment. */
+  reserved: Pick<Precedence, 'goBefore'> | undefined;
 
   constructor(private readonly ctx: CoreContext) {}
 
@@ -81,6 +83,7 @@ export class WaitingRoom {
     const { use } = request;
     if (resource.retry.index >= 0 || resource.bypass?.staysOut === true) return false;
     if (use === SHARED && this.writers?.goBefore(resource.key, request)) return false;
+    if (this.reserved?.goBefore(resource.key, request)) return false;
     if (use.kind === 'permit' && this.freeSlot(resource, use.of) === undefined) return false;
     if (resource.callsUnderWay === 0 && !this.isHeld(resource)) return true;
     if (!resource.isJoint) return false;
@@ -106,7 +109,7 @@ export class WaitingRoom {
       if (request.state !== 'waiting') return false;
       const listening = this.isListening(request, nowMs);
       if (!listening) request.session.passedOver.add(resource);
-      return listening && suits(request);
+      return listening && !this.reserved?.goBefore(resource.key, request) && suits(request);
     })?.request;
   }
 

@@ -1,0 +1,140 @@
+import type { CoreContext } from '../core-context.js';
+import { ServerMessages } from '../deadlocks/server-messages.js';
+import type { LeaseRequest } from '../leases/lease-request.js';
+import type { ResourceKey } from '../names.js';
+import { Deadline } from '../structures/timer-queue.js';
+import type { Resource } from './resource.js';
+
+/** What servers tell each other behind a prefix, as JSON: who says it, of what, whether anybody waits, and how long the first one has. */
+type Told = readonly [server: string, resource: ResourceKey, waits: boolean, waitedMs?: number];
+
+/** Who has waited longest at another server. */
+interface RemoteWaiter {
+  /** By this server's clock, and never earlier than it was. */
+  sinceMs: number;
+  readonly lapse: Deadline<string>;
+}
+
+/** It is said again so often, and stands for so long. */
+const SAID_EVERY_MS = 150;
+const STANDS_MS = 350;
+
+/** Which waiters are spoken of, and what follows from what is heard. */
+export interface PrecedenceRules {
+  /** Tells these messages from all others. */
+  readonly prefix: string;
+  /** Whether later requests at other servers are to wait for this one. */
+  readonly goesFirst: (request: LeaseRequest) => boolean;
+  readonly isListening: (request: LeaseRequest) => boolean;
+  /** Somebody here may not have to wait any more. */
+  readonly over: (key: ResourceKey) => void;
+}
+
+/**
+ * Queues are each server's own. For waiters that would never have their turn that way, a server says since when they wait, and the others
+ * hold back requests that came later. Earlier ones go on: otherwise two servers could each wait for somebody who is in line behind the
+ * one that the other holds back. These are hints, which end by themselves.
+ */
+export class Precedence {
+  readonly #messages: ServerMessages;
+  /** Of which this server says that somebody waits. */
+  readonly #said = new Map<Resource, Deadline<Resource>>();
+  /** What somebody at another server waits for, and at which. */
+  readonly #awaited = new Map<ResourceKey, Map<string, RemoteWaiter>>();
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly rules: PrecedenceRules,
+  ) {
+    this.#messages = new ServerMessages(ctx);
+  }
+
+  /** Whether somebody at another server goes before this request. Who waits under a lease may be what that one waits for. */
+  goBefore(key: ResourceKey, { arrivedAtMs, under }: Pick<LeaseRequest, 'arrivedAtMs' | 'under'>): boolean {
+    const waiters = this.#awaited.size === 0 ? undefined : this.#awaited.get(key);
+    if (waiters === undefined || under.length > 0) return false;
+    return [...waiters.values()].some(({ sinceMs }) => sinceMs < arrivedAtMs);
+  }
+
+  /** Takes what another server has said; false where it is about something else. */
+  told(text: string): boolean {
+    if (!text.startsWith(this.rules.prefix)) return false;
+    const told = read(text.slice(this.rules.prefix.length));
+    if (told === undefined || told[0] === this.ctx.settings.serverId) return true;
+    const [server, key, waits, waitedMs] = told;
+    // Older servers do not say for how long, and go before everybody.
+    if (waits) this.#await(key, server, typeof waitedMs === 'number' ? waitedMs : Number.POSITIVE_INFINITY);
+    else this.#end(key, server);
+    return true;
+  }
+
+  #await(key: ResourceKey, server: string, waitedMs: number): void {
+    const nowMs = this.ctx.nowMs();
+    const sinceMs = nowMs - waitedMs * (1 - this.ctx.settings.clockRateDrift);
+    const waiters = this.#awaited.get(key) ?? new Map<string, RemoteWaiter>();
+    const waiter = waiters.get(server) ?? { sinceMs, lapse: new Deadline(server, () => this.#end(key, server)) };
+    this.#awaited.set(key, waiters.set(server, waiter));
+    this.ctx.timers.set(waiter.lapse, nowMs + STANDS_MS);
+    const mayBeAnother = sinceMs > waiter.sinceMs;
+    waiter.sinceMs = sinceMs;
+    if (mayBeAnother) this.rules.over(key);
+  }
+
+  #end(key: ResourceKey, server: string): void {
+    const waiters = this.#awaited.get(key);
+    const waiter = waiters?.get(server);
+    if (waiters === undefined || waiter === undefined) return;
+    this.ctx.timers.cancel(waiter.lapse);
+    waiters.delete(server);
+    if (waiters.size === 0) this.#awaited.delete(key);
+    this.rules.over(key);
+  }
+
+  /** Says from now on who goes first here, for as long as anybody does. */
+  begin(resource: Resource): void {
+    if (!this.#messages.areHeard || this.#said.has(resource)) return;
+    this.#said.set(resource, new Deadline<Resource>(resource, (said) => this.refresh(said)));
+    this.refresh(resource);
+  }
+
+  /** Says how things stand now, where anything is being said. */
+  refresh(resource: Resource): void {
+    const saying = this.#said.size === 0 ? undefined : this.#said.get(resource);
+    if (saying === undefined) return;
+    const { goesFirst, isListening } = this.rules;
+    if (resource.waiters.find(({ request }) => goesFirst(request)) === undefined) {
+      this.cease(resource);
+      return;
+    }
+    // Whose client is away is passed over here, and so elsewhere.
+    const first = resource.waiters.find(({ request }) => goesFirst(request) && isListening(request));
+    if (first !== undefined) this.#say(resource.key, true, Math.floor(this.ctx.nowMs() - first.request.arrivedAtMs));
+    this.ctx.timers.set(saying, this.ctx.nowMs() + SAID_EVERY_MS);
+  }
+
+  /** Says that nobody goes first here any more. */
+  cease(resource: Resource): void {
+    const saying = this.#said.size === 0 ? undefined : this.#said.get(resource);
+    if (saying === undefined) return;
+    this.ctx.timers.cancel(saying);
+    this.#said.delete(resource);
+    this.#say(resource.key, false, 0);
+  }
+
+  #say(key: ResourceKey, waits: boolean, waitedMs: number): void {
+    const told: Told = [this.ctx.settings.serverId, key, waits, waitedMs];
+    this.#messages.say(`${this.rules.prefix}${JSON.stringify(told)}`);
+  }
+}
+
+/** `undefined` for what no server has said. */
+function read(text: string): Told | undefined {
+  try {
+    const told: unknown = JSON.parse(text);
+    return Array.isArray(told) && typeof told[1] === 'string' && typeof told[2] === 'boolean'
+      ? (told as never)
+      : undefined;
+  } catch {
+    return undefined;
+  }
+}
