@@ -7,6 +7,8 @@ import type { QueueWatch, WatchedServer } from './queue-watch.js';
 const LONGEST_PAUSE_MS = 250;
 /** How much longer a store is left alone that could not answer. */
 const LEFT_ALONE_MS = 300;
+/** How long a reservation stands whose end is not heard of. */
+const RESERVED_MS = 350;
 /** What a server counts by its own clock, and from a moment before. */
 const LONGER = 1.1;
 
@@ -16,9 +18,11 @@ interface Known {
   calls: number;
   /** The last moment at which there was a reason not to ask. */
   reasonMs: number;
-  /** To whom the store has granted it here. */
+  /** When the record ends for which the store of the only server has refused it. */
+  refusedUntilMs: number;
   /** Several may hold it, and what is asked when says nothing. */
   isShared: boolean;
+  /** To whom the store has granted it here. */
   holder: { readonly sessionId: SessionId; readonly token: bigint; untilMs: number } | undefined;
 }
 
@@ -44,7 +48,10 @@ export class AskingWatch {
   readonly #lives = new Map<string, Life>();
 
   constructor(
-    private readonly queues: Pick<QueueWatch, 'isThere' | 'awayForMs' | 'mayBeKept' | 'waitedFor'>,
+    private readonly queues: Pick<
+      QueueWatch,
+      'isThere' | 'awayForMs' | 'mayBeKept' | 'mayBeKeptElsewhere' | 'waitedFor'
+    >,
     private readonly ports: AskingWatchPorts,
   ) {}
 
@@ -78,10 +85,11 @@ export class AskingWatch {
     const life = this.#lives.get(server.name);
     if (life === undefined) return;
     if (!goesOn) {
-      // Perhaps its clock stands still as well, and what it granted ends later.
+      // Perhaps its clock stands still as well, and what it granted or found at its start ends later.
       for (const known of life.known.values()) {
         this.#hasReason(known, LEFT_ALONE_MS);
         if (known.holder !== undefined) known.holder.untilMs += slackMs;
+        known.refusedUntilMs += slackMs;
       }
       return;
     }
@@ -90,12 +98,13 @@ export class AskingWatch {
       // Those who want several names are passed while one is taken, and what is free is kept for them at times (L2).
       if (resource.includes('+')) continue;
       const known = this.#known(life, resourceKey('default', resource));
-      if (known.isShared || this.queues.mayBeKept(server, resource)) this.#hasReason(known);
+      if (this.queues.mayBeKeptElsewhere(server, resource)) this.#hasReason(known, RESERVED_MS);
+      else if (known.isShared || this.queues.mayBeKept(server, resource)) this.#hasReason(known);
       else if (known.calls > 0 || this.#isHeld(server, life, known)) this.#hasReason(known);
       // Its holder may have come and gone since the last look: the pause begins when it goes.
       else if (known.holder !== undefined)
         this.#hasReason(known, -this.queues.awayForMs(server, known.holder.sessionId));
-      const idleMs = nowMs - Math.max(known.reasonMs, sinceMs);
+      const idleMs = nowMs - Math.max(known.reasonMs, known.refusedUntilMs, sinceMs);
       if (idleMs <= LONGEST_PAUSE_MS + slackMs) continue;
       const what = `${server.name} has not asked for ${resource} for ${idleMs.toFixed()} ms`;
       this.ports.violated('L1', `${what}, though somebody who is there waits and nobody there holds it`, resource);
@@ -115,7 +124,13 @@ export class AskingWatch {
   #known({ known }: Life, resource: ResourceKey): Known {
     const found = known.get(resource);
     if (found !== undefined) return found;
-    const fresh: Known = { calls: 0, isShared: false, reasonMs: this.ports.nowMs(), holder: undefined };
+    const fresh: Known = {
+      calls: 0,
+      refusedUntilMs: 0,
+      isShared: false,
+      reasonMs: this.ports.nowMs(),
+      holder: undefined,
+    };
     known.set(resource, fresh);
     return fresh;
   }
@@ -140,7 +155,8 @@ export class AskingWatch {
         return;
       case 'held elsewhere':
         // The only server knows all there is to know.
-        if (!hasNeighbours) this.#hasReason(known, told.retryAfterMs);
+        if (!hasNeighbours)
+          known.refusedUntilMs = Math.max(known.refusedUntilMs, this.ports.nowMs() + told.retryAfterMs);
         return;
       case 'nothing':
         return;

@@ -82,7 +82,7 @@ export class History {
 
   constructor(
     private readonly scene: Scene,
-    private readonly beliefsMayMeet: BeliefsMayMeet = () => false,
+    readonly beliefsMayMeet: BeliefsMayMeet = () => false,
     { failureCodes, settleSlackMs = SETTLE_SLACK_MS, believed, waitingAlone = () => [] }: HistoryOptions = {},
   ) {
     const court: Court = {

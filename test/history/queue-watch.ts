@@ -115,6 +115,19 @@ export class QueueWatch {
     return false;
   }
 
+  /** Whether somebody at another server waits for this and other names at once: all servers keep it for that one at times. */
+  mayBeKeptElsewhere(server: WatchedServer, resource: string): boolean {
+    for (const [key, waits] of this.#sessions) {
+      if (key.startsWith(`${server.name} `)) continue;
+      for (const wanted of waits.values()) {
+        if (!wanted.includes('+')) continue;
+        const names = wanted.split('+').filter((name) => name !== SHARING);
+        if (names.length > 1 && names.includes(resource)) return true;
+      }
+    }
+    return false;
+  }
+
   /** The server has died, and knows nothing of anybody any more. */
   serverDied(server: string): void {
     this.queues.serverDied(server);

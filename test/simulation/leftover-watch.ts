@@ -49,6 +49,9 @@ export class LeftoverWatch {
   readonly #seen = new Map<ModelRedis, ReadonlyMap<string, number>>();
   /** By when whatever has to be told to a node is told. */
   readonly #tellableMs = new Map<ModelRedis, number>();
+  /** Calls about no lease of this server's that have no answer yet. Releases wait behind them, for a node deadline at most. */
+  readonly #questions = new Set<{ readonly sentMs: number }>();
+  readonly #deadlineMs: number;
   readonly #keys: LockKeys;
   readonly #graceMs: number;
   readonly #keptMs: number;
@@ -60,6 +63,7 @@ export class LeftoverWatch {
     this.#keys = new LockKeys(settings.keyTemplate);
     // No bid waits longer for its nodes, and none has more than two rounds.
     this.#graceMs = 2 * Math.min(settings.nodeDeadlineMs, settings.maxTtlMs / 10) + TOLD_MS;
+    this.#deadlineMs = settings.nodeDeadlineMs;
     this.#keptMs = 3 * settings.maxTtlMs;
   }
 
@@ -95,6 +99,13 @@ export class LeftoverWatch {
     }
   }
 
+  /** A question leaves for a node; the result is called with its answer. */
+  questioned(): () => void {
+    const question = { sentMs: this.ports.nowMs() };
+    this.#questions.add(question);
+    return () => void this.#questions.delete(question);
+  }
+
   /** What was sent to a node is lost with its connection. */
   lost(redis: ModelRedis): void {
     this.#waitFor(redis, TOLD_MS);
@@ -109,6 +120,10 @@ export class LeftoverWatch {
   answered(redis: ModelRedis, sentMs: number): void {
     if (sentMs <= (this.#tellableMs.get(redis) ?? Number.NEGATIVE_INFINITY)) return;
     const nowMs = this.ports.nowMs();
+    for (const question of this.#questions) {
+      const ageMs = nowMs - question.sentMs;
+      if (ageMs > TOLD_MS && ageMs <= this.#deadlineMs + TOLD_MS) return;
+    }
     const known = this.#seen.get(redis);
     let seen: Map<string, number> | undefined;
     for (const key of this.#locks) {

@@ -234,8 +234,8 @@ export class LockCaller {
       if (!isValid) return;
       if (answer.token !== had.grant.token || answer.slot !== had.slot) {
         const what = `${process.name} has ${resource} with ${had.grant.token}, and was told ${answer.token}`;
-        // Where clocks or memory have ended it too soon, asking again takes it anew.
-        if (stood) history.violated('S6', what, resource);
+        // Where clocks or memory have ended it too soon, also while the call was on its way, asking again takes it anew.
+        if (stood && !history.beliefsMayMeet(resource, 0)) history.violated('S6', what, resource);
         else history.over(had.grant, 'lost');
         return;
       }

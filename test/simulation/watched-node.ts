@@ -80,7 +80,9 @@ export class WatchedNode extends ModelNode {
     const putBack = repairs(batch) ? lockByLock(batch.entries) : undefined;
     for (const { key, value } of putBack ?? []) this.watches.putBack.set(valueAt(key, value), leftovers);
     this.#sending = putBack ?? bids;
+    const settled = batch.verb === 'introduce' || batch.verb === 'forget' ? leftovers.questioned() : undefined;
     super.batch(batch, (reply) => {
+      settled?.();
       if (bids.length === 0) answered(reply);
       else grants.hears(this.id, bids, votesLockByLock(batch.entries, votesOf(reply)), () => answered(reply));
       this.#heard(reply, sentMs);
