@@ -72,6 +72,20 @@ describe('client: tryAcquire', () => {
     expect((await pending)?.state).to.equal('held');
   });
 
+  it('asks it in time for a wait that is shorter than the advised delay', async () => {
+    const harness = await ClientHarness.connected();
+    const pending = harness.client.acquire('r', { waitMs: 100 });
+    await harness.clock.settle();
+    const old = harness.stream;
+    old.say(0, { $case: 'draining', value: { remainingMs: 10_000 } });
+    old.fail(old.last('acquire').id, { reason: 'DRAINING', message: 'the server is stopping', retryAfterMs: 250 });
+    harness.stream.ready();
+    harness.stream.opened();
+    await harness.clock.advance(50);
+    harness.stream.grantLast();
+    expect((await pending).state).to.equal('held');
+  });
+
   it('fails when no answer comes, and takes nothing back that comes later', async () => {
     const harness = await ClientHarness.connected();
     const rejection = rejectionOf(harness.client.tryAcquire('r'));

@@ -145,7 +145,9 @@ export class Acquisitions {
     }
     // Whoever does not wait is not kept by a store that is away, but outlives the change from one server to the next.
     const isMove = failure.reason === 'DRAINING';
-    this.#again(acquisition, delayMs * (1 + RETRY_JITTER * this.ctx.random.unit()), error, isMove);
+    // Another server is mostly there within milliseconds, and a short wait would be over before the advised delay.
+    const pauseMs = isMove ? Math.min(delayMs, FIRST_PAUSE_MS * 2 ** acquisition.refusals) : delayMs;
+    this.#again(acquisition, pauseMs * (1 + RETRY_JITTER * this.ctx.random.unit()), error, isMove);
   }
 
   /** What an Acquire says, in its first frame and in every resume. */
