@@ -52,6 +52,18 @@ describe('LockDesk', () => {
       expect(await answered(other.acquire('a', 'k1', { waitMs: 0, withinMs: 500 }))).not.to.equal('HELD');
     });
 
+    it('finds its own lock from behind others in line, also where both servers drew the same secret (S6)', async () => {
+      const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
+      clock = first.clock;
+      const [one, other] = [first, second].map(({ core }) => new AskedDesk(core, clock, { unit: () => 0.5 }));
+      if (one === undefined || other === undefined) throw new Error('nobody is there');
+      first.store.adopt = (_, told) => told(0, { kind: 'unknown', message: 'it was not heard' });
+      expect(await answered(one.acquire('a', 'k1'))).to.equal('STORE_UNAVAILABLE');
+      const [stored] = first.store.storedLeases();
+      (await second.client('before')).acquire('a', { waitMs: 60_000 });
+      expect(await answered(other.acquire('a', 'k1', { waitMs: 60_000 }))).to.equal(String(stored?.token));
+    });
+
     it('finds the one permit that is free, also if the store takes longer to answer than a refusal counts', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;

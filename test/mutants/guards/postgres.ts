@@ -22,9 +22,9 @@ export const POSTGRES_GUARDS: readonly Guard[] = [
     'l.hash is not distinct from',
   ]),
   {
-    id: 'postgres-insists',
+    id: 'postgres-busy-release',
     title: 'a release that meets a locked row is made again',
-    edits: [{ file: `${STORE}/verbs/release.ts`, original: 'insists: true', replacement: 'insists: false' }],
+    edits: [{ file: `${STORE}/verbs/release.ts`, original: 'busyPausesMs: LONG_RETRY_MS,', replacement: '' }],
     test: 'give back and hand on what another transaction has in hand for a moment (L1)',
   },
   {

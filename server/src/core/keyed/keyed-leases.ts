@@ -81,8 +81,10 @@ export class KeyedLeases implements KeyedLeasesApi {
       return;
     }
     const { hash, token } = seen;
-    // Granted or found here just now: the answer to that is on its way, or has come.
-    if (this.#request(keyed.sessionId)?.hash === hash) {
+    // Granted or found here just now: the answer to that is on its way, or has come. One that waits has only drawn the same secret
+    // as another server.
+    const request = this.#request(keyed.sessionId);
+    if (request?.hash === hash && request.state !== 'waiting') {
       const known = this.#known(keyed);
       done(known.kind === 'none' ? { kind: 'unknown', message: 'it is being asked' } : known);
       return;

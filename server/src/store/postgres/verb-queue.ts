@@ -7,8 +7,6 @@ import type { Caller, Verb } from './verb.js';
 const MAX_BATCH = 128;
 /** How often a bid is made that came late, or met a database whose clock was not where it should be. */
 const MAX_ATTEMPTS = 5;
-/** Before each further try at a row that another transaction has in hand: that is mostly a commit away from its end. */
-const BUSY_PAUSES_MS = [2, 5, 10, 25, 50, 100, 250, 500];
 
 interface Entry<Bid, Answer> {
   readonly bid: Bid;
@@ -99,13 +97,13 @@ export class VerbQueue<Bid, Answer> {
     const pause = this.ports.pause();
     if (hindrance === 'paused' && pause !== undefined) this.#fail(rest, pause);
     else if (hindrance !== undefined) this.#again(rest);
-    else if (this.verb.insists === true) this.#insist(rest);
+    else if (this.verb.busyPausesMs !== undefined) this.#retryBusy(rest);
     else for (const [index, { bid }] of entries.entries()) answers[index] ??= this.verb.busy(bid);
   }
 
-  #insist(entries: readonly Entry<Bid, Answer>[]): void {
+  #retryBusy(entries: readonly Entry<Bid, Answer>[]): void {
     for (const entry of entries) {
-      const pauseMs = BUSY_PAUSES_MS[entry.timesBusy];
+      const pauseMs = this.verb.busyPausesMs?.[entry.timesBusy];
       entry.timesBusy += 1;
       if (pauseMs === undefined) this.#answer([entry], [this.verb.busy(entry.bid)]);
       else this.ports.after(pauseMs, () => void this.#ready.push(entry));

@@ -24,8 +24,13 @@ export interface Verb<Bid, Answer> {
   answer(row: Row): Answer | ((bid: Bid) => Answer);
   /** Of a bid without a row: another transaction has its row in hand. */
   busy(bid: Bid): Answer;
-  /** Such a bid is made again for a while first: nobody else would, and its resource would stay taken for a whole time to live. */
-  readonly insists?: boolean;
+  /** Such a bid is made again after each of these pauses first: the other transaction is mostly a commit away from its end. */
+  readonly busyPausesMs?: readonly number[];
   /** Nothing is known of what became of it. */
   failed(message: string): Answer;
 }
+
+/** For bids that nobody else would repeat, whose resources would then stay taken for a whole time to live. */
+export const LONG_RETRY_MS = [2, 5, 10, 25, 50, 100, 250, 500];
+/** For extensions: all of a heartbeat are told together, and the next one asks again. */
+export const SHORT_RETRY_MS = [2, 5, 10, 25, 50];

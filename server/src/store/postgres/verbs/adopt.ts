@@ -3,7 +3,7 @@ import { granteeProblem, hashesProblem, resourcesProblem } from '../bid-limits.j
 import { claimed, resourceColumns } from '../claimed-resources.js';
 import { granteeColumns } from '../grantee-columns.js';
 import { callOf, plainArray, textArray } from '../sql-call.js';
-import type { Verb } from '../verb.js';
+import { LONG_RETRY_MS, type Verb } from '../verb.js';
 
 export const adoptVerb = (name: 'adopt' | 'adopt_shared' = 'adopt'): Verb<AdoptBid, AdoptAnswer> => ({
   resources: claimed,
@@ -30,6 +30,7 @@ export const adoptVerb = (name: 'adopt' | 'adopt_shared' = 'adopt'): Verb<AdoptB
   },
   answer: ([, outcome, token]) =>
     outcome === 'adopted' ? { kind: 'adopted', token: BigInt(token ?? 0) } : { kind: 'lost' },
+  busyPausesMs: LONG_RETRY_MS,
   busy: () => ({ kind: 'unknown', message: 'another server is changing the lease' }),
   failed: (message) => ({ kind: 'unknown', message }),
 });

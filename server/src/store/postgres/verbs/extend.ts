@@ -3,7 +3,7 @@ import { hashesProblem, resourcesProblem, ttlProblem } from '../bid-limits.js';
 import { resourceColumns } from '../claimed-resources.js';
 import { callForMany, inFull, plainArray, shortened } from '../sql-call.js';
 import { coverMs } from '../terms.js';
-import type { Verb } from '../verb.js';
+import { SHORT_RETRY_MS, type Verb } from '../verb.js';
 
 export const extendVerb = (name: 'extend' | 'extend_shared' = 'extend'): Verb<ExtendBid, ExtendAnswer> => ({
   resources: ({ resource }) => [resource],
@@ -26,6 +26,7 @@ export const extendVerb = (name: 'extend' | 'extend_shared' = 'extend'): Verb<Ex
     );
   },
   answer: ([, outcome]) => (outcome === 'renewed' ? 'renewed' : 'lost'),
+  busyPausesMs: SHORT_RETRY_MS,
   busy: () => 'unknown',
   failed: () => 'unknown',
 });

@@ -3,7 +3,7 @@ import { granteeProblem, hashesProblem, resourcesProblem } from '../bid-limits.j
 import { resourceColumns } from '../claimed-resources.js';
 import { granteeColumns } from '../grantee-columns.js';
 import { callOf, plainArray } from '../sql-call.js';
-import type { Verb } from '../verb.js';
+import { LONG_RETRY_MS, type Verb } from '../verb.js';
 
 export const handOffVerb: Verb<HandOffBid, HandOffAnswer> = {
   resources: ({ resource }) => [resource],
@@ -32,7 +32,7 @@ export const handOffVerb: Verb<HandOffBid, HandOffAnswer> = {
           wanted: wanted === 't',
         }
       : { kind: 'lost' },
-  insists: true,
+  busyPausesMs: LONG_RETRY_MS,
   busy: () => ({ kind: 'unavailable', message: 'another server is changing the lease' }),
   failed: (message) => ({ kind: 'unavailable', message }),
 };

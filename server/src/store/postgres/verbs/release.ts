@@ -3,7 +3,7 @@ import type { ReleaseAnswer, ReleaseBid } from '../../../core/ports.js';
 import { hashesProblem, resourcesProblem } from '../bid-limits.js';
 import { resourceColumns } from '../claimed-resources.js';
 import { callForMany, inFull, plainArray, shortened, textArray } from '../sql-call.js';
-import type { Verb } from '../verb.js';
+import { LONG_RETRY_MS, type Verb } from '../verb.js';
 
 /** `wanted` hears what was released while clients of other servers wait for it. */
 export const releaseVerb = (
@@ -38,7 +38,7 @@ export const releaseVerb = (
       return answer;
     };
   },
-  insists: true,
+  busyPausesMs: LONG_RETRY_MS,
   busy: () => 'unknown',
   failed: () => 'unknown',
 });
