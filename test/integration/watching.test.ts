@@ -2,9 +2,8 @@ import { type Client, connect, type NameHolder } from '@holdfast/client';
 import { expect } from 'chai';
 import { News } from '../../client/src/cli/news.js';
 import { runHoldfast, startHoldfast } from '../support/holdfast-command.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
-import { canGrant, ServerCluster } from '../support/server-cluster.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
+import { type Servers, TWO_SERVERS } from '../support/two-servers.js';
 
 /** What the next step of a watch tells. */
 async function next<T>(states: AsyncGenerator<T, void, void>): Promise<T> {
@@ -86,28 +85,7 @@ describe('watching', function () {
   });
 });
 
-/** Two servers, and what they share. */
-interface Servers {
-  readonly addresses: readonly string[];
-  server(number: number): ServerProcess;
-  stop(): Promise<unknown>;
-}
-
-async function onPostgres(): Promise<Servers> {
-  const database = await (await sharedPostgres()).newDatabase();
-  const args = ['--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
-  const servers = await Promise.all([startServer({ args }), startServer({ args })]);
-  await Promise.all(servers.map((server) => canGrant(server)));
-  return {
-    addresses: servers.map(({ address }) => address),
-    server: (number) => servers[number - 1] as ServerProcess,
-    stop: () => Promise.all(servers.map((server) => server.kill())).then(() => database.stop()),
-  };
-}
-
-const STORES = { 'Redis nodes': () => ServerCluster.start(2), PostgreSQL: onPostgres };
-
-for (const [store, start] of Object.entries(STORES)) {
+for (const [store, start] of Object.entries(TWO_SERVERS)) {
   describe(`watching from another server on ${store}`, function () {
     this.timeout(60_000);
     let servers: Servers;

@@ -319,3 +319,65 @@ async function bidBegins({ clock, store }: CoreRig): Promise<void> {
   while (!begun) await clock.advance(1);
   store.acquire = acquire;
 }
+
+describe('core: a grant that its client has not heard of before it moved', () => {
+  const WAITS = { waitMs: 60_000 };
+  const PERMIT = { permit: { of: 1, slot: undefined } };
+
+  async function begin() {
+    const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
+    const [mover, waiter] = [await first.client('mover'), await first.client('waiter')];
+    waiter.moveTo(second, []);
+    const move = (requestId: number, asked: object): void => {
+      const again = request('r', { ...WAITS, ...asked, hash: hash('h2'), earlierHashes: [hash('h1')] });
+      mover.moveTo(second, [{ claim: 'open', requestId, request: again }]);
+    };
+    return { clock: first.clock, first, move, mover, waiter };
+  }
+
+  for (const [what, asked, wanted] of [
+    ['a lock', {}, {}],
+    ['a shared lock', { isShared: true }, {}],
+    ['several names', { names: ['q', 'r'] }, {}],
+    ['a permit', PERMIT, PERMIT],
+    ['a wait that ends meanwhile', { waitMs: 10 }, {}],
+  ] as const) {
+    it(`is not waited out by those who are before it in line: ${what} (L1)`, async () => {
+      const { clock, move, mover, waiter } = await begin();
+      const id = mover.acquire('r', { ...WAITS, ...asked, hash: hash('h1') });
+      await clock.settle();
+      waiter.acquire('r', { ...WAITS, ...wanted });
+      await clock.advance(20);
+      expect(waiter.all('granted')).to.have.length(0);
+      move(id, asked);
+      await clock.advance(250);
+      expect(waiter.all('granted')).to.have.length(1);
+    });
+  }
+
+  it('is not waited out where the server that was left makes it later (L1)', async () => {
+    const { clock, first, move, mover, waiter } = await begin();
+    const holder = await first.client('holder');
+    const held = holder.acquire('r');
+    const id = mover.acquire('r', { ...WAITS, hash: hash('h1') });
+    await clock.settle();
+    waiter.acquire('r', WAITS);
+    move(id, {});
+    await clock.advance(500);
+    expect(waiter.all('granted')).to.have.length(0);
+    holder.release(held);
+    await clock.advance(500);
+    expect(waiter.all('granted')).to.have.length(1);
+  });
+
+  it('stays with a request that was first in line, and has taken it over (S1)', async () => {
+    const { clock, first, move, mover, waiter } = await begin();
+    const id = mover.acquire('r', { ...WAITS, hash: hash('h1') });
+    await clock.settle();
+    const [token] = mover.answer('granted', id).tokens;
+    move(id, {});
+    waiter.acquire('r', WAITS);
+    await clock.advance(2_000);
+    expect([...first.store.storedLeases()][0]).to.include({ hash: hash('h2'), token });
+  });
+});

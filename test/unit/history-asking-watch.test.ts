@@ -34,10 +34,11 @@ class AskedByHand {
   constructor(neighbours: boolean) {
     this.#store = new ModelStore(this.#clock);
     if (neighbours) new ModelStore(this.#clock, this.#store);
-    const queues: Pick<QueueWatch, 'isThere' | 'awayForMs' | 'mayBeKept' | 'waitedFor'> = {
+    const queues: Pick<QueueWatch, 'isThere' | 'awayForMs' | 'mayBeKept' | 'mayBeKeptElsewhere' | 'waitedFor'> = {
       isThere: () => this.holderIsThere,
       awayForMs: () => this.holderAwayForMs,
       mayBeKept: () => this.mayBeKept,
+      mayBeKeptElsewhere: () => false,
       waitedFor: () => [{ resource: 'r', sinceMs: 0 }],
     };
     this.#watch = new AskingWatch(queues, {

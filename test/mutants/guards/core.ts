@@ -47,6 +47,19 @@ export const CORE_GUARDS: readonly Guard[] = [
     unseen: 'no checker minds that a short wait for several names is in vain',
   },
   {
+    id: 'orphaned-grants',
+    title: 'a grant whose client moved before it heard of it is not waited out',
+    edits: [
+      {
+        file: 'server/src/core/sessions/resumption.ts',
+        original: 'this.#moved.stillOpen(account.session, entry);',
+        replacement: '',
+      },
+    ],
+    test: 'is not waited out by those who are before it in line: a lock (L1)',
+    unseen: 'its leases run out about as soon',
+  },
+  {
     id: 'anchor-before-call',
     title: 'an anchor was received before the store was called',
     edits: [

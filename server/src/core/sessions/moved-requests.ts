@@ -6,26 +6,34 @@ import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest } from '../leases/lease-request.js';
 import { type ResourceKey, slotKey } from '../names.js';
 import { givenUpText } from './given-up-permits.js';
+import { MOST_RELEASED, OrphanedGrants } from './orphaned-grants.js';
 import type { ResumeAccount } from './resume-account.js';
 import type { Session } from './session.js';
 
 type HeldEntry = Extract<ResumeEntry, { claim: 'held' }>;
 type GivenUpEntry = Extract<ResumeEntry, { claim: 'given_up' }>;
 
-/** Of more permits those alone are released that are granted first: many clients may come back at once. */
-const MOST_RELEASED = 32;
-
 /**
  * Requests of a session that has been elsewhere. What is known of them here may be from before: they may have been granted,
  * extended and adopted by another server since. The client's word is newer, and the store decides.
  */
 export class MovedRequests {
+  readonly #orphans: OrphanedGrants;
+
   constructor(
     private readonly ctx: CoreContext,
     private readonly scheduler: Scheduler,
     private readonly leaseEnds: LeaseEnds,
     private readonly requests: RequestFactory,
-  ) {}
+  ) {
+    this.#orphans = new OrphanedGrants(ctx, (key) => scheduler.freedAt(key));
+  }
+
+  /** The client has heard of no grant, and another server may have made one. */
+  stillOpen(session: Session, { requestId }: ResumeEntry): void {
+    const request = session.requests.get(requestId);
+    if (request !== undefined && this.#mayHaveMoved) this.#orphans.listedOpen(request);
+  }
 
   /** The client holds a lease of which less is known here: what is known is forgotten. */
   forgetOutdated(session: Session, { requestId }: HeldEntry): void {

@@ -96,6 +96,7 @@ export class Resumption {
         return;
       case 'open':
         this.#takeOpen(account, entry);
+        this.#moved.stillOpen(account.session, entry);
         return;
       case 'given_up':
         this.#moved.giveUp(account, entry);
