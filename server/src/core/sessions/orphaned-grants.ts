@@ -6,8 +6,10 @@ import { Deadline } from '../structures/timer-queue.js';
 
 /** By then a request that is first in line has found its grant, and taken it over with its token. */
 const FIRST_PAUSE_MS = 100;
-/** The pause is doubled up to this: a server that was left may go on granting until it notices. */
-const LAST_PAUSE_MS = 12_800;
+/** The pause is doubled up to this … */
+const LONGEST_PAUSE_MS = 800;
+/** … for so long: a server that was left may go on granting until it notices. */
+const SWEPT_FOR_MS = 15_000;
 /** In one entry of a store call. */
 const MOST_HASHES = 256;
 /** Of more permits those alone are released that are granted first: many clients may come back at once. */
@@ -17,7 +19,8 @@ interface Sweep {
   /** The secrets that each request's client has replaced without having heard of a grant. */
   readonly replaced: Map<LeaseRequest, readonly Hash[]>;
   readonly due: Deadline<ResourceKey>;
-  pauseMs: number;
+  /** When the last of them came. */
+  sinceMs: number;
 }
 
 /**
@@ -41,7 +44,7 @@ export class OrphanedGrants {
     for (const { resource } of request.places) {
       const sweep = this.#sweepOf(resource.key);
       sweep.replaced.set(request, hashes);
-      sweep.pauseMs = FIRST_PAUSE_MS;
+      sweep.sinceMs = this.ctx.nowMs();
       if (sweep.due.index < 0 || sweep.due.atMs > soonMs) this.ctx.timers.set(sweep.due, soonMs);
     }
   }
@@ -49,7 +52,7 @@ export class OrphanedGrants {
   #sweepOf(key: ResourceKey): Sweep {
     const known = this.#sweeps.get(key);
     if (known !== undefined) return known;
-    const sweep: Sweep = { replaced: new Map(), due: new Deadline(key, () => this.#run(key, sweep)), pauseMs: 0 };
+    const sweep: Sweep = { replaced: new Map(), due: new Deadline(key, () => this.#run(key, sweep)), sinceMs: 0 };
     this.#sweeps.set(key, sweep);
     return sweep;
   }
@@ -69,9 +72,10 @@ export class OrphanedGrants {
     const records = permits === 0 ? [key] : Array.from({ length: permits }, (_, slot) => slotKey(key, slot));
     for (const record of records) this.#release(record, alone, false);
     this.#release(key, shared, true);
-    sweep.pauseMs *= 2;
-    if (sweep.replaced.size === 0 || sweep.pauseMs > LAST_PAUSE_MS) this.#sweeps.delete(key);
-    else this.ctx.timers.set(sweep.due, this.ctx.nowMs() + sweep.pauseMs);
+    const nowMs = this.ctx.nowMs();
+    const sweptMs = nowMs - sweep.sinceMs;
+    if (sweep.replaced.size === 0 || sweptMs > SWEPT_FOR_MS) this.#sweeps.delete(key);
+    else this.ctx.timers.set(sweep.due, nowMs + Math.min(FIRST_PAUSE_MS + sweptMs, LONGEST_PAUSE_MS));
   }
 
   #release(resource: ResourceKey, all: readonly Hash[], isShared: boolean): void {
