@@ -98,6 +98,7 @@ export class LockDesks {
         return (port: Parameters<ServerCoreApi['connect']>[0]) => {
           let id: SessionId | undefined;
           const handler = core.connect({
+            listensUntilMs: port.listensUntilMs,
             send: (frame: ServerFrame) => {
               const untilMs = id === undefined ? undefined : listening.get(id);
               if (frame.kind === 'granted' && untilMs !== undefined && process.nowMs() > untilMs + GRANT_SLACK_MS) {

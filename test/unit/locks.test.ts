@@ -64,6 +64,31 @@ describe('LockDesk', () => {
       expect(await answered(other.acquire('a', 'k1', { waitMs: 60_000 }))).to.equal(String(stored?.token));
     });
 
+    it('counts a caller’s deadline from its call, also where a slow store is asked for an earlier lock first', async () => {
+      const [first = new CoreRig()] = CoreRig.several(2);
+      clock = first.clock;
+      const desk = new AskedDesk(first.core, clock, { unit: () => 0.5 });
+      await answered(desk.acquire('a', 'k1'));
+      const [stored] = first.store.storedLeases();
+      if (stored === undefined) throw new Error('nothing is stored');
+      first.store.release([{ ...stored, hashes: [stored.hash] }], () => undefined);
+      first.store.answerDelayMs = () => 300;
+      expect(await answered(desk.acquire('a', 'k1', { waitMs: 5_000, withinMs: 500 }))).to.equal('ASK_AGAIN');
+      await clock.advance(1_000);
+      expect([...first.store.storedLeases()]).to.deep.equal([]);
+    });
+
+    it('grants nothing after a caller’s deadline, also before its timer has fired, as after a stall', async () => {
+      const [first = new CoreRig()] = CoreRig.several(2);
+      clock = first.clock;
+      const late = { nowMs: () => clock.nowMs(), after: (ms: number, fire: () => void) => clock.after(ms + 300, fire) };
+      const desk = new AskedDesk(first.core, late as VirtualClock, { unit: () => 0.5 });
+      first.store.answerDelayMs = () => 300;
+      expect(await answered(desk.acquire('a', 'k1', { waitMs: 5_000, withinMs: 200 }))).to.equal('ASK_AGAIN');
+      await clock.advance(1_000);
+      expect([...first.store.storedLeases()]).to.deep.equal([]);
+    });
+
     it('finds the one permit that is free, also if the store takes longer to answer than a refusal counts', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;

@@ -11,6 +11,8 @@ import type { WatchesApi } from './watching/watches.js';
 
 /** A live stream, as the core sees it: somewhere to send. Implemented by the rpc room and by the simulator. */
 export interface StreamPort {
+  /** The deadline of a single call, by this server's monotonic clock: after a stall its stream may not have ended yet. */
+  readonly listensUntilMs?: number | undefined;
   /** Queues a frame; frames of one turn leave in one message. */
   send(frame: ServerFrame): void;
   /** Ends the stream after what was sent: with OK, or with an error status. No call to `closed` follows. */

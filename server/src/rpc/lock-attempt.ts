@@ -58,13 +58,15 @@ export class LockAttempt {
     private readonly terms: Pick<FoundLease, 'clientName' | 'ttlMs' | 'value'>,
     frames: readonly ClientFrame[],
     receivedAtMs: number,
+    private readonly listening: Listening,
   ) {
     this.#mostMs = (terms.ttlMs ?? core.settings.limits.defaultTtlMs) * WAIT_SHARE;
-    this.#exchange = new LockExchange<Between>(core, frames, receivedAtMs);
+    this.#exchange = new LockExchange<Between>(core, frames, receivedAtMs, receivedAtMs + listening.withinMs);
   }
 
   /** Waits for as long as its caller is to wait in one call. */
-  async outcome({ onGone, withinMs }: Listening): Promise<AttemptOutcome> {
+  async outcome(): Promise<AttemptOutcome> {
+    const { onGone, withinMs } = this.listening;
     onGone(this.#interrupt);
     const opened = this.#heard(await this.#exchange.next());
     const timer = this.clock.after(Math.min(this.#mostMs, withinMs), this.#interrupt);

@@ -61,6 +61,7 @@ export class LockDesk {
 
   acquire(lock: Lock, terms: LockTerms, listening: Listening): Promise<Outcome<Kept>> {
     if (this.core.keyed.isReleased(lock.sessionId)) return Promise.resolve({ failure: RELEASED });
+    const listensUntilMs = this.clock.nowMs() + listening.withinMs;
     return together(this.#acquiring, lock, async () => {
       const recalled = await new Promise<Found>((resolve) => this.core.keyed.recall(lock, resolve));
       if (recalled.kind === 'unknown') return { failure: unavailable(recalled.message) };
@@ -68,7 +69,10 @@ export class LockDesk {
       const kept = recalled.kind === 'found' ? await this.#keep(lock, terms, recalled.lease) : undefined;
       // One that is over is taken anew.
       if (kept !== undefined && !('failure' in kept && kept.failure === LOST)) return kept;
-      return await this.#take(lock, terms, listening);
+      // The store may have taken some of the caller's time, or all of it.
+      const withinMs = listensUntilMs - this.clock.nowMs();
+      if (withinMs <= 0) return { failure: ASK_AGAIN };
+      return await this.#take(lock, terms, { ...listening, withinMs });
     });
   }
 
@@ -132,7 +136,7 @@ export class LockDesk {
     const taken = isShared ? passing[Math.floor(this.random.unit() * passing.length)] : hash;
     const request = this.#requestOf(lock, { ...terms, waitMs: Math.max(0, waitUntilMs - receivedAtMs) }, taken ?? hash);
     const frames = this.#frames(lock, terms, { claim: 'open', requestId: KEYED_REQUEST, request });
-    const outcome = await new LockAttempt(core, clock, lock, terms, frames, receivedAtMs).outcome(listening);
+    const outcome = await new LockAttempt(core, clock, lock, terms, frames, receivedAtMs, listening).outcome();
     if (outcome.kind === 'waits') {
       this.#waitsOn(sessionId, waitUntilMs);
       return { failure: ASK_AGAIN };

@@ -12,7 +12,12 @@ export class LockExchange<Other = never> implements StreamPort {
   #wake: (() => void) | undefined;
   #isOver = false;
 
-  constructor(core: Pick<ServerCoreApi, 'connect'>, frames: readonly ClientFrame[], receivedAtMs: number) {
+  constructor(
+    core: Pick<ServerCoreApi, 'connect'>,
+    frames: readonly ClientFrame[],
+    receivedAtMs: number,
+    readonly listensUntilMs?: number,
+  ) {
     this.#handler = core.connect(this);
     this.#handler.receive(frames, receivedAtMs);
   }

@@ -24,7 +24,7 @@ import type { Outcome as CallOutcome, Kept, LockDesk } from './lock-desk.js';
 import { checkKey, type Lock, lockOf } from './lock-key.js';
 import type { ReportDefect } from './rpc-settings.js';
 
-type Call = Pick<ServerUnaryCall<Buffer, unknown>, 'getPeer' | 'getDeadline' | 'once'>;
+type Call = Pick<ServerUnaryCall<Buffer, unknown>, 'getPeer' | 'getDeadline' | 'once' | 'cancelled'>;
 
 interface Times {
   readonly ttlMs?: number | undefined;
@@ -97,7 +97,7 @@ export function lockService(
     if (failure !== undefined) return { failure };
     const listening = {
       withinMs: Math.max(1, (deadlineOf(call) - clock.wallMs()) * (1 - RETURN_SHARE)),
-      onGone: (tell: () => void) => void call.once('cancelled', tell),
+      onGone: (tell: () => void) => (call.cancelled ? tell() : void call.once('cancelled', tell)),
     };
     const kept = await desk.acquire(lock, { ...times, clientName, identity }, listening);
     if ('failure' in kept) return kept;

@@ -15,8 +15,10 @@ export class Grants {
    */
   worthTelling(request: LeaseRequest, attachment: Attachment, anchor: Anchor, calledAtMs: number): Told | undefined {
     if (request.session.attachment !== attachment) return undefined;
+    const nowMs = this.ctx.nowMs();
+    if (nowMs > (attachment.port.listensUntilMs ?? nowMs)) return undefined;
     const told = anchoredValidity(this.ctx.settings, anchor, calledAtMs, request.durationFrom(calledAtMs));
-    const leftMs = told.deadlines.toldMs - this.ctx.nowMs();
+    const leftMs = told.deadlines.toldMs - nowMs;
     return leftMs >= minimumValidity(this.ctx.settings, request.durationFrom(calledAtMs)) ? told : undefined;
   }
 

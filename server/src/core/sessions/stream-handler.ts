@@ -41,6 +41,7 @@ export class CoreStreamHandler implements StreamHandler {
     this.#parts = parts;
     this.#onEnded = onEnded;
     this.#port = {
+      listensUntilMs: port.listensUntilMs,
       send: (frame) => port.send(frame),
       end: (failure) => {
         port.end(failure);
