@@ -59,7 +59,15 @@ export const NO_HELD: Control = {
 /** A node that has forgotten votes at once. */
 export const NO_QUARANTINE: Control = {
   without: 'the quarantine',
-  edits: guard('quarantine-wait'),
+  edits: [
+    ...guard('quarantine-wait'),
+    // Where most memories are lost, all nodes wait together.
+    {
+      file: 'server/src/store/redlock/coordinator/members/founding.ts',
+      original: ' + quarantineMs({ ...settings, windowMs }, greatestTtlMs);',
+      replacement: ';',
+    },
+  ],
   breaks: TWO_BELIEVE,
 };
 

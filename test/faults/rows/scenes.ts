@@ -100,7 +100,7 @@ export async function heldEverywhere(cell: Cell, name: string): Promise<void> {
   });
 }
 
-/** A lease on nodes 1, 2 and 3 alone; then something befalls node 3, and a server asks that reaches 3, 4 and 5. */
+/** A lease on nodes 1, 2 and 3 alone; then something befalls node 3, and a server asks that reaches 4 and 5 as well. */
 export async function heldByThree(stage: Stage, more: Partial<Plan>, befalls: (cell: Cell) => Promise<unknown>) {
   const apart = (server: number): readonly number[] => (server === 1 ? [4, 5] : []);
   const cell = await stage.cell({ nodes: 5, servers: 2, clients: 2, maxTtlMs: LONG_TTL_MS, apart, ...more });

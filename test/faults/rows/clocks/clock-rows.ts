@@ -45,8 +45,7 @@ const A12: PlayedRow = {
 
 const E1: PlayedRow = {
   id: 'E1',
-  title:
-    'the clock of a node leaps 60 s ahead under a lease on it and two others; another server reaches it and the rest',
+  title: 'the clock of a node leaps 60 s ahead under a lease on it and two others; another server reaches all nodes',
   kind: 'played',
   control: {
     without: 'the watch of the nodes’ clocks, and the nodes’ window',
@@ -57,7 +56,7 @@ const E1: PlayedRow = {
     const clock = clocks(stage, 3);
     const { afterMs } = await heldByThree(stage, { redisEnv: clock.envOf }, async (cell) => {
       clock.shiftBy(MINUTE_MS);
-      const words = await cell.client(2).refusal(R, LONG_TTL_MS, LONG_TTL_MS);
+      const words = await cell.client(2).refusal(R, LONG_TTL_MS, LONG_TTL_MS / 2);
       stage.check('I3', 'granted by a node whose clock had leapt', words !== undefined);
       clock.shiftBy(0);
     });

@@ -29,7 +29,7 @@ const C6: PlayedRow = {
     breaks: TWO_BELIEVE,
   },
   play: async (stage) => {
-    const { cell, afterMs } = await heldByThree(stage, {}, async (before) => {
+    const { afterMs } = await heldByThree(stage, {}, async (before) => {
       await before.redis(3).restart({ empty: true });
       await eventually(PATIENCE_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
       if (stage.control !== undefined) return seatByHand(before.redises, 'default', 'redis-3');
@@ -37,7 +37,7 @@ const C6: PlayedRow = {
       const { code, stderr } = await runHoldfast(order, { server: before.server(2).address });
       stage.check('C6', `the reset said ${stderr}`, code === 0);
     });
-    stage.check('S1', `granted ${seconds(afterMs)} after the restart`, afterMs >= cell.quarantineMs);
+    stage.check('S1', `granted ${seconds(afterMs)} after the restart`, afterMs >= LONG_TTL_MS);
     return (figures) => `next grant ${seconds(afterMs)} after the restart; ${measured(figures)}`;
   },
 };

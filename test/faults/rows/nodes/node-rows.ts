@@ -29,7 +29,7 @@ const C1: PlayedRow = {
 
 const C2: PlayedRow = {
   id: 'C2',
-  title: 'three nodes of five killed; one comes back empty',
+  title: 'three nodes of five killed; they come back empty',
   kind: 'played',
   control: { ...NO_MAJORITY, breaks: /^I10 at .* when nothing could be certain/ },
   play: async (stage) => {
@@ -46,12 +46,13 @@ const C2: PlayedRow = {
     stage.check('I4', 'the holder may write without a majority', !(await holder.mayWrite(R)));
     stage.faultEnds('three nodes are gone', [R], cell.quarantineMs + PATIENCE_MS);
     const backMs = performance.now();
-    await cell.redis(3).restart({ empty: true });
+    // Most memories are lost, so the cluster begins anew, which takes all its nodes.
+    await Promise.all([1, 3, 5].map((number) => cell.redis(number).restart({ empty: true })));
     await granted(cell, 2, R, cell.quarantineMs + PATIENCE_MS);
     const tookMs = performance.now() - backMs;
     stage.check('S1', 'granted before the quarantine was over', tookMs >= cell.quarantineMs);
     await other.release(R);
-    return (figures) => `granted again ${seconds(tookMs)} after one was back; ${measured(figures)}`;
+    return (figures) => `granted again ${seconds(tookMs)} after they were back; ${measured(figures)}`;
   },
 };
 

@@ -110,7 +110,7 @@ const C14: PlayedRow = {
   id: 'C14',
   title:
     'a node becomes a replica of an empty Redis, under a lease on it and two others, and then a primary again; ' +
-    'another server reaches it and the other two',
+    'another server reaches all nodes',
   kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
@@ -118,11 +118,13 @@ const C14: PlayedRow = {
     let promotedUs = 0;
     const primary = await startRedis({ directives: COPIES_AT_ONCE });
     try {
-      const { cell, afterMs, befellUs } = await heldByThree(stage, {}, async (cell) => {
+      const { afterMs, befellUs } = await heldByThree(stage, {}, async (cell) => {
         const { client } = cell.redis(3);
         const startMs = performance.now();
         await client.replicaof('127.0.0.1', primary.port);
-        await refusedAs(stage, cell, /redis-3 is a replica/);
+        await stage.soon('I10', 'the node out, as a replica', PATIENCE_MS, async () =>
+          cell.server(2).logs.some(({ event, cause }) => event === 'node_down' && /is a replica/.test(String(cause))),
+        );
         outMs = performance.now() - startMs;
         await eventually(PATIENCE_MS, 'the copy', async () =>
           /^master_link_status:up/m.test(await client.info('replication')) ? true : undefined,
@@ -132,7 +134,7 @@ const C14: PlayedRow = {
         promotedUs = nowUs();
       });
       const waitedMs = afterMs - (promotedUs - befellUs) / 1_000;
-      stage.check('S1', 'granted before the quarantine was over', waitedMs >= cell.quarantineMs);
+      stage.check('S1', 'granted before the forgotten lease was over', afterMs >= LONG_TTL_MS);
       return (figures) =>
         `out after ${seconds(outMs)}, next grant ${seconds(waitedMs)} after it was a primary again; ${measured(figures)}`;
     } finally {
@@ -232,8 +234,7 @@ const C18: PlayedRow = {
       {
         file: 'server/src/store/redlock/coordinator/members/member.ts',
         original: '  down(fault: NodeFault): void {\n',
-        replacement:
-          "  down(fault: NodeFault): void {\n    if (fault.kind === 'unverified') this.admission.distrust();\n",
+        replacement: "  down(fault: NodeFault): void {\n    if (fault.kind === 'unverified') this.distrust();\n",
       },
     ],
     breaks: /^C18: [1-5] nodes had to wait/,

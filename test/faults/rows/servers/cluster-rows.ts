@@ -124,7 +124,7 @@ function quarrels(cell: Cell): readonly (readonly [what: string, args: readonly 
   ];
 }
 
-const SAYS_WHY = / the cluster has .*: start this server as the others are, or order/;
+const SAYS_WHY = / the cluster has .*: (start this server as the others are|have it name them), or order/;
 
 const B9: PlayedRow = {
   id: 'B9',

@@ -142,21 +142,23 @@ const B6: PlayedRow = {
   id: 'B6',
   title: 'both servers are killed while they time the quarantine of a node, and started again',
   kind: 'played',
-  control: { ...NO_QUARANTINE, breaks: /^S1: what the killed servers had waited/ },
+  control: { ...NO_QUARANTINE, breaks: /^S1: it votes while the lease/ },
   play: async (stage) => {
     // A quarantine longer than a server takes to start.
-    const cell = await stage.cell({ ...SMALL, maxTtlMs: 12_000 });
+    const longestMs = 12_000;
+    const cell = await stage.cell({ ...SMALL, maxTtlMs: longestMs });
     const client = cell.client(1);
     await client.connect(cell.server(1).address);
-    const first = await client.acquire(R, TTL_MS, PATIENCE_MS);
+    const askedMs = performance.now();
+    const first = await client.acquire(R, longestMs, PATIENCE_MS);
     await cell.redis(3).restart({ empty: true });
-    await reached(nowUs() + cell.quarantineMs * 500);
+    await reached(nowUs() + longestMs * 250);
     await Promise.all(cell.servers.map((server) => server.kill()));
     const startMs = performance.now();
     await Promise.all([cell.succeed(1), cell.succeed(2)]);
     await cell.admitted(3, cell.quarantineMs + PATIENCE_MS);
     const waitedMs = performance.now() - startMs;
-    stage.check('S1', 'what the killed servers had waited was counted', waitedMs >= cell.quarantineMs);
+    stage.check('S1', 'it votes while the lease it forgot could stand', performance.now() - askedMs >= longestMs);
     const next = await client.acquire('after', TTL_MS, PATIENCE_MS);
     stage.check('I1', 'the token does not rise', BigInt(next.token) > BigInt(first.token));
     return (figures) => `the node votes ${seconds(waitedMs)} after their start; ${measured(figures)}`;
