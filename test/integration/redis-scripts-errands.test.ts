@@ -66,6 +66,15 @@ describe('the bookkeeping of a Redis node', () => {
     expect(tagOf((await look('six')).standing.bearing)).to.equal(memoryTag('five', facts));
   });
 
+  it('renews a seat that has lapsed with nobody there, unless the server has yet to check the clock', async () => {
+    const { bearing } = (await look('one')).standing;
+    await redis.client.del(bookkeeping('seat'));
+    await redis.client.set(bookkeeping('memory'), `1 ${bearing}`);
+    expect((await look('two', { leavesLapsed: true })).standing.bearing).to.equal('');
+    expect(await redis.client.exists(bookkeeping('seat'))).to.equal(0);
+    expect((await look('three')).standing.bearing).to.equal(bearing);
+  });
+
   it('tells the longest time to live of servers, what their predecessors left, and whom other servers see', async () => {
     await look('one', { server: 's2', sees: ['a', 'b'], maxTtlMs: 90_000 });
     const { outcome } = await look('two', { sees: ['a'] });

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { MembershipRig } from '../support/redlock/membership-rig.js';
+import { BOOKKEEPING } from '../support/redlock/script-context.js';
 
 describe('a cluster of nodes', () => {
   it('begins when no lease can be left that its nodes may have forgotten', async () => {
@@ -12,6 +13,24 @@ describe('a cluster of nodes', () => {
     expect(server.membership.obstacle()).to.equal(undefined);
     expect(server.count('node_quarantined')).to.equal(5);
     expect(server.count('node_admitted')).to.equal(5);
+  });
+
+  it('gives a node whose clock leaps beyond its seat no vote back while the verdict on that is open (S1)', async () => {
+    for (let phaseMs = 0; phaseMs < 2_000; phaseMs += 50) {
+      const rig = new MembershipRig();
+      const server = await rig.ready();
+      await rig.world.advance(phaseMs);
+      server.holdLeases();
+      await rig.world.advance(100);
+      // Without these two it takes a second to tell whose clock has moved, in which other servers go by the node's word.
+      for (const node of server.nodes.slice(3)) node.cut('both');
+      const redis = rig.redis(2);
+      const seat = redis.keys.get(BOOKKEEPING.bearing);
+      redis.stepClock(2 * rig.settings.admissionMs);
+      await rig.world.advance(300);
+      redis.stepClock(-2 * rig.settings.admissionMs);
+      expect(redis.keys.get(BOOKKEEPING.bearing), `${phaseMs} ms after a look`).not.to.equal(seat);
+    }
   });
 
   it('begins with all its nodes, and says which are missing', async () => {

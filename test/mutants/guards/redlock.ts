@@ -65,6 +65,19 @@ export const REDLOCK_GUARDS: readonly Guard[] = [
     unseen: 'a quorum has the new secret by then: another node has to forget before the lease is lost',
   },
   {
+    id: 'lapsed-seat',
+    title: 'a seat that a leap of its node’s clock has ended is not renewed',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/member-memory.ts',
+        original: 'isClockSuspect || Boolean(this.#bearing)',
+        replacement: 'false',
+      },
+    ],
+    test: 'gives a node whose clock leaps beyond its seat no vote back while the verdict on that is open (S1)',
+    unseen: 'its checkers allow two believers after a clock has leapt',
+  },
+  {
     id: 'clock-moved',
     title: 'a node whose clock has moved loses its vote',
     edits: [

@@ -64,18 +64,30 @@ function bear({ clockUs, keys, settings }: ScriptContext, record: string, tag: M
   keys.set(BOOKKEEPING.memory, `${clockUs} ${record} ${tag}`);
 }
 
-/** What has ended by itself, because nobody has been here for so long, is what it was. */
-function revive(ctx: ScriptContext): void {
+/** What has ended by itself, because nobody has been here for so long. */
+function lapsedBearing(ctx: ScriptContext): string | undefined {
   const [, vouchedUs, bearing] = /^(\d+) (.*)$/s.exec(ctx.keys.get(BOOKKEEPING.memory) ?? '') ?? [];
-  if (bearingOf(ctx) !== '' || bearing === undefined) return;
-  if (ctx.clockUs >= Number(vouchedUs) + ctx.settings.admissionMs * 1_000) ctx.keys.set(BOOKKEEPING.bearing, bearing);
+  if (bearingOf(ctx) !== '' || bearing === undefined) return undefined;
+  return ctx.clockUs >= Number(vouchedUs) + ctx.settings.admissionMs * 1_000 ? bearing : undefined;
 }
+
+const NOTHING_FOUND: NodeLook = {
+  kind: 'look',
+  record: undefined,
+  standsMs: 0,
+  greatestTtlMs: 0,
+  earlier: { configuration: undefined, admission: 'none' },
+  seenByOthers: [],
+  otherDatabase: undefined,
+};
 
 const promotionOf = (tag: MemoryTag): string => tag.split('/')[1] ?? '';
 
 function look(ctx: ScriptContext, errand: Extract<NodeErrand, { kind: 'look' }>): NodeLook {
   const { keys } = ctx;
-  revive(ctx);
+  const lapsed = lapsedBearing(ctx);
+  if (lapsed !== undefined && errand.leavesLapsed === true) return NOTHING_FOUND;
+  if (lapsed !== undefined) keys.set(BOOKKEEPING.bearing, lapsed);
   const admission = keys.get(BOOKKEEPING.admission);
   const isVoter = admission === errand.earlierIdentity;
   let there = memoryHere(ctx);

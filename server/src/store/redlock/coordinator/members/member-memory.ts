@@ -100,14 +100,15 @@ export class MemberMemory {
 
   done(outcome: ErrandOutcome, standing: NodeStanding, receivedMs: number): void {
     if (outcome.kind === 'retag') this.#distrusted = false;
-    if (outcome.kind !== 'look') return;
+    // A look that has left a lapsed bearing alone has found nothing, and another one is due.
+    if (outcome.kind !== 'look' || standing.bearing === '') return;
     this.seen(standing, receivedMs);
     this.#look = outcome;
     this.#lookedMs = receivedMs;
   }
 
   /** What has to be asked before anything else. */
-  next(nowMs: number, terms: () => LookTerms): NodeErrand | undefined {
+  next(nowMs: number, terms: () => LookTerms, isClockSuspect: boolean): NodeErrand | undefined {
     const facts = this.#facts;
     if (facts === undefined) return undefined;
     if (this.#distrusted) return { kind: 'retag', tag: this.#newTag(facts) };
@@ -115,7 +116,9 @@ export class MemberMemory {
       this.#look === undefined || nowMs - this.#lookedMs >= this.#lookEveryMs || this.#lookedMs < this.#neededMs;
     if (!isDue || nowMs - this.#askedMs < LOOK_AGAIN_MS) return undefined;
     this.#askedMs = nowMs;
-    return { kind: 'look', tag: this.#newTag(facts), earlierIdentity: facts.earlierIdentity, ...terms() };
+    // A bearing is renewed only when an answer has shown that it lapsed, and that the node's clock is where it should be.
+    const leavesLapsed = isClockSuspect || Boolean(this.#bearing);
+    return { kind: 'look', tag: this.#newTag(facts), earlierIdentity: facts.earlierIdentity, leavesLapsed, ...terms() };
   }
 
   /** Unlike every other: what is forgotten must not be taken for what is there. */

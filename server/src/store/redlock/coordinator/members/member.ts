@@ -240,7 +240,8 @@ export class Member {
   }
 
   #next(nowMs: number, paceMs: number): NodeErrand | undefined {
-    const errand = this.memory.next(nowMs, () => this.ports.lookTerms()) ?? this.ports.recordFor(this);
+    const isSuspect = this.ports.watch.suspects(this.index);
+    const errand = this.memory.next(nowMs, () => this.ports.lookTerms(), isSuspect) ?? this.ports.recordFor(this);
     if (errand !== undefined) return errand;
     return this.#measure || nowMs - this.#askedMs >= paceMs ? { kind: 'pulse' } : undefined;
   }
@@ -261,7 +262,7 @@ export class Member {
   #take({ outcome, standing }: Extract<ErrandReply, { kind: 'done' }>, sentMs: number, receivedMs: number): void {
     this.memory.done(outcome, standing, receivedMs);
     this.ports.answered(this.index, standing, sentMs, receivedMs);
-    if (outcome.kind === 'look') this.ports.looked(this, receivedMs);
+    if (outcome === this.memory.look) this.ports.looked(this, receivedMs);
   }
 
   #fellSilent(): void {

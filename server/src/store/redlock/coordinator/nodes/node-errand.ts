@@ -16,6 +16,11 @@ export type NodeErrand =
       /** This server, and which nodes it has before it as the record has them. */
       readonly server: string;
       readonly sees: readonly NodeId[];
+      /**
+       * A bearing that has lapsed is not renewed, and the look finds nothing. By itself a node cannot tell whether nobody was there for so
+       * long, or its clock has leapt and ended its locks, too.
+       */
+      readonly leavesLapsed?: boolean;
     }
   /** The memory may have lost something: from now on it is another one. */
   | { readonly kind: 'retag'; readonly tag: MemoryTag }

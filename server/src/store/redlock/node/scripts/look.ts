@@ -18,7 +18,10 @@ local function promotionOf(text) return string.match(text, '^[^/]*/([^/]*)/') en
 -- It ended because nobody has been here for so long; where less time has passed, the clock has been ahead in between.
 if bearing == '' then
   local vouched, text = string.match(call('GET', MEMORY) or '', '^(%d+) (.*)$')
-  if vouched and clock >= tonumber(vouched) + tonumber(BEARING_PX) * 1000 then bearing = text end
+  if vouched and clock >= tonumber(vouched) + tonumber(BEARING_PX) * 1000 then
+    if ARGV[6] == '1' then return { ${standing('votes')}, '', '0', '0', '', 'none', '', '' } end
+    bearing = text
+  end
 end
 
 local admission = call('GET', ADM)
@@ -77,12 +80,13 @@ return {
   call('GET', CFG) or '', isVoter and 'voter' or admission and 'present' or 'none', table.concat(others, ' '), otherDatabase()
 }
 `,
-  args: ({ tag, earlierIdentity, maxTtlMs, server, sees }) => [
+  args: ({ tag, earlierIdentity, maxTtlMs, server, sees, leavesLapsed }) => [
     tag,
     String(Math.ceil(maxTtlMs)),
     earlierIdentity,
     server,
     sees.join(' '),
+    leavesLapsed === true ? '1' : '0',
   ],
   outcome(details) {
     return {
