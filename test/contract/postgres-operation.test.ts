@@ -83,7 +83,10 @@ describe('a database that comes and goes', function () {
       const names = Array.from({ length: 20 }, (_, at) => `${round} ${at}`);
       const tokens = await Promise.all(names.map((name) => on.granted(name, grantee(name, LONG))));
       // The death of one of its processes takes all others along, and what they had in memory.
+      const ended = new Promise((resolve) => database.client.once('end', resolve));
       process.kill(writer.pid, 'SIGKILL');
+      // A connection made before that would be taken along, too.
+      await ended;
       await eventually(PATIENCE_MS, 'a restart', () =>
         database.reconnect().then(
           () => true,
@@ -108,6 +111,14 @@ describe('a database that comes and goes', function () {
         }),
       );
       expect(answers).to.deep.equal(names.map((_, at) => (at % 2 === 0 ? 'granted' : 'held')));
+      // Calls go on until well after the server has heard of a refusal.
+      const refusals = (): number => server.log.split('too many connections for role').length - 1;
+      const before = refusals();
+      await eventually(PATIENCE_MS, 'refused connections', async () => {
+        const extensions = names.filter((_, at) => at % 2 === 0).map((name) => on.extend(name, 'another', held));
+        expect(new Set(await Promise.all(extensions))).to.deep.equal(new Set(['lost']));
+        return refusals() >= before + 2 || undefined;
+      });
       expect(await on.extend('held', 'h', held)).to.equal('renewed');
     } finally {
       await database.client.query('alter role holdfast connection limit -1');

@@ -83,8 +83,8 @@ export const ROWS: readonly Row[] = [
   ...MISUSE_ROWS,
   ...API_ROWS,
   ...ONCE_ROWS,
-  later('J14', 'cycles of waits', 'comes with the detection of deadlocks'),
-  later('K', 'certificates, tokens, roles, audit', 'comes with identity'),
+  later('J14', 'cycles of waits', 'played by test/integration/deadlocks.test.ts'),
+  later('K', 'certificates, tokens, roles, audit', 'played by tls, jwt and permissions of test/integration'),
 ];
 
 export function rowOf(id: string): Row {

@@ -117,6 +117,12 @@ export async function heldByThree(stage: Stage, more: Partial<Plan>, befalls: (c
   return { cell, befellUs, afterMs };
 }
 
+/** After `heldByThree`: the other nodes may grant as soon as the holder has let go, but node 3 waits for the lease it forgot. */
+export async function votesWhenLeaseIsOver(stage: Stage, cell: Cell, befellUs: number): Promise<void> {
+  await cell.admitted(3, cell.quarantineMs + PATIENCE_MS);
+  stage.check('S1', 'it votes while the lease it forgot could stand', nowUs() - befellUs >= LONG_TTL_MS * 1_000);
+}
+
 /** A clock for each of these processes, by its number. */
 export function clocks(stage: Stage, ...numbers: readonly number[]) {
   const all = new Map(numbers.map((number) => [number, new WallClock(stage.folder, `clock-${number}`)]));

@@ -43,5 +43,5 @@ export const ONCE_ROWS: readonly TestedRow[] = [
     /'2' to equal '1'/,
   ),
   tested('J9', 'a key is used by another tenant', 'looking at the namespace', 'once-namespace', /KeyReusedError/),
-  tested('J10', 'an attempt that was overtaken wants to commit', OWNER, 'once-own-record', /LeaseLostError/),
+  tested('J10', 'an attempt that was overtaken wants to commit', OWNER, 'once-own-completion', /LeaseLostError/),
 ];

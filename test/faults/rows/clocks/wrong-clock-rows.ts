@@ -164,6 +164,11 @@ const E8: PlayedRow = {
     await cell.redis(3).restart({ empty: true });
     clock.shiftBy(-byMs);
     await Promise.all(alarms);
+    // Most memories are lost, so the cluster begins anew, which takes all its nodes.
+    await eventually(2 * cell.quarantineMs + PATIENCE_MS, 'a cluster that has begun anew', async () => {
+      const states = [3, 4, 5].map((node) => `holdfast_node_state\\{node="redis-${node}",state="admitted"\\}`);
+      return (await Promise.all(states.map((state) => cell.metric(state, 2)))).every(Boolean) || undefined;
+    });
     // From here on the second server has nobody who remembers.
     cell.cut(2, 1, 2);
     const next = await other.acquire(R, LONG_TTL_MS, 2 * cell.quarantineMs + PATIENCE_MS);

@@ -10,7 +10,7 @@ import { type Cell, PATIENCE_MS } from '../../harness/cell.js';
 import { TWO_BELIEVE } from '../../harness/stage.js';
 import { NO_PUTTING_BACK, NO_QUARANTINE } from '../controls.js';
 import { measured, type PlayedRow, seconds } from '../row.js';
-import { heldByThree, LONG_TTL_MS, R, SMALL } from '../scenes.js';
+import { heldByThree, LONG_TTL_MS, R, SMALL, votesWhenLeaseIsOver } from '../scenes.js';
 
 /** How much a server still waits for node 3; not a number while it does not. */
 async function leftS(cell: Cell, server: number): Promise<number> {
@@ -29,7 +29,7 @@ const C6: PlayedRow = {
     breaks: TWO_BELIEVE,
   },
   play: async (stage) => {
-    const { afterMs } = await heldByThree(stage, {}, async (before) => {
+    const { cell, afterMs, befellUs } = await heldByThree(stage, {}, async (before) => {
       await before.redis(3).restart({ empty: true });
       await eventually(PATIENCE_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
       if (stage.control !== undefined) return seatByHand(before.redises, 'default', 'redis-3');
@@ -37,7 +37,7 @@ const C6: PlayedRow = {
       const { code, stderr } = await runHoldfast(order, { server: before.server(2).address });
       stage.check('C6', `the reset said ${stderr}`, code === 0);
     });
-    stage.check('S1', `granted ${seconds(afterMs)} after the restart`, afterMs >= LONG_TTL_MS);
+    await votesWhenLeaseIsOver(stage, cell, befellUs);
     return (figures) => `next grant ${seconds(afterMs)} after the restart; ${measured(figures)}`;
   },
 };

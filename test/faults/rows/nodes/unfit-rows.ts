@@ -9,7 +9,16 @@ import { guard } from '../../harness/guards-off.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_QUARANTINE } from '../controls.js';
 import { measured, type PlayedRow, seconds } from '../row.js';
-import { granted, heldByThree, LASTING_TTL_MS, LONG_TTL_MS, R, reached, SMALL } from '../scenes.js';
+import {
+  granted,
+  heldByThree,
+  LASTING_TTL_MS,
+  LONG_TTL_MS,
+  R,
+  reached,
+  SMALL,
+  votesWhenLeaseIsOver,
+} from '../scenes.js';
 
 const MAJORITY = [1, 2, 3];
 const NONE_GRANTED = ['UnavailableError', 'WaitTimeoutError'];
@@ -118,7 +127,7 @@ const C14: PlayedRow = {
     let promotedUs = 0;
     const primary = await startRedis({ directives: COPIES_AT_ONCE });
     try {
-      const { afterMs, befellUs } = await heldByThree(stage, {}, async (cell) => {
+      const { cell, afterMs, befellUs } = await heldByThree(stage, {}, async (cell) => {
         const { client } = cell.redis(3);
         const startMs = performance.now();
         await client.replicaof('127.0.0.1', primary.port);
@@ -134,7 +143,7 @@ const C14: PlayedRow = {
         promotedUs = nowUs();
       });
       const waitedMs = afterMs - (promotedUs - befellUs) / 1_000;
-      stage.check('S1', 'granted before the forgotten lease was over', afterMs >= LONG_TTL_MS);
+      await votesWhenLeaseIsOver(stage, cell, befellUs);
       return (figures) =>
         `out after ${seconds(outMs)}, next grant ${seconds(waitedMs)} after it was a primary again; ${measured(figures)}`;
     } finally {
@@ -235,6 +244,11 @@ const C18: PlayedRow = {
         file: 'server/src/store/redlock/coordinator/members/member.ts',
         original: '  down(fault: NodeFault): void {\n',
         replacement: "  down(fault: NodeFault): void {\n    if (fault.kind === 'unverified') this.distrust();\n",
+      },
+      {
+        file: 'server/src/store/redlock/coordinator/members/member-memory.ts',
+        original: '    this.#facts = facts;\n    this.#distrusted = false;',
+        replacement: '    this.#facts = facts;',
       },
     ],
     breaks: /^C18: [1-5] nodes had to wait/,
