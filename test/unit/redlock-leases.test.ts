@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { AcquireAnswer, HandOffAnswer, ReleaseAnswer } from '../../server/src/core/store-port.js';
+import { ReleaseCall } from '../../server/src/store/redlock/coordinator/calls/release-call.js';
 import { acquireBid, extendBid, grantee, hashOf, resource } from '../contract/store-bids.js';
 import { tokenOf } from '../contract/verbs.js';
 import { CoordinatorRig, type RigServer } from '../support/redlock/coordinator-rig.js';
@@ -341,5 +342,32 @@ describe('a lease on a quorum of nodes', () => {
       await rig.pass(600);
       expect(rig.values('a')).to.deep.equal([undefined, undefined, undefined, undefined, undefined]);
     });
+  });
+});
+
+describe('a release that one of three nodes does not answer', () => {
+  function answerWith(members: readonly number[], seats: object): string | undefined {
+    let answer: string | undefined;
+    const voters = {
+      size: 3,
+      nodeName: String,
+      isMember: (node: number) => members.includes(node),
+      settling: () => false,
+    };
+    const actions = { cleanUp: () => undefined, nowMs: () => 0 };
+    const call = new ReleaseCall(voters as never, actions as never, {} as never, 1_000, 1_000, 0, (told) => {
+      answer = told;
+    });
+    call.begin({ quorum: 2, size: 3, unknown: 0, seated: [true, true, true], seats } as never);
+    for (const node of [0, 2]) call.vote(node, { kind: 'gone' }, 0, false);
+    call.absent(1, { kind: 'timed_out', message: 'timed out' }, true, false);
+    return answer;
+  }
+
+  it('takes no word of a Redis in a member’s place that the lease is gone (S6)', () => {
+    const seats = { 0: 'a', 1: 'b', 2: 'c' };
+    expect(answerWith([0, 1, 2], seats)).to.equal('gone');
+    expect(answerWith([0, 1], seats)).to.equal('unknown');
+    expect(answerWith([0, 1], { 0: 'a', 1: 'b' })).to.equal('gone');
   });
 });

@@ -25,9 +25,14 @@ export class ReleaseCall extends QuorumCall<'release'> {
     return vote.kind === 'released';
   }
 
-  protected noted(_node: number, vote: ReleaseVote): void {
+  protected noted(node: number, vote: ReleaseVote): void {
     if (vote.kind === 'released') this.#released += 1;
-    if (vote.kind === 'gone') this.#gone += 1;
+    if (vote.kind === 'gone' && this.#speaksForSeat(node)) this.#gone += 1;
+  }
+
+  /** An address may lead to another Redis than the member, which then knows nothing of what stands there. At a vacant seat nothing does. */
+  #speaksForSeat(node: number): boolean {
+    return this.voters.isMember(node) || this.panel.seats[this.voters.nodeName(node)] === undefined;
   }
 
   protected override missed(node: number): void {
