@@ -56,7 +56,7 @@ export const CORE_GUARDS: readonly Guard[] = [
         replacement: '',
       },
     ],
-    test: 'is not waited out by those who are before it in line: a lock (L1)',
+    test: 'is not waited out where the server that was left makes it later (L1)',
     unseen: 'its leases run out about as soon',
   },
   {
