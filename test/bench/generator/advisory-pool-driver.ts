@@ -30,3 +30,29 @@ export function advisoryPoolDriver(target: string): Driver {
   };
   return { connect, contenders: (count) => connectedApart(count, () => connect(1)) };
 }
+
+/** All locks on one connection, whose statements pg sends without waiting for answers. Callers of one process do not exclude each other. */
+export function advisoryPipelineDriver(target: string): Driver {
+  return {
+    connect: async () => {
+      const config = { connectionString: target, pipeline: true };
+      const client = new pg.Client(config);
+      await client.connect();
+      const ask = async (call: string, name: string): Promise<void> => {
+        const { rows } = await client.query({
+          name: call,
+          text: `select ${call}(hashtext($1)) as done`,
+          values: [name],
+        });
+        if (rows[0].done !== true) throw new Error(`${call} of ${name} has failed`);
+      };
+      return {
+        acquire: async (name) => {
+          await ask('pg_try_advisory_lock', name);
+          return { release: () => ask('pg_advisory_unlock', name) };
+        },
+        close: () => client.end(),
+      };
+    },
+  };
+}

@@ -12,6 +12,8 @@ export async function openDriver(name: DriverName, target: string): Promise<Driv
       return (await import('./node-redlock-driver.js')).nodeRedlockDriver(target);
     case 'redis-semaphore':
       return (await import('./redis-semaphore-driver.js')).redisSemaphoreDriver(target);
+    case 'advisory-pipeline':
+      return (await import('./advisory-pool-driver.js')).advisoryPipelineDriver(target);
     case 'advisory-pool':
       return (await import('./advisory-pool-driver.js')).advisoryPoolDriver(target);
     case 'advisory-lock':

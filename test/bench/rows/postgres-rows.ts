@@ -32,6 +32,7 @@ export function postgresRows(): readonly RowSpec[] {
       name: `acquire-release postgres-advisory inflight-${MOST_IN_FLIGHT}`,
       unit: PAIRS,
       ...besideAdvisoryLocks(ON_POSTGRES_ADVISORY, acquireRelease(MOST_IN_FLIGHT)),
+      others: [{ label: 'pipelined', on: onBarePostgres('advisory-pipeline'), job: acquireRelease(MOST_IN_FLIGHT) }],
     }),
     throughputRow({
       name: `hand-off postgres-row waiters-${HAND_OFF_CLIENTS}`,

@@ -54,6 +54,7 @@ const DRIVER_NAMES = [
   'redis-semaphore',
   'batched-scripts',
   'advisory-pool',
+  'advisory-pipeline',
   'advisory-lock',
   'once',
   'once-at-server',
