@@ -28,7 +28,7 @@ export const TRANSFER_CONTROLS: readonly (Control & { readonly by: readonly Stri
       {
         file: 'client/src/postgres/guard.ts',
         original: 'inTransaction(pool, options, () => [',
-        replacement: 'inTransaction(pool, options, () => fence ? [] : [',
+        replacement: 'inTransaction(pool, {}, () => fence ? [] : [',
       },
     ],
     breaks: /^money is not conserved|^account /,
