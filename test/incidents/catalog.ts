@@ -1,4 +1,6 @@
 import { execFileSync } from 'node:child_process';
+import { statSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Client } from '@holdfast/client';
 import { WallClock } from '../faults/harness/wall-clock.js';
 import { CertificateAuthority } from '../support/certificate-authority.js';
@@ -160,9 +162,13 @@ export const INCIDENTS: readonly Incident[] = [
       await scene.begin();
       const client = await scene.client('web-1');
       await client.acquire(NAME);
-      execFileSync('prlimit', ['--pid', String(scene.server.pid), '--fsize=8192']);
+      // On a full disk a file cannot grow, and what it has can still be written.
+      const { size } = statSync(join(scene.server.dataDir, 'leases.mdb'));
+      execFileSync('prlimit', ['--pid', String(scene.server.pid), `--fsize=${size}`]);
       askInVain(scene, client);
-      for (let number = 0; number < FLOOD; number += 1) void client.acquire(`orders/${number}`).catch(() => undefined);
+      // Each takes more than a hundred bytes.
+      for (let number = 0; number < size / 100; number += 1)
+        void client.acquire(`orders/${number}`).catch(() => undefined);
       await scene.server.ended;
     },
   },
