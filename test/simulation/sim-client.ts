@@ -225,7 +225,13 @@ export class SimClient {
   #keep(lease: HeldLease, operations: readonly Operation[]): void {
     const [token = 0n] = lease.tokens;
     // It lasts to the end of the validity by the client's own clock, the margin for winding down included.
-    const remainingMs = (): number => lease.deadline.remainingMs(this.process);
+    // One that was lost with nothing left stays over, also when the wall clock that ended it is set back.
+    let mostMs = Number.POSITIVE_INFINITY;
+    const remainingMs = (): number => {
+      const leftMs = Math.min(mostMs, lease.deadline.remainingMs(this.process));
+      if (leftMs <= 0 && !lease.isLive) mostMs = leftMs;
+      return leftMs;
+    };
     const { slot, spec } = lease.claim;
     const isShared = spec.isShared === true;
     const grants = operations.map(({ resource }) => {
@@ -239,11 +245,12 @@ export class SimClient {
     this.#hearsExtensions(lease, grants);
     this.#held.set(lease, grants);
     lease.listener = (_state, error) => {
+      const leftMs = remainingMs();
       // At its margin a lease is lost for its user, who may take the margin to wind down; at other losses, nobody may.
       if (!(error instanceof LeaseLostError) || error.how === 'deadline') return;
       // How long a bounded lease was held, another server has from its client, who counts from before the grant: it may end it sooner.
       const isBounded = lease.claim.spec.maxHoldMs !== undefined;
-      if (!this.#wasTooLong(lease) && !isBounded && remainingMs() > 0) this.#mustBeOver(lease, 'lost');
+      if (!this.#wasTooLong(lease) && !isBounded && leftMs > 0) this.#mustBeOver(lease, 'lost');
       for (const grant of grants) this.history.over(grant, 'lost', this.#wasTooLong(lease) ? 'released' : 'told');
     };
     operations.forEach((operation, index) => {
