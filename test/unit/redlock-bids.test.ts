@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import type { AcquireAnswer } from '../../server/src/core/store-port.js';
-import { acquireBid, grantee, hashOf, TTL_MS } from '../contract/store-bids.js';
+import { acquireBid, claims, grantee, hashOf, TTL_MS } from '../contract/store-bids.js';
 import { CoordinatorRig, type RigServer } from '../support/redlock/coordinator-rig.js';
 
 describe('a bid on a quorum of nodes', () => {
@@ -41,6 +41,32 @@ describe('a bid on a quorum of nodes', () => {
     const answer = await acquire('a', 'x');
     expect(answer.kind).to.equal('held');
     if (answer.kind === 'held') expect(answer.retryAfterMs).to.be.within(TTL_MS - 100, 1.01 * TTL_MS + 5);
+  });
+
+  /** What a third server is answered, for a name just released and another one, after a second server has waited so long for two. */
+  async function behindSeveral(waitedMs: number): Promise<string | undefined> {
+    await begin(3);
+    const [second, third] = [await rig.server('second'), await rig.server('third')];
+    const wait = async (at: RigServer, other: string): Promise<string | undefined> => {
+      const bid = { ...acquireBid('a', grantee(other)), claims: claims('a', other), waits: true };
+      return (await rig.during(at.on.batch.acquire([bid])))[0]?.kind;
+    };
+    const token = await granted('a', 'h');
+    for (let ms = 0; ms <= waitedMs; ms += 100) {
+      expect(await wait(second, 'b')).to.equal('held');
+      await rig.pass(100);
+    }
+    await rig.during(server.on.releaseLease('a', 'h', token));
+    await rig.pass(10);
+    return wait(third, 'c');
+  }
+
+  it('keeps no free name idle for a server that has just begun to wait for several (L1)', async () => {
+    expect(await behindSeveral(0)).to.equal('granted');
+  });
+
+  it('has its turn at several names when it has waited for 250 ms (L2)', async () => {
+    expect(await behindSeveral(300)).to.equal('held');
   });
 
   it('needs a quorum of true accepts: two of five are none, three are enough', async () => {

@@ -438,4 +438,17 @@ export const REDLOCK_GUARDS: readonly Guard[] = [
     test: 'has not begun when one of its nodes falls silent while they agree on that',
     unseen: 'a node is seldom silent for just the round trips in which a cluster begins',
   },
+  {
+    id: 'several-without-turn',
+    title: 'a new bid for several names has no free one kept for it',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/wants.ts',
+        original: 'medianUs - sinceUs < WITHOUT_TURN_US',
+        replacement: 'false',
+      },
+    ],
+    test: 'keeps no free name idle for a server that has just begun to wait for several (L1)',
+    unseen: 'the checkers allow a free name to be kept for one turn',
+  },
 ];

@@ -45,8 +45,8 @@ export class CoordinatorRig {
   }
 
   /** One more server, connected to every node. */
-  async server(): Promise<RigServer> {
-    const nodes = this.redises.map((redis) => new ModelNode(redis, this.settings));
+  async server(serverId = 'server-1'): Promise<RigServer> {
+    const nodes = this.redises.map((redis) => new ModelNode(redis, this.settings, { serverId }));
     const voters = new RigVoters(this.clock, this.redises, nodes, () => this.#panel);
     const ports = { clock: this.clock, random: new SeededRandom(1), voters };
     const coordinator = new Coordinator(this.settings, nodes, ports);

@@ -80,7 +80,7 @@ export class Bidding {
     const { expiryMs, leftoverUntilMs, grantUntilMs } = this.ctx.terms.of(calledAtMs, bid.grantee.ttlMs);
     const terms: BidTerms = {
       locks,
-      waitingSinceUs: bid.waits ? this.#waitingSinceUs(locks, medianUs, calledAtMs) : 0,
+      waitingSinceUs: bid.waits ? this.ctx.wants.rankOf(locks, medianUs, calledAtMs) : 0,
       token: this.#tokens.next(medianUs, first?.above),
       highestBallot: this.#highestBallot(medianUs),
       isSecond: first !== undefined,
@@ -124,13 +124,6 @@ export class Bidding {
     const highestBallot = this.#highestBallot(medianUs);
     const motionTerms = { ...terms, ttlMs: to.ttlMs, oldToken, newToken, highestBallot };
     return new HandOffCall(ports, entry, motionTerms, calledAtMs);
-  }
-
-  /** Of several, where this server has waited least: it does not go before others that wait for one of them longer. */
-  #waitingSinceUs(locks: LeaseLocks, medianUs: number, nowMs: number): number {
-    let latestUs = this.ctx.wants.since(locks.key, medianUs, nowMs);
-    for (const key of locks.others ?? []) latestUs = Math.max(latestUs, this.ctx.wants.since(key, medianUs, nowMs));
-    return latestUs;
   }
 
   /** What a node within the window may have accepted by now. */
