@@ -81,6 +81,24 @@ for (const [store, start] of STORES) {
       ]);
     });
 
+    it('have one victim each where many long ones close at once (L5)', async () => {
+      const [CIRCLES, LENGTH] = [5, 20];
+      const victimsOf = async (_: unknown, circle: number): Promise<readonly number[]> => {
+        const name = (at: number): string => `Stühle/${circle}/${at % LENGTH}`;
+        const client = (at: number): Client => (at % 2 === 0 ? one : two);
+        const leases = await Promise.all(Array.from({ length: LENGTH }, (_each, at) => client(at).acquire(name(at))));
+        const ends = leases.map((under, at) =>
+          client(at)
+            .using(name(at + 1), { under, waitMs: WAIT_MS }, () => [])
+            .catch((error) => (error instanceof DeadlockError ? [error.cycle.length] : Promise.reject(error)))
+            .finally(() => under.release()),
+        );
+        return (await Promise.all(ends)).flat();
+      };
+      const victims = await Promise.all(Array.from({ length: CIRCLES }, victimsOf));
+      expect(victims).to.deep.equal(new Array(CIRCLES).fill([LENGTH]));
+    });
+
     it('are explained where nobody has said what is waited under, and refused to nobody', async () => {
       const nested = (client: Client, outer: string, inner: string): Promise<unknown> =>
         client.using(outer, async () => {

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { MAX_MESSAGE_BYTES } from '../../server/src/core/store-port.js';
 import { CoreRig, HandClient, hash, request } from '../support/core-rig.js';
 
 /** A client of one server, with the lease that it has. */
@@ -99,11 +100,93 @@ describe('deadlocks over several servers', () => {
     servers().messageMs = 50;
     const first = waits(a.client, 'b', a.leaseId);
     waits(b.client, 'a', b.leaseId);
-    // The search sets out after 200 ms, and is back when three messages have arrived.
-    await passes(340);
+    // Waits are reported after 200 ms, and leases one message later: the whole circle is on its way.
+    await passes(290);
     a.client.say({ kind: 'cancel', requestId: first });
     await passes(5_000);
     expect(refusals(a.client, b.client)).to.deep.equal([]);
+  });
+
+  it('are none by answers that were long on their way', async () => {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
+    servers().messageMs = 50;
+    const first = waits(a.client, 'b', a.leaseId);
+    waits(b.client, 'a', b.leaseId);
+    await passes(340);
+    servers().messageMs = 1_500;
+    await passes(100);
+    a.client.say({ kind: 'cancel', requestId: first });
+    await passes(5_000);
+    expect(refusals(a.client, b.client)).to.deep.equal([]);
+  });
+
+  /** Closes so many circles of that length at once, each around all servers, and returns their clients. */
+  async function circles(count: number, length: number, prefix = ''): Promise<readonly HandClient[]> {
+    const clients = await Promise.all(rigs.map((_, at) => clientAt(at, `${prefix}ring ${at}`)));
+    const links = Array.from({ length: count * length }, (_, index) => {
+      const client = clients[index % clients.length] as HandClient;
+      const next = (index + 1) % length === 0 ? index + 1 - length : index + 1;
+      return { client, held: client.acquire(`${prefix}${index}`), wanted: `${prefix}${next}` };
+    });
+    await settle();
+    for (const { client, held, wanted } of links) waits(client, wanted, client.answer('granted', held).leaseId);
+    return clients;
+  }
+
+  for (const [count, length] of [
+    [1, 20],
+    [1, 300],
+    [300, 3],
+  ] as const) {
+    it(`have one victim each within a second, where ${count} of ${length} leases close at once (L5)`, async () => {
+      const clients = await circles(count, length);
+      await passes(1_000);
+      expect(refusals(...clients)).to.have.length(count);
+      await passes(1_500);
+      expect(refusals(...clients)).to.have.length(count);
+    });
+  }
+
+  it('are told as far as fits into a message, whatever their names are', async () => {
+    const clients = await circles(1, 120, '"ü😀'.repeat(35));
+    await passes(1_000);
+    const [refusal] = clients.flatMap((client) => client.all('failed'));
+    const { cycle = '', message = '' } = refusal?.failure ?? {};
+    expect(JSON.parse(cycle)[0].waitsFor).to.include('"ü😀'.repeat(35));
+    expect(message).to.include(`and ${120 - JSON.parse(cycle).length} more`);
+    expect(Buffer.byteLength(cycle + message)).to.be.below(63_000);
+    for (const said of servers().said) expect(Buffer.byteLength(said)).to.be.at.most(MAX_MESSAGE_BYTES);
+  });
+
+  it('are refused to a request that is bidding at a slow store nearly all the time', async () => {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
+    (rigs[1] as CoreRig).store.answerDelayMs = () => 410;
+    waits(a.client, 'b', a.leaseId);
+    const last = waits(b.client, 'a', b.leaseId);
+    await passes(1_000);
+    expect(refusals(a.client, b.client)).to.deep.equal([last]);
+  });
+
+  it('are found at once by a server that has missed all that was said before', async () => {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
+    servers().hints = false;
+    waits(a.client, 'b', a.leaseId);
+    await passes(4_500);
+    servers().hints = true;
+    const last = waits(b.client, 'a', b.leaseId);
+    await passes(1_000);
+    expect(refusals(a.client, b.client)).to.deep.equal([last]);
+  });
+
+  it('lead through a reader behind a writer, who waits for a reader at another server', async () => {
+    const [reader, b] = [await clientAt(0, 'one'), await holder(1, 'two', 'b')];
+    const read = reader.acquire('a', { isShared: true });
+    await settle();
+    waits(await clientAt(1, 'writer'), 'a');
+    waits(reader, 'b', reader.answer('granted', read).leaseId);
+    const last = b.client.acquire('a', { isShared: true, waitMs: 60_000, under: [b.leaseId] as never });
+    await passes(1_000);
+    expect(refusals(reader, b.client)).to.deep.equal([last]);
   });
 
   it('are found as soon as somebody speaks again whom the others had to take for gone', async () => {
@@ -165,27 +248,28 @@ describe('deadlocks over several servers', () => {
     expect(a.client.all('failed')).to.deep.equal([]);
   });
 
-  it('are looked for with so many messages a second at most, whoever waits', async () => {
-    const a = await holder(0, 'one', 'a');
-    const b = await holder(1, 'two', 'b');
-    for (let index = 0; index < 2_000; index += 1) waits(b.client, `n${index % 5 === 0 ? 'a' : index}`, b.leaseId);
-    for (let index = 0; index < 1_500; index += 1) waits(b.client, 'a', b.leaseId);
-    await passes(999);
-    expect(servers().said.length).to.be.at.most(1_000);
-    expect(a.client.all('failed')).to.deep.equal([]);
+  /** Those who are refused within a second when two close a circle, beside so many who wait in no circle. */
+  async function besideACrowd(size: number, edges: 'under' | 'perhapsUnder', name: string): Promise<readonly number[]> {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
+    const crowd = await holder(0, name, 'c');
+    await holder(2, 'three', name);
+    for (let index = 0; index < size; index += 1)
+      crowd.client.acquire(name, { waitMs: 60_000, [edges]: [crowd.leaseId] });
+    waits(a.client, 'b', a.leaseId);
+    await passes(900);
+    waits(b.client, 'a', b.leaseId);
+    await passes(1_000);
+    return refusals(a.client, b.client, crowd.client);
+  }
+
+  it('are found as soon beside a crowd that waits under leases, in few messages', async () => {
+    expect(await besideACrowd(1_900, 'under', 'crowd')).to.have.length(1);
+    expect(servers().said.length).to.be.below(500);
   });
 
   it('are found as soon though a crowd waits that seems to be in others', async () => {
-    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
-    const crowd = await holder(0, 'crowd', 'c');
-    for (let index = 0; index < 1_000; index += 1) {
-      crowd.client.acquire('b', { waitMs: 60_000, perhapsUnder: [crowd.leaseId] as never });
-    }
-    waits(a.client, 'b', a.leaseId);
-    await passes(900);
-    const last = waits(b.client, 'a', b.leaseId);
-    await passes(500);
-    expect(refusals(a.client, b.client)).to.deep.equal([last]);
+    // With such names the crowd is more than a report has room for.
+    expect(await besideACrowd(1_900, 'perhapsUnder', 'crowd'.repeat(50))).to.have.length(1);
   });
 
   it('are not upset by what servers of another version say', async () => {
@@ -200,6 +284,10 @@ describe('deadlocks over several servers', () => {
       JSON.stringify({ kind: 'waits', search: { ...search, look: '1' }, at: 0, client: 'one' }),
       JSON.stringify({ kind: 'waits', search, at: 7, client: 'one' }),
       JSON.stringify({ kind: 'look', requests: [7] }),
+      JSON.stringify({ kind: 'moved', session: { toString: 7 } }),
+      'declared waits ',
+      'declared waits ["other",1,0,1]\tnull',
+      'declared waits ["other",2,0,1]\t{"waits":[[7]],"holds":[],"after":[],"asks":true}',
     ]) {
       listener?.told(message);
     }

@@ -386,6 +386,21 @@ describe('a request for several names, which clients of another server take one 
     expect(has(others, next)).to.equal(true);
   });
 
+  it('has them kept also where hundreds of names are (L2)', async () => {
+    const each = (asks: (index: number) => number): number[] => Array.from({ length: 400 }, (_, index) => asks(index));
+    let held = each((index) => ask(others, [`a${index}`]));
+    await clock.settle();
+    const wanted = each((index) => ask(both, [`a${index}`, `b${index}`], 10_000));
+    // Each gives a name back when it has the other one, or has waited in vain for a moment.
+    for (let turn = 0; turn < 9; turn += 1) {
+      const next = each((index) => ask(others, [`${turn % 2 === 0 ? 'b' : 'a'}${index}`], 50));
+      await clock.advance(100);
+      for (const id of held) others.release(id);
+      held = next;
+    }
+    expect(both.all('granted').map(({ id }) => id)).to.have.members(wanted);
+  });
+
   it('keeps a free name from them for one turn', async () => {
     const { next } = await takeTurns();
     await clock.advance(turnAt(0).leftMs);

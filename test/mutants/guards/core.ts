@@ -314,8 +314,8 @@ export const CORE_GUARDS: readonly Guard[] = [
     edits: [
       {
         file: 'server/src/core/deadlocks/deadlocks.ts',
-        original: "if (circle === undefined) this.#lookElsewhere(watched, 'declared');",
-        replacement: 'if (circle === undefined) watched.looks += 1;',
+        original: 'else if (request.under.length > 0) this.#distant.declared.look();',
+        replacement: '',
       },
     ],
     test: 'are refused within a second to the request that came last, naming every lease and client (L5)',
@@ -340,9 +340,9 @@ export const CORE_GUARDS: readonly Guard[] = [
     title: 'all of a circle over several servers has to stand once it is known',
     edits: [
       {
-        file: 'server/src/core/deadlocks/circle-checks.ts',
-        original: 'if (waits.size < path.length || holds.size < path.length) return;',
-        replacement: '',
+        file: 'server/src/core/deadlocks/distant-circles.ts',
+        original: '(stoodAtMs.get(entry) ?? nowMs) >= seenMs',
+        replacement: 'entry.length > 0',
       },
     ],
     test: 'are none any more when one gave up while the circle was being looked at',
@@ -350,13 +350,52 @@ export const CORE_GUARDS: readonly Guard[] = [
       'servers hear late of what has ended at others, so that the checker takes a circle of the last second for one',
   },
   {
+    id: 'deadlock-fresh',
+    title: 'only recent answers confirm a circle over several servers',
+    edits: [
+      {
+        file: 'server/src/core/deadlocks/distant-circles.ts',
+        original: 'nowMs - FRESH_MS',
+        replacement: '0',
+      },
+    ],
+    test: 'are none by answers that were long on their way',
+    unseen: 'it takes an answer that is more than a second late, and a wait that ends meanwhile',
+  },
+  {
+    id: 'deadlock-while-bidding',
+    title: 'a request that is bidding gives way when the store has refused it',
+    edits: [
+      {
+        file: 'server/src/core/acquire/scheduler.ts',
+        original: 'this.deadlocks.verdictOn(request)',
+        replacement: 'undefined',
+      },
+    ],
+    test: 'are refused to a request that is bidding at a slow store nearly all the time',
+    unseen: 'the checker allows more time while a store is slow',
+  },
+  {
+    id: 'messages-bundled',
+    title: 'servers hear of all reservations, also of hundreds',
+    edits: [
+      {
+        file: 'server/src/core/server-messages.ts',
+        original: 'text.split(SEPARATOR).slice(1)',
+        replacement: '[]',
+      },
+    ],
+    test: 'has them kept also where hundreds of names are (L2)',
+    unseen: 'simulated clients contend for a few names',
+  },
+  {
     id: 'deadlock-guessed',
     title: 'nobody is refused for a circle of waits that clients only guess',
     edits: [
       {
         file: 'server/src/core/deadlocks/deadlocks.ts',
-        original: "if (edges === 'declared') this.#refuseOrLater(watched.request, circle);",
-        replacement: 'if (edges.length > 0) this.#refuseOrLater(watched.request, circle);',
+        original: "if (edges === 'declared') this.#refuseOrLater(request, circle);",
+        replacement: 'if (edges.length > 0) this.#refuseOrLater(request, circle);',
       },
     ],
     tests: ['test/unit/core-suspected-deadlocks.test.ts'],
@@ -367,9 +406,9 @@ export const CORE_GUARDS: readonly Guard[] = [
     title: 'guesses never keep circles that were declared from being found',
     edits: [
       {
-        file: 'server/src/core/deadlocks/deadlocks.ts',
-        original: '{ declared: new ServerMessages(ctx), guessed: new ServerMessages(ctx) }',
-        replacement: '((all) => ({ declared: all, guessed: all }))(new ServerMessages(ctx))',
+        file: 'server/src/core/deadlocks/own-report.ts',
+        original: 'if (under.length === 0 || ',
+        replacement: 'if (',
       },
     ],
     test: 'are found as soon though a crowd waits that seems to be in others',

@@ -473,12 +473,14 @@ export class Scheduler {
     }
     // Where it was freed meanwhile, the next bid is made as soon as the request is back in its queue, or has left it.
     if (!freedMeanwhile) this.#ctx.timers.set(resource.retry, untilMs);
-    if (request.waitMs > 0 || request.givenUp) {
+    const deadlock = request.isNested ? this.deadlocks.verdictOn(request) : undefined;
+    if ((request.waitMs > 0 && deadlock === undefined) || request.givenUp) {
       this.#waitsOn(request, resource);
       return;
     }
     request.state = 'waiting';
-    this.deny(request, 'held', resource);
+    if (deadlock === undefined) this.deny(request, 'held', resource);
+    else this.#fail(request, deadlock);
     this.#dropIfNobodyWaits(resource);
   }
 

@@ -1,88 +1,112 @@
-import type { CoreContext } from '../core-context.js';
-import type { LeaseRequest } from '../leases/lease-request.js';
-import type { LeaseId } from '../names.js';
-import { EXCLUSIVE } from '../queues/together.js';
-import { type Link, messageText, type Search, type SearchMessage } from './search-message.js';
-import type { MessagesByEdges } from './server-messages.js';
-import { isUnder, type WaitGraph, type Want } from './wait-graph.js';
+import { leaseKey } from './wait-graph.js';
+import type { ReportedHold, ReportedWait, WaitReport } from './wait-report.js';
 
-/** Longer paths are not followed. */
-const MOST_LINKS = 32;
+/** All searches in one graph follow no more edges than this: they keep everybody else waiting. */
+const MOST_STEPS = 200_000;
 
-/**
- * Finds circles of waits that lead over several servers by chasing edges, after Chandy, Misra and Haas: a message follows the waits
- * from one request on, from server to server, with the path that it has taken. Where that leads back to the request, there is a circle, or was
- * one a moment ago.
- */
-export class CircleSearch {
+/** A request, and the lease that is in its way. The next request of a circle waits under that lease. */
+export type Link = readonly [wait: ReportedWait, hold: ReportedHold];
+
+/** A wait, a hold, or a resource or lease between them: with those, edges do not multiply where many wait for the same. */
+class Vertex {
+  readonly next: Vertex[] = [];
+  readonly previous: Vertex[] = [];
+  /** Edges that trimming has left, in each direction. */
+  outgoing = 0;
+  incoming = 0;
+
   constructor(
-    private readonly ctx: Pick<CoreContext, 'resources' | 'settings'>,
-    private readonly graph: WaitGraph,
-    private readonly messages: MessagesByEdges,
-    /** The request of this server that has the id, while it waits. */
-    private readonly requestOf: (id: LeaseId) => LeaseRequest | undefined,
-    /** The path leads back to the request of this server that the search is for. */
-    private readonly closed: (search: Search, path: readonly Link[]) => void,
+    readonly wait?: ReportedWait,
+    readonly hold?: ReportedHold,
   ) {}
 
-  /** Follows what a request of this server waits for. */
-  begin(search: Search, request: LeaseRequest): void {
-    for (const { resource } of request.places) this.#follow(search, [], { request, resource });
+  get mayBeInCircle(): boolean {
+    return this.outgoing > 0 && this.incoming > 0;
   }
 
-  told(message: Extract<SearchMessage, { readonly kind: 'holder' | 'waiters' }>): void {
-    const { search, path } = message;
-    if (message.kind === 'waiters') {
-      this.#reached(search, path, message.identity, false);
-      return;
-    }
-    for (const holder of this.graph.holdersOf(this.ctx.resources.get(message.resource))) {
-      // Whether somebody stands between two that share it, only the server of the one that waits could know.
-      if (message.shared === true && holder.use !== EXCLUSIVE) continue;
-      const link: Link = [message.request, message.resource, holder.leaseId];
-      this.#reached(search, [...path, link], holder.session.identity, true);
-    }
-  }
-
-  #follow(search: Search, path: readonly Link[], want: Want): void {
-    const { request, resource } = want;
-    const { leaseId } = request;
-    if (path.length >= MOST_LINKS || path.some(([earlier]) => earlier === leaseId)) return;
-    for (const holder of this.graph.inTheWayOf(want)) {
-      if (holder === request) continue;
-      this.#reached(search, [...path, [leaseId, resource.key, holder.leaseId]], holder.session.identity, true);
-    }
-    // What is shared may be held at other servers as well.
-    if (resource.slots !== undefined || this.graph.holdersOf(resource)[0]?.use === EXCLUSIVE) return;
-    this.#ask(`resource ${resource.key}`, {
-      ...{ kind: 'holder', search, path, request: leaseId, resource: resource.key },
-      ...(request.use !== EXCLUSIVE && { shared: true }),
-    });
-  }
-
-  /** The last lease of the path is held: on with whoever waits under it, at any server. */
-  #reached(search: Search, path: readonly Link[], identity: string, isHeldHere: boolean): void {
-    const lease = path.at(-1)?.[2];
-    if (lease === undefined || !this.messages[search.edges].isNew(thing(search, `lease ${lease}`))) return;
-    const origin = this.requestOf(search.request);
-    if (origin !== undefined && isUnder(origin, lease, identity, search.edges)) {
-      this.closed(search, path);
-      return;
-    }
-    for (const want of this.graph.wantsUnder(lease, identity, search.edges)) this.#follow(search, path, want);
-    // What such a lease's holder has started may be a client of another server.
-    if (isHeldHere)
-      this.messages[search.edges].say(
-        messageText(this.ctx.settings.serverId, { kind: 'waiters', search, path, identity }),
-      );
-  }
-
-  #ask(what: string, message: Extract<SearchMessage, { readonly kind: 'holder' }>): void {
-    const messages = this.messages[message.search.edges];
-    if (messages.isNew(thing(message.search, what))) messages.say(messageText(this.ctx.settings.serverId, message));
+  leadTo(other: Vertex | undefined): void {
+    if (other === undefined) return;
+    this.outgoing = this.next.push(other);
+    other.incoming = other.previous.push(this);
   }
 }
 
-function thing({ request, look, edges }: Search, what: string): string {
-  return `${request} ${look} ${edges} ${what}`;
+/** Finds circles in the wait-for graph that the reports of all servers make. Without circles its cost is linear in their size. */
+export class CircleSearch {
+  readonly #waits = new Map<ReportedWait, Vertex>();
+  #steps = 0;
+
+  constructor(reports: readonly Pick<WaitReport, 'holds' | 'waits'>[]) {
+    const held = new Map<string, Vertex>();
+    const heldExclusively = new Map<string, Vertex>();
+    const leases = new Map<string, Vertex>();
+    const holds: Vertex[] = [];
+    for (const hold of reports.flatMap((report) => report.holds)) {
+      const [id, identity, , resource, isExclusive] = hold;
+      const vertex = new Vertex(undefined, hold);
+      holds.push(vertex);
+      vertexAt(held, resource).leadTo(vertex);
+      if (isExclusive) vertexAt(heldExclusively, resource).leadTo(vertex);
+      vertex.leadTo(vertexAt(leases, leaseKey(id, identity)));
+    }
+    if (holds.length === 0) return;
+    for (const wait of reports.flatMap((report) => report.waits)) {
+      const [, identity, , under, alone, besideReaders] = wait;
+      const vertex = new Vertex(wait);
+      this.#waits.set(wait, vertex);
+      for (const id of under) leases.get(leaseKey(id, identity))?.leadTo(vertex);
+      for (const resource of alone) vertex.leadTo(held.get(resource));
+      for (const resource of besideReaders) vertex.leadTo(heldExclusively.get(resource));
+    }
+    trim([holds, held, heldExclusively, leases, this.#waits].flatMap((vertices) => [...vertices.values()]));
+  }
+
+  /** The shortest circle that begins with a wait, and has only such others in it as `counts` allows. */
+  circleOf(wait: ReportedWait, counts: (other: ReportedWait) => boolean): readonly Link[] | undefined {
+    const origin = this.#waits.get(wait);
+    if (!origin?.mayBeInCircle) return undefined;
+    const cameFrom = new Map<Vertex, Vertex | undefined>([[origin, undefined]]);
+    const last = new Set(origin.previous);
+    for (const vertex of cameFrom.keys()) {
+      if (last.has(vertex)) return linksTo(vertex, cameFrom);
+      this.#steps += vertex.next.length;
+      if (this.#steps > MOST_STEPS) return undefined;
+      for (const next of vertex.next) {
+        const isOpen = next.mayBeInCircle && (next.wait === undefined || counts(next.wait));
+        if (isOpen && !cameFrom.has(next)) cameFrom.set(next, vertex);
+      }
+    }
+    return undefined;
+  }
+}
+
+function vertexAt(vertices: Map<string, Vertex>, key: string): Vertex {
+  const vertex = vertices.get(key) ?? new Vertex();
+  vertices.set(key, vertex);
+  return vertex;
+}
+
+/** Takes away what nothing leads to or what leads nowhere, until no such vertex is left. */
+function trim(vertices: readonly Vertex[]): void {
+  const trimmed = new Set(vertices.filter((vertex) => !vertex.mayBeInCircle));
+  for (const vertex of trimmed) {
+    for (const next of vertex.next) {
+      next.incoming -= 1;
+      if (next.incoming === 0) trimmed.add(next);
+    }
+    for (const previous of vertex.previous) {
+      previous.outgoing -= 1;
+      if (previous.outgoing === 0) trimmed.add(previous);
+    }
+  }
+}
+
+function linksTo(end: Vertex, cameFrom: ReadonlyMap<Vertex, Vertex | undefined>): readonly Link[] {
+  const links: Link[] = [];
+  let hold: ReportedHold | undefined;
+  for (let vertex: Vertex | undefined = end; vertex !== undefined; vertex = cameFrom.get(vertex)) {
+    hold = vertex.hold ?? hold;
+    if (vertex.wait !== undefined && hold !== undefined) links.push([vertex.wait, hold]);
+  }
+  return links.reverse();
 }

@@ -1,16 +1,16 @@
 import type { CoreContext } from '../core-context.js';
-import { type Failure, printable } from '../failure.js';
+import type { Failure } from '../failure.js';
 import type { CircularWait } from '../frames.js';
 import type { LeaseRequest } from '../leases/lease-request.js';
-import { type LeaseId, resourceParts } from '../names.js';
+import { type LeaseId, resourceParts, type SessionId } from '../names.js';
+import { parsedMessage, ServerMessages } from '../server-messages.js';
 import type { Session } from '../sessions/session.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { CircleChecks } from './circle-checks.js';
-import { CircleSearch } from './circle-search.js';
-import { type Link, messageText, readMessage, type Search, type SearchMessage } from './search-message.js';
-import { type MessagesByEdges, ServerMessages } from './server-messages.js';
+import type { Link } from './circle-search.js';
+import { deadlock, toldPart } from './circle-text.js';
+import { DistantCircles } from './distant-circles.js';
 import { Suspicions } from './suspicions.js';
-import { type Edges, leasesOver, type Wait, WaitGraph } from './wait-graph.js';
+import { type Edges, type Wait, WaitGraph } from './wait-graph.js';
 
 /** A request has waited so long under a lease before other servers are asked whether that is part of a circle. */
 const FIRST_LOOK_MS = 200;
@@ -18,10 +18,17 @@ const FIRST_LOOK_MS = 200;
 const SUSPECT_AFTER_MS = 1_000;
 /** Each look comes after as long again, but for this: whoever came last has closed the circle, and messages are seldom lost. */
 const LONGEST_PAUSE_MS = 10_000;
-/** Of a longer circle only the beginning is told: it has to fit into a message. */
-const MOST_TOLD = 100;
+/** A request that was bidding when its circle was found is refused for that, if the store answers within this. */
+const VERDICT_MS = 500;
 /** Others may ask a request to look again, but not all the time. */
 const SHORTEST_PAUSE_MS = 50;
+
+/** Said to other servers: the session has a stream at this one now, so what they know of its requests may be over. */
+interface Moved {
+  readonly server: string;
+  readonly kind: 'moved';
+  readonly session: SessionId;
+}
 
 /** A request that waits under leases, as long as it does. */
 interface Watched {
@@ -32,6 +39,8 @@ interface Watched {
   lookedAtMs: number;
   /** Somebody else has found that it is in such a circle. */
   isSuspected: boolean;
+  /** It is to give way, unless the bid that is under way is granted. */
+  verdict?: { readonly circle: readonly CircularWait[]; readonly untilMs: number };
 }
 
 /**
@@ -42,10 +51,9 @@ interface Watched {
 export class Deadlocks {
   readonly #ctx: CoreContext;
   readonly #graph: WaitGraph;
+  readonly #messages: ServerMessages;
   /** Apart, so that guesses never keep what is declared from being said. */
-  readonly #messages: MessagesByEdges;
-  readonly #search: CircleSearch;
-  readonly #checks: CircleChecks;
+  readonly #distant: Readonly<Record<Edges, DistantCircles>>;
   readonly suspicions: Suspicions;
   readonly #refuse: (request: LeaseRequest, failure: Failure) => void;
   readonly #watched = new Map<LeaseId, Watched>();
@@ -55,14 +63,13 @@ export class Deadlocks {
     this.#refuse = refuse;
     this.#graph = new WaitGraph(ctx);
     this.suspicions = new Suspicions(ctx, this.#graph);
-    this.#messages = { declared: new ServerMessages(ctx), guessed: new ServerMessages(ctx) };
-    const requestOf = (id: LeaseId): LeaseRequest | undefined => this.#watched.get(id)?.request;
-    this.#search = new CircleSearch(ctx, this.#graph, this.#messages, requestOf, (search, path) =>
-      this.#closed(search, path),
-    );
-    this.#checks = new CircleChecks(ctx, this.#graph, this.#messages, requestOf, (search, path, circle) =>
-      this.#stands(search, path, circle),
-    );
+    this.#messages = new ServerMessages(ctx);
+    const distant = (edges: Edges): DistantCircles =>
+      new DistantCircles(ctx, this.#graph, edges, {
+        waiting: () => this.#waitingForAWhile(),
+        stands: (request, circle) => this.#stands(edges, request, circle),
+      });
+    this.#distant = { declared: distant('declared'), guessed: distant('guessed') };
   }
 
   /** Why a request that is made under leases must not wait; `undefined` where it may. */
@@ -72,6 +79,12 @@ export class Deadlocks {
     // One that does not wait closes no circle, unless it asks for what it is made under.
     const isClosed = circle !== undefined && (request.waitMs > 0 || circle.length === 1);
     return isClosed ? deadlock(described(circle)) : undefined;
+  }
+
+  /** Why such a request must not go on waiting, now that the store has refused it. With a busy store it is bidding most of the time. */
+  verdictOn({ leaseId }: LeaseRequest): Failure | undefined {
+    const verdict = this.#watched.get(leaseId)?.verdict;
+    return verdict !== undefined && this.#ctx.nowMs() <= verdict.untilMs ? deadlock(verdict.circle) : undefined;
   }
 
   /** Such a request waits from now on. */
@@ -87,7 +100,7 @@ export class Deadlocks {
       isSuspected: false,
     };
     this.#watched.set(watched.id, watched);
-    const firstMs = request.under.length > 0 && this.#messages.declared.areHeard ? FIRST_LOOK_MS : SUSPECT_AFTER_MS;
+    const firstMs = request.under.length > 0 && this.#messages.areHeard ? FIRST_LOOK_MS : SUSPECT_AFTER_MS;
     this.#ctx.timers.set(watched.nextLook, request.arrivedAtMs + firstMs);
   }
 
@@ -97,15 +110,14 @@ export class Deadlocks {
     if (watched?.request !== request) return;
     this.#graph.remove(request);
     this.#ctx.timers.cancel(watched.nextLook);
-    this.#checks.forget(watched.id);
     this.suspicions.forget(request);
     this.#watched.delete(watched.id);
   }
 
   /** A client has come back, perhaps from another server, which may not know that it has left. */
   cameBack(session: Session): void {
-    const { serverId } = this.#ctx.settings;
-    this.#messages.guessed.say(messageText(serverId, { kind: 'moved', session: session.id }));
+    const moved: Moved = { server: this.#ctx.settings.serverId, kind: 'moved', session: session.id };
+    this.#messages.say(JSON.stringify(moved));
     this.spokeAgain(session);
   }
 
@@ -124,28 +136,12 @@ export class Deadlocks {
 
   /** What another server says. */
   told(text: string): void {
-    const message = readMessage(this.#ctx.settings.serverId, text);
-    switch (message?.kind) {
-      case 'holder':
-      case 'waiters':
-        this.#search.told(message);
-        return;
-      case 'check':
-      case 'waits':
-      case 'holds':
-        this.#checks.told(message);
-        return;
-      case 'moved': {
-        const attachment = this.#ctx.sessions.get(message.session)?.attachment;
-        if (attachment !== undefined) attachment.seenElsewhereAtMs = this.#ctx.nowMs();
-        return;
-      }
-      case 'look':
-        for (const id of message.requests) this.#isInCircle(id);
-        return;
-      case undefined:
-        return;
-    }
+    if (this.#distant.declared.told(text) || this.#distant.guessed.told(text)) return;
+    const message = parsedMessage(text) as Moved | null | undefined;
+    if (message?.kind !== 'moved' || message.server === this.#ctx.settings.serverId) return;
+    const attachment =
+      typeof message.session === 'string' ? this.#ctx.sessions.get(message.session)?.attachment : undefined;
+    if (attachment !== undefined) attachment.seenElsewhereAtMs = this.#ctx.nowMs();
   }
 
   #look(id: LeaseId): void {
@@ -158,39 +154,36 @@ export class Deadlocks {
     this.#ctx.timers.set(watched.nextLook, nowMs + pauseMs);
     watched.looks += 1;
     watched.lookedAtMs = nowMs;
-    this.#checks.forget(id);
     // One that was gone for a while when the circle was closed may be back.
     const circle = this.#graph.circleOf(request, 'declared');
-    if (circle === undefined) this.#lookElsewhere(watched, 'declared');
-    else this.#giveWay(circle);
+    if (circle !== undefined) this.#giveWay(circle);
+    else if (request.under.length > 0) this.#distant.declared.look();
     const isGuessed = request.perhapsUnder.length > 0 || watched.isSuspected;
     if (isGuessed && waitedMs >= SUSPECT_AFTER_MS && this.#watched.has(id)) this.#suspect(watched);
   }
 
-  #lookElsewhere({ id, looks, request }: Watched, edges: Edges): void {
-    if (!this.#messages.declared.areHeard || leasesOver(request, edges).length === 0) return;
-    this.#search.begin({ request: id, look: looks, edges }, request);
+  #waitingForAWhile(): readonly LeaseRequest[] {
+    const nowMs = this.#ctx.nowMs();
+    const requests = [...this.#watched.values()].map(({ request }) => request);
+    return requests.filter(({ arrivedAtMs }) => arrivedAtMs + FIRST_LOOK_MS <= nowMs);
   }
 
-  /** A path has led back to where it began. Whoever came last is to see whether it stands, and gives way. */
-  #closed(search: Search, path: readonly Link[]): void {
-    const watched = this.#watched.get(search.request);
-    if (watched?.looks !== search.look) return;
-    const last = lastOf(path.map(([request]) => request));
-    if (search.edges === 'declared' && last !== watched.id) {
-      this.#haveLook([last]);
-      return;
-    }
-    this.#checks.begin(search, path);
-  }
-
-  #stands({ request, edges }: Search, path: readonly Link[], circle: readonly CircularWait[]): void {
-    const watched = this.#watched.get(request);
+  #stands(edges: Edges, id: LeaseId, links: readonly Link[]): void {
+    const watched = this.#watched.get(id);
     if (watched === undefined) return;
-    if (edges === 'declared') this.#refuseOrLater(watched.request, circle);
+    const { request } = watched;
+    const circle = links.map(([[, , client], [leaseId, , heldBy, key]]) => ({
+      client,
+      waitsFor: resourceParts(key).name,
+      heldBy,
+      leaseId,
+    }));
+    if (edges === 'declared') this.#refuseOrLater(request, circle);
     else {
-      const requests = path.map(([id]) => id);
-      this.#suspected(watched, circle, requests, false);
+      watched.isSuspected = true;
+      const isDue = request.arrivedAtMs + SUSPECT_AFTER_MS <= this.#ctx.nowMs();
+      const requests = links.map(([[each]]) => each);
+      if (isDue && !this.suspicions.standsHere(id)) this.#suspected(watched, circle, requests, false);
     }
   }
 
@@ -207,7 +200,10 @@ export class Deadlocks {
   #refuseOrLater(request: LeaseRequest, circle: readonly CircularWait[]): void {
     const watched = this.#watched.get(request.leaseId);
     if (request.state === 'waiting') this.#refuse(request, deadlock(circle));
-    else if (watched !== undefined) this.#ctx.timers.set(watched.nextLook, this.#ctx.nowMs() + SHORTEST_PAUSE_MS);
+    else if (watched !== undefined) {
+      watched.verdict = { circle, untilMs: this.#ctx.nowMs() + VERDICT_MS };
+      this.#ctx.timers.set(watched.nextLook, this.#ctx.nowMs() + SHORTEST_PAUSE_MS);
+    }
   }
 
   #suspect(watched: Watched): void {
@@ -218,28 +214,20 @@ export class Deadlocks {
       return;
     }
     this.suspicions.notSeen(watched.request, watched.looks);
-    this.#lookElsewhere(watched, 'guessed');
+    this.#distant.guessed.look();
   }
 
   /** Whoever came last tells those who read the log; the others are to know as well, for their waits may end first. */
-  #suspected(watched: Watched, circle: readonly CircularWait[], requests: readonly LeaseId[], isLocal: boolean): void {
+  #suspected(watched: Watched, whole: readonly CircularWait[], requests: readonly LeaseId[], isLocal: boolean): void {
+    const circle = toldPart(whole);
     if (!this.suspicions.add({ request: watched.request, circle, requests, look: watched.looks, isLocal })) return;
     if (lastOf(requests) === watched.id) this.#ctx.telemetry.event({ kind: 'deadlock_suspected', circle });
-    this.#haveLook(requests.filter((id) => id !== watched.id));
-  }
-
-  #haveLook(requests: readonly LeaseId[]): void {
-    const elsewhere = requests.filter((id) => !this.#isInCircle(id));
-    if (elsewhere.length > 0) this.#say({ kind: 'look', requests: elsewhere });
-  }
-
-  /** Somebody has found it in a circle; false where this server does not know it. */
-  #isInCircle(id: LeaseId): boolean {
-    const watched = this.#watched.get(id);
-    if (watched === undefined) return false;
-    watched.isSuspected = true;
-    this.#lookSoon(id);
-    return true;
+    for (const id of requests) {
+      const other = this.#watched.get(id);
+      if (other === undefined || other === watched) continue;
+      other.isSuspected = true;
+      this.#lookSoon(id);
+    }
   }
 
   #lookSoon(id: LeaseId): void {
@@ -247,10 +235,6 @@ export class Deadlocks {
     if (watched === undefined) return;
     const soonestMs = Math.max(this.#ctx.nowMs(), watched.lookedAtMs + SHORTEST_PAUSE_MS);
     if (soonestMs < watched.nextLook.atMs) this.#ctx.timers.set(watched.nextLook, soonestMs);
-  }
-
-  #say(message: SearchMessage): void {
-    this.#messages.declared.say(messageText(this.#ctx.settings.serverId, message));
   }
 }
 
@@ -260,24 +244,10 @@ function lastOf(requests: readonly LeaseId[]): LeaseId {
 }
 
 function described(circle: readonly Wait[]): readonly CircularWait[] {
-  return circle.slice(0, MOST_TOLD).map(({ request, resource, holder }) => ({
+  return circle.map(({ request, resource, holder }) => ({
     client: request.session.clientName,
     waitsFor: resourceParts(resource.key).name,
     heldBy: holder.session.clientName,
     leaseId: holder.leaseId,
   }));
-}
-
-/** Tells a client what it waited for, and who waited for it. */
-function deadlock(circle: readonly CircularWait[]): Failure {
-  const waits = circle.map(({ client, waitsFor, heldBy, leaseId }, index) => {
-    const who = index === 0 ? 'this request' : printable(client);
-    return `${who} waits for ${printable(waitsFor)}, held by lease ${leaseId} of ${printable(heldBy)}`;
-  });
-  const again = circle.length === 1 ? ', under which it was made: leases are not reentrant' : '';
-  return {
-    reason: 'DEADLOCK',
-    message: `a deadlock: ${waits.join('; ')}${again}. Give back what you hold, or ask for all of it in one request.`,
-    cycle: JSON.stringify(circle),
-  };
 }

@@ -38,6 +38,11 @@ export class Suspicions {
     return isNew;
   }
 
+  /** Whether a circle within this server is known for the request. */
+  standsHere(request: LeaseId): boolean {
+    return this.#byRequest.get(request)?.isLocal === true;
+  }
+
   /** A look at this server has found nothing. What leads over others may have been missed, once. */
   notSeen({ leaseId }: LeaseRequest, look: number): void {
     const suspicion = this.#byRequest.get(leaseId);

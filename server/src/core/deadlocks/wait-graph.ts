@@ -63,7 +63,7 @@ export class WaitGraph {
   /** What is waited for under a lease, which is of that identity: each thing once, however many want it. */
   wantsUnder(leaseId: LeaseId, identity: string, edges: Edges): readonly Want[] {
     const wants: Want[] = [];
-    for (const [resource, requests] of this.#wants[edges].get(lease(leaseId, identity)) ?? []) {
+    for (const [resource, requests] of this.#wants[edges].get(leaseKey(leaseId, identity)) ?? []) {
       for (const request of requests) {
         if (!this.isHere(request.session)) continue;
         wants.push({ request, resource });
@@ -75,7 +75,7 @@ export class WaitGraph {
 
   /** All requests that are made under a lease. */
   requestsUnder({ leaseId, session }: LeaseRequest, edges: Edges): ReadonlySet<LeaseRequest> {
-    const wanted = this.#wants[edges].get(lease(leaseId, session.identity));
+    const wanted = this.#wants[edges].get(leaseKey(leaseId, session.identity));
     return new Set([...(wanted?.values() ?? [])].flatMap((requests) => [...requests]));
   }
 
@@ -130,7 +130,7 @@ export class WaitGraph {
   /** The leases that a request is made under, in each table that it stands in. */
   #over(request: LeaseRequest): readonly (readonly [WantsByLease, string])[] {
     return (['declared', 'guessed'] as const).flatMap((edges) =>
-      leasesOver(request, edges).map((id) => [this.#wants[edges], lease(id, request.session.identity)] as const),
+      leasesOver(request, edges).map((id) => [this.#wants[edges], leaseKey(id, request.session.identity)] as const),
     );
   }
 }
@@ -142,11 +142,11 @@ export function leasesOver({ under, perhapsUnder }: LeaseRequest, edges: Edges):
 }
 
 /** Only whoever has a lease can say what it waits for: in the same process, or in one that it has started. */
-export function isUnder(request: LeaseRequest, leaseId: LeaseId, identity: string, edges: Edges): boolean {
+function isUnder(request: LeaseRequest, leaseId: LeaseId, identity: string, edges: Edges): boolean {
   return request.session.identity === identity && leasesOver(request, edges).includes(leaseId);
 }
 
 /** A lease as those know it who may say that they are under it. */
-function lease(leaseId: LeaseId, identity: string): string {
+export function leaseKey(leaseId: LeaseId, identity: string): string {
   return `${leaseId} ${identity}`;
 }

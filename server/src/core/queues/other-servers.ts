@@ -4,6 +4,7 @@ import type { KeyedLeases } from '../keyed/keyed-leases.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { Revocations } from '../leases/revocations.js';
 import type { ResourceKey } from '../names.js';
+import { unbundled } from '../server-messages.js';
 import type { GivenUpPermits } from '../sessions/given-up-permits.js';
 import type { StoreListener } from '../store-port.js';
 import type { Watches } from '../watching/watches.js';
@@ -35,7 +36,11 @@ export class OtherServers implements StoreListener {
     this.ctx.store.introduce({ resource: key, hash, token, clientName: session.clientName, value });
   }
 
-  told(message: string): void {
+  told(text: string): void {
+    for (const message of unbundled(text)) this.#route(message);
+  }
+
+  #route(message: string): void {
     this.ctx.ports.overhears?.(message);
     const { permitSizes, reserved, writers } = this.scheduler;
     const isTaken = [this.revocations, this.keyed, this.watches, this.givenUp, permitSizes, reserved, writers].some(

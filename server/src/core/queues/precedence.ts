@@ -1,7 +1,7 @@
 import type { CoreContext } from '../core-context.js';
-import { ServerMessages } from '../deadlocks/server-messages.js';
 import type { LeaseRequest } from '../leases/lease-request.js';
 import type { ResourceKey } from '../names.js';
+import { parsedMessage, ServerMessages } from '../server-messages.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { Resource } from './resource.js';
 
@@ -129,12 +129,8 @@ export class Precedence {
 
 /** `undefined` for what no server has said. */
 function read(text: string): Told | undefined {
-  try {
-    const told: unknown = JSON.parse(text);
-    return Array.isArray(told) && typeof told[1] === 'string' && typeof told[2] === 'boolean'
-      ? (told as never)
-      : undefined;
-  } catch {
-    return undefined;
-  }
+  const told = parsedMessage(text);
+  return Array.isArray(told) && typeof told[1] === 'string' && typeof told[2] === 'boolean'
+    ? (told as never)
+    : undefined;
 }

@@ -1,6 +1,6 @@
 import type { CoreContext } from '../core-context.js';
-import { ServerMessages } from '../deadlocks/server-messages.js';
 import { awaitedKey, isPermit, lockKey, type ResourceKey } from '../names.js';
+import { ServerMessages } from '../server-messages.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { Wanted } from './selectors.js';
 import {

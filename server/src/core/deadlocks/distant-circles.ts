@@ -1,0 +1,149 @@
+import type { CoreContext } from '../core-context.js';
+import type { LeaseRequest } from '../leases/lease-request.js';
+import type { LeaseId } from '../names.js';
+import { Deadline } from '../structures/timer-queue.js';
+import { CircleSearch, type Link } from './circle-search.js';
+import { ownHolds, ownWaits } from './own-report.js';
+import { type HeardReport, ReportChannel } from './report-channel.js';
+import type { Edges, WaitGraph } from './wait-graph.js';
+import type { ReportedHold, ReportedWait, WaitReport } from './wait-report.js';
+
+/** Rounds are further apart the larger the graph is, so that they take a small share of the processor and of the store. */
+const SHORTEST_PAUSE_MS = 50;
+const LONGEST_PAUSE_MS = 400;
+const BYTES_PER_MS = 6_000;
+/** An answer to an older question confirms nothing: somebody may have given up since. */
+const FRESH_MS = 1_000;
+
+type Entry = ReportedWait | ReportedHold;
+type Found = readonly [request: LeaseId, circle: readonly Link[]];
+
+/** Whose circles are looked for, and who is told of them. */
+export interface CircleWatcher {
+  /** The requests of this server that have waited under leases for a while, the oldest first. */
+  waiting(): readonly LeaseRequest[];
+  /** A circle stands that begins with this request. A declared one is told only for its youngest request. */
+  stands(request: LeaseId, circle: readonly Link[]): void;
+}
+
+/**
+ * Finds circles of waits that lead over several servers. When one asks, each tells all others its part of the wait-for graph.
+ *
+ * The parts are of different moments, so a circle in them may never have stood. It counts when it is still there in reports that were made
+ * after it was first seen: no request and no lease comes back, so all of it stood at that moment (Ho and Ramamoorthy's two phases).
+ */
+export class DistantCircles {
+  readonly #channel: ReportChannel;
+  readonly #nextRound = new Deadline<DistantCircles>(this, (circles) => circles.#round());
+  #pauseUntilMs = 0;
+  #asks = false;
+  #isAsked = false;
+  /** Of this server's last report. */
+  #toldHolds: ReadonlySet<string> = new Set();
+  #toldWaits = 0;
+  /** Since when the requests and leases of the last round's circles have been seen in one. */
+  #seenSinceMs: ReadonlyMap<string, number> = new Map();
+
+  constructor(
+    private readonly ctx: Pick<CoreContext, 'nowMs' | 'ports' | 'resources' | 'settings' | 'timers'>,
+    private readonly graph: WaitGraph,
+    private readonly edges: Edges,
+    private readonly watcher: CircleWatcher,
+  ) {
+    this.#channel = new ReportChannel(ctx, `${edges} waits `, ({ asks }) => {
+      this.#isAsked ||= asks;
+      this.#roundSoon();
+    });
+  }
+
+  /** Has all servers report. However many requests want that at a time, it is done once. */
+  look(): void {
+    if (this.ctx.ports.store.tell === undefined) return;
+    this.#asks = true;
+    this.#roundSoon();
+  }
+
+  /** Takes what another server has said; false where it is about something else. */
+  told(text: string): boolean {
+    return this.#channel.told(text);
+  }
+
+  #roundSoon(): void {
+    if (this.#nextRound.index < 0) this.ctx.timers.set(this.#nextRound, Math.max(this.ctx.nowMs(), this.#pauseUntilMs));
+  }
+
+  #round(): void {
+    const nowMs = this.ctx.nowMs();
+    const others = this.#channel.reports;
+    const waits = ownWaits(this.watcher.waiting(), this.graph, this.edges);
+    const holds = ownHolds([...waits, ...others.flatMap((report) => report.waits)], this.graph, this.ctx.resources);
+    const circles = waits.length === 0 ? [] : this.#circles(waits, new CircleSearch([{ waits, holds }, ...others]));
+    const standing = this.#confirmed(circles, others, nowMs);
+    const asks = this.#asks || standing.length < circles.length;
+    const after = others.map(({ server, madeAtMs }) => [server, madeAtMs] as const);
+    const sentBytes = this.#report({ waits, holds, asks, after }, nowMs);
+    const bytes = others.reduce((sum, report) => sum + report.bytes, sentBytes);
+    this.#pauseUntilMs = nowMs + Math.min(LONGEST_PAUSE_MS, Math.max(SHORTEST_PAUSE_MS, bytes / BYTES_PER_MS));
+    // The question or its answer may get lost.
+    if (standing.length < circles.length) this.#roundSoon();
+    const victims = new Set<LeaseId>();
+    for (const [request, circle] of standing) {
+      // That circle has been opened, but the request may be in another one.
+      if (circle.some(([[id]]) => victims.has(id))) this.#roundSoon();
+      else {
+        if (this.edges === 'declared') victims.add(request);
+        this.watcher.stands(request, circle);
+      }
+    }
+  }
+
+  /** The youngest are searched first, for they have closed the circles; the oldest are returned first, for their end may open others. */
+  #circles(waits: readonly ReportedWait[], search: CircleSearch): readonly Found[] {
+    const found: Found[] = [];
+    for (const wait of [...waits].reverse()) {
+      const [id] = wait;
+      // Ids begin with the time at which they were made, so that all servers agree who came last.
+      const circle = search.circleOf(wait, ([other]) => this.edges === 'guessed' || other < id);
+      if (circle !== undefined) found.push([id, circle]);
+    }
+    return found.reverse();
+  }
+
+  #confirmed(circles: readonly Found[], others: readonly HeardReport[], nowMs: number): readonly Found[] {
+    const ids = circles.flatMap(([, circle]) => membersOf(circle));
+    this.#seenSinceMs = new Map(ids.map((id) => [id, this.#seenSinceMs.get(id) ?? nowMs]));
+    if (circles.length === 0) return circles;
+    /** By this server's clock; its own entries stand now. */
+    const stoodAtMs = new Map<Entry, number>();
+    for (const { after, holds, waits } of others) {
+      const heardMs = after.find(([server]) => server === this.ctx.settings.serverId)?.[1] ?? Number.NEGATIVE_INFINITY;
+      for (const entry of [...waits, ...holds]) stoodAtMs.set(entry, heardMs);
+    }
+    return circles.filter(([, circle]) => {
+      const seenMs = membersOf(circle).reduce(
+        (ms, id) => Math.max(ms, this.#seenSinceMs.get(id) ?? nowMs),
+        nowMs - FRESH_MS,
+      );
+      return circle.flat().every((entry) => (stoodAtMs.get(entry) ?? nowMs) >= seenMs);
+    });
+  }
+
+  /** Sends it if anybody needs it, and returns how many bytes that took. */
+  #report(report: WaitReport, nowMs: number): number {
+    const holds = report.holds.map(([id, , , resource]) => `${id} ${resource}`);
+    const hasAnswer = report.waits.length + holds.length + this.#toldWaits + this.#toldHolds.size > 0;
+    // That a lease joins two waits may show only in the answers of others.
+    const isNeeded = report.asks || (this.#isAsked && hasAnswer) || holds.some((hold) => !this.#toldHolds.has(hold));
+    this.#asks = false;
+    this.#isAsked = false;
+    if (!isNeeded) return 0;
+    this.#toldHolds = new Set(holds);
+    this.#toldWaits = report.waits.length;
+    return this.#channel.send(report, nowMs);
+  }
+}
+
+/** A request and the lease that comes of it have one id, and stand at different times. */
+function membersOf(circle: readonly Link[]): readonly string[] {
+  return circle.flatMap(([[request], [lease]]) => [`request ${request}`, lease]);
+}
