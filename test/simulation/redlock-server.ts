@@ -8,8 +8,8 @@ import type { RedlockSettings } from '../../server/src/store/redlock/coordinator
 import type { AskingWatch } from '../history/asking-watch.js';
 import { RecordedTelemetry } from '../support/core-rig.js';
 import type { ModelRedis } from '../support/redlock/model-redis.js';
+import type { ExtensionWatch } from './extension-watch.js';
 import { GrantWatch } from './grant-watch.js';
-import type { KeepingWatch } from './keeping-watch.js';
 import { LeftoverWatch } from './leftover-watch.js';
 import type { SimNetwork } from './network.js';
 import { ProposalWatch } from './proposal-watch.js';
@@ -53,7 +53,7 @@ export interface RedlockServerParts {
   /** The least that may agree to anything. */
   readonly quorum: number;
   readonly asking: AskingWatch;
-  readonly keeping: KeepingWatch;
+  readonly extensionWatch: ExtensionWatch;
   readonly putBack: ServerWatches['putBack'];
   /** Servers may have a reason to doubt a node for its clock. */
   readonly clocksMove: boolean;
@@ -140,7 +140,7 @@ export class RedlockServer implements SimServer {
   }
 
   #watches(): ServerWatches {
-    const { clocksMove, keeping, process, putBack, quorum, redises, redlock, violated, world } = this.parts;
+    const { clocksMove, extensionWatch, process, putBack, quorum, redises, redlock, violated, world } = this.parts;
     const leftovers: LeftoverWatch = new LeftoverWatch(redlock, {
       nowMs: () => world.nowMs,
       isPutBack: (value) => (putBack.get(value) ?? leftovers) !== leftovers,
@@ -154,7 +154,7 @@ export class RedlockServer implements SimServer {
       nodesUs: () => redises[0]?.clockUs ?? 0,
       mayVote: (node) => !clocksMove || isAdmitted(node),
     });
-    return { leftovers, grants, keeping, putBack, proposals: new ProposalWatch(violated), adopted: new Map() };
+    return { leftovers, grants, extensionWatch, putBack, proposals: new ProposalWatch(violated), adopted: new Map() };
   }
 
   close(): void {

@@ -8,8 +8,8 @@ import { SETTINGS } from '../support/core-rig.js';
 import { ModelRedis } from '../support/redlock/model-redis.js';
 import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '../support/redlock/script-context.js';
 import type { Play, Sabotage } from './cast.js';
+import { ExtensionWatch } from './extension-watch.js';
 import { playSeed } from './frame.js';
-import { KeepingWatch } from './keeping-watch.js';
 import { type Cluster, LinkFaults } from './link-faults.js';
 import { MemberFaults } from './member-faults.js';
 import { MemoryFaults } from './memory-faults.js';
@@ -76,7 +76,7 @@ class RedlockStage implements Stage {
   readonly #memory: MemoryFaults;
   readonly #leases = { longestMs: 0 };
   readonly #stands: StandWatch;
-  readonly #keeping: KeepingWatch;
+  readonly #extensionWatch: ExtensionWatch;
   readonly #putBack: ServerWatches['putBack'] = new Map();
   readonly #unadmittedMs = new Map<ModelRedis, number>();
 
@@ -103,7 +103,7 @@ class RedlockStage implements Stage {
       ...{ quorum, nowMs: clock.nowMs },
       violated: (guarantee, what, resource) => parts.history.violated(guarantee, what, resource),
     });
-    this.#keeping = new KeepingWatch({
+    this.#extensionWatch = new ExtensionWatch({
       ...{ size: cast.listed, quorum, nowMs: clock.nowMs, isSure: cast.clockFaults === 'none' },
       violated: (guarantee, what, lock) => this.#violated(guarantee, what, lock),
     });
@@ -198,8 +198,8 @@ class RedlockStage implements Stage {
       windowMs: cast.windowMs,
       leases: this.#leases,
       stands: (key, value, expiresInMs) => this.#stands.stands(redis.id, key, value, expiresInMs / redis.rate),
-      voted: (entry, vote, there) => this.#keeping.voted(redis.id, entry, vote, there),
-      repaired: (entry, expiresInMs) => this.#keeping.repaired(redis.id, entry, expiresInMs / redis.rate),
+      voted: (entry, vote, there) => this.#extensionWatch.voted(redis.id, entry, vote, there),
+      repaired: (entry, expiresInMs) => this.#extensionWatch.repaired(redis.id, entry, expiresInMs / redis.rate),
       violated: (guarantee, what, lock) => this.#violated(guarantee, what, lock),
       unadmitted: () => this.#unadmitted(redis),
     });
@@ -250,7 +250,7 @@ class RedlockStage implements Stage {
         redises: this.#redises,
         listed: cast.listed,
         quorum: this.#quorum,
-        keeping: this.#keeping,
+        extensionWatch: this.#extensionWatch,
         putBack: this.#putBack,
       },
       clocksMove: cast.clockFaults !== 'none' && cast.clockFaults !== 'walls',

@@ -29,8 +29,8 @@ import {
 } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { RedlockStore } from '../../server/src/store/redlock/coordinator/redlock-store.js';
 import { ModelNode } from '../support/redlock/model-node.js';
+import type { Adopted, ExtensionWatch } from './extension-watch.js';
 import type { GrantWatch } from './grant-watch.js';
-import type { Adopted, KeepingWatch } from './keeping-watch.js';
 import type { LeftoverWatch } from './leftover-watch.js';
 import { lockByLock, valueAt, votesLockByLock } from './lock-by-lock.js';
 import type { ProposalWatch } from './proposal-watch.js';
@@ -45,7 +45,7 @@ export interface ServerWatches {
   readonly leftovers: LeftoverWatch;
   readonly grants: GrantWatch;
   readonly proposals: ProposalWatch;
-  readonly keeping: KeepingWatch;
+  readonly extensionWatch: ExtensionWatch;
   /** Which server has put a value back at a lock last, of all servers. */
   readonly putBack: Map<string, LeftoverWatch>;
   readonly adopted: Adopted;
@@ -70,13 +70,13 @@ export class WatchedNode extends ModelNode {
 
   override batch<V extends BatchVerb>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
     const { redis } = this;
-    const { adopted, grants, keeping, leftovers, proposals } = this.watches;
+    const { adopted, grants, extensionWatch, leftovers, proposals } = this.watches;
     const sentMs = redis.world.nowMs();
     const bids = takes(batch) ? lockByLock(batch.entries) : [];
     leftovers.asked(bids);
     grants.sent(bids);
     proposals.sent(this.id, bids);
-    if (keeps(batch)) keeping.sent(lockByLock(batch.entries), adopted);
+    if (keeps(batch)) extensionWatch.sent(lockByLock(batch.entries), adopted);
     const putBack = repairs(batch) ? lockByLock(batch.entries) : undefined;
     for (const { key, value } of putBack ?? []) this.watches.putBack.set(valueAt(key, value), leftovers);
     this.#sending = putBack ?? bids;
@@ -172,7 +172,7 @@ export class WatchedStore extends RedlockStore {
   }
 
   override extend(bids: readonly ExtendBid[], answered: Answered<ExtendAnswer>): void {
-    const calledMs = this.watches.keeping.nowMs;
+    const calledMs = this.watches.extensionWatch.nowMs;
     super.extend(bids, (index, answer) => {
       const bid = bids[index];
       if (answer === 'lost' && bid !== undefined) this.#lost(bid.resource, bid.hash, bid.token, calledMs);
@@ -181,7 +181,7 @@ export class WatchedStore extends RedlockStore {
   }
 
   override adopt(bids: readonly AdoptBid[], answered: Answered<AdoptAnswer>): void {
-    const calledMs = this.watches.keeping.nowMs;
+    const calledMs = this.watches.extensionWatch.nowMs;
     super.adopt(bids, (index, answer) => {
       const bid = bids[index];
       if (answer.kind === 'lost' && bid !== undefined) {
@@ -203,6 +203,6 @@ export class WatchedStore extends RedlockStore {
   }
 
   #lost(resource: ResourceKey, hash: Hash, token: bigint, calledMs: number): void {
-    this.watches.keeping.lost(this.#keys.keyOf(resource), lockValue(hash, Number(token)), calledMs);
+    this.watches.extensionWatch.lost(this.#keys.keyOf(resource), lockValue(hash, Number(token)), calledMs);
   }
 }

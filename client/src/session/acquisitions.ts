@@ -4,11 +4,11 @@ import type { AcquireSink, Acquisition, QueueView } from './acquisition.js';
 import { Alarm } from './alarms.js';
 import type { AcquireSpec, Claim } from './claim.js';
 import type { SessionContext } from './context.js';
-import type { Endings } from './endings.js';
 import { errorFromFailure, retryDelayMs } from './failures.js';
 import { IdTable } from './id-table.js';
 import type { Leases } from './leases.js';
 import type { Failure } from './ports.js';
+import type { Releases } from './releases.js';
 import { SecretHistory } from './secrets.js';
 import { Timeout } from './timeout.js';
 
@@ -32,7 +32,7 @@ export class Acquisitions {
   constructor(
     private readonly ctx: SessionContext,
     private readonly leases: Leases,
-    private readonly endings: Endings,
+    private readonly releases: Releases,
     private readonly claimDue: (claim: Claim) => void,
   ) {}
 
@@ -102,7 +102,7 @@ export class Acquisitions {
 
   granted(acquisition: Acquisition, claim: Claim, granted: Granted): void {
     if (granted.tokens.length !== claim.spec.names.length || !LEASE_ID.test(granted.leaseId)) {
-      this.endings.release(claim, granted.ttlMs);
+      this.releases.release(claim, granted.ttlMs);
       this.#fail(acquisition, new ProtocolError('the server granted a lease without an id and a token'));
       return;
     }
@@ -121,7 +121,7 @@ export class Acquisitions {
 
   denied(acquisition: Acquisition, claim: Claim, denied: Denied): void {
     const { holder, position, suspectedDeadlock } = denied;
-    this.endings.forget(claim, 'released');
+    this.releases.forget(claim, 'released');
     const { timeout, view } = acquisition;
     if (holder === undefined && timeout.busyMs > 0 && !acquisition.askedOnceMore) {
       // Servers pass over a waiter that does not listen, so the resource may be free.
@@ -136,7 +136,7 @@ export class Acquisitions {
   }
 
   failed(acquisition: Acquisition, claim: Claim, failure: Failure): void {
-    this.endings.forget(claim, 'released');
+    this.releases.forget(claim, 'released');
     const error = errorFromFailure(failure);
     const delayMs = retryDelayMs(failure);
     if (delayMs === undefined) {
@@ -210,7 +210,7 @@ export class Acquisitions {
     const isUnexplained = acquisition.lastError === undefined && timeout.busyMs === 0;
     if (claim !== undefined && this.ctx.outbox.open && waitMs > 0 && (view !== NOTHING_HEARD || isUnexplained)) {
       this.#settle(acquisition);
-      this.endings.cancel(claim);
+      this.releases.cancel(claim);
       acquisition.sink.denied(view);
       return;
     }
@@ -224,7 +224,7 @@ export class Acquisitions {
 
   /** Ends it with an error, and its request with it. */
   #giveUp(acquisition: Acquisition, error: unknown): void {
-    if (acquisition.claim !== undefined) this.endings.cancel(acquisition.claim);
+    if (acquisition.claim !== undefined) this.releases.cancel(acquisition.claim);
     this.#fail(acquisition, error);
   }
 

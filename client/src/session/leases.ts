@@ -3,8 +3,8 @@ import { type LossCause, UnavailableError } from '../errors.js';
 import type { Claim, ReleaseResult } from './claim.js';
 import type { SessionContext } from './context.js';
 import { Deadline } from './deadline.js';
-import type { Endings } from './endings.js';
 import { HeldLease, type LeaseState, type PendingExtension } from './held-lease.js';
+import type { Releases } from './releases.js';
 
 const MARGIN_SHARE = 0.05;
 const MAX_MARGIN_MS = 500;
@@ -21,7 +21,7 @@ export class Leases {
 
   constructor(
     private readonly ctx: SessionContext,
-    private readonly endings: Endings,
+    private readonly releases: Releases,
   ) {
     this.#wallLeadMs = ctx.clock.wallMs() - ctx.clock.nowMs();
   }
@@ -35,7 +35,7 @@ export class Leases {
     const marginMs = abortMarginMs(granted.ttlMs, options.abortMarginMs);
     const leftMs = deadline === undefined ? 0 : deadline.remainingMs(clock);
     if (anchor === undefined || deadline === undefined || leftMs <= marginMs + ROUNDING_MS) {
-      this.endings.release(claim, granted.ttlMs);
+      this.releases.release(claim, granted.ttlMs);
       return undefined;
     }
     // The anchor was sent before the grant was made.
@@ -125,7 +125,7 @@ export class Leases {
       // Its other resources stay taken for as long as its holder may be winding down.
       this.#lapse(lease);
     } else {
-      this.endings.forget(claim, 'expired');
+      this.releases.forget(claim, 'expired');
       this.ctx.disengage();
     }
     if (lease.isLive) this.#end(lease, 'lost', how);
@@ -188,7 +188,7 @@ export class Leases {
       return Promise.resolve({ outcome: 'expired' });
     }
     const result = new Promise<ReleaseResult>((resolve) => {
-      this.endings.release(claim, ttlMs, leftMs, (outcome) => {
+      this.releases.release(claim, ttlMs, leftMs, (outcome) => {
         this.ctx.disengage();
         resolve({ outcome });
       });
@@ -219,7 +219,7 @@ export class Leases {
   }
 
   #giveBackLost(lease: HeldLease): void {
-    this.endings.release(lease.claim, lease.ttlMs);
+    this.releases.release(lease.claim, lease.ttlMs);
     this.ctx.disengage();
   }
 

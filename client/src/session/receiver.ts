@@ -15,11 +15,11 @@ import type { Acquisitions } from './acquisitions.js';
 import type { Beats } from './beats.js';
 import type { ReleaseOutcome } from './claim.js';
 import type { SessionContext } from './context.js';
-import type { Endings } from './endings.js';
 import { errorFromFailure } from './failures.js';
 import type { HeldLease } from './held-lease.js';
 import type { Leases } from './leases.js';
 import type { SessionPorts } from './ports.js';
+import type { Releases } from './releases.js';
 import type { Resumption } from './resumption.js';
 
 const WAS_RELEASED: Released_Outcome.OUTCOME_RELEASED = 1;
@@ -34,7 +34,7 @@ const ID_BYTES = 10;
 export interface ReceiverParts {
   readonly acquisitions: Acquisitions;
   readonly leases: Leases;
-  readonly endings: Endings;
+  readonly releases: Releases;
   readonly resumption: Resumption;
   readonly beats: Beats;
   /** The server answered `Open`. */
@@ -127,17 +127,17 @@ export class Receiver {
   #denied(id: number, denied: Denied): void {
     const claim = this.ctx.claims.get(id);
     if (claim?.stage.kind === 'open') this.parts.acquisitions.denied(claim.stage.acquisition, claim, denied);
-    else if (claim?.stage.kind === 'givenUp') this.parts.endings.forget(claim, 'released');
+    else if (claim?.stage.kind === 'givenUp') this.parts.releases.forget(claim, 'released');
   }
 
   #granted(id: number, granted: Granted): void {
-    const { acquisitions, beats, endings } = this.parts;
+    const { acquisitions, beats, releases } = this.parts;
     beats.pushSeen = granted.push;
     beats.told(granted.heartbeatIntervalMs);
     const claim = this.ctx.claims.get(id);
     switch (claim?.stage.kind) {
       case undefined:
-        endings.releaseUnknown(id);
+        releases.releaseUnknown(id);
         break;
       case 'open':
         acquisitions.granted(claim.stage.acquisition, claim, granted);
@@ -146,7 +146,7 @@ export class Receiver {
         this.#grantedAgain(claim.stage.lease, granted);
         break;
       case 'givenUp':
-        if (!this.ctx.replies.has(claim.releaseId)) endings.sayRelease(claim);
+        if (!this.ctx.replies.has(claim.releaseId)) releases.sayRelease(claim);
         break;
     }
   }
@@ -193,7 +193,7 @@ export class Receiver {
     const reply = this.ctx.replies.get(id);
     if (reply?.kind !== 'release') return;
     this.ctx.replies.delete(id);
-    this.parts.endings.forget(reply.claim, outcome);
+    this.parts.releases.forget(reply.claim, outcome);
   }
 
   #lost({ push, reason, requestId }: Lost): void {
@@ -209,7 +209,7 @@ export class Receiver {
   }
 
   #failed(id: number, { status }: Failed): void {
-    const { acquisitions, endings, leases } = this.parts;
+    const { acquisitions, releases, leases } = this.parts;
     const { claims, replies } = this.ctx;
     const failure = this.#readFailure(status);
     if (failure.reason === 'STORE_UNAVAILABLE') this.parts.storeAway();
@@ -219,13 +219,13 @@ export class Receiver {
       return;
     }
     if (claim?.stage.kind === 'givenUp') {
-      endings.forget(claim, 'released');
+      releases.forget(claim, 'released');
       return;
     }
     const reply = replies.get(id);
     replies.delete(id);
     const isLost = failure.reason === 'LEASE_LOST';
-    if (reply?.kind === 'release') endings.forget(reply.claim, isLost ? 'expired' : 'unknown');
+    if (reply?.kind === 'release') releases.forget(reply.claim, isLost ? 'expired' : 'unknown');
     if (reply?.kind !== 'extend') return;
     if (isLost && reply.lease.claim.stage.kind === 'held') leases.lost(reply.lease, 'expired');
     else leases.extendAnswered(reply.lease, false, errorFromFailure(failure));

@@ -2,11 +2,11 @@ import type { Resumed, ResumedLease, ResumedLease_Outcome, ResumeEntry, ResumeEn
 import { type Acquisitions, acquireMessage } from './acquisitions.js';
 import type { Claim } from './claim.js';
 import type { SessionContext } from './context.js';
-import type { Endings } from './endings.js';
 import { resumeEntrySizeBound } from './frame-size.js';
 import type { HeldLease } from './held-lease.js';
 import type { Leases } from './leases.js';
 import type { FrameKind } from './outbox.js';
+import type { Releases } from './releases.js';
 
 const HELD: ResumeEntry_Claim.CLAIM_HELD = 1;
 const OPEN: ResumeEntry_Claim.CLAIM_OPEN = 2;
@@ -25,7 +25,7 @@ export class Resumption {
     private readonly ctx: SessionContext,
     private readonly acquisitions: Acquisitions,
     private readonly leases: Leases,
-    private readonly endings: Endings,
+    private readonly releases: Releases,
   ) {}
 
   /** The Resume frames that `Open` has announced, one at least. Every claim gets a secret for this resume. */
@@ -109,13 +109,13 @@ export class Resumption {
     if (this.ctx.replies.has(claim.releaseId)) return;
     switch (outcome) {
       case IS_RELEASED:
-        this.endings.forget(claim, 'released');
+        this.releases.forget(claim, 'released');
         return;
       case IS_LOST:
-        this.endings.forget(claim, 'expired');
+        this.releases.forget(claim, 'expired');
         return;
       default:
-        this.endings.forget(claim, 'unknown');
+        this.releases.forget(claim, 'unknown');
     }
   }
 }

@@ -7,12 +7,12 @@ import { Beats } from './beats.js';
 import type { AcquireSpec, Claim, ReleaseOutcome } from './claim.js';
 import { Closing } from './closing.js';
 import { SessionContext, type SessionOptions } from './context.js';
-import { Endings } from './endings.js';
 import { errorFromEnd } from './failures.js';
 import { Leases } from './leases.js';
 import { Link } from './link.js';
 import type { SessionPorts, Stream, StreamEnd } from './ports.js';
 import { Receiver } from './receiver.js';
+import { Releases } from './releases.js';
 import { Resumption } from './resumption.js';
 import { newSessionId } from './session-id.js';
 
@@ -44,7 +44,7 @@ export class Session {
   #connecting = false;
   readonly #secret: Buffer;
   readonly #ctx: SessionContext;
-  readonly #endings: Endings;
+  readonly #releases: Releases;
   readonly #acquisitions: Acquisitions;
   readonly #resumption: Resumption;
   readonly #beats: Beats;
@@ -63,15 +63,15 @@ export class Session {
     this.id = newSessionId(ports.random, ports.clock.wallMs());
     this.#secret = Buffer.from(ports.random.bytes(SECRET_BYTES));
     this.#ctx = ctx;
-    this.#endings = new Endings(ctx);
-    this.leases = new Leases(ctx, this.#endings);
-    this.#acquisitions = new Acquisitions(ctx, this.leases, this.#endings, (claim) => this.#claimDue(claim));
+    this.#releases = new Releases(ctx);
+    this.leases = new Leases(ctx, this.#releases);
+    this.#acquisitions = new Acquisitions(ctx, this.leases, this.#releases, (claim) => this.#claimDue(claim));
     this.#absence = new Absence(ctx, () => this.#acquisitions.giveUpTries(() => this.#notConnected()));
     this.#closing = new Closing(ctx, this.#acquisitions, this.leases, {
       isInVain: () => this.#failure !== undefined,
       over: (outcome) => this.#end(outcome),
     });
-    this.#resumption = new Resumption(ctx, this.#acquisitions, this.leases, this.#endings);
+    this.#resumption = new Resumption(ctx, this.#acquisitions, this.leases, this.#releases);
     this.#beats = new Beats(ctx, {
       beating: () => this.leases.watchWallClock(),
       silent: () => this.#link.drop('the server has gone silent'),
@@ -81,7 +81,7 @@ export class Session {
       {
         acquisitions: this.#acquisitions,
         leases: this.leases,
-        endings: this.#endings,
+        releases: this.#releases,
         resumption: this.#resumption,
         beats: this.#beats,
         opened: (opened) => this.#opened(opened),
@@ -158,7 +158,7 @@ export class Session {
   #end(outcome: ReleaseOutcome): void {
     this.#link.stop();
     this.#streamGone();
-    for (const claim of this.#ctx.claims.values()) this.#endings.forget(claim, outcome);
+    for (const claim of this.#ctx.claims.values()) this.#releases.forget(claim, outcome);
     this.#ctx.alarms.stop();
     this.#setState('closed', undefined);
   }
@@ -241,7 +241,7 @@ export class Session {
     }
     this.#acquisitions.failAll(makeError);
     for (const claim of this.#ctx.claims.values()) {
-      if (claim.stage.kind === 'givenUp') this.#endings.forget(claim, 'unknown');
+      if (claim.stage.kind === 'givenUp') this.#releases.forget(claim, 'unknown');
     }
     this.#connected();
     this.#setState('failed', error);
@@ -263,7 +263,7 @@ export class Session {
   #claimDue(claim: Claim): void {
     const { stage } = claim;
     if (stage.kind === 'held') this.leases.due(stage.lease);
-    else this.#endings.due(claim);
+    else this.#releases.due(claim);
   }
 
   #notConnected(): UnavailableError {

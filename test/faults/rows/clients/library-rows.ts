@@ -13,7 +13,7 @@ const A7: PlayedRow = {
     without: 'a bound on how long who gives back waits for an answer',
     edits: [
       {
-        file: 'client/src/session/endings.ts',
+        file: 'client/src/session/releases.ts',
         original:
           'this.ctx.alarms.set(claim.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));',
         replacement:

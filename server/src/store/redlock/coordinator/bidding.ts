@@ -122,8 +122,8 @@ export class Bidding {
     };
     const ports = { voters: this.ctx.voters, actions: this.ctx.actions, answered, bidInstead };
     const highestBallot = this.#highestBallot(medianUs);
-    const motionTerms = { ...terms, ttlMs: to.ttlMs, oldToken, newToken, highestBallot };
-    return new HandOffCall(ports, entry, motionTerms, calledAtMs);
+    const callTerms = { ...terms, ttlMs: to.ttlMs, oldToken, newToken, highestBallot };
+    return new HandOffCall(ports, entry, callTerms, calledAtMs);
   }
 
   /** What a node within the window may have accepted by now. */

@@ -6,7 +6,7 @@ import type { LockValue } from './nodes/redis-node.js';
  */
 const MAX_KEPT = 100_000;
 
-interface Straggler {
+interface PartialAdoption {
   readonly value: LockValue;
   readonly presented: readonly LockValue[];
   /** One bit for each node that has not said yet that it has the new value. */
@@ -18,7 +18,7 @@ interface Straggler {
  * adoptions and hand-offs name the older values, too.
  */
 export class PartialAdoptions {
-  readonly #byKey = new Map<string, Straggler>();
+  readonly #byKey = new Map<string, PartialAdoption>();
 
   /** An adoption begins. */
   expect(key: string, value: LockValue, presented: readonly LockValue[], nodes: number): void {
@@ -30,24 +30,24 @@ export class PartialAdoptions {
 
   /** A node has the new value. */
   confirmed(key: string, value: LockValue, node: number): void {
-    const straggler = this.#byKey.get(key);
-    if (straggler?.value !== value) return;
-    straggler.waitingFor &= ~(1 << node);
-    if (straggler.waitingFor === 0) this.#byKey.delete(key);
+    const adoption = this.#byKey.get(key);
+    if (adoption?.value !== value) return;
+    adoption.waitingFor &= ~(1 << node);
+    if (adoption.waitingFor === 0) this.#byKey.delete(key);
   }
 
   /** The older values that may still stand for this one; `undefined` when none may. */
   olderThan(key: string, value: LockValue): readonly LockValue[] | undefined {
-    const straggler = this.#byKey.get(key);
-    return straggler?.value === value ? straggler.presented : undefined;
+    const adoption = this.#byKey.get(key);
+    return adoption?.value === value ? adoption.presented : undefined;
   }
 
   /** The lease is over: these values may stand for it, and any that `olderThan` says of them. */
   givenBack(key: string, values: readonly LockValue[]): readonly LockValue[] {
-    const straggler = this.#byKey.get(key);
-    if (straggler === undefined || !values.includes(straggler.value)) return values;
+    const adoption = this.#byKey.get(key);
+    if (adoption === undefined || !values.includes(adoption.value)) return values;
     this.#byKey.delete(key);
-    return [...new Set([...values, ...straggler.presented])];
+    return [...new Set([...values, ...adoption.presented])];
   }
 
   /** The lease is over, or in other hands. */

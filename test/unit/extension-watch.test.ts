@@ -5,7 +5,7 @@ import type {
   LockValue,
   RepairEntry,
 } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import { type Adopted, KeepingWatch } from '../simulation/keeping-watch.js';
+import { type Adopted, ExtensionWatch } from '../simulation/extension-watch.js';
 
 const KEY = 'holdfast:default:lock:r1';
 const VALUE = 'a1b2:17' as LockValue;
@@ -17,14 +17,14 @@ const LOST = { kind: 'lost' } as const;
 describe('how leases are kept at nodes that are watched', () => {
   let nowMs: number;
   let found: string[];
-  let watch: KeepingWatch;
+  let watch: ExtensionWatch;
   let adopted: Adopted;
 
   beforeEach(() => {
     nowMs = 0;
     found = [];
     adopted = new Map();
-    watch = new KeepingWatch({
+    watch = new ExtensionWatch({
       ...{ size: 3, quorum: 2, isSure: true, nowMs: () => nowMs },
       violated: (guarantee) => void found.push(guarantee),
     });

@@ -2,8 +2,8 @@ import type { Claim, ReleaseOutcome } from './claim.js';
 import type { SessionContext } from './context.js';
 import { afterReading } from './timeout.js';
 
-/** What becomes of requests and leases that are of no more use: told to the server until it confirms. */
-export class Endings {
+/** Releases leases and cancels requests, and tells the server until it confirms. */
+export class Releases {
   constructor(private readonly ctx: SessionContext) {}
 
   /** Gives up a request that has not been answered. */

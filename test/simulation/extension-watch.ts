@@ -25,7 +25,7 @@ interface Round {
   readonly standsAt: Set<string>;
 }
 
-export interface KeepingWatchPorts {
+export interface ExtensionWatchPorts {
   readonly size: number;
   readonly quorum: number;
   /** All clocks run at the rates they should. */
@@ -41,7 +41,7 @@ export interface KeepingWatchPorts {
  * - nobody is told that a lease is lost while so few nodes have refused it that a quorum may have it (L6);
  * - a node that may have an older value of an adopted lease is told of it with every extension (S6).
  */
-export class KeepingWatch {
+export class ExtensionWatch {
   readonly #rounds = new WeakMap<ExtendEntry, Round>();
   /** By node and value: the rounds in which the node has said that it misses the lease. */
   readonly #missed = new Map<string, Round[]>();
@@ -50,7 +50,7 @@ export class KeepingWatch {
   /** Nodes and values that were found there. */
   readonly #confirmed = new Set<string>();
 
-  constructor(private readonly ports: KeepingWatchPorts) {}
+  constructor(private readonly ports: ExtensionWatchPorts) {}
 
   get nowMs(): number {
     return this.ports.nowMs();
