@@ -59,7 +59,9 @@ const DEFAULT_WAIT_MS = 30_000;
 const MAX_FINISH_MS = 2 ** 31 - 1;
 const MOST_WATCHES = 50;
 const NO_LEASES: readonly string[] = [];
-const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+/** Servers look at no more, and thousands would make a message that ends the stream of all leases. */
+const MOST_UNDER = 64;
 
 /** What `tryAcquire` may be told. */
 export interface TryAcquireOptions {
@@ -458,7 +460,9 @@ function rejectedOn(name: Wanted): (error: unknown) => never {
 /** The ids of the leases that a call is made under. */
 function checkUnder(under: NonNullable<TryAcquireOptions['under']>): readonly string[] {
   const ids = [under].flat().map((lease) => (lease instanceof Lease ? lease.id : lease));
-  if (ids.every((id) => LEASE_ID.test(id))) return ids;
+  if (ids.every((id) => typeof id === 'string' && LEASE_ID.test(id))) {
+    return [...new Set(ids.map((id) => id.toLowerCase()))].slice(0, MOST_UNDER);
+  }
   throw invalid('under', under, 'a lease, the id of one, or a list');
 }
 

@@ -32,7 +32,8 @@ export function checkName(field: string, value: unknown, maxBytes = MAX_NAME_BYT
 export function checkNames(value: unknown, maxBytes?: number): readonly string[] {
   if (!Array.isArray(value)) return [checkName('name', value, maxBytes)];
   if (value.length === 0) throw invalid('name', value, 'a name, or a list of at least one');
-  const names = value.map((name: unknown) => checkName('name', name, maxBytes));
+  // Spread, since `map` alone would pass over the holes of a list.
+  const names = [...value].map((name: unknown) => checkName('name', name, maxBytes));
   const again = names.find((name, index) => names.indexOf(name) < index);
   if (again !== undefined) throw invalid('name', again, 'in the list once; it is there twice');
   return names;

@@ -13,7 +13,7 @@ const MAX_PORT = 65_535;
  * address is tried until the time is up.
  */
 export function checkTargets(value: unknown): readonly string[] {
-  const targets: readonly unknown[] = Array.isArray(value) ? value : [value];
+  const targets: readonly unknown[] = Array.isArray(value) ? [...value] : [value];
   if (targets.length === 0 || targets.length > MAX_TARGETS) {
     throw invalid('targets', targets.length, `1 to ${MAX_TARGETS} addresses: ${TARGET_FORMS}`);
   }

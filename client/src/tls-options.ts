@@ -41,7 +41,7 @@ export function checkTls(value: unknown): TlsSettings | undefined {
 
 function pem(field: string, value: Pem | undefined): string | undefined {
   if (value === undefined) return undefined;
-  const parts: readonly unknown[] = Array.isArray(value) ? value : [value];
+  const parts: readonly unknown[] = Array.isArray(value) ? [...value] : [value];
   return parts.map((part) => pemText(field, part)).join('\n');
 }
 

@@ -29,6 +29,7 @@ export function checkWanted(
     if (other !== undefined) throw invalid('name', other, ONE_KIND, 'one of several');
     return { names: checkNames(value, maxBytes) };
   }
+  if (Symbol.iterator in value) throw invalid('name', value, 'a string, or an array of them');
   const { name, of, permits = 1 } = checkOptions('a permit', value as Permits, PERMITS);
   checkInteger('permits', permits, 1, 1);
   return { names: [checkName('name', name, maxBytes)], permitsOf: checkInteger('of', of, 1, MAX_PERMITS) };

@@ -30,6 +30,18 @@ describe('client: how long a lease may be relied on', () => {
     expect(lease.remainingMs()).to.be.closeTo(TTL_MS - 900 - MARGIN_MS, 0.01);
   });
 
+  for (const [maxHoldMs, why] of [
+    [TTL_MS, 'has been held for as long as maxHoldMs allows (30000 ms)'],
+    [2 * TTL_MS, 'was not extended in time'],
+  ] as const) {
+    it(`says that a lease with a longest hold ${why}`, async () => {
+      const harness = await ClientHarness.connected();
+      const { lease } = await harness.hold('r', { ttlMs: TTL_MS, maxHoldMs });
+      harness.clock.stall(TTL_MS);
+      expect(() => lease.assertHeld()).to.throw(LeaseLostError, why);
+    });
+  }
+
   it('takes nothing from an anchor it never sent, or does not remember', async () => {
     const harness = await ClientHarness.connected();
     const { lease, id } = await harness.hold('r', { ttlMs: TTL_MS });

@@ -69,7 +69,9 @@ describe('options', () => {
     for (const [names, message] of [
       [7, 'name is 7; it must be a string of 1 to 256 bytes'],
       [['a', 7], 'name is 7; it must be a string of 1 to 256 bytes'],
+      [Object.assign(['a'], { 2: 'b' }), 'name is undefined; it must be a string of 1 to 256 bytes'],
       [['a', 'b', 'a'], 'name is "a"; it must be in the list once; it is there twice'],
+      [new Set(['a']), "name is Set(1) { 'a' }; it must be a string, or an array of them"],
       [[], 'name is []; it must be a name, or a list of at least one'],
     ] as const) {
       expect((await rejectionOf(harness.client.acquire(names as unknown as string))).message).to.equal(message);
@@ -98,13 +100,22 @@ describe('options', () => {
     );
     for (const options of [{}, { signal: new AbortController().signal }]) {
       const several = await rejectionOf(old.client.acquire(['a', 'b'], options));
-      expect(several.message).to.equal('a lease of this server has at most 1 of 2 names');
+      expect(several.message).to.equal('this server is too old for several names in one lease: upgrade it first');
     }
   });
 
   it('name leases of this library only', async () => {
     const error = await rejectionOf(harness.client.acquire('a', untyped({ under: ['x'] })));
     expect(error.message).to.equal("under is [ 'x' ]; it must be a lease, the id of one, or a list");
+  });
+
+  it('name each lease once, in any letter case, and no more than a server looks at', async () => {
+    const ids = Array.from(
+      { length: 3_000 },
+      (_, index) => `0189abcd-0000-7000-8000-${String(index).padStart(12, '0')}`,
+    );
+    await harness.hold('a', { under: ids.flatMap((id) => [id.toUpperCase(), id]) });
+    expect(harness.stream.last('acquire').value.under?.leaseIds).to.deep.equal(ids.slice(0, 64));
   });
 
   it('tell the name of a client from that of a resource', async () => {

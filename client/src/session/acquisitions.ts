@@ -264,7 +264,10 @@ function unknownToServer(
   }
   if (maxValueBytes === undefined && value !== undefined) return tooOldFor('value', 'values');
   if (names.length <= (maxNames ?? 1)) return undefined;
-  const message = `a lease of this server has at most ${maxNames ?? 1} of ${names.length} names`;
+  const message =
+    maxNames === undefined
+      ? 'this server is too old for several names in one lease: upgrade it first'
+      : `${names.length} names were given; a lease has at most ${maxNames}`;
   return new InvalidArgumentError(message, { field: 'name', limit: String(maxNames ?? 1) });
 }
 

@@ -14,6 +14,10 @@ export class Deadline {
     this.#wallMs = anchor.wallMs + durationMs;
   }
 
+  get monotonicMs(): number {
+    return this.#monotonicMs;
+  }
+
   /** Moves on to `durationMs` after another anchor, unless that is earlier. */
   raise(anchor: SentAt, durationMs: number): void {
     const monotonicMs = anchor.monotonicMs + durationMs;

@@ -56,9 +56,17 @@ export class HeldLease {
 
 const NOBODY: readonly PendingExtension[] = [];
 
-function lossError({ claim, leaseId }: HeldLease, how: LossCause): LeaseLostError {
-  const { name } = claim.spec;
-  return new LeaseLostError(`the lease on ${JSON.stringify(name)} ${HOW[how]}`, name, leaseId, how);
+function lossError(lease: HeldLease, how: LossCause): LeaseLostError {
+  const { maxHoldMs, name } = lease.claim.spec;
+  const isCapped = (how === 'deadline' || how === 'expired') && hasReachedMaxHold(lease);
+  const why = isCapped ? `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)` : HOW[how];
+  return new LeaseLostError(`the lease on ${JSON.stringify(name)} ${why}`, name, lease.leaseId, how);
+}
+
+/** A validity ends earlier than its lease by the drift of clocks, which is a tenth at most. */
+function hasReachedMaxHold({ claim, deadline, sinceMs, ttlMs }: HeldLease): boolean {
+  const { maxHoldMs = Number.POSITIVE_INFINITY } = claim.spec;
+  return deadline.monotonicMs + ttlMs / 10 >= sinceMs + maxHoldMs;
 }
 
 const HOW: Readonly<Record<LossCause, string>> = {
