@@ -142,19 +142,21 @@ describe('deadlocks over several servers', () => {
       const clients = await circles(count, length);
       await passes(1_000);
       expect(refusals(...clients)).to.have.length(count);
+      const told = clients.flatMap((client) => client.all('failed'));
+      for (const { failure } of told) expect(JSON.parse(failure.cycle ?? '')).to.have.length(length);
       await passes(1_500);
       expect(refusals(...clients)).to.have.length(count);
     });
   }
 
-  it('are told as far as fits into a message, whatever their names are', async () => {
-    const clients = await circles(1, 120, '"ü😀'.repeat(35));
+  it('are told within a bound, whatever their names are', async () => {
+    const clients = await circles(1, 300, '"ü😀'.repeat(35));
     await passes(1_000);
     const [refusal] = clients.flatMap((client) => client.all('failed'));
     const { cycle = '', message = '' } = refusal?.failure ?? {};
     expect(JSON.parse(cycle)[0].waitsFor).to.include('"ü😀'.repeat(35));
-    expect(message).to.include(`and ${120 - JSON.parse(cycle).length} more`);
-    expect(Buffer.byteLength(cycle + message)).to.be.below(63_000);
+    expect(message).to.include(`and ${300 - JSON.parse(cycle).length} more`);
+    expect(Buffer.byteLength(cycle + message)).to.be.below(500_000);
     for (const said of servers().said) expect(Buffer.byteLength(said)).to.be.at.most(MAX_MESSAGE_BYTES);
   });
 

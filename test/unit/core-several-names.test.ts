@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { turnAt } from '../../server/src/core/queues/reservations.js';
-import { CoreRig, HandClient } from '../support/core-rig.js';
+import { CoreRig, HandClient, request } from '../support/core-rig.js';
 
 const TTL_MS = 30_000;
 
@@ -328,23 +328,43 @@ describe('deadlocks', () => {
 });
 
 describe('a lease that may be held for so long at most', () => {
-  it('is extended until then, and no further', async () => {
-    const rig = new CoreRig();
-    const client = await rig.client('one');
-    const id = client.acquire('a', { maxHoldMs: 40_000 });
-    await rig.clock.settle();
-    for (let second = 1; second <= 45; second += 1) {
-      await rig.clock.advance(1_000);
-      client.beat();
+  for (const [what, asked, ceiling, restartsAfter, endsAfter] of [
+    ['is extended until then, and no further', 40_000, undefined, undefined, 40],
+    ['is granted for no longer where that is less than its time to live', 5_000, undefined, undefined, 5],
+    ['ends at the ceiling of the server where it asks for more', 90_000, 40_000, undefined, 40],
+    ['ends at the ceiling of the server where it asks for none', undefined, 40_000, undefined, 40],
+    ['ends no later for a restart of the server', 40_000, undefined, 20, 40],
+  ] as const) {
+    it(what, async () => {
+      const rig = new CoreRig({ maxHoldMs: ceiling });
+      const client = await rig.client('one');
+      const bound = asked === undefined ? {} : { maxHoldMs: asked };
+      const id = client.acquire('a', bound);
       await rig.clock.settle();
-      const isLost = client.all('lost').some(({ requestId }) => requestId === id);
-      expect(isLost, `after ${second} s`).to.equal(second >= 40);
-    }
-    const next = (await rig.client('two')).acquire('a');
-    await rig.clock.settle();
-    expect(next).to.be.above(0);
-    expect(rig.store.hashesOf('a')).to.have.length(1);
-  });
+      const { leaseId, tokens } = client.answer('granted', id);
+      for (let second = 1; second <= endsAfter + 1; second += 1) {
+        await rig.clock.advance(1_000);
+        if (second === restartsAfter) {
+          client.cut();
+          rig.restart();
+          client.open(true);
+          const again = request('a', { ...bound, earlierHashes: rig.store.hashesOf('a') });
+          client.resume([
+            { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, heldMs: second * 1_000, request: again },
+          ]);
+        } else client.beat();
+        await rig.clock.settle();
+        const isLost = client.all('lost').some(({ requestId }) => requestId === id);
+        expect(isLost, `after ${second} s`).to.equal(second >= endsAfter);
+      }
+      // This client does not release, and a store keeps what it finds at a start for one time to live (L3).
+      if (restartsAfter !== undefined) await rig.clock.advance(10_000);
+      const other = await rig.client('two');
+      other.acquire('a');
+      await rig.clock.settle();
+      expect(other.all('granted')).to.have.length(1);
+    });
+  }
 });
 
 describe('a request for several names, which clients of another server take one at a time', () => {

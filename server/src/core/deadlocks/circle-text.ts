@@ -1,14 +1,13 @@
 import { type Failure, printable } from '../failure.js';
 import type { CircularWait } from '../frames.js';
 
-/** A refusal has a circle twice, as data and in words, and has to fit into a message of 64 KiB. */
-const MOST_WAITS = 100;
-const MOST_BYTES = 28_000;
+/** A refusal has a circle twice, as data and in words. This is room for a thousand waits, and far below what gRPC clients take. */
+const MOST_BYTES = 200_000;
 
 /** As much of the beginning of a circle as can be told. */
-export function toldPart(circle: readonly CircularWait[]): readonly CircularWait[] {
+function toldPart(circle: readonly CircularWait[]): readonly CircularWait[] {
   let bytes = 0;
-  return circle.slice(0, MOST_WAITS).filter((wait) => {
+  return circle.filter((wait) => {
     bytes += Buffer.byteLength(JSON.stringify(wait));
     return bytes <= MOST_BYTES;
   });

@@ -7,7 +7,7 @@ import { parsedMessage, ServerMessages } from '../server-messages.js';
 import type { Session } from '../sessions/session.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { Link } from './circle-search.js';
-import { deadlock, toldPart } from './circle-text.js';
+import { deadlock } from './circle-text.js';
 import { DistantCircles } from './distant-circles.js';
 import { Suspicions } from './suspicions.js';
 import { type Edges, type Wait, WaitGraph } from './wait-graph.js';
@@ -20,6 +20,8 @@ const SUSPECT_AFTER_MS = 1_000;
 const LONGEST_PAUSE_MS = 10_000;
 /** A request that was bidding when its circle was found is refused for that, if the store answers within this. */
 const VERDICT_MS = 500;
+/** Of a longer suspected circle only the beginning is told: a listing repeats it with each of its leases. */
+const MOST_LISTED = 100;
 /** Others may ask a request to look again, but not all the time. */
 const SHORTEST_PAUSE_MS = 50;
 
@@ -219,7 +221,7 @@ export class Deadlocks {
 
   /** Whoever came last tells those who read the log; the others are to know as well, for their waits may end first. */
   #suspected(watched: Watched, whole: readonly CircularWait[], requests: readonly LeaseId[], isLocal: boolean): void {
-    const circle = toldPart(whole);
+    const circle = whole.slice(0, MOST_LISTED);
     if (!this.suspicions.add({ request: watched.request, circle, requests, look: watched.looks, isLocal })) return;
     if (lastOf(requests) === watched.id) this.#ctx.telemetry.event({ kind: 'deadlock_suspected', circle });
     for (const id of requests) {
