@@ -31,8 +31,6 @@ export const GRANTS: ReadonlyMap<string, readonly string[]> = new Map([
     ['Date.now', 'performance', 'setTimeout', 'setImmediate', 'nextTick', 'node:timers'],
   ],
   ['server/src/process/system-random.ts', ['Math.random']],
-  // Looks at the directory while LMDB writes: no time is measured.
-  ['server/src/store/embedded/housed-log.ts', ['setImmediate', 'node:timers']],
   // A file's name that no other server can have had.
   ['server/src/store/embedded/socket-files.ts', ['randomUUID']],
   // Exporters and spans want wall-clock stamps, spans their durations: neither comes near a lease.

@@ -9,7 +9,9 @@ const { clearTimeout, setImmediate, setTimeout } = nodeTimers;
 const wallNow = Date.now;
 const monotonicNow = performance.now.bind(performance);
 const nextTick = process.nextTick.bind(process);
-const afterPromises = queueMicrotask;
+
+/** Cheaper than `queueMicrotask`, which makes an asynchronous resource each time. */
+const SETTLED = Promise.resolve();
 
 /** Node's timers take 32 bits; a longer delay fires at once. Longer waits are made of several. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
@@ -30,7 +32,7 @@ class TurnEnds {
   readonly #first = (): void => {
     this.#round = 'first';
     // Node runs ticks when all promises are settled; asked for by a promise, this one comes after those of the callbacks.
-    afterPromises(() => nextTick(this.#second));
+    void SETTLED.then(() => nextTick(this.#second));
     this.#run();
   };
 

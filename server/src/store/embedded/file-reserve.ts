@@ -38,18 +38,20 @@ export class FileReserve {
     return this.#sureBytes >= 0 ? undefined : this.#look(changes);
   }
 
-  async #look(changes: number): Promise<void> {
+  #look(changes: number): Promise<void> | undefined {
     const { lastPage, pageBytes } = readLastPage(this.file.fd);
     const used = (lastPage + 1) * pageBytes;
     const pages = PAGES_PER_BATCH + Math.min(changes, lastPage) + Math.ceil(changes / CHANGES_PER_PAGE);
     const needed = pages * pageBytes;
-    await this.#extend(used, needed, pageBytes);
-    this.#pageBytes = pageBytes;
-    this.#sureBytes = this.bytes - used - needed;
+    const noteRoom = (): undefined => {
+      this.#pageBytes = pageBytes;
+      this.#sureBytes = this.bytes - used - needed;
+    };
+    const hasRoom = this.bytes >= used + Math.max(needed, LEAST_BYTES / 2);
+    return hasRoom ? noteRoom() : this.#extend(used, needed, pageBytes).then(noteRoom);
   }
 
   async #extend(used: number, needed: number, pageBytes: number): Promise<void> {
-    if (this.bytes >= used + Math.max(needed, LEAST_BYTES / 2)) return;
     const wanted = used + Math.max(2 * needed, LEAST_BYTES, Math.ceil((used * SHARE) / pageBytes) * pageBytes);
     const zeros = Buffer.alloc(LEAST_BYTES);
     // LMDB may have written further than there was room. Whatever it has written is before the end of the file.

@@ -1,7 +1,6 @@
 import { statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { setImmediate } from 'node:timers';
 import type { Clock, Timer } from '../../core/ports.js';
 import type { CommitLog, LogBatch, LogContents } from './commit-log.js';
 import { prepareDirectory, remoteFileSystem, unusable } from './data-directory.js';
@@ -105,16 +104,9 @@ export class HousedLog implements CommitLog {
     if (this.#isBusy) await this.#turn();
     this.#isBusy = true;
     try {
-      const written = write(this.log);
-      // LMDB has its thread begin in an immediate of its own. A look in the next one costs no time: the disk takes longer.
-      let isThere: boolean | Promise<boolean> | undefined;
-      const look = (): void => {
-        isThere ??= this.#isThere();
-      };
-      setImmediate(look);
-      await written;
+      await write(this.log);
       // Whatever is deleted after the look is seen by the next one.
-      look();
+      const isThere = this.#isThere();
       if (isThere !== true && !(await isThere)) await this.#writeAnew();
     } finally {
       this.#next();
@@ -147,7 +139,7 @@ export class HousedLog implements CommitLog {
       );
     }
     try {
-      return this.log.isIn(statSync(this.#file, { bigint: true }));
+      return this.log.isIn(statSync(this.#file, { bigint: this.log.hasLargeNumbers }));
     } catch {
       return false;
     }

@@ -91,9 +91,9 @@ export function readLastPage(file: number): { readonly lastPage: number; readonl
 }
 
 export function readMeta(file: number, position: number): Buffer {
-  const meta = Buffer.alloc(META_BYTES);
-  readSync(file, meta, 0, META_BYTES, position);
-  return meta;
+  // From the pool: memory of its own costs more than the read.
+  const meta = Buffer.allocUnsafe(META_BYTES);
+  return meta.fill(0, readSync(file, meta, 0, META_BYTES, position));
 }
 
 class Walk {
