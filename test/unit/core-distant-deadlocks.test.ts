@@ -149,6 +149,13 @@ describe('deadlocks over several servers', () => {
     });
   }
 
+  it('are found by slow servers where the graph is large', async () => {
+    servers().messageMs = 600;
+    const clients = await circles(150, 3, 'long'.repeat(60));
+    await passes(4_000);
+    expect(refusals(...clients)).to.have.length(150);
+  });
+
   it('are told within a bound, whatever their names are', async () => {
     const clients = await circles(1, 300, '"ü😀'.repeat(35));
     await passes(1_000);

@@ -355,7 +355,7 @@ export const CORE_GUARDS: readonly Guard[] = [
     edits: [
       {
         file: 'server/src/core/deadlocks/distant-circles.ts',
-        original: 'nowMs - FRESH_MS',
+        original: 'nowMs - this.#freshMs',
         replacement: '0',
       },
     ],

@@ -8,12 +8,15 @@ import { type HeardReport, ReportChannel } from './report-channel.js';
 import type { Edges, WaitGraph } from './wait-graph.js';
 import type { ReportedHold, ReportedWait, WaitReport } from './wait-report.js';
 
-/** Rounds are further apart the larger the graph is, so that they take a small share of the processor and of the store. */
 const SHORTEST_PAUSE_MS = 50;
-const LONGEST_PAUSE_MS = 400;
+const LONGEST_PAUSE_MS = 2_000;
+/** Rounds take no more of the store and of the processor than this: extensions must not wait for them. */
 const BYTES_PER_MS = 6_000;
+const PROCESSOR_SHARE = 1 / 4;
 /** An answer to an older question confirms nothing: somebody may have given up since. */
 const FRESH_MS = 1_000;
+/** Beyond this size of all reports, answers may be older in proportion: overloaded servers would never confirm what overloads them. */
+const LARGE_BYTES = 250_000;
 
 type Entry = ReportedWait | ReportedHold;
 type Found = readonly [request: LeaseId, circle: readonly Link[]];
@@ -36,6 +39,7 @@ export class DistantCircles {
   readonly #channel: ReportChannel;
   readonly #nextRound = new Deadline<DistantCircles>(this, (circles) => circles.#round());
   #pauseUntilMs = 0;
+  #freshMs = FRESH_MS;
   #asks = false;
   #isAsked = false;
   /** Of this server's last report. */
@@ -50,7 +54,8 @@ export class DistantCircles {
     private readonly edges: Edges,
     private readonly watcher: CircleWatcher,
   ) {
-    this.#channel = new ReportChannel(ctx, `${edges} waits `, ({ asks }) => {
+    const keptMs = (): number => 2 * this.#freshMs;
+    this.#channel = new ReportChannel(ctx, `${edges} waits `, keptMs, ({ asks }) => {
       this.#isAsked ||= asks;
       this.#roundSoon();
     });
@@ -83,9 +88,15 @@ export class DistantCircles {
     const after = others.map(({ server, madeAtMs }) => [server, madeAtMs] as const);
     const sentBytes = this.#report({ waits, holds, asks, after }, nowMs);
     const bytes = others.reduce((sum, report) => sum + report.bytes, sentBytes);
-    this.#pauseUntilMs = nowMs + Math.min(LONGEST_PAUSE_MS, Math.max(SHORTEST_PAUSE_MS, bytes / BYTES_PER_MS));
+    const pauseMs = Math.max(SHORTEST_PAUSE_MS, bytes / BYTES_PER_MS, (this.ctx.nowMs() - nowMs) / PROCESSOR_SHARE);
+    this.#pauseUntilMs = nowMs + Math.min(pauseMs, LONGEST_PAUSE_MS);
+    this.#freshMs = FRESH_MS * Math.max(1, bytes / LARGE_BYTES);
     // The question or its answer may get lost.
     if (standing.length < circles.length) this.#roundSoon();
+    this.#tell(standing);
+  }
+
+  #tell(standing: readonly Found[]): void {
     const victims = new Set<LeaseId>();
     for (const [request, circle] of standing) {
       // That circle has been opened, but the request may be in another one.
@@ -110,8 +121,14 @@ export class DistantCircles {
   }
 
   #confirmed(circles: readonly Found[], others: readonly HeardReport[], nowMs: number): readonly Found[] {
-    const ids = circles.flatMap(([, circle]) => membersOf(circle));
-    this.#seenSinceMs = new Map(ids.map((id) => [id, this.#seenSinceMs.get(id) ?? nowMs]));
+    const before = this.#seenSinceMs;
+    const seenSinceMs = new Map<string, number>();
+    this.#seenSinceMs = seenSinceMs;
+    const note = (member: string): number => {
+      const sinceMs = before.get(member) ?? nowMs;
+      seenSinceMs.set(member, sinceMs);
+      return sinceMs;
+    };
     if (circles.length === 0) return circles;
     /** By this server's clock; its own entries stand now. */
     const stoodAtMs = new Map<Entry, number>();
@@ -120,11 +137,10 @@ export class DistantCircles {
       for (const entry of [...waits, ...holds]) stoodAtMs.set(entry, heardMs);
     }
     return circles.filter(([, circle]) => {
-      const seenMs = membersOf(circle).reduce(
-        (ms, id) => Math.max(ms, this.#seenSinceMs.get(id) ?? nowMs),
-        nowMs - FRESH_MS,
-      );
-      return circle.flat().every((entry) => (stoodAtMs.get(entry) ?? nowMs) >= seenMs);
+      let seenMs = nowMs - this.#freshMs;
+      // A request and the lease that comes of it have one id, and stand at different times.
+      for (const [[request], [lease]] of circle) seenMs = Math.max(seenMs, note(`request ${request}`), note(lease));
+      return circle.every((link) => link.every((entry) => (stoodAtMs.get(entry) ?? nowMs) >= seenMs));
     });
   }
 
@@ -141,9 +157,4 @@ export class DistantCircles {
     this.#toldWaits = report.waits.length;
     return this.#channel.send(report, nowMs);
   }
-}
-
-/** A request and the lease that comes of it have one id, and stand at different times. */
-function membersOf(circle: readonly Link[]): readonly string[] {
-  return circle.flatMap(([[request], [lease]]) => [`request ${request}`, lease]);
 }

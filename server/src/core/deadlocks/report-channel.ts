@@ -4,8 +4,6 @@ import { MAX_MESSAGE_BYTES } from '../store-port.js';
 import { Deadline } from '../structures/timer-queue.js';
 import { readReport, reportText, type WaitReport } from './wait-report.js';
 
-/** A server that has said nothing for so long is forgotten. */
-const KEPT_MS = 2_000;
 /** Leaves room for the header. */
 const PART_BYTES = MAX_MESSAGE_BYTES - 200;
 const AFTER_HEADER = '\t';
@@ -36,6 +34,8 @@ export class ReportChannel {
     private readonly ctx: Pick<CoreContext, 'nowMs' | 'ports' | 'settings' | 'timers'>,
     /** Tells these messages from all others. */
     private readonly prefix: string,
+    /** A server that says nothing for so long is forgotten. */
+    private readonly keptMs: () => number,
     private readonly onReport: (report: HeardReport) => void,
   ) {}
 
@@ -70,7 +70,7 @@ export class ReportChannel {
     if (madeAtMs < sender.madeAtMs || madeAtMs === sender.whole?.madeAtMs) return;
     if (madeAtMs > sender.madeAtMs) sender.parts.clear();
     sender.madeAtMs = madeAtMs;
-    this.ctx.timers.set(sender.expiry, this.ctx.nowMs() + KEPT_MS);
+    this.ctx.timers.set(sender.expiry, this.ctx.nowMs() + this.keptMs());
     if (sender.parts.set(part, body).size !== length) return;
     const text = Array.from({ length }, (_, index) => sender.parts.get(index)).join('');
     sender.parts.clear();
