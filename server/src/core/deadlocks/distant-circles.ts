@@ -13,6 +13,8 @@ const LONGEST_PAUSE_MS = 2_000;
 /** Rounds take no more of the store and of the processor than this: extensions must not wait for them. */
 const BYTES_PER_MS = 6_000;
 const PROCESSOR_SHARE = 1 / 4;
+/** Guesses only explain, and every nested `using` makes one: they get this much of that. */
+const GUESSES_SHARE = 1 / 5;
 /** An answer to an older question confirms nothing: somebody may have given up since. */
 const FRESH_MS = 1_000;
 /** Beyond this size of all reports, answers may be older in proportion: overloaded servers would never confirm what overloads them. */
@@ -88,7 +90,8 @@ export class DistantCircles {
     const after = others.map(({ server, madeAtMs }) => [server, madeAtMs] as const);
     const sentBytes = this.#report({ waits, holds, asks, after }, nowMs);
     const bytes = others.reduce((sum, report) => sum + report.bytes, sentBytes);
-    const pauseMs = Math.max(SHORTEST_PAUSE_MS, bytes / BYTES_PER_MS, (this.ctx.nowMs() - nowMs) / PROCESSOR_SHARE);
+    const costMs = Math.max(bytes / BYTES_PER_MS, (this.ctx.nowMs() - nowMs) / PROCESSOR_SHARE);
+    const pauseMs = Math.max(SHORTEST_PAUSE_MS, this.edges === 'guessed' ? costMs / GUESSES_SHARE : costMs);
     this.#pauseUntilMs = nowMs + Math.min(pauseMs, LONGEST_PAUSE_MS);
     this.#freshMs = FRESH_MS * Math.max(1, bytes / LARGE_BYTES);
     // The question or its answer may get lost.
