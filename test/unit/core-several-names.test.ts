@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { turnAt } from '../../server/src/core/queues/reservations.js';
+import { LinkedList } from '../../server/src/core/structures/linked-list.js';
 import { CoreRig, HandClient, request } from '../support/core-rig.js';
 
 const TTL_MS = 30_000;
@@ -149,6 +150,67 @@ describe('a lease of several names', () => {
       passedMs += 100;
     }
     expect(has(three, waits), `after ${passedMs} ms`).to.equal(true);
+  });
+
+  it('keeps a free name for half of the time at most, however many such requests wait (L2)', async () => {
+    const crowd = await rig.client('crowd');
+    ask(one, ['a']);
+    let [tries, granted] = [0, 0];
+    for (; tries < 310; tries += 1) {
+      ask(crowd, ['a', 'b'], 60_000);
+      const id = ask(two, ['b']);
+      await rig.clock.advance(25);
+      if (two.all('granted').at(-1)?.id === id) granted += 1;
+      two.release(id);
+      await rig.clock.advance(25);
+      for (const client of [one, two, crowd]) client.beat();
+    }
+    expect(granted / tries).to.be.at.least(0.49);
+  });
+
+  for (const names of [
+    ['a', 'z'],
+    ['a', 'b', 'z'],
+  ]) {
+    it(`is not looked at anew for each other one that comes, is passed or goes, with ${names.length} names`, async () => {
+      const CROWD = 1_000;
+      const crowd = await rig.client('crowd');
+      ask(one, ['z']);
+      await settle();
+      const { find } = LinkedList.prototype;
+      let looks = 0;
+      LinkedList.prototype.find = function (suits) {
+        return find.call(this, (owner) => {
+          looks += 1;
+          return suits(owner);
+        });
+      };
+      try {
+        for (let index = 0; index < CROWD; index += 1) ask(crowd, names, 2_000);
+        const passing = ask(two, ['a']);
+        await settle();
+        two.answer('granted', passing);
+        two.release(passing);
+        await rig.clock.advance(2_000);
+      } finally {
+        LinkedList.prototype.find = find;
+      }
+      expect(crowd.all('denied')).to.have.length(CROWD);
+      expect(looks).to.be.within(CROWD, 50 * CROWD);
+    });
+  }
+
+  it('is served in order from a crowd, where several things happen in one turn (L1, L2)', async () => {
+    let held = ask(one, ['a', 'b']);
+    const crowd = Array.from({ length: 100 }, () => ask(one, ['a', 'b'], 10_000));
+    await settle();
+    for (const next of crowd) {
+      ask(two, ['b', 'a'], 10_000);
+      one.release(held);
+      await settle();
+      expect(one.all('granted').at(-1)?.id).to.equal(next);
+      held = next;
+    }
   });
 
   it('lets those pass who ask under a lease, for they may be what it waits for', async () => {

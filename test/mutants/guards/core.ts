@@ -297,6 +297,38 @@ export const CORE_GUARDS: readonly Guard[] = [
     test: 'holds what it was granted elsewhere while the first server still has it in its queue',
   },
   {
+    id: 'several-one-keeper',
+    title: 'a free name is kept for one request at a time',
+    edits: [
+      {
+        file: 'server/src/core/queues/reservations.ts',
+        original: 'this.#passed(first);',
+        replacement:
+          'for (const { request } of resource.waiters.owners()) if (request.hasSeveral) this.#passed(request);',
+      },
+      {
+        file: 'server/src/core/queues/reservations.ts',
+        original: 'keeper === undefined && this.#reservations.has(request)',
+        replacement: '!isKept && this.#reservations.has(request)',
+      },
+    ],
+    test: 'keeps a free name for half of the time at most, however many such requests wait (L2)',
+    unseen: 'no checker adds up how long a free name is kept',
+  },
+  {
+    id: 'several-crowd',
+    title: 'a crowd that waits for several names is gone through twice a turn at most',
+    edits: [
+      {
+        file: 'server/src/core/acquire/scheduler.ts',
+        original: 'if (isAgain) return true;',
+        replacement: 'if (isAgain) return false;',
+      },
+    ],
+    tests: ['test/unit/core-several-names.test.ts'],
+    unseen: 'work takes no simulated time',
+  },
+  {
     id: 'deadlock-here',
     title: 'a circle of waits within a server is found',
     edits: [

@@ -20,6 +20,8 @@ import { Bids } from './bids.js';
 const STORE_RETRY_MS = 250;
 /** After so many refusals of permits other servers are asked whether they mean the same number, from the first on. */
 const ASK_EVERY = 16;
+/** With more requests for several names than this, a queue is not gone through for each event of a turn. */
+const CROWD = 32;
 const NOBODY: readonly LeaseRequest[] = [];
 
 /**
@@ -40,6 +42,8 @@ export class Scheduler {
   readonly reserved: Precedence;
   /** With other servers, of which somebody may wait for what is shared here. */
   readonly #sharesStore: boolean;
+  /** Crowded resources that were pumped in this turn, and whether that is to be done again at its end. */
+  readonly #pumped = new Map<ResourceKey, boolean>();
 
   constructor(ctx: CoreContext, waiting: WaitingRoom, displaced: (holder: LeaseRequest, from: Resource) => void) {
     this.#ctx = ctx;
@@ -112,6 +116,7 @@ export class Scheduler {
       this.#ctx.dropIfUnused(resource);
       return;
     }
+    if (resource.waitersForSeveral > CROWD && this.#putsOff(resource.key)) return;
     if (!this.#waiting.mayBeIdle(resource)) {
       this.#serveOthers(resource);
       return;
@@ -126,7 +131,20 @@ export class Scheduler {
     this.#ctx.dropIfUnused(resource);
   }
 
-  /** The same for all that a request is or was about. */
+  /** All of a crowd may be waiting for another name, so that looking for the next one takes as long as the queue is. */
+  #putsOff(key: ResourceKey): boolean {
+    const isAgain = this.#pumped.has(key);
+    this.#pumped.set(key, isAgain);
+    if (isAgain) return true;
+    this.#ctx.clock.atTurnEnd(() => {
+      const isOwed = this.#pumped.get(key);
+      this.#pumped.delete(key);
+      if (isOwed) this.#mayGoOn(key);
+    });
+    return false;
+  }
+
+  /** Pumps all that a request is or was about. */
   pumpAll({ places }: LeaseRequest): void {
     for (const { resource } of places) this.pump(resource);
   }
@@ -513,7 +531,7 @@ export class Scheduler {
     for (const { resource } of request.places) this.#dropIfNobodyWaits(resource);
   }
 
-  /** Nobody at another server goes first any more. */
+  /** Pumps a resource that may have been dropped since, or made anew. */
   #mayGoOn(key: ResourceKey): void {
     const resource = this.#ctx.resources.get(key);
     if (resource !== undefined) this.pump(resource);

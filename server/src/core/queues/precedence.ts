@@ -24,7 +24,7 @@ export interface PrecedenceRules {
   /** Tells these messages from all others. */
   readonly prefix: string;
   /** Whether later requests at other servers are to wait for this one. */
-  readonly goesFirst: (request: LeaseRequest) => boolean;
+  readonly goesFirst: (request: LeaseRequest, resource: Resource) => boolean;
   readonly isListening: (request: LeaseRequest) => boolean;
   /** Somebody here may not have to wait any more. */
   readonly over: (key: ResourceKey) => void;
@@ -102,12 +102,12 @@ export class Precedence {
     const saying = this.#said.size === 0 ? undefined : this.#said.get(resource);
     if (saying === undefined) return;
     const { goesFirst, isListening } = this.rules;
-    if (resource.waiters.find(({ request }) => goesFirst(request)) === undefined) {
+    if (resource.waiters.find(({ request }) => goesFirst(request, resource)) === undefined) {
       this.cease(resource);
       return;
     }
     // Whose client is away is passed over here, and so elsewhere.
-    const first = resource.waiters.find(({ request }) => goesFirst(request) && isListening(request));
+    const first = resource.waiters.find(({ request }) => goesFirst(request, resource) && isListening(request));
     if (first !== undefined) this.#say(resource.key, true, Math.floor(this.ctx.nowMs() - first.request.arrivedAtMs));
     this.ctx.timers.set(saying, this.ctx.nowMs() + SAID_EVERY_MS);
   }

@@ -35,6 +35,8 @@ export function turnAt(elapsedMs: number): { readonly keeps: boolean; readonly l
  * one has been passed, others may go on doing so for a while, and then what is free of its names is kept for it as long again; each
  * round is twice as long as the one before. So a free name is idle for half of the time at most, and a request is served at the
  * latest when its names are kept for longer than others hold them.
+ *
+ * A name follows the turns of the first such request in its queue alone: the turns of many would overlap, and leave it idle nearly always.
  */
 export class Reservations {
   readonly #reservations = new Map<LeaseRequest, Reservation>();
@@ -50,7 +52,7 @@ export class Reservations {
     this.elsewhere = new Precedence(ctx, {
       ...rules,
       prefix: 'reserved ',
-      goesFirst: (request) => this.#keeps(request),
+      goesFirst: (request, resource) => this.#keeps(request) && this.#keeperBefore(request, resource) === undefined,
     });
   }
 
@@ -64,20 +66,20 @@ export class Reservations {
     except: ReadonlySet<LeaseRequest> = NOBODY,
     leaving?: LeaseRequest,
   ): LeaseRequest | undefined {
-    const passed: LeaseRequest[] = [];
+    let first: LeaseRequest | undefined;
+    let keeper: LeaseRequest | undefined;
     let isKept = false;
     const next = this.waiting.firstEligible(resource, (request) => {
       if (isKept && request.under.length === 0) return false;
-      const isNext =
-        !except.has(request) &&
-        request.places.every(
-          (place) => place.resource === resource || this.#isOpenTo(request, place.resource, leaving),
-        );
-      if (!isNext && this.#keeps(request)) isKept = true;
-      else if (!isNext) passed.push(request);
-      return isNext;
+      if (!except.has(request) && this.#couldHaveOthers(request, resource, leaving)) return true;
+      first ??= request;
+      if (keeper === undefined && this.#reservations.has(request)) {
+        keeper = request;
+        isKept = this.#keeps(request);
+      }
+      return false;
     });
-    if (next !== undefined) for (const request of passed) this.#passed(request);
+    if (next !== undefined && first !== undefined) this.#passed(first);
     return next;
   }
 
@@ -99,13 +101,25 @@ export class Reservations {
     for (const { resource } of request.places) this.elsewhere.refresh(resource);
   }
 
-  /** Whether a request could have it now: it is idle, and not kept for somebody who came before. */
-  #isOpenTo(request: LeaseRequest, resource: Resource, leaving: LeaseRequest | undefined): boolean {
-    const isLeft = leaving !== undefined && resource.holder === leaving;
-    if (!isLeft && !this.waiting.isIdle(resource, request)) return false;
-    if (resource.waitersForSeveral < 2 || request.under.length > 0) return true;
-    const first = resource.waiters.find((place) => place.request === request || this.#keeps(place.request));
-    return first === undefined || first.request === request;
+  /** Whether a request could have its other names now: they are idle, and not kept for somebody who came before. */
+  #couldHaveOthers(request: LeaseRequest, besides: Resource, leaving: LeaseRequest | undefined): boolean {
+    const { places, under } = request;
+    for (const { resource } of places) {
+      const isFree = resource === besides || (leaving !== undefined && resource.holder === leaving);
+      if (!isFree && !this.waiting.isIdle(resource, request)) return false;
+    }
+    if (under.length > 0) return true;
+    return places.every(({ resource }) => {
+      const keeper = resource === besides ? undefined : this.#keeperBefore(request, resource);
+      return keeper === undefined || !this.#keeps(keeper);
+    });
+  }
+
+  /** The first in a queue that has a reservation, if that one stands before this request. */
+  #keeperBefore(request: LeaseRequest, resource: Resource): LeaseRequest | undefined {
+    if (resource.waitersForSeveral < 2) return undefined;
+    const first = resource.waiters.find((place) => place.request === request || this.#reservations.has(place.request));
+    return first?.request === request ? undefined : first?.request;
   }
 
   /** Somebody behind it has been served with what it waits for. */

@@ -159,6 +159,7 @@ export class WaitingRoom {
   /** Prepares the store for the first waiters, while somebody else is being served. */
   nominate(resource: Resource): void {
     const { holder } = resource;
+    if (resource.waiters.size === resource.waitersForSeveral) return;
     if (resource.nominated > NOMINATE_BELOW || holder?.session.isKeyed || (holder && holder.use !== EXCLUSIVE)) return;
     for (const place of resource.waiters.owners()) {
       const { request } = place;
