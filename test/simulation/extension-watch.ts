@@ -6,6 +6,7 @@ import type {
   RepairEntry,
 } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { valueAt } from './lock-by-lock.js';
+import type { SimProcess } from './sim-process.js';
 
 /** How far two clocks of one rate each run apart, and what is rounded on the way. */
 const DRIFT = 0.012;
@@ -14,10 +15,13 @@ const ROUNDED_MS = 2;
 /** What a server has adopted: the older values of each lock that some node may still have. */
 export type Adopted = Map<string, AdoptEntry>;
 
+export type Sleeper = Pick<SimProcess, 'sleptMs'>;
+
 /** One extension or adoption, which is put to all nodes in the same words. */
 interface Round {
-  /** When the first node was asked. */
-  readonly sentMs: number;
+  /** When the first node was asked; or when one answered, if the server has slept since and could not count that time. */
+  sentMs: number;
+  readonly server: Sleeper | undefined;
   readonly expiryMs: number;
   /** The older values of a lease that this server has adopted. */
   readonly older: readonly string[];
@@ -57,7 +61,7 @@ export class ExtensionWatch {
   }
 
   /** A server sends these, perhaps not for the first time. */
-  sent(entries: readonly (ExtendEntry | AdoptEntry)[], adopted: Adopted): void {
+  sent(entries: readonly (ExtendEntry | AdoptEntry)[], adopted: Adopted, server?: Sleeper): void {
     for (const entry of entries) {
       if ('presented' in entry) adopted.set(entry.key, entry);
       if (this.#rounds.has(entry)) continue;
@@ -65,7 +69,7 @@ export class ExtensionWatch {
       const isPlain = !('presented' in entry) && adoption?.value === entry.value;
       const older = isPlain ? adoption.presented : [];
       const { expiryMs } = entry;
-      this.#rounds.set(entry, { sentMs: this.ports.nowMs(), expiryMs, older, standsAt: new Set() });
+      this.#rounds.set(entry, { sentMs: this.ports.nowMs(), server, expiryMs, older, standsAt: new Set() });
     }
   }
 
@@ -81,6 +85,7 @@ export class ExtensionWatch {
       return;
     }
     if (vote.kind === 'fault') return;
+    if (round.server !== undefined && round.server.sleptMs >= round.sentMs) round.sentMs = this.ports.nowMs();
     this.#refused(node, valueAt(key, value));
     if (vote.kind === 'missing') this.#missed.set(about, [...(this.#missed.get(about) ?? []), round]);
     else if (there !== undefined && round.older.includes(there) && !this.#confirmed.has(about)) {

@@ -154,7 +154,15 @@ export class RedlockServer implements SimServer {
       nodesUs: () => redises[0]?.clockUs ?? 0,
       mayVote: (node) => !clocksMove || isAdmitted(node),
     });
-    return { leftovers, grants, extensionWatch, putBack, proposals: new ProposalWatch(violated), adopted: new Map() };
+    return {
+      leftovers,
+      grants,
+      extensionWatch,
+      putBack,
+      proposals: new ProposalWatch(violated),
+      adopted: new Map(),
+      process,
+    };
   }
 
   close(): void {

@@ -29,7 +29,7 @@ import {
 } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { RedlockStore } from '../../server/src/store/redlock/coordinator/redlock-store.js';
 import { ModelNode } from '../support/redlock/model-node.js';
-import type { Adopted, ExtensionWatch } from './extension-watch.js';
+import type { Adopted, ExtensionWatch, Sleeper } from './extension-watch.js';
 import type { GrantWatch } from './grant-watch.js';
 import type { LeftoverWatch } from './leftover-watch.js';
 import { lockByLock, valueAt, votesLockByLock } from './lock-by-lock.js';
@@ -49,6 +49,7 @@ export interface ServerWatches {
   /** Which server has put a value back at a lock last, of all servers. */
   readonly putBack: Map<string, LeftoverWatch>;
   readonly adopted: Adopted;
+  readonly process: Sleeper;
 }
 
 /** A server's way to a Redis, under the name of the one that was meant, and watched for what it asks and leaves there. */
@@ -76,7 +77,7 @@ export class WatchedNode extends ModelNode {
     leftovers.asked(bids);
     grants.sent(bids);
     proposals.sent(this.id, bids);
-    if (keeps(batch)) extensionWatch.sent(lockByLock(batch.entries), adopted);
+    if (keeps(batch)) extensionWatch.sent(lockByLock(batch.entries), adopted, this.watches.process);
     const putBack = repairs(batch) ? lockByLock(batch.entries) : undefined;
     for (const { key, value } of putBack ?? []) this.watches.putBack.set(valueAt(key, value), leftovers);
     this.#sending = putBack ?? bids;
