@@ -54,6 +54,8 @@ export class WaitCircles {
   readonly #holders = new Map<string, Holder>();
   /** Leases that had something before it was granted once more, and of which nobody has said since that they are over. */
   readonly #overtaken = new Map<string, Set<string>>();
+  /** Of such leases, the server that has them. */
+  readonly #overtakenAt = new Map<string, string>();
   readonly #stands = new Map<string, Stand>();
   /** When requests were last part of a circle that led over several servers. */
   readonly #latelyMs = new Map<string, number>();
@@ -76,10 +78,11 @@ export class WaitCircles {
 
   holds(lease: string, server: string, resources: readonly string[]): void {
     for (const resource of resources) {
-      const before = this.#holders.get(resource)?.lease;
+      const { lease: before, server: beforeAt = '' } = this.#holders.get(resource) ?? {};
       const isNew = before !== lease;
       if (before !== undefined && isNew) {
         this.#overtaken.set(before, (this.#overtaken.get(before) ?? new Set()).add(resource));
+        this.#overtakenAt.set(before, beforeAt);
       }
       this.#holders.set(resource, { lease, server });
       const closes = (wait: DeclaredWait): boolean =>
@@ -91,6 +94,7 @@ export class WaitCircles {
   /** Given back, or lost. */
   over(lease: string): void {
     this.#overtaken.delete(lease);
+    this.#overtakenAt.delete(lease);
     const resources = [...this.#holders].flatMap(([resource, holder]) => (holder.lease === lease ? [resource] : []));
     if (resources.length > 0) this.#remember();
     for (const resource of resources) this.#holders.delete(resource);
@@ -101,7 +105,8 @@ export class WaitCircles {
     const wait = this.#waits.get(id);
     // Where a node has lost keys two leases may have one resource, which is judged elsewhere. The server of the first cannot know.
     const isAgain = wait?.under.some((lease) => wait.resources.some((name) => this.#overtaken.get(lease)?.has(name)));
-    const isRight = wait !== undefined && (isAgain === true || this.#circleOf(wait) !== undefined);
+    const isRight =
+      wait !== undefined && (isAgain === true || this.#circleOf(wait) !== undefined || this.#seemsCircle(wait));
     if (isRight || this.court.nowMs - (this.#latelyMs.get(id) ?? Number.NEGATIVE_INFINITY) <= LATEST_NEWS_MS) {
       this.victims += 1;
       return;
@@ -140,12 +145,22 @@ export class WaitCircles {
     }
   }
 
+  /** By the leases that its server still counts as held: one that has slept has not seen them run out. */
+  #seemsCircle(wait: DeclaredWait): boolean {
+    const holders = new Map(this.#holders);
+    for (const [lease, server] of this.#overtakenAt) {
+      if (server !== wait.server) continue;
+      for (const resource of this.#overtaken.get(lease) ?? []) holders.set(resource, { lease, server });
+    }
+    return this.#circleOf(wait, undefined, holders) !== undefined;
+  }
+
   /** What leads from a request to a lease that it was made under. */
-  #circleOf(first: DeclaredWait, counts: IsKnown = () => true): readonly Link[] | undefined {
+  #circleOf(first: DeclaredWait, counts: IsKnown = () => true, holders = this.#holders): readonly Link[] | undefined {
     const seen = new Set([first]);
     const follow = (wait: DeclaredWait): readonly Link[] | undefined => {
       for (const resource of wait.resources) {
-        const holder = this.#holders.get(resource);
+        const holder = holders.get(resource);
         if (holder === undefined || !counts(holder.lease)) continue;
         const link = { wait, resource, holder };
         if (first.under.includes(holder.lease)) return [link];
