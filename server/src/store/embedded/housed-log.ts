@@ -1,4 +1,4 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Clock, Timer } from '../../core/ports.js';
@@ -11,6 +11,11 @@ import { StoreRefusedError } from './store-refused-error.js';
 
 /** How often an idle server looks whether its directory is there. */
 const LOOK_MS = 1_000;
+/**
+ * For so long after the file was recognised it is enough that there is one, which is cheaper to ask. A deletion is seen all the same. Another
+ * store in its place is seen that much later, and knows as little of the grants before.
+ */
+const RECOGNISED_MS = 5;
 
 /** What people should know of a data directory. */
 export type DirectoryNotice =
@@ -28,7 +33,7 @@ export class DirectoryLostError extends Error {
 }
 
 export interface HousedLogOptions {
-  readonly clock: Pick<Clock, 'after'>;
+  readonly clock: Pick<Clock, 'after' | 'nowMs'>;
   readonly onNotice: (notice: DirectoryNotice) => void;
   /** Called when the directory is lost while nothing is being written; a batch rejects with the same error. */
   readonly onLost: (error: DirectoryLostError) => void;
@@ -51,6 +56,7 @@ export class HousedLog implements CommitLog {
   readonly #waiting: (() => void)[] = [];
   #look: Timer | undefined;
   readonly #file: string;
+  #recognisedUntilMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
   private constructor(
@@ -138,8 +144,13 @@ export class HousedLog implements CommitLog {
         () => false,
       );
     }
+    const nowMs = this.options.clock.nowMs();
+    if (nowMs < this.#recognisedUntilMs && existsSync(this.#file)) return true;
+    this.#recognisedUntilMs = Number.NEGATIVE_INFINITY;
     try {
-      return this.log.isIn(statSync(this.#file, { bigint: this.log.hasLargeNumbers }));
+      if (!this.log.isIn(statSync(this.#file, { bigint: true }))) return false;
+      this.#recognisedUntilMs = nowMs + RECOGNISED_MS;
+      return true;
     } catch {
       return false;
     }

@@ -1,4 +1,4 @@
-import type { BigIntStats, Stats } from 'node:fs';
+import type { BigIntStats } from 'node:fs';
 import { rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { RootDatabase } from 'lmdb';
@@ -107,13 +107,8 @@ export class LmdbLog implements CommitLog {
   }
 
   /** Whether that is the file this log is written to. */
-  isIn({ dev, ino }: BigIntStats | Stats): boolean {
-    return this.file.dev === BigInt(dev) && this.file.ino === BigInt(ino);
-  }
-
-  /** Whether only a `stat` with `bigint` tells this file from others. It is slower, and every commit makes one. */
-  get hasLargeNumbers(): boolean {
-    return this.file.dev > Number.MAX_SAFE_INTEGER || this.file.ino > Number.MAX_SAFE_INTEGER;
+  isIn({ dev, ino }: Pick<BigIntStats, 'dev' | 'ino'>): boolean {
+    return this.file.dev === dev && this.file.ino === ino;
   }
 
   /** Opens a log in another directory, with all that is in this one, which may have been deleted by now. */
