@@ -65,6 +65,20 @@ describe('the embedded store and its commits', () => {
     expect(subject.log.appends).to.equal(2);
   });
 
+  it('counts that time from the oldest release that no commit has taken along', async () => {
+    await subject.granted('a', 'h');
+    await subject.on.batch.release([releaseBid('a', 'h')]);
+    await subject.clock.advance(30);
+    await subject.granted('b', 'x');
+    await subject.granted('c', 'y');
+    await subject.on.batch.release([releaseBid('b', 'x')]);
+    await subject.clock.advance(40);
+    await subject.on.batch.release([releaseBid('c', 'y')]);
+    expect(subject.log.appends).to.equal(3);
+    await subject.clock.advance(10);
+    expect(subject.log.appends).to.equal(4);
+  });
+
   it('writes nothing for extensions', async () => {
     const token = await subject.granted('a', 'h');
     expect(await subject.on.batch.extend([extendBid('a', 'h', token)])).to.deep.equal(['renewed']);

@@ -65,6 +65,9 @@ export class EmbeddedStore implements LeaseStore {
   #closing: Promise<void> | undefined;
   /** Pending: a release waits to be written. */
   #tidy: Timer | undefined;
+  /** The commit that will carry what nobody waits for, and when it has to begin. */
+  #untidyCommit = 0;
+  #tidyAtMs = 0;
   /** Pending as long as there is anything that can run out. */
   #sweep: Timer | undefined;
 
@@ -225,9 +228,19 @@ export class EmbeddedStore implements LeaseStore {
   /** Has what nobody waits for written before long. */
   #tidySoon(): void {
     if (this.#unavailable() !== undefined) return;
-    this.#tidy ??= this.options.clock.after(TIDY_AFTER_MS, () => {
+    if (this.#tidy !== undefined && this.#untidyCommit === this.#commits.next) return;
+    // A commit has taken along what was there before. One more for its sake would only keep the next grant waiting.
+    this.#untidyCommit = this.#commits.next;
+    this.#tidyAtMs = this.options.clock.nowMs() + TIDY_AFTER_MS;
+    if (this.#tidy === undefined) this.#tidyAfter(TIDY_AFTER_MS);
+  }
+
+  #tidyAfter(delayMs: number): void {
+    this.#tidy = this.options.clock.after(delayMs, () => {
       this.#tidy = undefined;
-      this.#commits.want();
+      const leftMs = this.#tidyAtMs - this.options.clock.nowMs();
+      if (leftMs >= 1) this.#tidyAfter(leftMs);
+      else this.#commits.want();
     });
   }
 
