@@ -26,7 +26,7 @@ import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import pg from 'pg';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
 /** What a promise was rejected with. */
@@ -60,7 +60,7 @@ describe('once, with records in a PostgreSQL of the user', function () {
 
   after(async () => {
     await Promise.all([client?.close(), other?.close()]);
-    await pool?.end();
+    await endPool(pool);
     await Promise.all([server?.stop(), database?.stop()]);
   });
 
@@ -447,7 +447,7 @@ describe('once, with records in a PostgreSQL of the user', function () {
     const [strange, plain] = await Promise.all([refusal(send('\u{1f512}')), send('t')]);
     expect(strange).to.include({ code: '22P05' });
     expect(plain).to.deep.equal({ result: 'sent', replayed: false });
-    await old.end();
+    await endPool(old);
     await database.client.query(`drop database ${latin}`);
   });
 

@@ -8,7 +8,7 @@ import { Connection, type ConnectionOptions } from '../../server/src/store/postg
 import { eventually } from '../support/deadline.js';
 import { blocksOf, pageText } from '../support/markdown-blocks.js';
 import { startPgBouncer } from '../support/postgres/pgbouncer.js';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { newLeaseDatabase, openAdvisoryOn, startAdvisoryOn } from '../support/postgres/postgres-stores.js';
 import { grantee, hashOf, resource } from './store-bids.js';
 import { Verbs } from './verbs.js';
@@ -176,7 +176,7 @@ describe('leases with advisory locks', function () {
       } finally {
         isOver = true;
         await Promise.all(traffic);
-        await others.end();
+        await endPool(others);
         await bouncer.stop();
       }
     });

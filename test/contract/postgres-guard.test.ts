@@ -6,7 +6,7 @@ import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import pg from 'pg';
 import { pageText } from '../support/markdown-blocks.js';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 
 const fence = (token: bigint, ...names: readonly string[]) => new Map(names.map((name) => [name, token]));
 
@@ -37,7 +37,7 @@ describe('the guard in a transaction of PostgreSQL', function () {
   });
 
   after(async () => {
-    await pool.end();
+    await endPool(pool);
     await database.stop();
   });
 

@@ -9,7 +9,7 @@ import fastify, { type FastifyRequest } from 'fastify';
 import { type Context, Hono } from 'hono';
 import pg from 'pg';
 import { readIdempotencyKey } from '../../client/src/http/idempotency-key.js';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
 describe('Idempotency-Key in a web application', function () {
@@ -60,7 +60,7 @@ describe('Idempotency-Key in a web application', function () {
   after(async () => {
     web?.close();
     await client?.close();
-    await pool?.end();
+    await endPool(pool);
     await Promise.all([server?.stop(), database?.stop()]);
   });
 

@@ -237,3 +237,8 @@ export function ownerOfClusters(): Owner {
   const user = spawnSync('id', ['postgres']).status === 0 ? 'postgres' : 'nobody';
   return { uid: id('-u', user), gid: id('-g', user) };
 }
+
+/** `end` resolves before the connections have closed. A database that is dropped then cuts them, which the pool would report. */
+export function endPool(pool: pg.Pool): Promise<void> {
+  return pool.on('error', () => undefined).end();
+}
