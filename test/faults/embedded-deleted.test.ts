@@ -89,8 +89,8 @@ describe('a data directory that does not stay where it is', function () {
     await mkdir(directory);
     const other = await openDirectory(directory);
     const from = performance.now();
-    expect((await on.acquire('b', grantee('b'))).kind).to.equal('unavailable');
-    expect((await on.acquire('c', grantee('c'))).kind).to.equal('unavailable');
+    expect((await on.acquire('b', grantee('b', { ttlMs: 700 }))).kind).to.equal('unavailable');
+    expect((await on.acquire('c', grantee('c', { ttlMs: 700 }))).kind).to.equal('unavailable');
     expect(notices.at(-1)).to.deep.include({ kind: 'lost' });
     expect((await ended).message).to.match(/is gone and cannot be written anew: .* is in use by/);
     expect(performance.now() - from).to.be.greaterThan(500);
