@@ -28,7 +28,7 @@ export const CORE_GUARDS: readonly Guard[] = [
       },
     ],
     test: 'come to an end at all servers for whoever waits for it alone at one',
-    firstSeed: SHARING_SEEDS_FROM,
+    firstSeed: 750,
   },
   {
     id: 'earlier-readers',
