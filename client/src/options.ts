@@ -34,8 +34,11 @@ export function checkNames(value: unknown, maxBytes?: number): readonly string[]
   if (value.length === 0) throw invalid('name', value, 'a name, or a list of at least one');
   // Spread, since `map` alone would pass over the holes of a list.
   const names = [...value].map((name: unknown) => checkName('name', name, maxBytes));
-  const again = names.find((name, index) => names.indexOf(name) < index);
-  if (again !== undefined) throw invalid('name', again, 'in the list once; it is there twice');
+  const seen = new Set<string>();
+  for (const name of names) {
+    if (seen.has(name)) throw invalid('name', name, 'in the list once; it is there twice');
+    seen.add(name);
+  }
   return names;
 }
 
