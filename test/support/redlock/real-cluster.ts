@@ -55,9 +55,13 @@ export class RealCluster {
   }
 
   async declareNew(store: RedlockStore): Promise<void> {
+    const answers = new Set<string>();
     await eventually(READY_DEADLINE_MS, 'the declaration of a new cluster', async () => {
       const outcome = await store.nodes.declareNew();
+      answers.add(JSON.stringify(outcome));
       return outcome.kind === 'done' ? outcome : undefined;
+    }).catch((error: Error) => {
+      throw new Error(`${error.message}; answers: ${[...answers].join(' ')}`, { cause: error });
     });
     await this.admitted(store, this.redises.length);
   }
