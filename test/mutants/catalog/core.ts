@@ -537,7 +537,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'key-found-grant-stays',
-    title: 'a grant recovered by its key is not released when the caller disconnects',
+    title: 'an undelivered unary grant is not released, because another server may have delivered it',
     edits: [
       {
         file: 'server/src/core/acquire/attempts.ts',
@@ -545,7 +545,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'if (false) this.#outcomes.inconclusive(request);',
       },
     ],
-    tests: ['test/unit/server/handlers/locks/unary-locks-random.test.ts'],
+    tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],
+    test: 'if a retry here ends before its grant arrives (S1)',
     unseen: 'simulated clients have sessions',
   },
   {

@@ -20,12 +20,25 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/calls/acquire-call.ts',
-        original: '    if (mayHaveQuorum) {',
-        replacement: '    if (false) {',
+        original: 'this.#keepsMine = request.preservesEarlier === true;',
+        replacement: 'this.#keepsMine = false;',
       },
     ],
     test: 'keeps values that may have a quorum, and reports the lease once all nodes answer',
     unseen: 'needs a retry at another server that cannot reach two of the nodes',
+  },
+  {
+    id: 'earlier-not-refused',
+    title: 'a caller whose earlier grant may have a quorum is not told that the lock is held',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/calls/acquire-call.ts',
+        original: '    if (mayHaveQuorum) {',
+        replacement: '    if (false) {',
+      },
+    ],
+    test: 'waits for all nodes before reporting another holder, if the caller may hold the lock',
+    unseen: 'simulated clients have sessions',
   },
   {
     id: 'abort-silent',

@@ -166,6 +166,30 @@ describe('UnaryLocks', () => {
       expect(await answered(here.extend('a', 'k2'))).to.equal(token);
     });
 
+    for (const [when, withinMs] of [
+      ['before its grant arrives', 100],
+      ['while its grant is being confirmed', 1_200],
+    ] as const) {
+      it(`keeps a lock that the caller got from another server, if a retry here ends ${when} (S1)`, async () => {
+        const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
+        clock = first.clock;
+        here = new UnaryLockCaller(first.core, clock, { unit: () => 0.1 });
+        there = new UnaryLockCaller(second.core, clock, { unit: () => 0.9 });
+        first.store.answerDelayMs = () => 1_000;
+        expect(await answered(here.acquire('a', 'k1', { waitMs: 9_000, withinMs: 100 }))).to.equal('ASK_AGAIN');
+        // The retry cannot look the lock up, so it waits for the attempt that is in flight.
+        first.store.unavailable = true;
+        const retry = here.acquire('a', 'k1', { waitMs: 9_000, withinMs });
+        await clock.advance(50);
+        first.store.unavailable = false;
+        const token = await answered(there.acquire('a', 'k1'));
+        expect(await answered(retry)).to.equal('ASK_AGAIN');
+        await clock.advance(3_000);
+        expect(await answered(there.acquire('a', 'k2'))).to.equal('HELD');
+        expect(await answered(there.extend('a', 'k1'))).to.equal(token);
+      });
+    }
+
     it('frees a lock at its maximum hold, even if another server extended it just before', async () => {
       open();
       await answered(here.acquire('a', 'k1', { ttlMs: 10_000, maxHoldMs: 10_000 }));
