@@ -66,6 +66,35 @@ describe('lock handles at one server', function () {
     expect(await late.acquire('late', { ttlMs: 1_000 }).catch((error) => error)).to.be.instanceOf(LeaseLostError);
   });
 
+  it('stay lost if an extension is confirmed after their deadline (S4)', async () => {
+    const { now } = Date;
+    const locks = new LockClient(server.httpUrl, {
+      fetch: async (url, init) => {
+        const response = await fetch(url, init);
+        if (url.endsWith('Extend')) Date.now = () => now() + 35_000;
+        return response;
+      },
+    });
+    const lock = await locks.acquire('revived', { ttlMs: 30_000 });
+    Date.now = () => now() + 20_000;
+    try {
+      expect(await lock.extend().catch((error) => error)).to.be.instanceOf(LeaseLostError);
+    } finally {
+      Date.now = now;
+    }
+    expect(lock.remainingMs()).to.equal(0);
+  });
+
+  it('are valid in one place at a time when handed off', async () => {
+    const locks = new LockClient(server.httpUrl);
+    const lock = await locks.acquire('handed off');
+    const { token } = lock;
+    const restored = locks.restore(lock.handOff());
+    expect([lock.remainingMs(), restored.remainingMs()]).to.deep.equal([0, 0]);
+    await lock[Symbol.asyncDispose]();
+    expect(await restored.using((held) => held.token)).to.equal(token);
+  });
+
   it('leave no lock behind when cancelled, whatever the moment and the reason', async () => {
     const reason = new WaitTimeoutError('the caller gave up', undefined, undefined);
     for (const moment of ['token', 'answer']) {

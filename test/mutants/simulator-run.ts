@@ -12,6 +12,26 @@ export const UNSEEN_SEARCH_MS = 15_000;
 const TIMEOUT_FACTOR = 10;
 const MIN_TIMEOUT_MS = 120_000;
 
+/** The simulator models Redis and PostgreSQL, and has no intents, access tokens, HTTP or lock handles. */
+const NOT_SIMULATED: readonly string[] = [
+  'client/src/http/',
+  'client/src/once/',
+  'client/src/postgres/',
+  'client/src/unary/',
+  'server/src/access/',
+  'server/src/config/',
+  'server/src/handlers/admin/',
+  'server/src/handlers/intents/',
+  'server/src/idempotency/',
+  'server/src/process/',
+  'server/src/rpc/connections/authenticated-streams.ts',
+  'server/src/rpc/http/',
+  'server/src/store/embedded/intents/',
+  'server/src/store/postgres/',
+  'server/src/store/redlock/node/',
+  'server/src/telemetry/',
+];
+
 export interface SearchLimits {
   /** Default: 1. */
   readonly firstSeed?: number;
@@ -62,18 +82,9 @@ export async function runSimulator(
   return { kind: 'ran', search: JSON.parse(report) as Search, patched };
 }
 
-/** Whether the simulator runs the patched code. It models Redis and PostgreSQL, and has no intents or access tokens. */
+/** Whether the simulator runs the patched code. */
 export function isSimulated(edits: readonly Edit[]): boolean {
-  return edits.every(
-    ({ file }) =>
-      !/^server\/src\/(store\/redlock\/node|store\/postgres|idempotency|process|config|telemetry|access)\//.test(
-        file,
-      ) &&
-      file !== 'server/src/rpc/connections/authenticated-streams.ts' &&
-      !/^server\/src\/handlers\/(admin|intents)\//.test(file) &&
-      !file.startsWith('server/src/store/embedded/intents/') &&
-      !/^client\/src\/(once|postgres)\//.test(file),
-  );
+  return edits.every(({ file }) => !NOT_SIMULATED.some((prefix) => file.startsWith(prefix)));
 }
 
 /** Returns the only system that runs the patched code, if any, so that other seeds can be skipped. */

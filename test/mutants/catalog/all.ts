@@ -3,7 +3,10 @@ import { ADMIN_MUTANTS } from './admin.js';
 import { CLIENT_MUTANTS } from './client.js';
 import { CORE_MUTANTS } from './core.js';
 import { EMBEDDED_MUTANTS } from './embedded.js';
+import { HTTP_MUTANTS } from './http.js';
+import { IDEMPOTENT_ROUTES_MUTANTS } from './idempotent-routes.js';
 import { INTENTS_MUTANTS } from './intents.js';
+import { LOCK_HANDLES_MUTANTS } from './lock-handles.js';
 import { NODE_MODEL_MUTANTS } from './node-model.js';
 import { ONCE_MUTANTS } from './once.js';
 import { POSTGRES_MUTANTS } from './postgres.js';
@@ -23,6 +26,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...ONCE_MUTANTS,
   ...INTENTS_MUTANTS,
   ...RPC_AND_CONFIG_MUTANTS,
+  ...HTTP_MUTANTS,
+  ...IDEMPOTENT_ROUTES_MUTANTS,
+  ...LOCK_HANDLES_MUTANTS,
 ];
 
 export function findMutant(id: string): Mutant {

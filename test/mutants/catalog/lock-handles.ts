@@ -1,0 +1,49 @@
+import { lines, type Mutant } from '../mutant.js';
+
+const HANDLE = 'client/src/unary/lock-handle.ts';
+
+/** Mutants of the client for locks without a connection. */
+export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
+  {
+    id: 'handle-anchor',
+    title: 'the validity of a handle counts from when its request was sent',
+    edits: [
+      {
+        file: 'client/src/unary/server-rotation.ts',
+        original: 'signal }), sentAt };',
+        replacement: 'signal }), sentAt: { monotonicMs: runtime.nowMs(), wallMs: runtime.wallMs() } };',
+      },
+    ],
+    test: 'count their validity from when the request was sent',
+  },
+  {
+    id: 'handle-late-extension',
+    title: 'an extension that is confirmed after the deadline does not revive a handle',
+    edits: [
+      {
+        file: HANDLE,
+        original: lines('    this.remainingMs();', '    const durationMs ='),
+        replacement: '    const durationMs =',
+      },
+    ],
+    test: 'stay lost if an extension is confirmed after their deadline (S4)',
+  },
+  {
+    id: 'handle-kept-after-hand-off',
+    title: 'disposing of a handle that was handed off does not release the lock',
+    edits: [{ file: HANDLE, original: "if (this.#isHandedOff) return 'handedOff';", replacement: '' }],
+    test: 'are valid in one place at a time when handed off',
+  },
+  {
+    id: 'handle-ends-at-hand-off',
+    title: 'a handle is not valid after it was handed off',
+    edits: [
+      {
+        file: HANDLE,
+        original: "this.#finish('released', 'it was handed off, and only the restored handle may use it');",
+        replacement: '',
+      },
+    ],
+    test: 'are valid in one place at a time when handed off',
+  },
+];
