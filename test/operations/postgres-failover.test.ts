@@ -133,6 +133,7 @@ describe('servers during a PostgreSQL failover', function () {
     const { leftMs } = await b.server.logged(({ event }) => event === 'node_quarantined');
     expect(leftMs).to.be.above(60_000);
     expect(await b.client.tryAcquire('job').catch(String)).to.include('nothing is granted for another');
+    expect(await b.client.holders('job'), 'the documented limit of reads during a pause').to.deep.equal([]);
     first.assertHeld();
   });
 
