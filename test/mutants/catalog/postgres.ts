@@ -111,7 +111,7 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
   {
     id: 'postgres-copy',
     title: 'a copy of a database has a different identity',
-    edits: [sqlEdit('(select oid from pg_database where datname = current_database())', "'-'")],
+    edits: [sqlEdit("'/' || (select oid from pg_database where datname = current_database())", "'/-'")],
     test: 'pauses grants on a stale copy, but not on the original',
   },
   {
