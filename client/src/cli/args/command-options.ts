@@ -114,7 +114,7 @@ export interface WaitTimes {
 export interface ViewOptions extends Omit<ListOptions, 'olderMs'> {
   readonly everyMs: number;
   /** Whether to show changes immediately, which is the case unless `--every` is given. */
-  readonly isPrompt: boolean;
+  readonly isImmediate: boolean;
 }
 
 /** A parsed command line. */

@@ -46,7 +46,7 @@ function live(
       const flags = command.optsWithGlobals<Flags>();
       const { allNamespaces = false } = flags;
       const everyMs = readDuration('--every', flags.every ?? every, 100, HOUR);
-      const isPrompt = command.getOptionValueSource('every') === 'default';
-      onParsed({ kind, options: { prefix, allNamespaces, everyMs, isPrompt } }, flags);
+      const isImmediate = command.getOptionValueSource('every') === 'default';
+      onParsed({ kind, options: { prefix, allNamespaces, everyMs, isImmediate } }, flags);
     });
 }

@@ -22,9 +22,9 @@ const WAITERS: readonly Column<Row>[] = [
 
 const MAX_NAMED = 10;
 
-const NODES: readonly Column<{ readonly node: string; readonly says: string; readonly detail: string }>[] = [
+const NODES: readonly Column<{ readonly node: string; readonly answer: string; readonly detail: string }>[] = [
   { head: 'NODE', cell: ({ node }) => node, align: 'left' },
-  { head: 'SAYS', cell: ({ says }) => says, align: 'left' },
+  { head: 'SAYS', cell: ({ answer }) => answer, align: 'left' },
   { head: 'DETAIL', cell: ({ detail }) => detail, align: 'left' },
 ];
 
@@ -112,8 +112,8 @@ function withoutHolder({ nodeLocks, storeProblem }: ResourceExplanation): string
   if (locks.some(({ token }) => token !== undefined))
     return 'is held by a client of another server: query it with --server';
   if (locks.length > 0) return 'is held by another program';
-  const isUnheard = nodeLocks.length > 0 && nodeLocks.every(({ state }) => state === 'unheard');
-  return isUnheard || storeProblem !== '' ? 'has an unknown state: the store did not answer' : 'is free';
+  const isUnanswered = nodeLocks.length > 0 && nodeLocks.every(({ state }) => state === 'unheard');
+  return isUnanswered || storeProblem !== '' ? 'has an unknown state: the store did not answer' : 'is free';
 }
 
 /** Describes the holder's status and when the resource will be free. */
@@ -131,14 +131,14 @@ function holderStatus(explanation: ResourceExplanation): string {
   if (lease?.sessionState === 'unknown') return `no server reports its session: ${free}, unless it is extended`;
   if (lease?.sessionState === 'detached') return `its connection has ended: ${free}, unless it reconnects`;
   // Clients of the unary API send no heartbeats.
-  const heard = silentMs === undefined ? '' : `, and was last seen ${roughDuration(silentMs)} ago`;
-  return `its client is active${heard}; if it stops extending: ${free}`;
+  const lastSeen = silentMs === undefined ? '' : `, and was last seen ${roughDuration(silentMs)} ago`;
+  return `its client is active${lastSeen}; if it stops extending: ${free}`;
 }
 
 function waiterDetail({ mode, passedOver, alsoWaitsFor }: ListedWaiter): string {
   const also = alsoWaitsFor.length === 0 ? '' : `waits for ${alsoWaitsFor.map(escaped).join(', ')} as well`;
-  const away = passedOver ? 'has no connection: its turn passes until it is back' : '';
-  return [mode === 'shared' ? 'would share it' : '', away, also].filter(Boolean).join('; ');
+  const skipped = passedOver ? 'has no connection: its turn passes until it is back' : '';
+  return [mode === 'shared' ? 'would share it' : '', skipped, also].filter(Boolean).join('; ');
 }
 
 function storeLines(explanation: ResourceExplanation, store: ListedNodes | undefined): readonly string[] {
@@ -146,8 +146,8 @@ function storeLines(explanation: ResourceExplanation, store: ListedNodes | undef
   const problem = storeProblem === '' ? [] : [`the store could not say whether it is free: ${storeProblem}`];
   const rows = nodeLocks.map((lock) => {
     const { state = '', detail = '' } = store?.nodes.find(({ node }) => node === lock.node) ?? {};
-    const isWell = state === 'admitted' || state === '';
-    return { node: lock.node, says: lockText(lock, explanation), detail: isWell ? detail : detail || state };
+    const isHealthy = state === 'admitted' || state === '';
+    return { node: lock.node, answer: lockText(lock, explanation), detail: isHealthy ? detail : detail || state };
   });
   const voting = store?.nodes.filter(({ state }) => state === 'admitted').length;
   return [

@@ -17,7 +17,7 @@ export class ChangeNotifier {
       namespace,
       prefix,
       servers,
-    }: Omit<ViewOptions, 'allNamespaces' | 'everyMs' | 'isPrompt'>,
+    }: Omit<ViewOptions, 'allNamespaces' | 'everyMs' | 'isImmediate'>,
     signal?: AbortSignal,
   ): Promise<void> {
     try {

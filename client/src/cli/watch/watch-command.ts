@@ -13,8 +13,8 @@ import { ChangeNotifier } from './change-notifier.js';
 import { byName, changesBetween, changeText, type LeasesByName } from './lease-changes.js';
 
 /** Polling pauses for this multiple of the last listing's duration, to limit the load on a busy server. */
-const REST_SHARE = 9;
-const LEAST_REST_MS = 20;
+const POLL_PAUSE_FACTOR = 9;
+const MIN_POLL_PAUSE_MS = 20;
 /** A longer interruption of the watch is reported. */
 const RESYNC_TIMEOUT_MS = 2_000;
 
@@ -67,7 +67,7 @@ async function showChanges(
   show: Show,
   logger: Logger,
 ): Promise<never> {
-  const { allNamespaces, everyMs, isPrompt, namespace = DEFAULT_NAMESPACE, prefix: namePrefix } = options;
+  const { allNamespaces, everyMs, isImmediate, namespace = DEFAULT_NAMESPACE, prefix: namePrefix } = options;
   const memory = new LeaseWatchState(clock, namespace);
   for (;;) {
     try {
@@ -77,7 +77,7 @@ async function showChanges(
         RESYNC_TIMEOUT_MS,
       )) {
         show(before, now);
-        if (!isPrompt) await new Promise<void>((resolve) => clock.after(everyMs, resolve));
+        if (!isImmediate) await new Promise<void>((resolve) => clock.after(everyMs, resolve));
       }
     } catch (error) {
       if (!(error instanceof UnavailableError) || client.state === 'failed') throw error;
@@ -97,8 +97,8 @@ function warnWhenDisconnected(
   let overdue: ReturnType<SystemClock['after']> | undefined;
   client.on('state', (state, error) => {
     if (state === 'reconnecting') {
-      const away = new NoServerError(servers, error ?? new UnavailableError('the connection has ended'));
-      overdue ??= clock.after(everyMs, () => logger.log('server_away', `${away.message}; retrying`));
+      const unavailable = new NoServerError(servers, error ?? new UnavailableError('the connection has ended'));
+      overdue ??= clock.after(everyMs, () => logger.log('server_away', `${unavailable.message}; retrying`));
     } else if (state !== 'connecting') {
       overdue?.cancel();
       overdue = undefined;
@@ -110,7 +110,7 @@ function warnWhenDisconnected(
 async function showPolled(options: ViewOptions, clock: SystemClock, show: Show, logger: Logger): Promise<never> {
   const notifier = new ChangeNotifier(clock);
   // A watch of names has one namespace.
-  if (options.isPrompt && !options.allNamespaces) void notifier.listen(options);
+  if (options.isImmediate && !options.allNamespaces) void notifier.listen(options);
   let before: LeasesByName = new Map();
   let isFirst = true;
   let isUnavailable = false;
@@ -127,9 +127,9 @@ async function showPolled(options: ViewOptions, clock: SystemClock, show: Show, 
       isUnavailable = true;
     }
     isFirst = false;
-    const restMs = Math.min(options.everyMs, LEAST_REST_MS + REST_SHARE * (clock.nowMs() - startMs));
-    await new Promise<void>((resolve) => clock.after(restMs, resolve));
-    await notifier.within(options.everyMs - restMs);
+    const pauseMs = Math.min(options.everyMs, MIN_POLL_PAUSE_MS + POLL_PAUSE_FACTOR * (clock.nowMs() - startMs));
+    await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+    await notifier.within(options.everyMs - pauseMs);
   }
 }
 

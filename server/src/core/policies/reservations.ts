@@ -19,16 +19,16 @@ interface Reservation {
 }
 
 /** Returns whether resources are reserved `elapsedMs` after a request was first overtaken, and when that changes. */
-export function phaseAt(elapsedMs: number): { readonly keeps: boolean; readonly leftMs: number } {
+export function phaseAt(elapsedMs: number): { readonly isReserved: boolean; readonly leftMs: number } {
   let lengthMs = FIRST_PHASE_MS;
-  let restMs = Math.max(0, elapsedMs);
-  while (restMs >= 2 * lengthMs) {
-    restMs -= 2 * lengthMs;
+  let offsetMs = Math.max(0, elapsedMs);
+  while (offsetMs >= 2 * lengthMs) {
+    offsetMs -= 2 * lengthMs;
     lengthMs = Math.min(2 * lengthMs, MAX_PHASE_MS);
   }
-  const keeps = restMs >= lengthMs;
+  const isReserved = offsetMs >= lengthMs;
   // At least 1 ms: a timer for a floating-point remainder might never advance the clock.
-  return { keeps, leftMs: Math.max(1, (keeps ? 2 : 1) * lengthMs - restMs) };
+  return { isReserved, leftMs: Math.max(1, (isReserved ? 2 : 1) * lengthMs - offsetMs) };
 }
 
 /**
@@ -138,7 +138,7 @@ export class Reservations {
   /** Whether the request's free resources are reserved now. */
   #isReserving(request: LeaseRequest): boolean {
     const reservation = this.#reservations.get(request);
-    return reservation !== undefined && phaseAt(this.ctx.nowMs() - reservation.sinceMs).keeps;
+    return reservation !== undefined && phaseAt(this.ctx.nowMs() - reservation.sinceMs).isReserved;
   }
 
   #startNextPhase(request: LeaseRequest): void {

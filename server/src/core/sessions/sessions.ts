@@ -11,7 +11,7 @@ import { UnlistedLeases } from '../model/unlisted-leases.js';
 import type { SessionId } from '../names.js';
 import type { EarlierSession } from '../ports.js';
 import type { StreamPort } from '../stream-port.js';
-import { draining, notRising, tooMany } from './stream-failures.js';
+import { draining, frameIdNotIncreasing, tooMany } from './stream-failures.js';
 
 export const DEFAULT_NAMESPACE = 'default';
 
@@ -97,7 +97,7 @@ export class Sessions {
     { id, sessionId, secretHash, formerHashes = [], identity = '', unary }: OpenFrame,
     earlier: EarlierSession | undefined,
   ): Failure | undefined {
-    if (id < 1) return notRising(id, 0);
+    if (id < 1) return frameIdNotIncreasing(id, 0);
     const isOwner = earlier === undefined || [secretHash, ...formerHashes].includes(earlier.secretHash);
     if (!isOwner) return secretMismatch(sessionId);
     const { maxSessions } = this.ctx.settings;
@@ -160,6 +160,6 @@ function refuseKnown(session: Session, frame: OpenFrame, namespace: string): Fai
       limit: printable(session.namespace),
     };
   }
-  if (frame.id <= session.lastFrameId) return notRising(frame.id, session.lastFrameId);
+  if (frame.id <= session.lastFrameId) return frameIdNotIncreasing(frame.id, session.lastFrameId);
   return undefined;
 }

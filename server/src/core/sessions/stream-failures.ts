@@ -23,7 +23,7 @@ export function tooMany(what: string, value: number, limit: number): Failure {
 }
 
 /** The failure of a frame that is older than one the session has already sent. */
-export function notRising(id: number, last: number): Failure {
+export function frameIdNotIncreasing(id: number, last: number): Failure {
   return {
     reason: 'FRAME_ID_NOT_RISING',
     message: `frame id ${id} is not greater than ${last}, the last one of the session`,
@@ -34,7 +34,7 @@ export function notRising(id: number, last: number): Failure {
 }
 
 /** The failure of a resume that names a request its session cannot have made yet. */
-export function notEarlier(requestId: number, resumeId: number): Failure {
+export function requestIdOutOfRange(requestId: number, resumeId: number): Failure {
   return {
     reason: 'FIELD_INVALID',
     message: `resume.entries.request_id is ${requestId}; allowed: an id used before ${resumeId}, the Resume's own`,

@@ -11,7 +11,7 @@ import type { ResourceKey } from '../names.js';
 import type { StreamHandler, StreamPort } from '../stream-port.js';
 import type { Resumption } from './resumption.js';
 import type { Sessions } from './sessions.js';
-import { draining, notEarlier, notRising, tooMany } from './stream-failures.js';
+import { draining, frameIdNotIncreasing, requestIdOutOfRange, tooMany } from './stream-failures.js';
 
 /** The components to which a stream dispatches its frames. */
 export interface CoreParts {
@@ -64,10 +64,10 @@ export class CoreStreamHandler implements StreamHandler {
     if (this.#stage.name !== 'open') return;
     this.#limitUnacknowledged(this.#stage.attachment);
     if (this.#stage.name !== 'open') return;
-    const { skippedAt: passedOver } = this.#stage.session;
-    if (passedOver.size === 0) return;
-    const resources = [...passedOver];
-    passedOver.clear();
+    const { skippedAt } = this.#stage.session;
+    if (skippedAt.size === 0) return;
+    const resources = [...skippedAt];
+    skippedAt.clear();
     for (const resource of resources) scheduler.pump(resource);
   }
 
@@ -113,13 +113,13 @@ export class CoreStreamHandler implements StreamHandler {
     // Ignore frames once another stream has taken over or the session is closing.
     if (session.attachment !== attachment || session.closing !== undefined) return;
     if (frame.id <= session.lastFrameId) {
-      this.end(notRising(frame.id, session.lastFrameId));
+      this.end(frameIdNotIncreasing(frame.id, session.lastFrameId));
       return;
     }
     session.lastFrameId = frame.id;
-    const seemedGone = attachment.mayHaveMoved(receivedAtMs);
+    const mayHaveMoved = attachment.mayHaveMoved(receivedAtMs);
     attachment.anchor = { frameId: frame.id, receivedAtMs };
-    if (seemedGone) this.#parts.scheduler.deadlocks.recheckSession(session);
+    if (mayHaveMoved) this.#parts.scheduler.deadlocks.recheckSession(session);
     if (attachment.resuming !== undefined && frame.kind !== 'resume' && frame.kind !== 'invalid') {
       const message = `${frame.kind} came before the last Resume frame that Open announced`;
       this.end({ reason: 'RESUME_MISPLACED', message, field: 'frame.kind', value: frame.kind, limit: 'resume' });
@@ -148,7 +148,7 @@ export class CoreStreamHandler implements StreamHandler {
     }
     const foreign = frame.entries.find(({ requestId }) => requestId < 1 || requestId >= frame.id);
     if (foreign === undefined) this.#parts.resumption.resume(session, attachment, frame);
-    else this.#parts.ctx.fail(session, frame.id, notEarlier(foreign.requestId, frame.id));
+    else this.#parts.ctx.fail(session, frame.id, requestIdOutOfRange(foreign.requestId, frame.id));
   }
 
   #dispatch(frame: ClientFrame, session: Session, attachment: Attachment): void {

@@ -18,7 +18,7 @@ const READ_SPACING = 5;
 /** The pause between full checks against the store, which find the changes that no hint announced. */
 const CHECK_TICKS = 3;
 /** The pause after a listing is this many times its duration, within `CHECK_TICKS` and `MAX_CHECK_TICKS`. */
-const LISTING_REST = 9;
+const LISTING_PAUSE_FACTOR = 9;
 const MAX_CHECK_TICKS = 15;
 /** Watches fail when a read has not succeeded for this long. Counting ticks excuses a stall of this process. */
 const FAIL_TICKS = 5;
@@ -158,8 +158,8 @@ export class Feed {
       hasMore = page.holders.length >= PAGE_SIZE;
     }
     this.#checkKeys(check, this.cache.differences(records));
-    const restTicks = (LISTING_REST * (this.ctx.nowMs() - startMs)) / TICK_MS;
-    this.#nextCheckTick = this.#ticks + Math.min(MAX_CHECK_TICKS, Math.max(CHECK_TICKS, restTicks));
+    const pauseTicks = (LISTING_PAUSE_FACTOR * (this.ctx.nowMs() - startMs)) / TICK_MS;
+    this.#nextCheckTick = this.#ticks + Math.min(MAX_CHECK_TICKS, Math.max(CHECK_TICKS, pauseTicks));
   }
 
   #checkKeys(check: Check, keys: Iterable<ResourceKey>): void {

@@ -23,8 +23,8 @@ export interface ReplicaIdentity {
 
 export interface Replica extends ReplicaIdentity {
   readonly id: string;
-  heardAtMs: number;
-  /** The replica missed a query. Later queries do not wait for it until it is heard again. */
+  lastSeenAtMs: number;
+  /** The replica missed a query. Later queries do not wait for it until it sends a message again. */
   isSilent: boolean;
 }
 
@@ -107,8 +107,8 @@ export class Replicas {
   others(): readonly Replica[] {
     const all = [...this.#others.values()];
     const live = new Set([this.#self, ...all.filter(({ isSilent }) => !isSilent)].map(({ name }) => name));
-    for (const { id, name, heardAtMs, isSilent } of all) {
-      const isGone = this.options.clock.nowMs() - heardAtMs > FORGET_AFTER_MS;
+    for (const { id, name, lastSeenAtMs, isSilent } of all) {
+      const isGone = this.options.clock.nowMs() - lastSeenAtMs > FORGET_AFTER_MS;
       if (isGone || (isSilent && live.has(name))) this.#others.delete(id);
     }
     return [...this.#others.values()];
@@ -194,7 +194,7 @@ export class Replicas {
   #onHeartbeat({ name, version, known, isLeaving }: Heartbeat, id: string): void {
     this.#others.delete(id);
     if (isLeaving || this.#others.size >= MAX_REPLICAS) return;
-    this.#others.set(id, { id, name, version, heardAtMs: this.options.clock.nowMs(), isSilent: false });
+    this.#others.set(id, { id, name, version, lastSeenAtMs: this.options.clock.nowMs(), isSilent: false });
     if (!known.includes(this.options.serverId)) this.#announce(false);
   }
 }

@@ -60,8 +60,8 @@ export class ServiceHealth {
     const silent = replicas
       .others()
       .filter(({ id }) => !replies.some(({ serverId }) => serverId === id))
-      .map(({ id, name, version, heardAtMs }) => {
-        const detail = `last heard ${Math.round((clock.nowMs() - heardAtMs) / 1_000)} s ago`;
+      .map(({ id, name, version, lastSeenAtMs }) => {
+        const detail = `last heard ${Math.round((clock.nowMs() - lastSeenAtMs) / 1_000)} s ago`;
         return ServerInfo.create({ serverId: id, name, version, state: ServerInfo_State.STATE_NO_REPLY, detail });
       });
     const servers = [...replies, ...silent].sort((one, other) => (one.name < other.name ? -1 : 1));

@@ -80,10 +80,10 @@ export function leaseService(
 function attach(call: RawCall, stream: SessionStream, quota: Quota, clock: Pick<Clock, 'after'>): void {
   call.on('data', (message: Buffer) => {
     stream.received(message);
-    const restMs = quota.isLimited ? quota.readPauseMs() : 0;
-    if (restMs === 0) return;
+    const pauseMs = quota.isLimited ? quota.readPauseMs() : 0;
+    if (pauseMs === 0) return;
     call.pause();
-    clock.after(restMs, () => call.resume());
+    clock.after(pauseMs, () => call.resume());
   });
   call.on('end', () => stream.halfClosed());
   // grpc-js itself turns an error of the call into a status; either way `cancelled` follows.

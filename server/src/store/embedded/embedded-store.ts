@@ -219,12 +219,12 @@ export class EmbeddedStore implements LeaseStore {
       else if (durableAfter > last) last = durableAfter;
     });
     if (last === AT_ONCE) return;
-    const answerTheRest = (): void =>
+    const answerRemaining = (): void =>
       steps.forEach(({ answer, durableAfter }, index) => {
         if (durableAfter <= durableBefore) return;
         answered(index, this.#commits.isDurable(durableAfter) ? answer : refuse(this.#stopReason()));
       });
-    void this.#commits.whenDurable(last).then(answerTheRest, answerTheRest);
+    void this.#commits.whenDurable(last).then(answerRemaining, answerRemaining);
   }
 
   #sweepLater(): void {

@@ -61,7 +61,7 @@ export class PostgresInspection implements LeaseInspection {
       for (const [entry, ...row] of rows) found[Number(entry) - 1]?.push(toRecord(row));
       return found.map((holders) => ({ kind: 'known', holders }));
     } catch (error) {
-      return resources.map(() => cannotTell(error));
+      return resources.map(() => unknownHolders(error));
     }
   }
 
@@ -74,12 +74,12 @@ export class PostgresInspection implements LeaseInspection {
       const values = [namespace, pattern, from.namespace, from.name, String(token), String(limit)];
       return { kind: 'known', holders: (await this.ask({ text: LIST, values })).map(toRecord) };
     } catch (error) {
-      return cannotTell(error);
+      return unknownHolders(error);
     }
   }
 }
 
-function cannotTell(error: unknown): UnknownHolders {
+function unknownHolders(error: unknown): UnknownHolders {
   return { kind: 'unknown', message: connectionError(error).message };
 }
 

@@ -127,8 +127,8 @@ export class PrimaryMonitor {
     this.#timer?.cancel();
     if (this.#closed) return;
     this.#checkedAt = startedAt;
-    const restMs = Math.max(0, startedAt.nowMs + INTERVAL_MS - clock.nowMs());
-    this.#timer = clock.after(restMs, () => void this.#checkHosts());
+    const pauseMs = Math.max(0, startedAt.nowMs + INTERVAL_MS - clock.nowMs());
+    this.#timer = clock.after(pauseMs, () => void this.#checkHosts());
     const { split } = this;
     if (split !== undefined && !this.#wasSplit) this.onSplit?.(split);
     this.#wasSplit = split !== undefined;

@@ -236,10 +236,10 @@ describe('a multi-resource lease', () => {
   });
 
   it('reserves resources at most half of the time, in periods that double up to 30 s', () => {
-    expect(phaseAt(0)).to.deep.equal({ keeps: false, leftMs: 250 });
-    expect(phaseAt(250)).to.deep.equal({ keeps: true, leftMs: 250 });
-    expect(phaseAt(500)).to.deep.equal({ keeps: false, leftMs: 500 });
-    expect(phaseAt(1_000)).to.deep.equal({ keeps: true, leftMs: 500 });
+    expect(phaseAt(0)).to.deep.equal({ isReserved: false, leftMs: 250 });
+    expect(phaseAt(250)).to.deep.equal({ isReserved: true, leftMs: 250 });
+    expect(phaseAt(500)).to.deep.equal({ isReserved: false, leftMs: 500 });
+    expect(phaseAt(1_000)).to.deep.equal({ isReserved: true, leftMs: 500 });
     expect(phaseAt(10_000_000).leftMs).to.be.at.most(30_000);
     const sinceMs = 2_033.8161327730606;
     expect(phaseAt(sinceMs + 250 - sinceMs).leftMs, 'after a rounding').to.be.at.least(1);
