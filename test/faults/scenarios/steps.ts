@@ -105,6 +105,9 @@ export async function heldEverywhere(deployment: Deployment, name: string): Prom
   });
 }
 
+/** How long a node keeps a server's report of the members that it reaches; see poll.lua. */
+const REACHABILITY_REPORT_US = 5_000_000;
+
 /**
  * Grants a lease on nodes 1 to 3 only, injects a fault into node 3, and requests the resource at a server that also
  * reaches 4 and 5.
@@ -125,6 +128,8 @@ export async function heldByThree(
   });
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
+  // Server 1's last reports at nodes 4 and 5 would keep node 3 from being replaced, and hide a missing quarantine.
+  await sleepUntil(nowUs() + REACHABILITY_REPORT_US);
   await holder.acquire(R, LONG_TTL_MS, STEP_TIMEOUT_MS);
   const on = (await deployment.locks(R)).map((value) => value !== null);
   if (String(on) !== 'true,true,true,false,false') throw new Error(`the lease stands on ${on}`);

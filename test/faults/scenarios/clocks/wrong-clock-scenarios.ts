@@ -1,5 +1,6 @@
 import { eventually } from '../../../support/deadline.js';
 import { runHoldfast } from '../../../support/holdfast-command.js';
+import { quarantineOf } from '../../../support/redlock/fault-rig.js';
 import type { LogLine, ServerProcess } from '../../../support/server-process.js';
 import { type Deployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
@@ -131,7 +132,8 @@ const E7: ProcessScenario = {
     stage.check('E7', `the reset said ${reset.stdout}${reset.stderr}`, reset.code === 0);
     await deployment.admitted(3, deployment.quarantineMs + STEP_TIMEOUT_MS);
     const admittedMs = performance.now() - startMs;
-    stage.check('E7', `admitted after ${seconds(admittedMs)}`, admittedMs >= deployment.quarantineMs);
+    // One node's quarantine follows the longest lease that may remain, not the maximum TTL, and is never below 2w.
+    stage.check('E7', `admitted after ${seconds(admittedMs)}`, admittedMs >= quarantineOf(0, WINDOW_MS));
     await eventually(
       STEP_TIMEOUT_MS,
       'a token taken by node 3',

@@ -156,7 +156,7 @@ const C24: ProcessScenario = {
   kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
-    const { deployment, afterMs } = await heldByThree(stage, {}, async (before) => {
+    const { deployment, faultAtUs, afterMs } = await heldByThree(stage, {}, async (before) => {
       await before.redis(3).client.flushall();
       if (stage.control !== undefined) return;
       await eventually(before.quarantineMs + STEP_TIMEOUT_MS, 'most of the wait', async () => {
@@ -165,7 +165,7 @@ const C24: ProcessScenario = {
       });
       await before.redis(3).client.flushall();
     });
-    stage.check('S1', `granted ${seconds(afterMs)} after the first wipe`, afterMs >= deployment.quarantineMs);
+    await votesWhenLeaseIsOver(stage, deployment, faultAtUs);
     return (figures) => `next grant ${seconds(afterMs)} after the first wipe; ${measured(figures)}`;
   },
 };

@@ -62,6 +62,8 @@ async function votesLate(stage: Stage, deployment: Deployment, phase: string, di
     STEP_TIMEOUT_MS,
     async () => (await late.refusal(`free ${phase}`, TTL_MS)) === undefined,
   );
+  // A holder would reconnect when its extension hangs, and the late vote would never reach it.
+  await late.release(`free ${phase}`);
   const name = `stopped ${phase} its vote`;
   nodeProxy.treat(direction, { kind: 'hold' });
   const refused = late.refusal(name, TTL_MS);

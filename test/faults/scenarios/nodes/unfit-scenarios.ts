@@ -44,7 +44,7 @@ const C11: ProcessScenario = {
         replacement: "    current = pcall('SET', key, value, 'XX', 'PX', px)\n    if current.ok then",
       },
     ],
-    breaks: /^I11: a lease was lost for want of memory/,
+    breaks: /^I11: an extension failed for lack of memory/,
   },
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, maxTtlMs: LASTING_TTL_MS });
@@ -61,7 +61,10 @@ const C11: ProcessScenario = {
     await stage.noLocksLeft(['given'], SLACK_MS, LASTING_TTL_MS);
     await sleepUntil(fullUs + 2_000 * TTL_MS);
     const heldMs = (nowUs() - fullUs) / 1_000;
-    stage.check('I11', 'a lease was lost for want of memory', await holder.mayWrite(R));
+    stage.check('I11', 'a lease was lost for lack of memory', await holder.mayWrite(R));
+    // After a failed extension the client reconnects, which also renews the lease.
+    const hasResumed = deployment.server().logs.some(({ clientName, resumed }) => clientName === 'client-1' && resumed);
+    stage.check('I11', 'an extension failed for lack of memory', !hasResumed);
     stage.check('S6', 'nor could it be given back', (await holder.release(R)) === 'released');
     stage.faultEnds('no memory is left', [NEW], STEP_TIMEOUT_MS);
     await Promise.all(deployment.redises.map((redis) => makeFit(redis, 'full')));

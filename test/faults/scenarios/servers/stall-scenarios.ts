@@ -49,6 +49,8 @@ const C25: ProcessScenario = {
         async () => (await deployment.metric('holdfast_leases')) > 0 || undefined,
       );
       for (let stalls = 0; stalls < STALLS; stalls += 1) {
+        // Before the first stall, this also outlasts the last timer that the server set while it was idle.
+        await sleepUntil(nowUs() + STALL_US);
         const seen = server.logs.length;
         server.signal('SIGSTOP');
         await sleepUntil(nowUs() + STALL_US);
@@ -60,7 +62,6 @@ const C25: ProcessScenario = {
         pausesMs.push(pauseMs);
         // One round is enough for the control to show the violation.
         if (stage.control !== undefined) return;
-        await sleepUntil(nowUs() + STALL_US);
       }
     });
     const blamed = deployment.servers.flatMap((each, index) =>
