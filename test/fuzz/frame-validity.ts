@@ -50,7 +50,10 @@ function proofsAreRight({ secret, earlierSecrets, perhapsUnder, under }: Acquire
 
 function entryIsMeaningless({ acquire, claim, leaseId, requestId, tokens }: ResumeEntry): boolean {
   if (requestId > MAX_ID || acquire === undefined || !proofsAreRight(acquire)) return true;
-  if (claim === ResumeEntry_Claim.CLAIM_HELD) return !UUID_V7.test(leaseId) || tokens.length !== 1;
+  if (claim === ResumeEntry_Claim.CLAIM_HELD) {
+    const isOneTokenPerResource = new Set(tokens).size === 1 && tokens.length === acquire.resources.length;
+    return !UUID_V7.test(leaseId) || !isOneTokenPerResource;
+  }
   return claim !== ResumeEntry_Claim.CLAIM_OPEN && claim !== ResumeEntry_Claim.CLAIM_GIVEN_UP;
 }
 
