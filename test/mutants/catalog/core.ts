@@ -533,7 +533,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ['test/unit/server/handlers/locks/unary-locks-random.test.ts'],
-    unseen: 'simulated clients have sessions',
+    unseen: 'needs a caller that uses its lock at a server whose own attempt is still unanswered',
   },
   {
     id: 'key-found-grant-stays',
@@ -547,7 +547,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],
     test: 'if a retry here ends before its grant arrives (S1)',
-    unseen: 'simulated clients have sessions',
+    unseen: 'needs a retry that ends at one server while another server delivers the grant',
   },
   {
     id: 'revoked-not-extended',

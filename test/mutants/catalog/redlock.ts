@@ -38,7 +38,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'waits for all nodes before reporting another holder, if the caller may hold the lock',
-    unseen: 'simulated clients have sessions',
+    unseen: 'needs a retry at another server that cannot reach a node of the lease',
   },
   {
     id: 'abort-silent',
