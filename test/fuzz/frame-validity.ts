@@ -57,6 +57,17 @@ function entryIsMeaningless({ acquire, claim, leaseId, requestId, tokens }: Resu
   return claim !== ResumeEntry_Claim.CLAIM_OPEN && claim !== ResumeEntry_Claim.CLAIM_GIVEN_UP;
 }
 
+/** Whether the model can judge a frame. It knows only exclusive locks on one resource, without hold times or values. */
+export function isModelled({ kind }: ClientFrame): boolean {
+  if (kind?.$case === 'resume') return kind.value.entries.every(({ acquire }) => !acquire || isPlainLock(acquire));
+  return kind?.$case !== 'acquire' || isPlainLock(kind.value);
+}
+
+function isPlainLock({ holdLeastMs, maxHoldMs, mode, permit, resources, value }: Acquire): boolean {
+  const names = new Set(resources.map(({ name }) => name));
+  return names.size <= 1 && [holdLeastMs, maxHoldMs, mode, permit, value].every((field) => field === undefined);
+}
+
 /** Whether an Acquire is within the limits. */
 export function isWithinBounds({ resources, ttlMs, waitMs }: Acquire, limits: ModelLimits): boolean {
   const [only] = resources;

@@ -1,5 +1,6 @@
 import { type ClientFrame, SessionRequest } from '@holdfast/protocol';
 import { decodeMessage } from '../../server/src/rpc/lease/frame-decoder.js';
+import { isModelled } from './frame-validity.js';
 import { FuzzClient } from './fuzz-client.js';
 import { FUZZ_SETTINGS, InProcessServer, type ServerOutput } from './in-process-server.js';
 import type { ModelStream } from './model-stream.js';
@@ -108,7 +109,7 @@ class InProcessRun {
     const model = this.#streams[stream];
     if (model === undefined || model.stage === 'over') return;
     const right = Buffer.from(SessionRequest.encode({ frames: [...frames] }).finish());
-    const message = mutate(right, edits, this.#messages);
+    const message = mutateWithinModel(right, edits, this.#messages);
     this.#messages.push(right);
     this.#server.deliver(stream, message);
     const heard = this.#server.take();
@@ -153,6 +154,13 @@ class InProcessRun {
     const [defect] = this.#server.defects;
     if (defect !== undefined) throw new Violation('a defect of the server', { cause: defect });
   }
+}
+
+/** Mutates a message, unless that would turn it into a request that the model cannot judge. */
+export function mutateWithinModel(message: Buffer, edits: readonly Edit[], earlier: readonly Buffer[]): Buffer {
+  if (edits.length === 0) return message;
+  const mutated = mutate(message, edits, earlier);
+  return (framesOf(mutated) ?? []).every(isModelled) ? mutated : message;
 }
 
 /** Decodes the frames of a mutated message, if it is still decodable. */

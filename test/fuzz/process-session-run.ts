@@ -4,9 +4,8 @@ import { eventually } from '../support/deadline.js';
 import { WireClient, type WireStream } from '../wire/support/wire-client.js';
 import type { ModelLimits } from './frame-validity.js';
 import { FuzzClient } from './fuzz-client.js';
-import { framesOf } from './in-process-run.js';
+import { framesOf, mutateWithinModel } from './in-process-run.js';
 import type { ModelStream } from './model-stream.js';
-import { mutate } from './mutate.js';
 import { SessionModel } from './session-model.js';
 import type { Edit, FrameTemplate, Step } from './steps.js';
 
@@ -130,7 +129,7 @@ export class ProcessSessionRun {
     const frames = said.map((each) => client.frame(each));
     if (isCut || isHalfClosed || wire.end !== undefined) return;
     const right = Buffer.from(SessionRequest.encode({ frames }).finish());
-    const message = mutate(right, edits, this.#messages);
+    const message = mutateWithinModel(right, edits, this.#messages);
     this.#messages.push(right);
     const meant = edits.length === 0 ? frames : framesOf(message);
     if (meant === undefined) this.#model.saidNonsense(model, 'MESSAGE_UNDECODABLE', 'RESOURCE_EXHAUSTED');
