@@ -169,8 +169,11 @@ const E8: ProcessScenario = {
         (line) => line.event === 'clock_shifted' && line['node'] === node,
       ),
     );
+    // A server that measured the new node before the step would see most clocks shift, and suspect its own.
+    deployment.cut(2, 3);
     await deployment.redis(3).restart({ empty: true });
     clock.shiftBy(-byMs);
+    deployment.nodeProxy(2, 3).heal();
     await Promise.all(alarms);
     // A majority has lost its data, so the cluster must re-form, which needs all nodes.
     await eventually(2 * deployment.quarantineMs + STEP_TIMEOUT_MS, 'a cluster that has begun anew', async () => {
