@@ -67,7 +67,7 @@ test-features: tools $(INSTALLED) ## run every feature on one embedded server an
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec ../$(BIN)/mocha 'features/*.test.ts'
 
 test-operations: tools $(INSTALLED) ## run the slow tests of failovers, poolers and upgrades
-	@scripts/build && scripts/build-previous-release
+	@scripts/build && scripts/build-releases
 	@cd test && BUILT=1 exec ../$(BIN)/mocha 'operations/*.test.ts'
 
 test-console: tools $(INSTALLED) ## drive the web console in Chromium against three replicas

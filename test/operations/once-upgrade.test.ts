@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { Hono } from 'hono';
 import { Fingerprint } from '../../client/src/once/fingerprint.js';
 import { errorOf, type Ledger, pay, startLedger } from '../support/postgres/ledger.js';
-import { previousClient, previousPostgresClient, previousReleaseFile } from '../support/previous-release.js';
+import { V0_2 } from '../support/releases.js';
 
 type Work = (tx: PooledClient) => unknown;
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
@@ -18,15 +18,15 @@ describe('once beside 0.2.0 clients', function () {
   let oldClient: Client;
 
   before(async () => {
-    ledger = await startLedger(previousPostgresClient().installRecords);
-    oldClient = await previousClient().connect(ledger.address);
+    ledger = await startLedger(V0_2.postgresClient().installRecords);
+    oldClient = await V0_2.client().connect(ledger.address);
   });
   after(async () => {
     await oldClient.close();
     await ledger.stop();
   });
 
-  const oldRecords = () => previousPostgresClient().postgresRecords(ledger.pool);
+  const oldRecords = () => V0_2.postgresClient().postgresRecords(ledger.pool);
   const old = (key: string, work: Work, fingerprint?: unknown) =>
     oldClient.once(key, { records: oldRecords(), fingerprint }, (attempt) => attempt.transaction(ledger.pool, work));
   const leased = (key: string, work: Work, fingerprint?: unknown) =>
@@ -45,7 +45,7 @@ describe('once beside 0.2.0 clients', function () {
     };
     await race(old, leased);
     expect(String(await errorOf(leaseFree('early', crash)))).to.include('installRecords');
-    for (const install of [installRecords, previousPostgresClient().installRecords]) {
+    for (const install of [installRecords, V0_2.postgresClient().installRecords]) {
       await install(ledger.pool);
       await race(old, leased, leaseFree);
       for (const [slow, fast] of [
@@ -62,14 +62,14 @@ describe('once beside 0.2.0 clients', function () {
   it('never expires a record that an old client took over for external work', async () => {
     await installRecords(ledger.pool);
     await errorOf(leased('taken', crash));
-    await previousPostgresClient().installRecords(ledger.pool);
+    await V0_2.postgresClient().installRecords(ledger.pool);
     await errorOf(oldClient.once('taken', { records: oldRecords(), ifUnknown: () => ({ done: false }) }, crash));
     const { rows } = await ledger.pool.query("select expires_at from holdfast_once.intents where key = 'taken'");
     expect(rows).to.deep.equal([{ expires_at: null }]);
   });
 
   it('computes identical fingerprints for JSON and buffers', () => {
-    const { fingerprintOf } = createRequire(import.meta.url)(previousReleaseFile('client/dist/once/fingerprint.js'));
+    const { fingerprintOf } = createRequire(import.meta.url)(V0_2.file('client/dist/once/fingerprint.js'));
     const bytes = fc.uint8Array({ minLength: 1, size: 'medium' });
     const constants = fc.constantFrom(undefined, Buffer.of(), new Date(0), '\ud800');
     const leaf = fc.oneof(
@@ -96,7 +96,7 @@ describe('once beside 0.2.0 clients', function () {
   it('replays HTTP requests that the other version answered', async () => {
     const options = { caller: () => 'ann/ü' };
     const handler = () => ({ body: randomUUID() });
-    const before = new Hono().post('/', previousClient().idempotentHono(oldClient, options, handler));
+    const before = new Hono().post('/', V0_2.client().idempotentHono(oldClient, options, handler));
     const now = new Hono().post('/', idempotentHono(ledger.client, options, handler));
     const cases = [
       [before, now, '{"a":1}'],

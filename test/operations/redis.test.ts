@@ -7,10 +7,10 @@ import { expect } from 'chai';
 import { freePort } from '../bench/systems/free-port.js';
 import { eventually } from '../support/deadline.js';
 import { runHoldfast } from '../support/holdfast-command.js';
-import { startPreviousServer } from '../support/previous-release.js';
 import { makeCertificates } from '../support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '../support/redis-server.js';
 import { RealCluster } from '../support/redlock/real-cluster.js';
+import { V0_2 } from '../support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '../support/server-process.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
@@ -94,7 +94,7 @@ describe('operating Redis nodes', function () {
     const cluster = await started(RealCluster.start(3));
     const flags = nodesFlag(cluster.redises);
     const { server, client } = await serve(flags);
-    const previous = await started(startPreviousServer({ args: [...STORE, ...flags] }));
+    const previous = await started(V0_2.startServer({ args: [...STORE, ...flags] }));
     const previousClient = await connect(previous.address);
     cleanUps.push(() => previousClient.close());
     const old = await previousClient.acquire('old-lock', { waitMs: WITHIN_MS });

@@ -6,8 +6,8 @@ import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { startNginx } from '../support/nginx.js';
 import { sharedPostgres } from '../support/postgres/postgres-server.js';
-import { startPreviousServer } from '../support/previous-release.js';
 import { RealCluster } from '../support/redlock/real-cluster.js';
+import { V0_2 } from '../support/releases.js';
 import { canGrant } from '../support/server-cluster.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
@@ -148,7 +148,7 @@ describe('replicas behind one address', function () {
 
   it("show each other's leaders while one of them runs 0.2.0, and after it is killed", async () => {
     const { flags, urls } = await redis();
-    const servers = await Promise.all([replica(flags(urls), startPreviousServer), replica(flags(urls))]);
+    const servers = await Promise.all([replica(flags(urls), V0_2.startServer), replica(flags(urls))]);
     const addresses = servers.map(({ address }) => address);
     const clients = await Promise.all([client(addresses), client(servers[1].address)]);
     const observers = clients.map((each) => each.observe('leader'));

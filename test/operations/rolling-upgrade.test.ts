@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { sharedPostgres } from '../support/postgres/postgres-server.js';
-import { previousClient, startPreviousServer } from '../support/previous-release.js';
 import { RealCluster } from '../support/redlock/real-cluster.js';
+import { RELEASES, V0_2 } from '../support/releases.js';
 import { canGrant } from '../support/server-cluster.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
@@ -70,8 +70,10 @@ async function contend(clients: readonly Client[]): Promise<void> {
   await Promise.all(clients.flatMap((client) => [work(client, 'exclusive'), work(client, 'shared')]));
 }
 
-for (const [storeName, startStore] of Object.entries(STORES)) {
-  describe(`a rolling upgrade from 0.2.0 on ${storeName}`, function () {
+const UPGRADES = RELEASES.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
+
+for (const [release, storeName, startStore] of UPGRADES) {
+  describe(`a rolling upgrade from ${release.version} on ${storeName}`, function () {
     this.timeout(120_000);
     const taken: readonly Wanted[] = [
       'exclusive/old',
@@ -123,8 +125,8 @@ for (const [storeName, startStore] of Object.entries(STORES)) {
     }
 
     it('keeps every lease, and stays exclusive while both versions run (S1, S2)', async () => {
-      const old = await start(startPreviousServer);
-      await using oldClient = await previousClient().connect(old.address);
+      const old = await start(release.startServer);
+      await using oldClient = await release.client().connect(old.address);
       const leases = await takeLeases(oldClient, 'old');
 
       const upgraded = await start(startServer);
@@ -154,7 +156,7 @@ describe('the current client at a 0.2.0 server', function () {
   this.timeout(60_000);
 
   it('passes lock handles, and refuses what that server would ignore or cannot answer', async () => {
-    const old = await startPreviousServer();
+    const old = await V0_2.startServer();
     try {
       const cli = (...args: string[]) => runHoldfast(args, { server: old.address });
       const refused = await cli('acquire', 'job', '--ttl', '50s', '--hold-at-least', '50s');

@@ -1,0 +1,38 @@
+import { existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { ROOT } from './project-root.js';
+import { type ServerOptions, type ServerProcess, startServer } from './server-process.js';
+
+/** A released version, as `scripts/build-releases` builds it. */
+class Release {
+  constructor(
+    readonly version: string,
+    /** The PostgreSQL schema version that this release installs. */
+    readonly schema: number,
+  ) {}
+
+  /** Returns the path of a file in the build. */
+  file(path: string): string {
+    const file = join(ROOT, 'build/releases', this.version, path);
+    if (!existsSync(file)) throw new Error(`${file} is missing: run scripts/build-releases`);
+    return file;
+  }
+
+  readonly startServer = (options: ServerOptions = {}): Promise<ServerProcess> =>
+    startServer({ ...options, program: this.file('server/dist/main.js') });
+
+  /** Loads `@holdfast/client`. */
+  client(): typeof import('@holdfast/client') {
+    return createRequire(import.meta.url)(this.file('client/dist/index.js'));
+  }
+
+  /** Loads `@holdfast/client/postgres`. */
+  postgresClient(): typeof import('@holdfast/client/postgres') {
+    return createRequire(import.meta.url)(this.file('client/dist/postgres/index.js'));
+  }
+}
+
+export const V0_2 = new Release('0.2.0', 10);
+export const V0_3 = new Release('0.3.0', 14);
+export const RELEASES = [V0_2, V0_3] as const;
