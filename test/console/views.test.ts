@@ -148,19 +148,31 @@ describe('the console at three replicas on Redis', function () {
     await lanes.filter({ hasText: /^(second|third)1 hold, holding$/ }).waitFor();
   });
 
+  it('revokes only the lease for which the dialog was opened, and offers nothing for a free lock', async () => {
+    const stuck = await (await connect('stuck')).acquire('passed');
+    const page = await open('lock?name=passed');
+    await page.getByRole('button', { name: 'Revoke…' }).click();
+    await page.getByLabel('End it immediately').check();
+    await stuck.release();
+    const successor = await (await connect('healthy')).acquire('passed', { waitMs: 20_000 });
+    await page.getByText('Held by healthy').waitFor();
+    await page.getByRole('dialog').getByText('Held by stuck').waitFor();
+    await page.getByRole('button', { name: 'Revoke', exact: true }).click();
+    await page.getByRole('dialog').getByText('nothing was revoked').waitFor();
+    await successor.extend();
+    await successor.release();
+    await page.getByText('The lock is free').waitFor();
+    expect(await page.getByText('Revoke…').count()).to.equal(0);
+  });
+
   it('lets an identity without admin look but not change, and hides what it may not inspect', async () => {
     const client = await connect('owner');
-    const lease = await client.acquire('team/a');
+    await client.acquire('team/a');
     await client.acquire('secret');
     await unknownOutcome('denied');
     const viewer = await open('lock?name=team%2Fa', VIEWER);
-    await viewer.getByRole('button', { name: 'Revoke…' }).click();
-    await viewer.getByRole('button', { name: 'Revoke', exact: true }).click();
-    await viewer
-      .getByRole('dialog')
-      .getByText(/permission denied.*admin/)
-      .waitFor();
-    expect(lease.revoked).to.equal(false);
+    await viewer.getByText('Held by owner').waitFor();
+    expect(await viewer.getByRole('button', { name: 'Revoke…' }).count()).to.equal(0);
     await viewer.goto(`${deployment.httpUrl}/#/idempotency`);
     await viewer.getByRole('button', { name: 'Settle denied' }).click();
     await viewer.getByLabel('It was not done').check();

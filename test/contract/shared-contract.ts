@@ -84,6 +84,17 @@ export function describeShared(subject: Subject): void {
       expect(await on.acquire('a', grantee('w'))).to.include({ kind: 'held' });
     });
 
+    it('can be sealed one at a time', async () => {
+      const tokens = [tokenOf(await share('a', grantee('r1'))), tokenOf(await share('a', grantee('r2')))] as const;
+      const [{ resource } = { resource: undefined }] = claims('a');
+      if (subject.store.nodes === undefined || resource === undefined) return;
+      await subject.store.nodes.seal(resource, tokens[1], tokens[1]);
+      expect([await extend('a', 'r1', tokens[0]), await extend('a', 'r2', tokens[1])]).to.deep.equal([
+        'renewed',
+        'lost',
+      ]);
+    });
+
     it('are adopted one by one, and found by an older secret of the request (S6)', async () => {
       const first = tokenOf(await share('a', grantee('r1')));
       const second = tokenOf(await share('a', grantee('r2')));

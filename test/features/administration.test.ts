@@ -76,6 +76,45 @@ feature('administration', (deployment) => {
     });
   }
 
+  for (const [kind, name, wanted, options] of [
+    ['reader', 'admin/reader', 'admin/reader', { mode: 'shared' }],
+    ['permit', 'admin/permit', { name: 'admin/permit', of: 4 }, {}],
+  ] as const) {
+    it(`revokes one ${kind} and no other, also while its replica is frozen`, async () => {
+      const [ada, , cy] = clients;
+      const [older, asked] = [await cy.acquire(wanted, options), await cy.acquire(wanted, options)];
+      const [ended, newer] = [await ada.acquire(wanted, options), await ada.acquire(wanted, options)];
+      const frozen = deployment.replicas.slice(2);
+      const revoke = (...args: string[]) =>
+        runHoldfast(['revoke', name, ...args], { server: deployment.replica(0).address });
+      for (const replica of frozen) replica.signal('SIGSTOP');
+      try {
+        expect(await revoke('--lease', asked.id)).to.include({ code: 0 });
+      } finally {
+        for (const replica of frozen) replica.signal('SIGCONT');
+      }
+      const lost = once(ended.signal, 'abort');
+      expect(await revoke('--lease', ended.id, '--now', '--yes')).to.include({ code: 0 });
+      await lost;
+      expect(await asked.extend().catch(String)).to.match(/revoked|LeaseLostError/);
+      await Promise.all([older.extend(), newer.extend()]);
+      expect([older.revoked, newer.revoked]).to.deep.equal([false, false]);
+    });
+  }
+
+  it('spares the successor of the lease that a revocation names', async () => {
+    const [ada, ben] = clients;
+    const first = await ada.acquire('admin/passed');
+    const stale = String(first.token);
+    await first.release();
+    const second = await ben.acquire('admin/passed', { waitMs: 10_000 });
+    const late = await deployment.cli('revoke', 'admin/passed', '--lease', stale, '--now', '--yes');
+    expect([late.code, late.stderr.includes('nothing was revoked')]).to.deep.equal([78, true]);
+    expect(await deployment.cli('revoke', 'admin/passed', '--lease', '')).to.include({ code: 64 });
+    await second.extend();
+    expect((await json('revoke', 'admin/passed', '--lease', String(second.token))).message).to.include('asked "ben"');
+  });
+
   it('asks a holder to release, and keeps others out until it has', async () => {
     const [ada, ben] = clients;
     const lease = await ada.acquire('admin/asked');

@@ -149,6 +149,20 @@ for (const [release, storeName, startStore] of UPGRADES) {
       expect([...new Set(outcomes)]).to.deep.equal(['released']);
       for (const wanted of taken) await newClient.acquire(wanted, { waitMs: 5_000 });
     });
+
+    it('revokes a named lease at an old server and no other, and is refused by that server', async () => {
+      const old = await start(release.startServer);
+      const upgraded = await start(startServer);
+      await using client = await connect(old.address);
+      const read = () => client.acquire('report', { ...HOLD, mode: 'shared' });
+      const [older, target, newer] = [await read(), await read(), await read()];
+      const revoke = (server: string) => runHoldfast(['revoke', 'report', '--lease', String(target.token)], { server });
+      expect((await revoke(old.address)).stderr).to.include('server too old');
+      await target.extend();
+      expect(await revoke(upgraded.address)).to.include({ code: 0 });
+      expect(await target.extend().catch(String)).to.include('LeaseLostError');
+      await Promise.all([older.extend(), newer.extend()]);
+    });
   });
 }
 

@@ -10,7 +10,10 @@ export const EXIT = {
   },
   leaseLost: { code: 76, meaning: 'The lease was lost or about to be. A command that ran under it was stopped.' },
   accessDenied: { code: 77, meaning: 'Authentication failed or permission was denied.' },
-  refused: { code: 78, meaning: 'The server refused the request and changed nothing.' },
+  refused: {
+    code: 78,
+    meaning: 'The server refused the request, or could not confirm all of it. The message says which.',
+  },
   outcomeUnknown: { code: 79, meaning: 'The outcome of the work is unknown: check it, then settle the key.' },
   notExecutable: { code: 126, meaning: 'The command was found but could not be started.' },
   notFound: { code: 127, meaning: 'The command was not found.' },

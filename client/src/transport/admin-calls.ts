@@ -1,4 +1,5 @@
 import { type ListNodesResponse, type NodeInfo, NodeInfo_State } from '@holdfast/protocol';
+import { HoldfastError, UnavailableError } from '../errors.js';
 import { type AdminCall, AdminClient, type Destination } from './admin-client.js';
 
 /** One node of a server's store, as the server sees it. */
@@ -31,7 +32,13 @@ export type AdminCommand =
   | { readonly kind: 'reset' | 'replace'; readonly nodeId: string }
   | { readonly kind: 'reconfigure'; readonly without: readonly string[] }
   | { readonly kind: 'forget'; readonly name: string; readonly always: boolean }
-  | { readonly kind: 'revoke'; readonly name: string; readonly now: boolean };
+  | { readonly kind: 'revoke'; readonly name: string; readonly now: boolean; readonly lease?: NamedLease };
+
+/** Identifies one lease by its id or its fencing token. The other field is empty or 0. */
+export interface NamedLease {
+  readonly leaseId: string;
+  readonly token: bigint;
+}
 
 const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
   [NodeInfo_State.STATE_CONNECTING, 'connecting'],
@@ -68,7 +75,8 @@ export interface AdminResult {
 /**
  * Sends an admin command. An empty `namespace` selects the server's default.
  *
- * @throws HoldfastError; its code is `REFUSED` if the server rejected the command.
+ * @throws HoldfastError; its code is `REFUSED` if the server rejected the command. It is an `UnavailableError` only if
+ *   the command can safely be sent to another server.
  */
 export async function sendAdminCommand(
   server: Destination,
@@ -76,7 +84,11 @@ export async function sendAdminCommand(
   namespace: string,
   deadline: number,
 ): Promise<AdminResult> {
-  return callOnce<AdminResult>(server, deadline, (client, metadata, options, done) => {
+  let wasConnected = false;
+  const result = callOnce<AdminResult>(server, deadline, (client, metadata, options, done) => {
+    client.waitForReady(deadline, (error) => {
+      wasConnected ||= error === undefined;
+    });
     switch (command.kind) {
       case 'init':
         return client.initCluster({}, metadata, options, done);
@@ -91,11 +103,24 @@ export async function sendAdminCommand(
         return client.forgetResource({ namespace, name, always }, metadata, options, done);
       }
       case 'revoke': {
-        const { name, now } = command;
-        return client.revokeLease({ namespace, name, now }, metadata, options, done);
+        const { lease, name, now } = command;
+        return lease === undefined
+          ? client.revokeLease({ namespace, name, now }, metadata, options, done)
+          : client.revokeHolder({ namespace, name, now, ...lease }, metadata, options, done);
       }
     }
   });
+  return result.catch((error: unknown) => {
+    const isUnanswered = wasConnected && error instanceof UnavailableError && error.reason === undefined;
+    if (!isUnanswered || !endsAnyHolder(command)) throw error;
+    const message = `no answer (${error.message}): the command may have taken effect, so check with holdfast explain`;
+    throw new HoldfastError('UNAVAILABLE', message, false, { cause: error });
+  });
+}
+
+/** Whether repeating the command could end the lease of the next holder. */
+function endsAnyHolder(command: AdminCommand): boolean {
+  return command.kind === 'revoke' ? command.lease === undefined : command.kind === 'forget' && command.always;
 }
 
 async function callOnce<Response>(server: Destination, deadline: number, call: AdminCall<Response>): Promise<Response> {

@@ -1,6 +1,6 @@
-import type { CallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
+import { type CallOptions, type Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { AdminServiceClient } from '@holdfast/protocol';
-import { UnavailableError } from '../errors.js';
+import { ProtocolError, UnavailableError } from '../errors.js';
 import { errorFromEnd } from '../session/failures.js';
 import { type Access, ConnectionCredentials } from './access.js';
 import { grpcTarget, targetOptions } from './grpc-target.js';
@@ -48,6 +48,7 @@ export class AdminClient {
     return new Promise((resolve, reject) => {
       begin(client, auth.metadata, { deadline }, (error, response) => {
         if (error === null) resolve(response);
+        else if (isUnknownMethod(error)) reject(new ProtocolError(`server too old: ${error.details}`));
         else reject(errorFromEnd(auth.endOf(error, false)));
       });
     });
@@ -68,4 +69,9 @@ export class AdminClient {
   close(): void {
     this.client.close();
   }
+}
+
+/** Recognises the answer of grpc-js to a method that the server's version lacks. */
+function isUnknownMethod({ code, details }: ServiceError): boolean {
+  return code === status.UNIMPLEMENTED && details.includes('does not implement the method');
 }

@@ -32,10 +32,13 @@ const NODE_COLUMNS: readonly Column<NodeLock>[] = [
 
 export function LockView({ name, namespace }: Resource): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/ExplainResource', { namespace, name }, signal));
-  const [isRevoking, setRevoking] = useState(false);
+  // The dialog keeps the lease for which it was opened, whoever holds the lock by the time of the click.
+  const [target, setTarget] = useState<Lease>();
   const [outcome, setOutcome] = useState('');
   const revoke = async (form: FormData): Promise<void> => {
-    const { message = '' } = await call('AdminService/RevokeLease', { namespace, name, now: form.has('now') });
+    const { leaseId = '', token = '0' } = target ?? {};
+    const request = { namespace, name, leaseId, token, now: form.has('now') };
+    const { message = '' } = await call('AdminService/RevokeHolder', request);
     setOutcome(message);
     live.refresh();
   };
@@ -48,33 +51,40 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
         <span class="muted">
           in namespace <Text value={namespace} />
         </span>
-        {live.data && (
-          <button type="button" class="danger" onClick={() => setRevoking(true)}>
-            Revoke…
-          </button>
-        )}
       </div>
       <div role="status">{outcome && <p class="notice good">{visible(outcome)}</p>}</div>
       <LivePanel live={live}>
-        {(explanation) => <Details explanation={explanation} namespace={namespace} asOfMs={live.loadedAtMs} />}
+        {(explanation) => (
+          <Details explanation={explanation} namespace={namespace} asOfMs={live.loadedAtMs} onRevoke={setTarget} />
+        )}
       </LivePanel>
       {live.data && <Timeline namespace={namespace} name={name} />}
-      {isRevoking && (
+      {target && (
         <Dialog
-          title="Revoke this lock?"
+          title="Revoke this lease?"
           action="Revoke"
           isDangerous
           onSubmit={revoke}
-          onClose={() => setRevoking(false)}
+          onClose={() => setTarget(undefined)}
         >
           <p>
-            Every client that holds <strong>{visible(name)}</strong> at that moment loses it, together with any other
-            names of its lease. The lock is free when they have released it or their validity has ended.
+            Held by{' '}
+            <strong>
+              <Text value={target.clientName || 'an unknown client'} />
+            </strong>{' '}
+            with fencing token {target.token}.
           </p>
-          <p>{summary(live.data ?? {})}</p>
+          <p>
+            This holder loses{' '}
+            <strong>
+              <Text value={name} />
+            </strong>{' '}
+            and any other names of its lease when it releases them or its validity ends. If the lease has already ended,
+            nothing is revoked.
+          </p>
           <label>
-            <input type="checkbox" name="now" /> Free it immediately. The holder may keep working beside the next one,
-            so this is safe only if the resource checks fencing tokens.
+            <input type="checkbox" name="now" /> End it immediately. The holder may keep working beside the next one, so
+            this is safe only if the resource checks fencing tokens.
           </label>
         </Dialog>
       )}
@@ -86,9 +96,10 @@ interface DetailsProps {
   readonly explanation: Explanation;
   readonly namespace: string;
   readonly asOfMs: number;
+  readonly onRevoke: (lease: Lease) => void;
 }
 
-function Details({ asOfMs, explanation, namespace }: DetailsProps): JSX.Element {
+function Details({ asOfMs, explanation, namespace, onRevoke }: DetailsProps): JSX.Element {
   const { alsoHeldBy = [], lease, nodeLocks, storeProblem, waiterCount = 0, waiters = [] } = explanation;
   const holders = lease ? [lease, ...alsoHeldBy] : [];
   const cycle = holders.find((each) => each.suspectedDeadlock)?.suspectedDeadlock;
@@ -96,6 +107,7 @@ function Details({ asOfMs, explanation, namespace }: DetailsProps): JSX.Element 
     ...holderColumns(asOfMs),
     { head: 'Identity', cell: ({ identity }) => <Text value={identity} /> },
     { head: 'Fencing token', isNumber: true, cell: ({ token }) => token },
+    ...(explanation.mayRevoke ? [revokeColumn(onRevoke)] : []),
   ];
   return (
     <>
@@ -114,7 +126,7 @@ function Details({ asOfMs, explanation, namespace }: DetailsProps): JSX.Element 
         label="Holders"
         columns={columns}
         rows={holders.slice(0, MAX_HOLDER_ROWS)}
-        keyOf={({ token = '' }) => token}
+        keyOf={({ permit, token }) => `${permit?.slot} ${token}`}
         empty="No holder."
       />
       <h2>Queue</h2>
@@ -140,6 +152,17 @@ function Details({ asOfMs, explanation, namespace }: DetailsProps): JSX.Element 
       )}
     </>
   );
+}
+
+function revokeColumn(onRevoke: (lease: Lease) => void): Column<Lease> {
+  return {
+    head: 'Action',
+    cell: (lease) => (
+      <button type="button" class="danger" onClick={() => onRevoke(lease)}>
+        Revoke…
+      </button>
+    ),
+  };
 }
 
 function queueColumns(namespace: string, isSemaphore: boolean): readonly Column<Waiter>[] {

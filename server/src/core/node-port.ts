@@ -38,7 +38,7 @@ export interface NodeLock {
 /** The result of an admin command. */
 export type NodesOutcome =
   | { readonly kind: 'done'; readonly message: string }
-  /** Nothing was changed, for a reason that the operator can fix. */
+  /** The command was refused, or the nodes did not confirm it. */
   | { readonly kind: 'refused'; readonly message: string };
 
 /** Changes the membership of a cluster while leases are held. Promises never reject. */
@@ -61,9 +61,9 @@ export interface StoreNodes {
   locks(resource: ResourceKey): Promise<readonly NodeLock[]>;
   /**
    * Stores the lease with this token under its `sealedHash`, so that a server that missed the revocation cannot extend
-   * it. Given the newest reader's token, seals all readers. `gone`: the lease has ended.
+   * it. On a read lock, seals the readers with tokens from `oldest` to `token`. `gone`: the lease has ended.
    */
-  seal(resource: ResourceKey, token: bigint): Promise<'sealed' | 'gone' | 'unknown'>;
+  seal(resource: ResourceKey, token: bigint, oldest?: bigint): Promise<'sealed' | 'gone' | 'unknown'>;
   /** Returns why nothing can be granted now, or `undefined` if leases can be granted. */
   blockingReason(): string | undefined;
   /** Declares a new cluster, which skips the quarantine. Requires that all nodes answer and are empty. */

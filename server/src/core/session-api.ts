@@ -53,7 +53,7 @@ export interface ServerCoreApi {
   /** Returns some of this server's wait queues, beginning at a key. The empty key begins a listing. */
   listQueues(from: string): QueuePage;
   /** Revokes leases for an operator. */
-  readonly revocations: Pick<Revocations, 'revoke' | 'announce' | 'release'>;
+  readonly revocations: Pick<Revocations, 'revoke' | 'revokeOnly' | 'announce' | 'release'>;
   /** Unary locks, whose holders have a lock key instead of a session. */
   readonly unary: UnaryLeasesApi;
   /** Reports changes of the holders of watched resources. */

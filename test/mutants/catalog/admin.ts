@@ -19,4 +19,18 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     edits: [{ file: REVOKER, original: 'targets.has(identify(record))', replacement: 'targets.size > 0 && record' }],
     test: 'leave the successor of a revoked lease alone',
   },
+  {
+    ...COMMON,
+    id: 'revoke-named-lease',
+    title: 'a revocation that names a lease ends no other',
+    edits: [{ file: REVOKER, original: 'isNamed(record, leaseId, token)', replacement: "isNamed(record, '', 0n)" }],
+    test: 'refuse to revoke a named lease that has passed the lock on',
+  },
+  {
+    ...COMMON,
+    id: 'revoke-one-reader',
+    title: 'the notice for one reader does not cover older readers',
+    edits: [{ file: REVOKER, original: 'announce(open, now, sparesOthers)', replacement: 'announce(open, now)' }],
+    test: 'revoke one reader, and spare the older and the newer ones',
+  },
 ];

@@ -190,7 +190,12 @@ export class ScriptedCore implements ServerCoreApi {
     return { ...this.explained, lease };
   }
 
-  readonly revocations = { revoke: () => undefined, announce: () => undefined, release: async () => undefined };
+  readonly revocations = {
+    revoke: () => undefined,
+    revokeOnly: () => undefined,
+    announce: () => undefined,
+    release: async () => undefined,
+  };
 
   readonly unary: UnaryLeasesApi = {
     storeIsShared: false,

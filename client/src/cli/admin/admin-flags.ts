@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { AdminCommand } from '../../transport/admin-calls.js';
+import type { AdminCommand, NamedLease } from '../../transport/admin-calls.js';
 import type { Flags, WaitTimes } from '../args/command-options.js';
 import { readName } from '../args/names.js';
 import { UsageError } from '../args/usage-error.js';
@@ -77,6 +77,7 @@ function addRevoke(program: Command, onParsed: (order: AdminCommand, flags: Flag
     .command('revoke')
     .description('Revoke the leases on a resource. Holders are notified, and their leases are no longer extended.')
     .argument('<name>', 'The resource.')
+    .option('--lease <id>', 'Revoke only the lease with this id or fencing token, and nothing if it has ended.')
     .option('--now', 'End the leases immediately. Unsafe: the old and the new holder may overlap.')
     .option('--yes', 'Confirm. Required with --now.')
     .action((text: string, _own: unknown, command: Command) => {
@@ -84,8 +85,19 @@ function addRevoke(program: Command, onParsed: (order: AdminCommand, flags: Flag
       const { now = false } = flags;
       const name = readName('the resource', text);
       if (now) requireYes(flags, `revoke --now takes ${name} from a holder who may still rely on it`);
-      onParsed({ kind: 'revoke', name, now }, flags);
+      onParsed(
+        { kind: 'revoke', name, now, ...(flags.lease !== undefined && { lease: readLease(flags.lease) }) },
+        flags,
+      );
     });
+}
+
+function readLease(text: string): NamedLease {
+  if (/^[1-9]\d{0,18}$/.test(text)) return { leaseId: '', token: BigInt(text) };
+  if (/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i.test(text)) return { leaseId: text.toLowerCase(), token: 0n };
+  throw new UsageError(
+    `--lease is ${JSON.stringify(text)}; give a lease id or a fencing token, as in holdfast explain`,
+  );
 }
 
 function addForget(group: Command, onParsed: (order: AdminCommand, flags: Flags) => void): void {

@@ -162,6 +162,7 @@ export interface Flags extends AccessFlags {
   readonly without?: string;
   readonly always?: boolean;
   readonly now?: boolean;
+  readonly lease?: string;
   readonly yes?: boolean;
   readonly fingerprint?: string;
   readonly ifUnknown?: string;

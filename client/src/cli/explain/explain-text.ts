@@ -86,7 +86,7 @@ function holderLines(name: string, explanation: ResourceExplanation, wallMs: num
       ...othersLines(lease, alsoHeldBy, explanation.holderCount || alsoHeldBy.length + 1),
       ...(explanation.revoked || !['attached', 'unknown'].includes(lease.sessionState)
         ? []
-        : [`to revoke ${alsoHeldBy.length === 0 ? 'it' : 'all of them'}: ${revokeCommand(name, lease.namespace)}`]),
+        : revokeLines(name, lease, alsoHeldBy.length > 0)),
     ];
   }
   if (heldElsewhere !== undefined) {
@@ -99,9 +99,15 @@ function holderLines(name: string, explanation: ResourceExplanation, wallMs: num
   return [`${escaped(name)} ${withoutHolder(explanation)}`];
 }
 
-function revokeCommand(name: string, namespace: string): string {
+/** Suggests a command that names the lease, because the resource may change hands before the operator runs it. */
+function revokeLines(name: string, { leaseId, namespace, permit, token }: ListedLease, hasOthers: boolean): string[] {
   const where = namespace === DEFAULT_NAMESPACE ? '' : `--namespace ${shellWord(namespace)} `;
-  return `holdfast revoke ${where}${shellOperand(name)}`;
+  // Two permits can have the same token.
+  const which = permit !== undefined && leaseId !== '' ? shellWord(leaseId) : token;
+  return [
+    `to revoke it: holdfast revoke ${where}--lease ${which} ${shellOperand(name)}`,
+    ...(hasOthers ? [`to revoke all of them: holdfast revoke ${where}${shellOperand(name)}`] : []),
+  ];
 }
 
 /** Describes a resource from the store's nodes when no server reports a holder. */

@@ -283,6 +283,8 @@ export interface ExplainResourceResponse {
   holderCount: number;
   /** The servers that did not reply, whose waiters are missing. See `ListServersResponse.unanswered_servers`. */
   unansweredServers: string[];
+  /** Whether the caller may revoke the leases with `RevokeHolder`. */
+  mayRevoke?: boolean | undefined;
 }
 
 /** Asks who waits for whom. */
@@ -317,7 +319,7 @@ export interface ContendedResource {
   waiterCount: number;
 }
 
-/** Which lease to revoke. */
+/** Which name to free. */
 export interface RevokeLeaseRequest {
   /** The namespace; empty means `default`. */
   namespace: string;
@@ -346,6 +348,36 @@ export interface RevokeLeaseResponse {
    * The minimum fencing token of any later lease. Raise the protected resource's guard to this value to reject late
    * writes from the revoked holder. Absent if `token` is absent.
    */
+  nextToken?: bigint | undefined;
+}
+
+/** Which lease to revoke. Set `lease_id`, `token` or both. */
+export interface RevokeHolderRequest {
+  /** The namespace; empty means `default`. */
+  namespace: string;
+  /** A resource that the lease holds. A multi-resource lease loses all its resources. */
+  name: string;
+  /** The lease's id. */
+  leaseId: string;
+  /** The lease's fencing token. Two permits of a semaphore can have the same token, and then need `lease_id`. */
+  token: bigint;
+  /** See `RevokeLeaseRequest.now`. */
+  now: boolean;
+}
+
+/** The result of revoking one lease. */
+export interface RevokeHolderResponse {
+  /** A human-readable summary. */
+  message: string;
+  /** The fencing token of the revoked lease. */
+  token?:
+    | bigint
+    | undefined;
+  /** The longest time until the lease ends; 0 if it already has. */
+  freeWithinMs?:
+    | bigint
+    | undefined;
+  /** The minimum fencing token of any later lease. A guard that is raised to it also rejects older readers and permits. */
   nextToken?: bigint | undefined;
 }
 
@@ -1831,6 +1863,7 @@ function createBaseExplainResourceResponse(): ExplainResourceResponse {
     alsoHeldBy: [],
     holderCount: 0,
     unansweredServers: [],
+    mayRevoke: undefined,
   };
 }
 
@@ -1883,6 +1916,9 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     }
     for (const v of message.unansweredServers) {
       writer.uint32(106).string(v!);
+    }
+    if (message.mayRevoke !== undefined) {
+      writer.uint32(112).bool(message.mayRevoke);
     }
     return writer;
   },
@@ -2004,6 +2040,14 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
             message.unansweredServers.push(reader.string());
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.mayRevoke = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2044,6 +2088,7 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     message.alsoHeldBy = object.alsoHeldBy?.map((e) => LeaseInfo.fromPartial(e)) || [];
     message.holderCount = object.holderCount ?? 0;
     message.unansweredServers = object.unansweredServers?.map((e) => e) || [];
+    message.mayRevoke = object.mayRevoke ?? undefined;
     return message;
   },
 };
@@ -2468,6 +2513,216 @@ export const RevokeLeaseResponse: MessageFns<RevokeLeaseResponse> = {
   },
   fromPartial(object: DeepPartial<RevokeLeaseResponse>): RevokeLeaseResponse {
     const message = createBaseRevokeLeaseResponse();
+    message.message = object.message ?? "";
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : undefined;
+    message.freeWithinMs = (object.freeWithinMs !== undefined && object.freeWithinMs !== null)
+      ? BigInt(object.freeWithinMs)
+      : undefined;
+    message.nextToken = (object.nextToken !== undefined && object.nextToken !== null)
+      ? BigInt(object.nextToken)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRevokeHolderRequest(): RevokeHolderRequest {
+  return { namespace: "", name: "", leaseId: "", token: 0n, now: false };
+}
+
+export const RevokeHolderRequest: MessageFns<RevokeHolderRequest> = {
+  encode(message: RevokeHolderRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.namespace !== "") {
+      writer.uint32(10).string(message.namespace);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.leaseId !== "") {
+      writer.uint32(26).string(message.leaseId);
+    }
+    if (message.token !== 0n) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.token);
+    }
+    if (message.now !== false) {
+      writer.uint32(40).bool(message.now);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeHolderRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeHolderRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.namespace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.leaseId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.now = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RevokeHolderRequest>): RevokeHolderRequest {
+    return RevokeHolderRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RevokeHolderRequest>): RevokeHolderRequest {
+    const message = createBaseRevokeHolderRequest();
+    message.namespace = object.namespace ?? "";
+    message.name = object.name ?? "";
+    message.leaseId = object.leaseId ?? "";
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : 0n;
+    message.now = object.now ?? false;
+    return message;
+  },
+};
+
+function createBaseRevokeHolderResponse(): RevokeHolderResponse {
+  return { message: "", token: undefined, freeWithinMs: undefined, nextToken: undefined };
+}
+
+export const RevokeHolderResponse: MessageFns<RevokeHolderResponse> = {
+  encode(message: RevokeHolderResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.message !== "") {
+      writer.uint32(10).string(message.message);
+    }
+    if (message.token !== undefined) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.token);
+    }
+    if (message.freeWithinMs !== undefined) {
+      if (BigInt.asUintN(64, message.freeWithinMs) !== message.freeWithinMs) {
+        throw new globalThis.Error("value provided for field message.freeWithinMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.freeWithinMs);
+    }
+    if (message.nextToken !== undefined) {
+      if (BigInt.asUintN(64, message.nextToken) !== message.nextToken) {
+        throw new globalThis.Error("value provided for field message.nextToken of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.nextToken);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokeHolderResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokeHolderResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.freeWithinMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.nextToken = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RevokeHolderResponse>): RevokeHolderResponse {
+    return RevokeHolderResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RevokeHolderResponse>): RevokeHolderResponse {
+    const message = createBaseRevokeHolderResponse();
     message.message = object.message ?? "";
     message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : undefined;
     message.freeWithinMs = (object.freeWithinMs !== undefined && object.freeWithinMs !== null)
@@ -3598,9 +3853,10 @@ export const ForgetResourceResponse: MessageFns<ForgetResourceResponse> = {
  * waiters, sessions and health are gathered from the other servers.
  *
  * An error status has the same details as a `Failed` frame. The node calls use this server's view of the store's nodes,
- * and fail with UNIMPLEMENTED (STORE_WITHOUT_NODES) if the store has none. An admin command whose precondition is not
- * met fails with FAILED_PRECONDITION (ORDER_REFUSED) and changes nothing; the message gives the cause. Commands are
- * safe to retry.
+ * and fail with UNIMPLEMENTED (STORE_WITHOUT_NODES) if the store has none. An admin command that is refused, or that
+ * the store does not confirm, fails with FAILED_PRECONDITION (ORDER_REFUSED). The message gives the cause. An
+ * unconfirmed command may have taken effect. Commands are safe to retry, except those that end whichever lease holds a
+ * name: `RevokeLease`, and `ForgetResource` with `always`.
  */
 export type AdminServiceService = typeof AdminServiceService;
 export const AdminServiceService = {
@@ -3643,8 +3899,8 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): ListWaitsResponse => ListWaitsResponse.decode(value),
   },
   /**
-   * Revokes a lease. The holder is notified and cannot extend it, so the lease ends by the deadline that the holder
-   * already has. With `now`, it ends immediately.
+   * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which
+   * ends by the deadline that the holder already has. With `now`, it ends immediately.
    */
   revokeLease: {
     path: "/holdfast.v1.AdminService/RevokeLease" as const,
@@ -3654,6 +3910,20 @@ export const AdminServiceService = {
     requestDeserialize: (value: Buffer): RevokeLeaseRequest => RevokeLeaseRequest.decode(value),
     responseSerialize: (value: RevokeLeaseResponse): Buffer => Buffer.from(RevokeLeaseResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RevokeLeaseResponse => RevokeLeaseResponse.decode(value),
+  },
+  /**
+   * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
+   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   */
+  revokeHolder: {
+    path: "/holdfast.v1.AdminService/RevokeHolder" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RevokeHolderRequest): Buffer => Buffer.from(RevokeHolderRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RevokeHolderRequest => RevokeHolderRequest.decode(value),
+    responseSerialize: (value: RevokeHolderResponse): Buffer =>
+      Buffer.from(RevokeHolderResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RevokeHolderResponse => RevokeHolderResponse.decode(value),
   },
   /** Checks the store, its environment and the settings of every server for problems. */
   diagnose: {
@@ -3783,10 +4053,15 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    */
   listWaits: handleUnaryCall<ListWaitsRequest, ListWaitsResponse>;
   /**
-   * Revokes a lease. The holder is notified and cannot extend it, so the lease ends by the deadline that the holder
-   * already has. With `now`, it ends immediately.
+   * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which
+   * ends by the deadline that the holder already has. With `now`, it ends immediately.
    */
   revokeLease: handleUnaryCall<RevokeLeaseRequest, RevokeLeaseResponse>;
+  /**
+   * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
+   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   */
+  revokeHolder: handleUnaryCall<RevokeHolderRequest, RevokeHolderResponse>;
   /** Checks the store, its environment and the settings of every server for problems. */
   diagnose: handleUnaryCall<DiagnoseRequest, DiagnoseResponse>;
   /** Lists the sessions of all servers, page by page, in the order of their ids. */
@@ -3880,8 +4155,8 @@ export interface AdminServiceClient extends Client {
     callback: (error: ServiceError | null, response: ListWaitsResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Revokes a lease. The holder is notified and cannot extend it, so the lease ends by the deadline that the holder
-   * already has. With `now`, it ends immediately.
+   * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which
+   * ends by the deadline that the holder already has. With `now`, it ends immediately.
    */
   revokeLease(
     request: RevokeLeaseRequest,
@@ -3897,6 +4172,25 @@ export interface AdminServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RevokeLeaseResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
+   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   */
+  revokeHolder(
+    request: RevokeHolderRequest,
+    callback: (error: ServiceError | null, response: RevokeHolderResponse) => void,
+  ): ClientUnaryCall;
+  revokeHolder(
+    request: RevokeHolderRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RevokeHolderResponse) => void,
+  ): ClientUnaryCall;
+  revokeHolder(
+    request: RevokeHolderRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RevokeHolderResponse) => void,
   ): ClientUnaryCall;
   /** Checks the store, its environment and the settings of every server for problems. */
   diagnose(

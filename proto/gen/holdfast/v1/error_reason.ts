@@ -56,7 +56,7 @@ export enum ErrorReason {
   ERROR_REASON_STORE_UNAVAILABLE = 16,
   /** ERROR_REASON_INTERNAL - Ends the stream. An internal error; see the server's log. */
   ERROR_REASON_INTERNAL = 17,
-  /** ERROR_REASON_ORDER_REFUSED - An admin command was refused and changed nothing; the message gives the cause. */
+  /** ERROR_REASON_ORDER_REFUSED - An admin command was refused, or the store did not confirm it; the message says which. */
   ERROR_REASON_ORDER_REFUSED = 18,
   /** ERROR_REASON_STORE_WITHOUT_NODES - The call is about store nodes, and this server's store has none. */
   ERROR_REASON_STORE_WITHOUT_NODES = 19,

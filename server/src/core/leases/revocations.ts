@@ -3,6 +3,8 @@ import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import { storeExpiry } from '../model/validity.js';
 import { lockKey, queueKey, type ResourceKey, resourceOfShared, sealedHash } from '../names.js';
+import { isBoolean, isNumber, isString, isTokenText, objectOf } from '../peers/shapes.js';
+import { jsonTopic } from '../peers/topic.js';
 import { LEASE_REVOKED, type RevocationNotice as Notice } from '../peers/topics.js';
 import type { HolderRecord, StoredLease } from '../ports.js';
 import { Deadline } from '../structures/timer-queue.js';
@@ -13,6 +15,12 @@ import type { Leftover, MinimumHold } from './minimum-hold.js';
 const MAX_MARKS = 10_000;
 /** Every notice costs a message, and a pass over the resource's holders at each server. */
 const MAX_NOTICES = 32;
+
+/** Names one reader. Servers up to 0.3.0 ignore this topic; they would apply `LEASE_REVOKED` to older readers too. */
+const READER_REVOKED = jsonTopic(
+  'reader-revoked',
+  objectOf<Notice>({ resource: isString, token: isTokenText, leftMs: isNumber, now: isBoolean }),
+);
 
 /** The result of a revocation. */
 export interface Revoked {
@@ -49,7 +57,8 @@ export class Revocations {
     private readonly leaseEnds: LeaseEnds,
     private readonly minimum: MinimumHold,
   ) {
-    ctx.peers.on(LEASE_REVOKED, (notice) => this.#onNotice(notice));
+    ctx.peers.on(LEASE_REVOKED, (notice) => this.#onNotice(notice, holdersNamedBy));
+    ctx.peers.on(READER_REVOKED, (notice) => this.#onNotice(notice, onlyHolder));
   }
 
   /**
@@ -68,11 +77,28 @@ export class Revocations {
     return { ...last, token, ...(revoked.length > 1 && { others: revoked.length - 1 }) };
   }
 
-  /** Revokes the stored leases of one lock or semaphore, here and at every server that receives the notice. */
-  announce(records: readonly HolderRecord[], now: boolean): void {
+  /** Like `revoke`, for the one lease of a record. */
+  revokeOnly({ resource: key, token = 0n }: HolderRecord, now: boolean): Revoked | undefined {
+    const resource = this.ctx.resources.at(key);
+    const holder = resource?.holderAt(key, token);
+    if (resource !== undefined && holder !== undefined && holder.state !== 'releasing') {
+      this.#remember(key, token, holder.freeWithinMs(this.ctx.nowMs()), now);
+      return this.#revokeOne(resource, holder, now);
+    }
+    const isTarget = (lease: StoredLease | Leftover): boolean =>
+      lease.token === token && (resourceOfShared(lease.resource) ?? lease.resource) === key;
+    return this.#revokeUnheld(lockKey(key), queueKey(key), now, isTarget)[0];
+  }
+
+  /**
+   * Revokes the stored leases of one lock or semaphore, here and at every server that receives the notice. The notice
+   * for a reader covers all older readers, unless `sparesOthers` is set.
+   */
+  announce(records: readonly HolderRecord[], now: boolean, sparesOthers = false): void {
     const notices = noticesFor(records, now);
-    this.ctx.peers.send(LEASE_REVOKED, ...notices);
-    for (const notice of notices) this.#onNotice(notice);
+    const isOneReader = sparesOthers && records.some(({ mode }) => mode === 'shared');
+    this.ctx.peers.send(isOneReader ? READER_REVOKED : LEASE_REVOKED, ...notices);
+    for (const notice of notices) this.#onNotice(notice, isOneReader ? onlyHolder : holdersNamedBy);
   }
 
   /** Deletes exactly these leases from the store, for holders whose own server has not done so. */
@@ -104,15 +130,14 @@ export class Revocations {
     return { clientName, token, isNotified: attachment !== undefined, freeWithinMs };
   }
 
-  #onNotice(notice: Notice): void {
+  #onNotice(notice: Notice, select: typeof holdersNamedBy): void {
     const token = BigInt(notice.token);
     if (notice.leftMs > 0) this.#remember(notice.resource, token, notice.leftMs, notice.now);
     const [kept] = notice.now ? this.minimum.keptFrom(notice.resource) : [];
     if (kept?.resource === notice.resource && kept.token === token) this.minimum.free(kept.resource);
     const resource = this.ctx.resources.at(notice.resource);
     if (resource === undefined) return;
-    for (const holder of holdersNamedBy(resource, notice.resource, token))
-      this.#revokeHere(resource, holder, notice.now);
+    for (const holder of select(resource, notice.resource, token)) this.#revokeHere(resource, holder, notice.now);
   }
 
   /** Applies a remembered revocation to a lease that a client resumes. */
@@ -174,11 +199,16 @@ export class Revocations {
    * Revokes leases that nobody resumed after a restart, and minimum holds. `only` selects the lock or the semaphore
    * with this name, if the caller knows which.
    */
-  #revokeUnheld(name: ResourceKey, only: ResourceKey | undefined, now: boolean): readonly Revoked[] {
+  #revokeUnheld(
+    name: ResourceKey,
+    only: ResourceKey | undefined,
+    now: boolean,
+    isWanted: (lease: StoredLease | Leftover) => boolean = () => true,
+  ): readonly Revoked[] {
     const stored = [...leasesNamed(name, this.ctx.ports.store.sessions?.unclaimed(name) ?? [])];
     const kept = [...leasesNamed(name, this.minimum.keptFrom(name))];
     const target = only ?? [...stored, ...kept].map(({ resource }) => queueKey(resource)).sort()[0];
-    const isTarget = ({ resource }: { readonly resource: ResourceKey }): boolean => queueKey(resource) === target;
+    const isTarget = (lease: StoredLease | Leftover): boolean => queueKey(lease.resource) === target && isWanted(lease);
     return [
       ...stored.filter(isTarget).map((lease) => this.#revokeStored(lease, now)),
       ...kept.filter(isTarget).map((lease) => this.#revokeKept(lease, now)),
@@ -247,6 +277,11 @@ function toNotice(resource: ResourceKey, token: bigint, leftMs: number, now: boo
 
 function leaseKey(resource: ResourceKey, token: bigint): string {
   return `${resource} ${token}`;
+}
+
+function onlyHolder(resource: Resource, key: ResourceKey, token: bigint): readonly LeaseRequest[] {
+  const holder = resource.holderAt(key, token);
+  return holder === undefined ? [] : [holder];
 }
 
 /** Returns the holders that a notice names. For readers or a whole semaphore, that is all up to the token. */

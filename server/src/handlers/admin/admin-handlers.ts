@@ -1,7 +1,7 @@
 import { type AdminServiceService, ListLeasesResponse } from '@holdfast/protocol';
 import { checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
 import type { Failure } from '../../core/failure.js';
-import { type ResourceKey, resourceKey } from '../../core/names.js';
+import { type ResourceKey, resourceKey, resourceParts } from '../../core/names.js';
 import type { Clock, Random } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
@@ -54,7 +54,10 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
     }),
     explainResource: checks.rateLimited(
       checks.onResource('inspect', async (key, _, call) => ({
-        response: await explainer.explain(key, checks.mayInspect(call)),
+        response: {
+          ...(await explainer.explain(key, checks.mayInspect(call))),
+          mayRevoke: parts.authorizer.allows(call.identity, 'admin', resourceParts(key)),
+        },
       })),
     ),
     diagnose: checks.query(async () => ({ response: await health.diagnose() })),
@@ -73,6 +76,10 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
     revokeLease: checks.audited(
       'RevokeLease',
       checks.onResource('admin', (key, { now }) => revoker.revoke(key, now)),
+    ),
+    revokeHolder: checks.audited(
+      'RevokeHolder',
+      checks.onResource('admin', (key, request) => revoker.revokeHolder(key, request)),
     ),
   };
 }

@@ -1,8 +1,8 @@
-import { LeaseInfo_SessionState, RevokeLeaseResponse } from '@holdfast/protocol';
+import { LeaseInfo_SessionState, type RevokeHolderRequest, RevokeLeaseResponse } from '@holdfast/protocol';
 import { holdersOf } from '../../core/inspection-port.js';
 import { NO_SESSION } from '../../core/leases/minimum-hold.js';
 import { isSealed, type Revoked } from '../../core/leases/revocations.js';
-import { queueKey, type ResourceKey, resourceParts } from '../../core/names.js';
+import { permitsKey, queueKey, type ResourceKey, resourceParts } from '../../core/names.js';
 import type { Clock, HolderRecord, StoreNodes } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Answer } from '../handler.js';
@@ -18,7 +18,19 @@ const SEAL_BATCH = 8;
 
 type Result = Answer<RevokeLeaseResponse>;
 
-/** Answers `RevokeLease`. On a shared store, it reports success only after the store shows the revocation. */
+interface Manner {
+  readonly now: boolean;
+  /** The caller named one lease, so older readers keep theirs. */
+  readonly sparesOthers: boolean;
+}
+
+interface Effect {
+  readonly now: boolean;
+  /** Other readers or permit holders may remain: the name is not free, and raising the guard would reject them. */
+  readonly isPartial: boolean;
+}
+
+/** Answers `RevokeLease` and `RevokeHolder`. On a shared store, success means that the store shows the revocation. */
 export class Revoker {
   constructor(
     private readonly core: Pick<ServerCoreApi, 'inspection' | 'revocations'>,
@@ -32,34 +44,74 @@ export class Revoker {
     const { nodes } = this;
     if (nodes === undefined) {
       const revoked = this.core.revocations.revoke(key, now);
-      return revoked === undefined ? refused(`nobody holds ${name}`) : done(name, revoked, now);
+      return revoked === undefined ? refused(`nobody holds ${name}`) : done(name, revoked, { now, isPartial: false });
     }
     const stored = await this.directory.holdersOf(key);
-    if (stored.kind === 'unknown')
-      return refused(`store unavailable: cannot tell who holds ${name}: ${stored.message}`);
+    if (stored.kind === 'unknown') return cannotTell(name, stored.message);
     const { holders } = stored;
     const newest = holders.at(-1);
     if (newest === undefined) return refused(`nobody holds ${name}`);
     if (newest.token === undefined) return revokeForeignLock(nodes, key, now);
+    return this.#revokeStored(nodes, holders, newest, { now, sparesOthers: false });
+  }
 
+  /** Revokes the named lease and no other. */
+  async revokeHolder(key: ResourceKey, { leaseId, now, token }: RevokeHolderRequest): Promise<Result> {
+    if (leaseId === '' && token === 0n) {
+      return {
+        failure: { reason: 'FIELD_INVALID', field: 'lease_id', message: 'no lease named: set lease_id or token' },
+      };
+    }
+    const { name } = resourceParts(key);
+    const found: HolderRecord[] = [];
+    for (const answer of await this.core.inspection.holders([key, permitsKey(key)])) {
+      if (answer.kind === 'unknown') return cannotTell(name, answer.message);
+      found.push(...answer.holders.filter((record) => isNamed(record, leaseId, token)));
+    }
+    const [record, other] = found;
+    const gone = refused(`lease not found: that lease does not hold ${name} now, so nothing was revoked`);
+    if (record === undefined) return gone;
+    if (other !== undefined) return refused(`ambiguous token: several leases on ${name} have it; name the lease id`);
+    if (this.nodes !== undefined) return this.#revokeStored(this.nodes, found, record, { now, sparesOthers: true });
+    const revoked = this.core.revocations.revokeOnly(record, now);
+    return revoked === undefined ? gone : done(name, revoked, { now, isPartial: isOneOfSeveral(record) });
+  }
+
+  async #revokeStored(
+    nodes: StoreNodes,
+    holders: readonly HolderRecord[],
+    newest: HolderRecord,
+    manner: Manner,
+  ): Promise<Result> {
+    const { now, sparesOthers } = manner;
+    const { name } = resourceParts(newest.resource);
+    const { token = 0n } = newest;
+    const isPartial = sparesOthers && isOneOfSeveral(newest);
     const described = this.directory.describe([newest]);
-    const remaining = await this.#enforce(nodes, queueKey(newest.resource), holders, now);
+    const remaining = await this.#enforce(nodes, queueKey(newest.resource), holders, manner);
     if (remaining === undefined) {
-      const guard = now ? `, and raise the guard to at least ${newest.token + 1n}` : '';
-      return refused(`revocation not confirmed: the store may still extend ${name}; repeat the command${guard}`);
+      const guard = now && !isPartial ? `, and raise the guard to at least ${token + 1n}` : '';
+      return refused(
+        `revocation not confirmed: the holder may have lost ${name}, or the store may still extend it; ` +
+          `check with holdfast explain, repeat the command if needed${guard}`,
+      );
     }
     const [lease] = (await described).leases;
     const revoked: Revoked = {
       clientName: lease?.clientName ?? '',
       others: holders.length - 1,
-      token: newest.token,
+      token,
       isNotified: lease?.sessionState !== LeaseInfo_SessionState.SESSION_STATE_DETACHED,
       ...(holders.every(isKept) && { isKept: true }),
       freeWithinMs: remaining.reduce((longest, { remainingMs = 0 }) => Math.max(longest, Math.ceil(remainingMs)), 0),
     };
     // A minimum hold may end before the store would expire its record.
     const keptMs = revoked.isKept && holders.length === 1 ? lease?.remainingMs : undefined;
-    return done(name, { ...revoked, freeWithinMs: Math.min(revoked.freeWithinMs, keptMs ?? Infinity) }, now);
+    return done(
+      name,
+      { ...revoked, freeWithinMs: Math.min(revoked.freeWithinMs, keptMs ?? Infinity) },
+      { now, isPartial },
+    );
   }
 
   /**
@@ -70,14 +122,14 @@ export class Revoker {
     nodes: StoreNodes,
     key: ResourceKey,
     revoked: readonly HolderRecord[],
-    now: boolean,
+    { now, sparesOthers }: Manner,
   ): Promise<readonly HolderRecord[] | undefined> {
     const identify = ({ resource, token }: HolderRecord): string => `${resource} ${token}`;
     const targets = new Set(revoked.map(identify));
     const deadlineMs = this.clock.nowMs() + CONFIRM_WITHIN_MS;
     let open = revoked;
     while (this.clock.nowMs() < deadlineMs) {
-      this.core.revocations.announce(open, now);
+      this.core.revocations.announce(open, now, sparesOthers);
       await new Promise<void>((resolve) => this.clock.after(NOTICE_MS, resolve));
       const answer = await holdersOf(this.core.inspection, key);
       if (answer.kind === 'unknown') continue;
@@ -93,16 +145,28 @@ export class Revoker {
 }
 
 async function seal(nodes: StoreNodes, records: readonly HolderRecord[]): Promise<void> {
-  // One call with the greatest token seals all readers of a resource.
-  const greatest = new Map<ResourceKey, bigint>();
+  // One call with a range of tokens seals the readers of a resource.
+  const ranges = new Map<ResourceKey, [resource: ResourceKey, newest: bigint, oldest: bigint]>();
   for (const { resource, token = 0n } of records) {
-    if (token > (greatest.get(resource) ?? 0n)) greatest.set(resource, token);
+    const [, newest, oldest] = ranges.get(resource) ?? [resource, token, token];
+    ranges.set(resource, [resource, token > newest ? token : newest, token < oldest ? token : oldest]);
   }
-  const calls = [...greatest];
+  const calls = [...ranges.values()];
   while (calls.length > 0) {
     const outcomes = await Promise.all(calls.splice(0, SEAL_BATCH).map((call) => nodes.seal(...call)));
     if (outcomes.includes('unknown')) return;
   }
+}
+
+/** The record of a lease that a 0.2.0 server granted may lack the id. Its token alone then identifies it. */
+function isNamed(record: HolderRecord, leaseId: string, token: bigint): boolean {
+  if (record.token === undefined || (token !== 0n && record.token !== token)) return false;
+  const storedId = record.details?.leaseId;
+  return leaseId === '' || storedId === leaseId || (!storedId && token !== 0n);
+}
+
+function isOneOfSeveral({ mode, slot }: HolderRecord): boolean {
+  return mode === 'shared' || slot !== undefined;
 }
 
 /** Whether only a minimum hold keeps the resource taken. Nobody can extend such a record. */
@@ -120,27 +184,30 @@ async function revokeForeignLock(nodes: StoreNodes, key: ResourceKey, now: boole
   };
 }
 
-function done(name: string, revoked: Revoked, now: boolean): Result {
+function done(name: string, revoked: Revoked, effect: Effect): Result {
   const { token, freeWithinMs } = revoked;
-  const message = summary(name, revoked, now);
+  const message = summary(name, revoked, effect);
   return { response: { message, token, nextToken: token + 1n, freeWithinMs: uint64(freeWithinMs) } };
 }
 
-function summary(name: string, revoked: Revoked, now: boolean): string {
+function summary(name: string, revoked: Revoked, { now, isPartial }: Effect): string {
   const { clientName, freeWithinMs, others = 0, token } = revoked;
   const first = clientName === '' ? 'an unknown holder' : JSON.stringify(clientName);
   const who = others === 0 ? first : `${first} and ${others} more`;
   if (freeWithinMs === 0) {
-    return now
-      ? `${name} was taken from ${who}; to reject late writes, raise the guard to ${token + 1n}`
-      : `${who} released ${name}`;
+    const guard = isPartial ? '' : `; to reject late writes, raise the guard to ${token + 1n}`;
+    return now ? `${name} was taken from ${who}${guard}` : `${who} released ${name}`;
   }
   const free = `free in ${Math.ceil(freeWithinMs / 1_000)} s`;
   if (revoked.isKept) return `${who} released ${name}, but its minimum hold keeps it taken: ${free}, or with --now`;
   const effect = revoked.isNotified
     ? `asked ${who} to give ${name} back`
     : `${who} is disconnected and can no longer extend ${name}`;
-  return `${effect}; it is ${free} at the latest`;
+  return `${effect}; ${isPartial ? 'its share' : 'it'} is ${free} at the latest`;
+}
+
+function cannotTell(name: string, cause: string): Result {
+  return refused(`store unavailable: cannot tell who holds ${name}: ${cause}`);
 }
 
 function refused(message: string): Result {

@@ -14,9 +14,9 @@ const READ_LEASE = `select token, extract(epoch from expires_at - clock_timestam
   from holdfast.leases l
   where namespace = $1 and name = $2 and expires_at > clock_timestamp()`;
 const SEALED = "hash = ('00000000' || substr(hash::text, 9))::uuid";
-/** Prevents further extensions; see `sealedHash`. On a shared resource, seals every lease up to the given token. */
+/** Prevents further extensions; see `sealedHash`. On a shared resource, seals the readers with tokens from $4 to $3. */
 const SEAL = `with shares as (
-    update holdfast.shares set ${SEALED} where namespace = $1 and name = $2 and token <= $3
+    update holdfast.shares set ${SEALED} where namespace = $1 and name = $2 and token between $4 and $3
   )
   update holdfast.leases set ${SEALED}
   where namespace = $1 and name = $2 and token = $3 and expires_at > clock_timestamp() returning true`;
@@ -92,10 +92,10 @@ export class DatabaseNode implements StoreNodes {
     }
   }
 
-  async seal(resource: ResourceKey, token: bigint): Promise<'sealed' | 'gone' | 'unknown'> {
+  async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {
     const { namespace, name } = keyParts(resource);
     try {
-      const rows = await this.options.ask({ text: SEAL, values: [namespace, name, String(token)] });
+      const rows = await this.options.ask({ text: SEAL, values: [namespace, name, String(token), String(oldest)] });
       return rows.length > 0 ? 'sealed' : 'gone';
     } catch {
       return 'unknown';

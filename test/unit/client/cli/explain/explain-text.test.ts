@@ -42,7 +42,7 @@ describe('holdfast explain shows', () => {
       'orders/42 is held by "invoicer\\u202e" of "billing" since 2026-12-21T01:58:55.000Z (1m 5s)',
       'its lease is 01a2976d-63d3-7173-aab8-9b0932b5a28e, its token 1797836858325000',
       'its client is active, and was last seen 1.5s ago; if it stops extending: free in 22s at the latest',
-      'to revoke it: holdfast revoke orders/42',
+      'to revoke it: holdfast revoke --lease 1797836858325000 orders/42',
     ]);
   });
 
@@ -50,6 +50,7 @@ describe('holdfast explain shows', () => {
     const other = { ...LEASE, clientName: 'web' };
     expect(lines({ lease: { ...LEASE, mode: 'shared' }, alsoHeldBy: [other] }).slice(3)).to.deep.equal([
       'other holders: "web"',
+      'to revoke it: holdfast revoke --lease 1797836858325000 orders/42',
       'to revoke all of them: holdfast revoke orders/42',
     ]);
     const permit = { slot: 0, of: 5 };
@@ -80,7 +81,7 @@ describe('holdfast explain shows', () => {
   it('a revoke command that can be copied', () => {
     const explanation = { ...EXPLANATION, lease: { ...LEASE, namespace: 'team a' } };
     expect(explanationLines('-v', explanation, undefined, WALL_MS)[3]).to.equal(
-      "to revoke it: holdfast revoke --namespace 'team a' -- '-v'",
+      "to revoke it: holdfast revoke --namespace 'team a' --lease 1797836858325000 -- '-v'",
     );
   });
 

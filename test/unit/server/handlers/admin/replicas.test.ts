@@ -166,6 +166,34 @@ describe('admin handlers on three replicas', () => {
     expect((await explain('r')).lease).to.include({ clientName: 'client-2' });
   });
 
+  const revokeHolder = (name: string, lease: { leaseId?: string; token?: bigint }, now = true) =>
+    admin.call(admin.handlers.revokeHolder, { namespace: '', name, leaseId: '', token: 0n, now, ...lease });
+
+  it('refuse to revoke a named lease that has passed the lock on', async () => {
+    const first = clients[1].acquire('r');
+    await pass();
+    clients[2].acquire('r', { waitMs: 60_000 });
+    const { leaseId, tokens } = clients[1].answer('granted', first);
+    const [token = 0n] = tokens;
+    await revokeHolder('r', { leaseId });
+    await pass();
+    for (const lease of [{ leaseId }, { token }, { leaseId, token }])
+      expect(await revokeHolder('r', lease).catch(String)).to.include('ORDER_REFUSED: lease not found');
+    expect(await revokeHolder('r', {}).catch(String)).to.include('FIELD_INVALID');
+    expect((await explain('r')).lease).to.include({ clientName: 'client-2' });
+  });
+
+  it('revoke one reader, and spare the older and the newer ones', async () => {
+    const requests: number[] = [];
+    for (const client of [clients[0], clients[1], clients[1], clients[2]]) {
+      requests.push(client.acquire('report', { isShared: true }));
+      await pass();
+    }
+    await revokeHolder('report', { leaseId: clients[1].answer('granted', requests[2] ?? 0).leaseId }, false);
+    const notified = clients.flatMap((client) => client.all('revoke_requested').map(({ requestId }) => requestId));
+    expect(notified).to.deep.equal([requests[2]]);
+  });
+
   it('report a revocation only once the store shows it', async () => {
     clients[2].acquire('r');
     await pass();

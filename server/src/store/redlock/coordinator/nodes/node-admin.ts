@@ -83,10 +83,10 @@ export class NodeAdmin implements StoreNodes {
   }
 
   /** Stops further extensions by adopting the lease under a sealed hash, without raising its expiry. */
-  async seal(resource: ResourceKey, token: bigint): Promise<'sealed' | 'gone' | 'unknown'> {
+  async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {
     const votes = await this.#readLock(resource);
     const shared = votes.flatMap((vote) => (vote?.kind === 'kept' ? [...vote.value.matchAll(READER)] : []));
-    const revoked = shared.filter(([, , readerToken = '0']) => BigInt(readerToken) <= token);
+    const revoked = shared.filter(([, , reader = '0']) => BigInt(reader) >= oldest && BigInt(reader) <= token);
     if (revoked.length > 0) return this.#sealAll(resource, revoked, longestOf(votes));
     let leftMs = 0;
     const presented = votes.flatMap((vote) => {
