@@ -50,6 +50,8 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: https, scheme: HTTPS }
             periodSeconds: 2
+            # With the default of 1 s, overload could remove every replica from the Service.
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             initialDelaySeconds: 30

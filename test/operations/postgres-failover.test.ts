@@ -33,10 +33,10 @@ describe('servers during a PostgreSQL failover', function () {
     return standby;
   }
 
-  async function serve(hosts: readonly PostgresServer[], ttl = '2s') {
+  async function serve(hosts: readonly PostgresServer[], ttl = '2s', ...flags: readonly string[]) {
     const url = `postgres://postgres@${hosts.map(({ port }) => `127.0.0.1:${port}`).join()}/app`;
     const store = ['--store', 'postgres', '--postgres-url', url, '--postgres-without-fsync'];
-    const server = await startServer({ args: [...store, '--max-ttl', ttl, '--default-ttl', ttl] });
+    const server = await startServer({ args: [...store, '--max-ttl', ttl, '--default-ttl', ttl, ...flags] });
     cleanups.push(() => server.kill());
     await server.logged(({ event }) => event === 'node_up');
     const client = await connect(server.address);
@@ -91,6 +91,38 @@ describe('servers during a PostgreSQL failover', function () {
       return (await metrics(a.server)).includes('\nholdfast_postgres_split_brain 0\n') || undefined;
     });
     second.assertHeld();
+  });
+
+  it('are ready during the pause after a promotion, and report that nothing is granted', async () => {
+    const standby = await startStandby();
+    const { server, acquire } = await serve([old, standby], '60s', '--http-listen', '127.0.0.1:0');
+    const answers = (status: number): Promise<true> =>
+      eventually(PATIENCE_MS, `status ${status} from /readyz`, async () => {
+        return (await fetch(`${server.httpUrl}/readyz`)).status === status || undefined;
+      });
+    const lease = await acquire('job');
+    await answers(200);
+    await eventually(PATIENCE_MS, 'the lease on the standby', () =>
+      sql(standby, 'select from holdfast.leases').then(
+        ([row]) => row,
+        () => undefined,
+      ),
+    );
+    await old.halt();
+    await answers(503);
+
+    await standby.promote();
+    await answers(200);
+    await eventually(PATIENCE_MS, 'an extension', () =>
+      lease.extend().then(
+        () => true,
+        () => undefined,
+      ),
+    );
+    expect(await metrics(server)).to.include('\nholdfast_store_available 0\n');
+    const doctor = await runHoldfast(['doctor'], { server: server.address });
+    expect(doctor.stdout).to.include('nothing is granted for another');
+    expect(doctor.code).to.not.equal(0);
   });
 
   it('return to an old primary only when an operator accepts it (S1)', async () => {

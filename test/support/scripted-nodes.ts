@@ -30,8 +30,11 @@ export class ScriptedNodes implements StoreNodes {
   ) {}
 
   blockingReason(): string | undefined {
-    const voting = this.reports.filter(({ state }) => state === 'admitted').length;
-    return voting < this.quorum ? 'too few nodes vote' : this.doubt;
+    return this.canExtend() ? this.doubt : 'too few nodes vote';
+  }
+
+  canExtend(): boolean {
+    return this.reports.filter(({ state }) => state === 'admitted').length >= this.quorum;
   }
 
   report(): readonly NodeReport[] {

@@ -66,6 +66,8 @@ export interface StoreNodes {
   seal(resource: ResourceKey, token: bigint, oldest?: bigint): Promise<'sealed' | 'gone' | 'unknown'>;
   /** Returns why nothing can be granted now, or `undefined` if leases can be granted. */
   blockingReason(): string | undefined;
+  /** Whether held leases can be resumed and extended here, which is also true during most pauses in granting. */
+  canExtend(): boolean;
   /** Declares a new cluster, which skips the quarantine. Requires that all nodes answer and are empty. */
   declareNew(): Promise<NodesOutcome>;
   /** Makes one node discard its state, as a wipe would. The node is then quarantined. */

@@ -65,13 +65,13 @@ export async function startServer(
   const random = systemRandom();
   const serverId = uuidV7(clock, random);
   let rpc: RpcServer | undefined;
-  const health = new StoreHealth((available) => {
-    telemetry.metrics.storeIsAvailable(available);
-    rpc?.setStoreAvailable(available);
+  const health = new StoreHealth(({ canGrant, canExtend }) => {
+    telemetry.metrics.storeIsAvailable(canGrant);
+    rpc?.setStoreAvailable(canExtend);
   });
   const observed = {
     ...{ serverId, version: VERSION, store: config.store.kind },
-    onStoreAvailable: (available: boolean) => health.answers(available),
+    onStoreAvailable: (available: boolean) => health.recordCall(available),
   };
   const access = await Access.open(config.access);
   const telemetry = await startTelemetry(observed, logger, environment);
@@ -116,7 +116,7 @@ export async function startServer(
     reportRefusal: refusalLog(clock, logger, (reason) => telemetry.metrics.failed(reason)),
   });
   const nodeMonitor =
-    store.nodes && new NodeMonitor(store.nodes, { clock, logger, onGrantable: (ok) => health.grants(ok) });
+    store.nodes && new NodeMonitor(store.nodes, { clock, logger, onChange: (now) => health.recordNodes(now) });
   const sources = [
     telemetry.readings,
     () => sizeReadings(core.sizes(), core.openStreams(), settings.maxSessions),

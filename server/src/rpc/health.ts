@@ -6,7 +6,7 @@ const SERVICES: readonly string[] = ['', 'holdfast.v1.LeaseService'];
 
 type Watch = handleServerStreamingCall<{ readonly service: string }, { readonly status: string }>;
 
-/** Serves `grpc.health.v1.Health`: SERVING while the store is available and the server is not draining. */
+/** Serves `grpc.health.v1.Health`: SERVING while the server can extend leases and is not draining. */
 export class Health {
   readonly #implementation = new HealthImplementation();
   #storeAvailable = true;

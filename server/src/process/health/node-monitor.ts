@@ -1,6 +1,7 @@
 import type { Clock, StoreNodes, Timer } from '../../core/ports.js';
 import type { Logger } from '../../telemetry/logger.js';
 import { type NodeSummary, summaryOf } from './node-summary.js';
+import type { StoreAbilities } from './store-health.js';
 
 /** Polling only affects reporting. The store itself reacts to changes immediately. */
 const POLL_MS = 250;
@@ -8,15 +9,14 @@ const POLL_MS = 250;
 export interface NodeMonitorPorts {
   readonly clock: Pick<Clock, 'after'>;
   readonly logger: Pick<Logger, 'log'>;
-  /** Called with the initial state, then whenever the store starts or stops being able to grant leases. */
-  readonly onGrantable: (grantable: boolean) => void;
+  /** Called with the initial state, then on every change. */
+  readonly onChange: (abilities: StoreAbilities) => void;
 }
 
-/** Polls the status of a store's nodes and reports whether leases can be granted. */
+/** Polls the status of a store's nodes and reports whether leases can be granted and extended. */
 export class NodeMonitor {
-  #reported: boolean | undefined;
-  /** Whether the previous poll found the store unable to grant. */
-  #failedLastPoll = false;
+  #reported: StoreAbilities | undefined;
+  #lastPoll: StoreAbilities = { canGrant: false, canExtend: false };
   #timer: Timer | undefined;
   #waiters: (() => void)[] = [];
 
@@ -56,15 +56,17 @@ export class NodeMonitor {
   }
 
   #report({ grantable, voting, quorum, text }: NodeSummary): void {
-    // The store pauses briefly after every stall, so an outage is reported only if it lasts for two polls.
-    const isTransient = !grantable && this.#reported === true && !this.#failedLastPoll;
-    this.#failedLastPoll = !grantable;
-    if (isTransient || grantable === this.#reported) return;
-    const { logger, onGrantable } = this.ports;
-    if (grantable) logger.log('granting', { voting, quorum });
+    const [before, lastPoll] = [this.#reported, this.#lastPoll];
+    this.#lastPoll = { canGrant: grantable, canExtend: this.nodes.canExtend() };
+    // A clock check or a new cluster record takes a few round trips, so only an outage that lasts two polls counts.
+    const canGrant = grantable || lastPoll.canGrant;
+    const canExtend = this.#lastPoll.canExtend || lastPoll.canExtend;
+    if (canGrant === before?.canGrant && canExtend === before.canExtend) return;
+    const { logger, onChange } = this.ports;
+    if (canGrant && before?.canGrant !== true) logger.log('granting', { voting, quorum });
     // The initial state is not an outage. The startup message says what the server is waiting for.
-    else if (this.#reported !== undefined) logger.log('not_granting', { voting, quorum, cause: text });
-    this.#reported = grantable;
-    onGrantable(grantable);
+    if (!canGrant && before?.canGrant === true) logger.log('not_granting', { voting, quorum, cause: text });
+    this.#reported = { canGrant, canExtend };
+    onChange(this.#reported);
   }
 }

@@ -1,23 +1,25 @@
-/** Tracks whether the store is available: by node status if it has nodes, otherwise by the result of the last call. */
-export class StoreHealth {
-  #answers = true;
-  #grants: boolean | undefined;
+/** What a server can do with its store. */
+export interface StoreAbilities {
+  /** New leases can be granted. Metrics and alerts follow this. */
+  readonly canGrant: boolean;
+  /** Held leases can be extended. Readiness follows this, so that holders can reach a server while granting pauses. */
+  readonly canExtend: boolean;
+}
 
-  constructor(private readonly onAvailable: (available: boolean) => void) {}
+/** Tracks what the store can do: by node status if it has nodes, otherwise by the result of the last call. */
+export class StoreHealth {
+  #ofNodes: StoreAbilities | undefined;
+
+  constructor(private readonly onChange: (abilities: StoreAbilities) => void) {}
 
   /** Records whether the last store call succeeded. */
-  answers(answers: boolean): void {
-    this.#answers = answers;
-    this.#notify();
+  recordCall(succeeded: boolean): void {
+    this.onChange(this.#ofNodes ?? { canGrant: succeeded, canExtend: succeeded });
   }
 
-  /** Records whether the nodes can grant leases. */
-  grants(grants: boolean): void {
-    this.#grants = grants;
-    this.#notify();
-  }
-
-  #notify(): void {
-    this.onAvailable(this.#grants ?? this.#answers);
+  /** Records the status of the nodes. */
+  recordNodes(abilities: StoreAbilities): void {
+    this.#ofNodes = abilities;
+    this.onChange(abilities);
   }
 }

@@ -51,6 +51,11 @@ export class DatabaseNode implements StoreNodes {
     return heartbeat.fault ?? pauseText(heartbeat.pauseLeftMs) ?? this.options.lockFault?.();
   }
 
+  canExtend(): boolean {
+    const { database, heartbeat, lockFault } = this.options;
+    return database.isConnected && (heartbeat.fault ?? lockFault?.()) === undefined;
+  }
+
   report(): readonly NodeReport[] {
     const { database, heartbeat, address } = this.options;
     const { fault, facts, isConnected } = database;

@@ -3,7 +3,7 @@ import type { NodeReport } from '../../../../../server/src/core/ports.js';
 import { readySummary } from '../../../../../server/src/process/commands/startup-message.js';
 import { NodeMonitor } from '../../../../../server/src/process/health/node-monitor.js';
 import { summaryOf } from '../../../../../server/src/process/health/node-summary.js';
-import { StoreHealth } from '../../../../../server/src/process/health/store-health.js';
+import { type StoreAbilities, StoreHealth } from '../../../../../server/src/process/health/store-health.js';
 import { METRICS } from '../../../../../server/src/telemetry/metric-table.js';
 import { NodeMetrics } from '../../../../../server/src/telemetry/node-metrics.js';
 import { nodeReport, ScriptedNodes } from '../../../../support/scripted-nodes.js';
@@ -82,12 +82,17 @@ describe('the node monitor', () => {
     const logged: string[] = [];
     const received: boolean[] = [];
     const logger = { log: (event: string, fields: object) => void logged.push(`${event} ${Object.values(fields)[0]}`) };
-    const watch = new NodeMonitor(nodes, { clock, logger, onGrantable: (grantable) => void received.push(grantable) });
+    const readiness: boolean[] = [];
+    const onChange = ({ canGrant, canExtend }: StoreAbilities): void => {
+      received.push(canGrant);
+      readiness.push(canExtend);
+    };
+    const watch = new NodeMonitor(nodes, { clock, logger, onChange });
     const become = (...next: readonly State[]): Promise<void> => {
       nodes.reports = nodesIn(...next);
       return clock.advance(250);
     };
-    return { clock, nodes, watch, logged, received, become };
+    return { clock, nodes, watch, logged, received, readiness, become };
   }
 
   it('reports whether leases can be granted, initially and on every change', async () => {
@@ -99,6 +104,18 @@ describe('the node monitor', () => {
     await become('admitted', 'unavailable', 'quarantined');
     expect(received).to.deep.equal([false, true, false]);
     expect(logged).to.deep.equal(['granting 2', 'not_granting 1']);
+  });
+
+  it('reports that leases can be extended while granting is paused, until the quorum is lost', async () => {
+    const { clock, nodes, logged, received, readiness, become } = watched('admitted', 'admitted');
+    nodes.doubt = 'granting is paused';
+    await clock.advance(60_000);
+    await become('admitted', 'unavailable');
+    await become('admitted', 'unavailable');
+    await become('admitted', 'admitted');
+    expect(received).to.deep.equal([true, false, false, false]);
+    expect(readiness).to.deep.equal([true, true, false, true]);
+    expect(logged).to.deep.equal(['granting 2', 'not_granting 2']);
   });
 
   it('ignores an outage that is over by the next poll', async () => {
@@ -139,14 +156,14 @@ describe('the node monitor', () => {
 describe('the health of a store', () => {
   it('follows node status if there are nodes, since an unhealthy server may get no requests', () => {
     const received: boolean[] = [];
-    const health = new StoreHealth((available) => void received.push(available));
-    health.answers(false);
-    health.answers(true);
-    health.grants(false);
-    health.answers(true);
-    health.answers(false);
-    health.grants(true);
-    expect(received).to.deep.equal([false, true, false, false, false, true]);
+    const health = new StoreHealth(({ canExtend }) => void received.push(canExtend));
+    health.recordCall(false);
+    health.recordCall(true);
+    health.recordNodes({ canGrant: false, canExtend: false });
+    health.recordCall(true);
+    health.recordNodes({ canGrant: false, canExtend: true });
+    health.recordCall(false);
+    expect(received).to.deep.equal([false, true, false, false, true, true]);
   });
 });
 

@@ -161,6 +161,13 @@ export class Membership implements Voters {
     return members.length - absent.length < quorum ? absenceText(absent, size) : undefined;
   }
 
+  /** Whether a quorum of members responds. Unlike a grant, an extension does not depend on the clock checks. */
+  canExtend(): boolean {
+    if (this.#recordSync.blockingReason() !== undefined) return false;
+    const responding = this.#members.filter(({ index, reachable }) => reachable && this.isMember(index));
+    return responding.length >= this.voterSet.quorum;
+  }
+
   medianUs(): number | undefined {
     return this.#recordSync.medianUs();
   }

@@ -51,6 +51,10 @@ export class NodeAdmin implements StoreNodes {
     return this.membership.blockingReason();
   }
 
+  canExtend(): boolean {
+    return this.membership.canExtend();
+  }
+
   report(): readonly NodeReport[] {
     return this.membership.report();
   }

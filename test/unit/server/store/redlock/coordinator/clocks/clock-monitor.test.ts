@@ -78,6 +78,7 @@ describe('the clock monitor', () => {
     const before = rig.world.nowMs();
     await rig.until(() => server.membership.blockingReason() !== undefined, 500, 1);
     expect(server.membership.blockingReason()).to.match(/^this server is being checked/);
+    expect(server.membership.canExtend(), 'extensions go on during the check').to.equal(true);
     await rig.until(() => server.membership.blockingReason() === undefined, 1_000, 1);
     expect(rig.world.nowMs() - before).to.be.at.most(400);
     expect(server.kinds()).to.deep.equal(['self_suspected', 'self_trusted']);

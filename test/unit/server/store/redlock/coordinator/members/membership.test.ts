@@ -11,6 +11,7 @@ describe('the membership', () => {
     await rig.world.advance(2 * rig.waitMs);
     expect(stranger.membership.confirmed()).to.equal(false);
     expect(stranger.membership.blockingReason()).to.contain('the cluster has --clock-drift 1%, not 2%');
+    expect(stranger.membership.canExtend()).to.equal(false);
     expect(stranger.count('configuration_conflict')).to.equal(1);
   });
 
@@ -115,6 +116,7 @@ describe('the membership', () => {
     await rig.world.advance(500);
     expect(server.kinds()).to.include('self_suspected');
     expect(server.membership.blockingReason()).to.match(/^2 of 3 nodes unreachable: redis-1 /);
+    expect(server.membership.canExtend()).to.equal(false);
   });
 
   it('detects a stall that happens while it polls the nodes (C25)', async () => {
