@@ -46,8 +46,12 @@ export async function call<M extends Method>(
   signal?: AbortSignal,
 ): Promise<ResponseOf<M>> {
   const limit = AbortSignal.any([AbortSignal.timeout(CALL_TIMEOUT_MS), ...(signal ? [signal] : [])]);
-  const response = await post(method, 'application/json', JSON.stringify(request), limit);
-  return await response.json();
+  // `randomUUID` is missing on pages without TLS.
+  const nonce = crypto.getRandomValues(new Uint32Array(4)).join('-');
+  const response = await post(method, 'application/json', JSON.stringify(request), limit, { 'holdfast-nonce': nonce });
+  const { nonce: returned = nonce, ...answer } = await response.json();
+  if (returned !== nonce) throw new ApiError('disconnected', 'A cache answered in place of the server.');
+  return answer;
 }
 
 /** Yields the responses of `Watch` until the stream fails. */
@@ -79,11 +83,11 @@ export async function* watch(
   }
 }
 
-async function post(method: Method, type: string, body: BodyInit, signal: AbortSignal): Promise<Response> {
+async function post(method: Method, type: string, body: BodyInit, signal: AbortSignal, more = {}): Promise<Response> {
   const token = accessToken.get();
-  const headers = { 'content-type': type, ...(token && { authorization: `Bearer ${token}` }) };
+  const headers = { 'content-type': type, ...more, ...(token && { authorization: `Bearer ${token}` }) };
   // The URL is relative, so that the console also works below a path of a reverse proxy.
-  const response = await fetch(`holdfast.v1.${method}`, { method: 'POST', headers, body, signal });
+  const response = await fetch(`holdfast.v1.${method}`, { method: 'POST', headers, body, cache: 'no-store', signal });
   if (!response.ok) throw errorOf(await response.json().catch(() => undefined), `HTTP ${response.status}`);
   const offsetMs = Date.parse(response.headers.get('date') ?? '') - Date.now();
   clockOffsetMs = Math.abs(offsetMs) > MIN_CLOCK_OFFSET_MS ? offsetMs : 0;

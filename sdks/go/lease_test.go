@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -74,8 +75,9 @@ func reply(status int, body string) http.HandlerFunc {
 }
 
 func failure(code, reason, domain string) string {
-	info := `{"type":"google.rpc.ErrorInfo","debug":{"reason":%q,"domain":%q}}`
-	return fmt.Sprintf(`{"code":%q,"message":"no","details":[`+info+`]}`, code, reason, domain)
+	info := fmt.Sprintf("\x0a%c%s\x12%c%s", len(reason), reason, len(domain), domain)
+	value := base64.RawStdEncoding.EncodeToString([]byte(info))
+	return fmt.Sprintf(`{"code":%q,"message":"no","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`, code, value)
 }
 
 func silence(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
@@ -199,6 +201,51 @@ func TestForeignRepliesAreTransient(t *testing.T) {
 			}
 		}
 		expect(t, lease.Err(), nil)
+	}
+}
+
+func TestErrorDetailsAreReadFromTheirEncodedValues(t *testing.T) {
+	expect(t, errorOf("server", 409, []byte(failure("aborted", "HELD", "holdfast"))), ErrHeld)
+	if _, delay := readDetails([]detail{{"google.rpc.RetryInfo", "CggIARCAyrXuAQ=="}}); delay != 1500*time.Millisecond {
+		t.Fatal(delay)
+	}
+	for _, malformed := range []string{"!", "Cg", "CgVI", "Cv///////////wE", "Cw"} {
+		if reason, _ := readDetails([]detail{{"google.rpc.ErrorInfo", malformed}}); reason != "" {
+			t.Fatal(malformed, reason)
+		}
+	}
+}
+
+func TestAReplayedAnswerIsNeitherAGrantNorAnExtension(t *testing.T) {
+	replay := reply(200, `{"nonce":"earlier","token":"1","validMs":"60000"}`)
+	_, err := start(t, map[string]http.HandlerFunc{"Acquire": replay}).Acquire(context.Background(), Exclusive("a"), Wait(0))
+	expect(t, err, ErrUnavailable)
+
+	f := start(t, map[string]http.HandlerFunc{"Extend": replay})
+	k := keeper{Client: f.Client}
+	expect(t, k.tryExtension(context.Background(), f.hold(t), callTimeout), ErrUnavailable)
+}
+
+func TestRepeatedCallsDifferInBodyAndNonce(t *testing.T) {
+	seen := make(chan string, 4)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		seen <- string(body)
+		seen <- r.Header.Get("Holdfast-Nonce")
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"nonce":%q}`, r.Header.Get("Holdfast-Nonce"))
+	}))
+	defer server.Close()
+	client, _ := New(Config{Servers: []string{server.URL}})
+	defer client.Close()
+	distinct := map[string]bool{}
+	for i := 0; i < 2; i++ {
+		_, err := client.Holders(context.Background(), "a")
+		expect(t, err, nil)
+		distinct[<-seen], distinct[<-seen] = true, true
+	}
+	if len(distinct) != 4 {
+		t.Fatal(distinct)
 	}
 }
 

@@ -180,10 +180,16 @@ func (t *transport) post(ctx context.Context, address string, c call) (*http.Res
 	}
 	deadline, _ := ctx.Deadline()
 	header.Set("Connect-Timeout-Ms", strconv.FormatInt(milliseconds(time.Until(deadline))+1, 10))
-	body, err := json.Marshal(c.request())
+	object, err := json.Marshal(c.request())
 	if err != nil {
 		return nil, nil, err
 	}
+	nonce, body, err := withNonce(object)
+	if err != nil {
+		return nil, nil, err
+	}
+	header.Set("Holdfast-Nonce", nonce)
+	header.Set("Cache-Control", "no-store")
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, nil, err
@@ -195,6 +201,9 @@ func (t *transport) post(ctx context.Context, address string, c call) (*http.Res
 	}
 	defer response.Body.Close()
 	body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	if isReplayed(body, nonce) {
+		return nil, nil, errors.New("replayed response: it answers another request; turn off caching")
+	}
 	return response, body, err
 }
 
@@ -202,23 +211,12 @@ func (t *transport) post(ctx context.Context, address string, c call) (*http.Res
 func errorOf(server string, status int, body []byte) *Error {
 	var parsed struct {
 		Code, Message string
-		Details       []struct {
-			Type  string
-			Debug struct{ Reason, Domain, RetryDelay string }
-		}
+		Details       []detail
 	}
 	if json.Unmarshal(body, &parsed) != nil || parsed.Code == "" {
 		return newError(ErrUnavailable, "%s: HTTP status %d, not from Holdfast", server, status)
 	}
-	var reason string
-	var retryAfter time.Duration
-	for _, detail := range parsed.Details {
-		if detail.Type == "google.rpc.ErrorInfo" && detail.Debug.Domain == "holdfast" {
-			reason = detail.Debug.Reason
-		} else if detail.Type == "google.rpc.RetryInfo" {
-			retryAfter, _ = time.ParseDuration(detail.Debug.RetryDelay)
-		}
-	}
+	reason, retryAfter := readDetails(parsed.Details)
 	var err *Error
 	switch code := parsed.Code; {
 	case reason == "", code == "unavailable", code == "deadline_exceeded", code == "resource_exhausted",

@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { runInNewContext } from 'node:vm';
 import {
+  type Fetch,
   InvalidArgumentError,
   LeaseLostError,
   LockClient,
@@ -8,6 +9,7 @@ import {
   WaitTimeoutError,
 } from '@holdfast/client/fetch';
 import { expect } from 'chai';
+import { expectNoCachedExtension } from '../support/caching-fetch.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { blocksOf, pageText } from '../support/markdown-blocks.js';
 import { ROOT } from '../support/project-root.js';
@@ -83,6 +85,60 @@ describe('lock handles at one server', function () {
       Date.now = now;
     }
     expect(lock.remainingMs()).to.equal(0);
+  });
+
+  it('take no replayed answer for a grant or an extension', async () => {
+    const answers = new Map<string, string>();
+    const replaying: Fetch = async (url, init) => {
+      if (url.endsWith('Release') || !answers.has(url)) answers.set(url, await (await fetch(url, init)).text());
+      return new Response(answers.get(url));
+    };
+    const locks = new LockClient(server.httpUrl, { fetch: replaying, timeoutMs: 1_000 });
+    const first = await locks.acquire('replayed');
+    await first.extend();
+    const handle = first.handOff();
+    await locks.restore(handle).release();
+    await using _second = await new LockClient(server.httpUrl).acquire('replayed');
+    for (const call of [() => locks.restore(handle).extend(), () => locks.tryAcquire('replayed')]) {
+      expect(String(await call().catch((error) => error))).to.include('replayed response');
+    }
+  });
+
+  it('reach the server through a cache that ignores headers', () => expectNoCachedExtension(server.httpUrl));
+
+  it('opt out of caching, unless the runtime refuses the option', async () => {
+    const modes: unknown[] = [];
+    const oldWorker: Fetch = (url, init) => {
+      modes.push(init.cache);
+      if (init.cache) throw new Error("The 'cache' field on 'RequestInitializerDict' is not implemented.");
+      return fetch(url, init);
+    };
+    expect(await new LockClient(server.httpUrl, { fetch: oldWorker }).holders('free')).to.deep.equal([]);
+    expect(modes).to.deep.equal(['no-store', undefined]);
+  });
+
+  it('read error details from their encoded values', async () => {
+    const withoutDebug: Fetch = async (url, init) => {
+      const response = await fetch(url, init);
+      const omit = (key: string, value: unknown): unknown => (key === 'debug' ? undefined : value);
+      return new Response(JSON.stringify(await response.json(), omit), response);
+    };
+    const locks = new LockClient(server.httpUrl, { fetch: withoutDebug });
+    await using _lock = await locks.acquire('encoded');
+    expect(await locks.tryAcquire('encoded')).to.equal(undefined);
+    const refusal = await locks.acquire('encoded', { ttlMs: 86_400_000 }).catch((error) => error);
+    expect(refusal).to.be.instanceOf(InvalidArgumentError).and.include({ field: 'ttl_ms', value: '"86400000"' });
+
+    const info = { type: 'google.rpc.ErrorInfo', value: btoa('\n\x08DRAINING\x12\x08holdfast') };
+    const failure = (...details: unknown[]): Promise<unknown> =>
+      new LockClient(server.httpUrl, { fetch: async () => Response.json({ details }, { status: 503 }), timeoutMs: 1 })
+        .holders('a')
+        .catch((error) => error);
+    const retry = { type: 'google.rpc.RetryInfo', value: 'CggIARCAyrXuAQ' };
+    expect(await failure(info, retry)).to.include({ reason: 'DRAINING', retryAfterMs: 1_500 });
+    for (const malformed of [null, ...['!', 'Cg', 'CgVI', 'Cw'].map((value) => ({ ...info, value }))]) {
+      expect(String(await failure(malformed))).to.include('unexpected response');
+    }
   });
 
   it('are valid in one place at a time when handed off', async () => {

@@ -5,6 +5,7 @@ import { request as httpRequest } from 'node:http';
 import { request as httpsRequest } from 'node:https';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { gzipSync } from 'node:zlib';
 import { type Server, startServer } from '@holdfast/server';
 import { expect } from 'chai';
 import { makeToken } from '../../server/src/access/tokens.js';
@@ -16,6 +17,7 @@ import { type Served, serve } from './support/served.js';
 const ACQUIRE = '/holdfast.v1.LockService/Acquire';
 const HOLDERS = '/holdfast.v1.LockService/GetHolders';
 const JSON_TYPE = { 'content-type': 'application/json' };
+const GZIP = { 'content-encoding': 'gzip' };
 
 /** Sends one request with exactly these headers, which `fetch` would not allow. */
 async function send(url: string, body?: string | Buffer | object, headers: object = {}, options: object = {}) {
@@ -94,6 +96,10 @@ describe('the HTTP listener', function () {
       'plain text': [415, /unsupported content type/, lock(), { 'content-type': 'text/plain;application/json' }],
       'a large body': [413, /at most 65536 bytes/, { ...lock(), value: 'x'.repeat(70_000) }],
       'a large chunked body': [413, /too large/, ' '.repeat(70_000), { 'transfer-encoding': 'chunked' }],
+      'a body that is large after decompression': [413, /too large/, gzipSync(' '.repeat(10_000_000)), GZIP],
+      'compressed Latin-1': [400, /UTF-8/, gzipSync(Buffer.from('{"names": ["café"]}', 'latin1')), GZIP],
+      'truncated gzip': [400, /not valid gzip/, gzipSync('{}').subarray(0, -3), GZIP],
+      'another compression': [501, /use gzip/, lock(), { 'content-encoding': 'br' }],
       'another origin': [403, /cross-origin/, lock(), { origin: 'https://other.example' }],
       'another port of this host': [403, /cross-origin/, lock(), { origin: 'http://127.0.0.1:1' }],
       'an opaque origin': [403, /cross-origin/, lock(), { origin: 'null' }],
@@ -122,6 +128,31 @@ describe('the HTTP listener', function () {
         const answer = await send(url + ACQUIRE, `\ufeff${JSON.stringify(lock())}`, headers);
         expect(answer.status, JSON.stringify(headers)).to.equal(200);
       }
+    });
+
+    it('accepts gzip in unary calls and in a watch', async () => {
+      expect(await send(url + ACQUIRE, gzipSync(JSON.stringify(lock('zipped'))), GZIP)).to.include({ status: 200 });
+      const message = gzipSync('{"name":"zipped"}');
+      const response = await fetch(`${url}/holdfast.v1.LockService/Watch`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/connect+json', 'connect-content-encoding': 'gzip' },
+        body: Buffer.concat([Buffer.of(1, 0, 0, 0, message.length), message]),
+      });
+      let received = '';
+      for await (const chunk of response.body ?? []) {
+        received += Buffer.from(chunk);
+        if (received.includes('"holder"')) break;
+      }
+      expect(received).to.match(/"zipped".*"holder"/);
+    });
+
+    it('returns the nonce of a request that has one', async () => {
+      const headers = { 'holdfast-nonce': 'a"1' };
+      expect(await send(url + ACQUIRE, lock(), headers))
+        .to.include({ nonce: 'a"1' })
+        .and.have.property('token');
+      expect(await send(url + HOLDERS, { name: 'free' }, headers)).to.include({ content: '{"nonce":"a\\"1"}' });
+      expect(await send(url + ACQUIRE, lock())).not.to.have.property('nonce');
     });
 
     it('allows no CORS preflight, and names a wrong path or method', async () => {

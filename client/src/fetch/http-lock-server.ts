@@ -2,11 +2,19 @@ import { ProtocolError, UnavailableError } from '../errors.js';
 import { type Holder, toHolder, type WireHolder } from '../holders.js';
 import { errorFromUnaryFailure } from '../session/failures.js';
 import type { AcquireFields, CallLimits, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
+import { type ErrorDetail, readDetails } from './error-details.js';
 
 /** The part of `fetch` that the client uses. */
 export type Fetch = (
   url: string,
-  init: { method: 'POST'; headers: Record<string, string>; body: string; redirect: 'manual'; signal: AbortSignal },
+  init: {
+    method: 'POST';
+    headers: Record<string, string>;
+    body: string;
+    redirect: 'manual';
+    cache?: 'no-store';
+    signal: AbortSignal;
+  },
 ) => PromiseLike<{ readonly status: number; text(): PromiseLike<string> }>;
 
 /** @internal */
@@ -18,6 +26,7 @@ export interface HttpSettings {
 
 /** The fields of all responses and errors. JSON omits those with default values. */
 interface Body {
+  readonly nonce?: string;
   readonly token?: string;
   readonly validMs?: string;
   readonly slot?: number;
@@ -25,15 +34,7 @@ interface Body {
   readonly outcome?: string;
   readonly holders?: readonly WireHolder[];
   readonly message?: string;
-  readonly details?: readonly { readonly debug?: Detail }[];
-}
-
-/** The JSON form of an `ErrorInfo` or a `RetryInfo`. */
-interface Detail {
-  readonly domain?: string;
-  readonly reason?: string;
-  readonly metadata?: Readonly<Record<string, string>>;
-  readonly retryDelay?: string;
+  readonly details?: readonly ErrorDetail[];
 }
 
 /** Calls `LockService` at one server by the Connect protocol. @internal */
@@ -62,31 +63,34 @@ export class HttpLockServer implements LockServer {
   }
 
   async #call(method: string, request: object, limits: CallLimits): Promise<Body> {
-    const { status, text } = await this.#post(method, request, limits);
+    const nonce = this.settings.runtime.newKey();
+    const { status, text } = await this.#post(method, request, nonce, limits);
     const body = parseBody(text);
+    // A 0.3.0 server returns no nonce.
+    if (body?.nonce !== undefined && body.nonce !== nonce) {
+      throw new UnavailableError(`replayed response: ${this.baseUrl} answered another request; turn off caching`);
+    }
     if (status === 200 && body !== undefined) return body;
-    const details = Array.isArray(body?.details) ? body.details.map((detail) => detail?.debug as Detail) : [];
-    const info = details.find((detail) => detail?.domain === 'holdfast');
+    const details = readDetails(body?.details ?? []);
     // Only the server's own answer says anything about the lock. A proxy may send any status during a deployment.
-    if (info === undefined) {
+    if (details === undefined) {
       throw new UnavailableError(`unexpected response: ${this.baseUrl} answered HTTP ${status}; is it --http-listen?`);
     }
-    const delay = details.find((detail) => detail?.retryDelay)?.retryDelay;
-    const { field, limit, value } = info.metadata ?? {};
-    const retryAfterMs = delay === undefined ? undefined : Number.parseFloat(delay) * 1_000;
-    const failure = { reason: info.reason ?? '', message: body?.message ?? '', field, value, limit, retryAfterMs };
-    throw errorFromUnaryFailure({ ...failure, statusCode: 0 });
+    throw errorFromUnaryFailure({ ...details, message: body?.message ?? '', statusCode: 0 });
   }
 
   async #post(
     method: string,
     request: object,
+    nonce: string,
     { signal, timeoutMs }: CallLimits,
   ): Promise<{ readonly status: number; readonly text: string }> {
     const { fetch, runtime, token } = this.settings;
     const headers = {
       'content-type': 'application/json',
       'connect-timeout-ms': String(timeoutMs),
+      'cache-control': 'no-store',
+      'holdfast-nonce': nonce,
       ...(token && { authorization: `Bearer ${await token()}` }),
     };
     const call = new AbortController();
@@ -96,16 +100,42 @@ export class HttpLockServer implements LockServer {
     if (signal?.aborted) abort();
     try {
       const url = `${this.baseUrl}/holdfast.v1.LockService/${method}`;
-      const body = JSON.stringify(request);
-      const response = await fetch(url, { method: 'POST', headers, body, redirect: 'manual', signal: call.signal });
+      const body = uniqueJson(request, nonce);
+      const init = { method: 'POST', headers, body, redirect: 'manual', signal: call.signal } as const;
+      const response = await fetchUncached(fetch, url, init);
       return { status: response.status, text: await response.text() };
     } catch (cause) {
+      // Next.js throws this during its build, and must catch it to learn that the route cannot be prerendered.
+      if ((cause as { digest?: unknown })?.digest === 'DYNAMIC_SERVER_USAGE') throw cause;
       const why = call.signal.aborted ? `no answer within ${timeoutMs} ms` : String((cause as Error)?.cause ?? cause);
       throw new UnavailableError(`server unreachable: ${this.baseUrl}: ${why}`, { cause });
     } finally {
       timer.cancel();
       signal?.removeEventListener('abort', abort);
     }
+  }
+}
+
+/**
+ * Adds the nonce's bits to the JSON as white space, which every server accepts. No two bodies are then equal, so even a
+ * cache that ignores headers has no answer for them.
+ */
+function uniqueJson(request: object, nonce: string): string {
+  const bits = BigInt(`0x${nonce.replaceAll('-', '')}`).toString(2);
+  return `{${bits.replaceAll('0', ' ').replaceAll('1', '\t')}${JSON.stringify(request).slice(1)}`;
+}
+
+async function fetchUncached(
+  fetch: Fetch,
+  url: string,
+  init: Parameters<Fetch>[1],
+): Promise<Awaited<ReturnType<Fetch>>> {
+  try {
+    return await fetch(url, { ...init, cache: 'no-store' });
+  } catch (error) {
+    // Cloudflare Workers with a compatibility date before 2024-11-11 refuse the option.
+    if (!/'cache' field .* not implemented/.test(String(error))) throw error;
+    return await fetch(url, init);
   }
 }
 

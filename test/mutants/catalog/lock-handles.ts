@@ -1,6 +1,7 @@
 import { lines, type Mutant } from '../mutant.js';
 
 const HANDLE = 'client/src/unary/lock-handle.ts';
+const HTTP = 'client/src/fetch/http-lock-server.ts';
 
 /** Mutants of the client for locks without a connection. */
 export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
@@ -27,6 +28,18 @@ export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'stay lost if an extension is confirmed after their deadline (S4)',
+  },
+  {
+    id: 'handle-replayed-answer',
+    title: 'the answer to another request is neither a grant nor an extension',
+    edits: [{ file: HTTP, original: 'body.nonce !== nonce', replacement: 'false' }],
+    test: 'take no replayed answer for a grant or an extension',
+  },
+  {
+    id: 'handle-cached-answer',
+    title: 'no cache has an answer to a repeated request, even if the server returns no nonce',
+    edits: [{ file: HTTP, original: 'uniqueJson(request, nonce)', replacement: 'JSON.stringify(request)' }],
+    test: 'reach the server through a cache that ignores headers',
   },
   {
     id: 'handle-kept-after-hand-off',

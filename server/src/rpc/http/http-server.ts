@@ -20,6 +20,7 @@ import { checkBrowserRequest, type HostPolicy } from './browser-checks.js';
 import { connectError, type HttpRefusal } from './connect-errors.js';
 import { CALLER, type ConnectRoute, connectRoutes } from './connect-handlers.js';
 import { ConsoleFiles } from './console-files.js';
+import { withNonce } from './nonce.js';
 import { readCallBody } from './request-body.js';
 
 export interface HttpParts extends Pick<AdapterParts, 'admitted' | 'reportInternalError'> {
@@ -149,7 +150,10 @@ export class HttpServer {
     if (Number(request.headers[TIMEOUT_HEADER]) > MAX_TIMER_MS) delete request.headers[TIMEOUT_HEADER];
     const values = createContextValues().set(CALLER, { caller, peer });
     const call = universalRequestFromNodeRequest(request, response, undefined, values);
-    await universalResponseToNodeResponse(await route.handle({ ...call, body: createAsyncIterable([body]) }), response);
+    // These describe the body as it arrived, before it was decompressed.
+    for (const name of ['content-length', 'content-encoding', 'connect-content-encoding']) call.header.delete(name);
+    const answer = await route.handle({ ...call, body: createAsyncIterable([body]) });
+    await universalResponseToNodeResponse(await withNonce(answer, request.headers), response);
     return undefined;
   }
 }

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
+import { gunzipSync } from 'node:zlib';
 import { printable } from '../../core/failure.js';
 import type { Clock } from '../../core/ports.js';
 import { decodeStrictly, undecodable } from '../strict-reader.js';
@@ -14,10 +15,11 @@ export interface BodyLimits {
 
 /** The flags and length that precede each message of a streaming call. */
 const ENVELOPE_BYTES = 5;
+const COMPRESSED_FLAG = 1;
 
 /**
- * Reads and checks the body of a call. The content types that are accepted need a CORS preflight, which this server
- * never allows, so no page of another origin can send them.
+ * Reads, decompresses and checks the body of a call. The content types that are accepted need a CORS preflight, which
+ * this server never allows, so no page of another origin can send them.
  */
 export async function readCallBody(
   request: IncomingMessage,
@@ -30,7 +32,15 @@ export async function readCallBody(
     const message = `unsupported content type ${printable(type)}: send the header Content-Type: ${limit}`;
     return { status: 415, reason: 'MESSAGE_UNDECODABLE', message, field: 'content-type', limit };
   }
-  const body = await readBody(request, limits);
+  const field = codec.responseStream ? 'connect-content-encoding' : 'content-encoding';
+  const encoding = String(request.headers[field] || 'identity').toLowerCase();
+  if (encoding !== 'identity' && encoding !== 'gzip') {
+    const message = `unsupported compression ${printable(encoding)}: use gzip or none`;
+    return { reason: 'UNKNOWN_FRAME', message, field, limit: 'gzip' };
+  }
+  const sent = await readBody(request, limits);
+  const decompress = codec.responseStream ? gunzipEnvelope : gunzip;
+  const body = encoding === 'gzip' && Buffer.isBuffer(sent) ? decompress(sent, limits.maxBytes) : sent;
   if (!Buffer.isBuffer(body)) return body;
   // connect-es would replace invalid UTF-8 in JSON, merging different names, and report bad protobuf as its own fault.
   const message = body.subarray(codec.responseStream ? ENVELOPE_BYTES : 0);
@@ -60,8 +70,28 @@ function readBody(request: IncomingMessage, { clock, maxBytes, withinMs }: BodyL
   });
 }
 
+function gunzip(bytes: Buffer, maxBytes: number): Buffer | HttpRefusal {
+  try {
+    // Connect sends an empty message uncompressed.
+    return bytes.length === 0 ? bytes : gunzipSync(bytes, { maxOutputLength: maxBytes });
+  } catch (error) {
+    if (error instanceof RangeError) return tooLarge(maxBytes);
+    return { reason: 'MESSAGE_UNDECODABLE', message: 'malformed request: the body is not valid gzip' };
+  }
+}
+
+/** Decompresses the one message of a streaming call, if its envelope marks it as compressed. */
+function gunzipEnvelope(body: Buffer, maxBytes: number): Buffer | HttpRefusal {
+  if (body[0] !== COMPRESSED_FLAG) return body;
+  const message = gunzip(body.subarray(ENVELOPE_BYTES), maxBytes);
+  if (!Buffer.isBuffer(message)) return message;
+  const envelope = Buffer.alloc(ENVELOPE_BYTES);
+  envelope.writeUInt32BE(message.length, 1);
+  return Buffer.concat([envelope, message]);
+}
+
 function tooLarge(maxBytes: number): HttpRefusal {
-  const message = `request too large: the body may have at most ${maxBytes} bytes`;
+  const message = `request too large: the body may have at most ${maxBytes} bytes, also after decompression`;
   return { status: 413, reason: 'LIMIT_REACHED', message, field: 'body', limit: `at most ${maxBytes} bytes` };
 }
 

@@ -1,0 +1,27 @@
+package holdfast
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+)
+
+// withNonce returns a new nonce, and the JSON object with the nonce's bits added as white space. No two bodies are then
+// equal, so a cache has no answer for them, even in front of a 0.3.0 server, which does not return the nonce.
+func withNonce(object []byte) (nonce string, body []byte, err error) {
+	var random [16]byte
+	if _, err := rand.Read(random[:]); err != nil {
+		return "", nil, err
+	}
+	body = []byte{'{'}
+	for bit := 0; bit < 8*len(random); bit++ {
+		body = append(body, " \t"[random[bit/8]>>(bit%8)&1])
+	}
+	return hex.EncodeToString(random[:]), append(body, object[1:]...), nil
+}
+
+// isReplayed reports whether a response has the nonce of another request.
+func isReplayed(body []byte, nonce string) bool {
+	var response struct{ Nonce string }
+	return json.Unmarshal(body, &response) == nil && response.Nonce != "" && response.Nonce != nonce
+}

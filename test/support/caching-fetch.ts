@@ -1,0 +1,19 @@
+import { type Fetch, LeaseLostError, LockClient } from '@holdfast/client/fetch';
+import { expect } from 'chai';
+
+/** Checks that a handle learns of its loss behind a cache that looks only at the URL and the body. */
+export async function expectNoCachedExtension(httpUrl: string): Promise<void> {
+  const cache = new Map<string, Response>();
+  const caching: Fetch = async (url, init) => {
+    const response = cache.get(url + init.body) ?? (await fetch(url, init));
+    cache.set(url + init.body, response.clone());
+    return response;
+  };
+  const [locks, direct] = [new LockClient(httpUrl, { fetch: caching }), new LockClient(httpUrl)];
+  const handle = (await locks.acquire('cached')).handOff();
+  const first = locks.restore(handle);
+  await first.extend();
+  await direct.restore(handle).release();
+  await using _second = await direct.acquire('cached');
+  expect(await first.extend().catch((error) => error)).to.be.instanceOf(LeaseLostError);
+}
