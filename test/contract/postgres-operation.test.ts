@@ -30,6 +30,8 @@ describe('PostgreSQL outages', function () {
     // Written data survives a process crash, whether or not it was flushed to disk.
     server = await PostgresServer.start({ parent: disk.folder });
     database = await newLeaseDatabase(server);
+    // This default must not hide the warning about a commit that was not replicated.
+    await database.client.query('alter role holdfast set client_min_messages = error');
   });
   after(async () => {
     await server.stop();

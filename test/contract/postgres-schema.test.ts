@@ -45,6 +45,7 @@ describe('the PostgreSQL store schema', function () {
     );
 
   it('is created once when several servers start together', async () => {
+    await database.client.query(`alter database ${database.name} set default_transaction_isolation = serializable`);
     const applied = await Promise.all([1, 2, 3].map(() => applyMigrations(options())));
     expect(applied.filter(({ length }) => length > 0)).to.deep.equal([MIGRATIONS.map(({ version }) => version)]);
   });

@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import type { LeaseStore, StoreCapabilities } from '../../server/src/core/ports.js';
 import { Connection } from '../../server/src/store/postgres/connection/connection.js';
+import { PrimaryMonitor } from '../../server/src/store/postgres/failover/primary-monitor.js';
+import { PostgresStore } from '../../server/src/store/postgres/postgres-store.js';
 import { eventually } from '../support/deadline.js';
 import { type PgBouncer, startPgBouncer } from '../support/postgres/pgbouncer.js';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import {
   addressOn,
   defaults,
@@ -20,6 +22,20 @@ import type { StoreFactory } from './store-under-test.js';
  * A wide margin, so that a stall of several seconds does not expire leases that tests age to their last millisecond.
  */
 const TERMS = { clockMarginMs: 10_000, clockRateDrift: 0.01 };
+const UNUSUAL_DEFAULTS = [
+  'default_transaction_isolation = serializable',
+  'extra_float_digits = -15',
+  'array_nulls = off',
+  'client_min_messages = error',
+  'client_encoding = latin1',
+  'standard_conforming_strings = off',
+  'synchronous_commit = off',
+  'quote_all_identifiers = on',
+  `search_path = ''`,
+  `timezone = 'Pacific/Chatham'`,
+  'datestyle = german',
+  'intervalstyle = sql_standard',
+];
 
 describe('the PostgreSQL store on a real database', function () {
   this.timeout(60_000);
@@ -36,6 +52,30 @@ describe('the PostgreSQL store on a real database', function () {
       () => database,
     ),
   );
+
+  for (const level of ISOLATION_LEVELS.slice(1)) {
+    describe(`with its functions called at ${level}, as by servers up to 0.3.0`, () => {
+      const open = async (): Promise<LeaseStore> => {
+        const address = {
+          ...addressOn(database),
+          options: `-c default_transaction_isolation=${level.replace(' ', '\\ ')}`,
+        };
+        const options = {
+          ...defaults(database.url),
+          ...TERMS,
+          address,
+          verify: async () => ({ version: 'unchecked' }),
+        };
+        const store = new PostgresStore(options, new PrimaryMonitor(options));
+        await eventually(10_000, 'a connection', () => store.nodes.report()[0]?.version || undefined);
+        return store;
+      };
+      describeLeaseStore(
+        'postgres',
+        factory(open, () => database),
+      );
+    });
+  }
 
   describe('with an advisory lock for every lease', () => {
     describeLeaseStore(
@@ -71,11 +111,14 @@ describe('the PostgreSQL store on a real database', function () {
     await connection.close();
   });
 
-  describe('behind PgBouncer in transaction mode', () => {
+  describe('behind PgBouncer in transaction mode, as a role with unusual defaults', () => {
     let bouncer: PgBouncer;
     before(async function () {
       // PgBouncer may have to be installed first.
       this.timeout(180_000);
+      for (const setting of UNUSUAL_DEFAULTS) {
+        await database.client.query(`alter role holdfast in database ${database.name} set ${setting}`);
+      }
       bouncer = await startPgBouncer(database.server, 2);
     });
     after(() => bouncer.stop());

@@ -21,6 +21,34 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     'l.hash is not distinct from',
   ]),
   {
+    id: 'postgres-snapshot',
+    title: 'a release cannot overlook a reader’s extension at any isolation level',
+    edits: [
+      sqlEdit(
+        'greatest(l.expires_at, o.ends)\n    from latest o\n    where',
+        'o.ends from latest o where l.expires_at < o.ends and',
+      ),
+    ],
+    test: 'keeps writers out while a reader that extended during a release is valid (S1)',
+  },
+  {
+    id: 'postgres-snapshot-ceiling',
+    title: 'a heartbeat cannot overlook a new server at any isolation level',
+    edits: [
+      sqlEdit(
+        'resumes_at = s.resumes_at;',
+        'resumes_at = s.resumes_at where (t.identity, t.longest_ms, t.resumes_at) <> (current_identity, s.longest_ms, s.resumes_at);',
+      ),
+    ],
+    test: 'keeps the TTL ceiling of a server that registered during a heartbeat (S1)',
+  },
+  {
+    id: 'postgres-hidden-warning',
+    title: 'no default hides the warning about an unreplicated commit',
+    edits: [sqlEdit("'client_min_messages', 'warning'", "'client_min_messages', 'error'")],
+    test: 'a cancelled commit wait is not reported as a grant, and a retry finds the lease (S6)',
+  },
+  {
     id: 'postgres-busy-release',
     title: 'a release retries on a locked row',
     edits: [{ file: `${STORE}/operations/release.ts`, original: 'busyPausesMs: LONG_RETRY_MS,', replacement: '' }],

@@ -23,6 +23,8 @@ const FOR_TESTS = [
   'logging_collector=off',
 ];
 
+export const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
+
 export interface PostgresOptions {
   /** Settings such as `synchronous_commit=off`; later ones win. */
   readonly settings?: readonly string[];

@@ -19,7 +19,8 @@ const SEAL = `with shares as (
     update holdfast.shares set ${SEALED} where namespace = $1 and name = $2 and token between $4 and $3
   )
   update holdfast.leases set ${SEALED}
-  where namespace = $1 and name = $2 and token = $3 and expires_at > clock_timestamp() returning true`;
+  where namespace = $1 and name = $2 and token = $3 and expires_at > clock_timestamp()
+  returning set_config('synchronous_commit', 'on', true)`;
 
 export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;

@@ -7,7 +7,7 @@ import { pauseText } from './database-node.js';
 import { PrimaryMonitor } from './failover/primary-monitor.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
 import { onConnection } from './schema/manual-migration.js';
-import { LOCK_SCHEMA, migrationError, missingSteps } from './schema/migrate.js';
+import { BEGIN, LOCK_SCHEMA, migrationError, missingSteps } from './schema/migrate.js';
 import { MIGRATIONS, objectsOf, sqlOf } from './schema/migrations.js';
 import { plainArray, type Row } from './sql-call.js';
 
@@ -89,7 +89,7 @@ export async function dryRun<Result>(
 
 /** The commit has nothing left to change, but it waits for the disk and for synchronous standbys as a grant does. */
 async function writeAndUndo(connection: Connection, migration: string, scope: string): Promise<Row> {
-  const text = `begin; set local synchronous_commit = on; savepoint rehearsal;
+  const text = `${BEGIN} set local synchronous_commit = on; savepoint rehearsal;
     ${migration}${CHECK_PRIVILEGES}${writeAndRead(scope)} rollback to rehearsal; commit`;
   try {
     const rows = await connection.ask({ text, values: [] });

@@ -30,6 +30,8 @@ export class Connection {
   onNotification: ((payload: string) => void) | undefined;
   /** Whether one backend answers all calls, so that prepared statements work. */
   usesPreparedStatements = false;
+  /** Statements that override the session's defaults for the transaction of each call with parameters. */
+  preamble: readonly string[] = [];
   /** Set when a call was dropped. Resolves when the socket is closed. */
   cancellation: Promise<void> | undefined;
   /** The call that PostgreSQL has not answered. */
@@ -104,7 +106,7 @@ export class Connection {
     this.#warning = undefined;
     const overdue = this.options.clock.after(this.options.deadlineMs, () => this.drop('it does not answer'));
     try {
-      this.#unanswered = new RawQuery(call, this.usesPreparedStatements);
+      this.#unanswered = new RawQuery(call, this.usesPreparedStatements, this.preamble);
       const rows = await this.client.query(this.#unanswered).answer;
       this.#unanswered = undefined;
       // Our SQL functions never warn. PostgreSQL warns when a commit is durable locally but may not be replicated.

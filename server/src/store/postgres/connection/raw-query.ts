@@ -27,13 +27,19 @@ export class RawQuery implements pg.Submittable {
   readonly name: string | undefined;
   readonly text: string;
   readonly #rows: Row[] = [];
+  /** How many statements of the preamble have not completed. Their rows are not part of the answer. */
+  #preambleLeft = 0;
   #resolve: (rows: readonly Row[]) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
 
-  /** With `usesPreparedStatements`, the call runs as a named prepared statement. */
+  /**
+   * With `usesPreparedStatements`, the call runs as a named prepared statement. If it has parameters, the statements of
+   * `preamble` run first, in its transaction and round trip.
+   */
   constructor(
     private readonly call: SqlCall,
     usesPreparedStatements: boolean,
+    private readonly preamble: readonly string[],
   ) {
     this.name = usesPreparedStatements ? call.plan : undefined;
     this.text = call.text;
@@ -53,6 +59,12 @@ export class RawQuery implements pg.Submittable {
       return;
     }
     messages.stream.cork();
+    this.#preambleLeft = this.preamble.length;
+    for (const statement of this.preamble) {
+      messages.parse({ text: statement, name: undefined });
+      messages.bind({ statement: undefined, values: [] });
+      messages.execute(undefined);
+    }
     if (name === undefined || messages.parsedStatements[name] === undefined) messages.parse({ text, name });
     messages.bind({ statement: name, values });
     messages.execute(undefined);
@@ -65,11 +77,12 @@ export class RawQuery implements pg.Submittable {
   }
 
   handleDataRow({ fields }: DataRow): void {
-    this.#rows.push(fields);
+    if (this.#preambleLeft === 0) this.#rows.push(fields);
   }
 
   handleCommandComplete(): void {
     // The transaction is not complete until ReadyForQuery.
+    if (this.#preambleLeft > 0) this.#preambleLeft -= 1;
   }
 
   handleEmptyQuery(): void {

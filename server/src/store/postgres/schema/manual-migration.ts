@@ -2,14 +2,14 @@ import type { Connection } from '../connection/connection.js';
 import { ConnectionPool, type ServerFacts } from '../connection/connection-pool.js';
 import { checkRequirements } from '../connection/requirements.js';
 import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
-import { migrate, missingSteps } from './migrate.js';
+import { BEGIN, migrate, missingSteps } from './migrate.js';
 import { MIGRATIONS, type Migration, sqlOf } from './migrations.js';
 
 type Options = Omit<OpenPostgresStoreOptions, 'events'>;
 
 /** Formats migrations as a single-transaction script for `psql`. */
 export function migrationText(steps: readonly Migration[] = MIGRATIONS): string {
-  return steps.length === 0 ? '-- nothing is missing\n' : ['begin;\n', ...steps.map(sqlOf), 'commit;\n'].join('\n');
+  return steps.length === 0 ? '-- nothing is missing\n' : [`${BEGIN}\n`, ...steps.map(sqlOf), 'commit;\n'].join('\n');
 }
 
 export function missingMigrations(options: Options): Promise<readonly Migration[]> {

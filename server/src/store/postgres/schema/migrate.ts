@@ -3,6 +3,8 @@ import { ConnectionError, connectionError } from '../connection/connection-error
 import { UnusableDatabaseError } from '../connection/requirements.js';
 import { MIGRATIONS, type Migration, objectsOf, REPAIR, sqlOf } from './migrations.js';
 
+/** With stricter isolation, a migration that waited for another would not see what that one applied. */
+export const BEGIN = 'begin isolation level read committed;';
 /**
  * Serializes migrations; the key is `holdfast` in ASCII. Running servers queue behind a migration that waits for a
  * table, so that wait is short.
@@ -24,7 +26,7 @@ const LAST_APPLIED = 'select version, needs_server from holdfast.migrations orde
 export async function migrate(connection: Connection, allowed = true): Promise<readonly number[]> {
   if ((await missingSteps(connection, allowed)).length === 0) return [];
   const run = (text: string): Promise<unknown> => connection.ask({ text, values: [] });
-  await run('begin');
+  await run(BEGIN);
   try {
     await run(LOCK_SCHEMA);
     const steps = await missingSteps(connection);
