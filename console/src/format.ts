@@ -31,9 +31,21 @@ export function visible(text = ''): string {
   );
 }
 
-export function shorten(text: string, length: number): string {
-  const characters = [...text];
-  return characters.length > length ? `${characters.slice(0, length - 1).join('')}…` : text;
+/**
+ * Shortens names in the middle, because pods and ids differ at the end. Names that would then look alike stay whole.
+ */
+export function shortenAll(names: readonly string[], length: number): readonly string[] {
+  const head = Math.floor(length / 3);
+  const shorten = (name: string): string => {
+    const characters = [...name];
+    if (characters.length <= length) return name;
+    return [...characters.slice(0, head), '…', ...characters.slice(head + 1 - length)].join('');
+  };
+  const distinct = [...new Set(names)].map(shorten);
+  return names.map((name) => {
+    const short = shorten(name);
+    return distinct.indexOf(short) === distinct.lastIndexOf(short) ? short : name;
+  });
 }
 
 export function kindOf({ mode, permit }: Lease): string {

@@ -24,15 +24,16 @@ export class HolderHistory {
   /** The open span of the lock, of each semaphore slot and of each reader. */
   readonly #open = new Map<string, Span>();
   #heardAtMs: number;
-  #hasBegun = false;
+  /** Whether any response has arrived. Until then, nothing is known about the holders. */
+  hasBegun = false;
 
   constructor(public startMs: number) {
     this.#heardAtMs = startMs;
   }
 
   apply({ names = [], parts = [] }: ResponseOf<'LockService/Watch'>, nowMs: number): void {
-    if (!this.#hasBegun) this.startMs = nowMs;
-    this.#hasBegun = true;
+    if (!this.hasBegun) this.startMs = nowMs;
+    this.hasBegun = true;
     this.#heardAtMs = nowMs;
     const gap = this.gaps.at(-1);
     if (gap !== undefined) gap.toMs ??= nowMs;

@@ -7,14 +7,23 @@ import { HealthView } from './views/health.js';
 import { IdempotencyView } from './views/idempotency.js';
 import { LockView } from './views/lock.js';
 import { LocksView } from './views/locks.js';
+import { OverviewView } from './views/overview.js';
 import { WaitsView } from './views/waits.js';
 import './style.css';
 
-const TABS = { locks: 'Locks', waits: 'Waits', health: 'Health', idempotency: 'Idempotency' } as const;
+const TABS = {
+  overview: 'Overview',
+  locks: 'Locks',
+  waits: 'Waits',
+  health: 'Health',
+  idempotency: 'Idempotency',
+} as const;
 
 function View({ route }: { readonly route: Route }): JSX.Element {
   const { name = '', namespace = 'default' } = route.query;
   switch (route.view) {
+    case 'overview':
+      return <OverviewView route={route} />;
     case 'locks':
       return <LocksView route={route} />;
     case 'lock':

@@ -30,5 +30,5 @@ export function useRoute(): Route {
 
 function parseRoute(hash: string): Route {
   const [, view, search] = /^#\/([^?]*)\??(.*)$/.exec(hash) ?? [];
-  return { view: view || 'locks', query: Object.fromEntries(new URLSearchParams(search)) };
+  return { view: view || 'overview', query: Object.fromEntries(new URLSearchParams(search)) };
 }

@@ -1,11 +1,11 @@
 /** Builds and lays out the graph of who waits for whom. */
 import { Graph, layout } from '@dagrejs/dagre';
-import { shorten, visible } from './format.js';
+import { shortenAll, visible } from './format.js';
 import { link } from './route.js';
 import type { Contended, Waiter } from './wire.js';
 
 export const NODE_HEIGHT = 32;
-const MAX_LABEL = 28;
+const MAX_LABEL = 32;
 const CHARACTER_WIDTH = 7.4;
 const NODE_PADDING = 24;
 
@@ -55,11 +55,12 @@ export function waitGraph(resources: readonly Contended[]): WaitGraph {
     const id = `${edge.from}\n${edge.to}`;
     if (!edges.get(id)?.isDeadlocked) edges.set(id, edge);
   };
+  const hasSeveralNamespaces = new Set(resources.map(({ namespace }) => namespace)).size > 1;
   for (const { holders = [], name = '', namespace, semaphore, waiters = [] } of resources.toSorted(byName)) {
     const inDeadlock = waiters.some((waiter) => waiter.suspectedDeadlock);
     const lock = addNode(
       JSON.stringify([namespace, name, semaphore]),
-      name,
+      hasSeveralNamespaces ? `${namespace}: ${name}` : name,
       inDeadlock,
       link('lock', { namespace, name }),
     );
@@ -91,7 +92,10 @@ export function drawGraph({ edges, nodes }: WaitGraph): Drawing {
   // Ids are replaced by numbers, because the library uses them as keys of plain objects.
   const numbers = new Map(nodes.map(({ id }, index) => [id, String(index)]));
   const ends = ({ from, to }: GraphEdge): [string, string] => [numbers.get(from) ?? '', numbers.get(to) ?? ''];
-  const texts = nodes.map(({ label }) => shorten(label, MAX_LABEL));
+  const texts = shortenAll(
+    nodes.map(({ label }) => label),
+    MAX_LABEL,
+  );
   for (const [index, text] of texts.entries()) {
     graph.setNode(String(index), { width: text.length * CHARACTER_WIDTH + NODE_PADDING, height: NODE_HEIGHT });
   }

@@ -31,6 +31,12 @@ describe('the console with 100,000 leases at three replicas on PostgreSQL', func
 
     const page = await openPage(deployment.httpUrl);
     page.setDefaultTimeout(300_000);
+    await page.getByRole('link', { name: '100,001 Leases' }).waitFor();
+    await rowsOf(page, 'Held longest').first().getByText('worker-0').waitFor();
+    await page.getByRole('link', { name: 'Health' }).click();
+    await rowsOf(page, 'Store').getByText('available', { exact: true }).waitFor();
+    expect(await page.innerText('main')).not.to.match(/quorum|vot(e|ing)/i);
+    await page.getByRole('link', { name: 'Locks' }).click();
     const rows = rowsOf(page, 'Locks');
     await rows.getByText('jobs/0/10000').waitFor();
     expect(await rows.count()).to.equal(100);

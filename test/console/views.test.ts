@@ -91,6 +91,57 @@ describe('the console at three replicas on Redis', function () {
     await shared.getByText('No lock matches').waitFor();
   });
 
+  it('opens on the totals, the most contended and oldest locks, losses and failing checks', async () => {
+    const [early, late, waiter] = [await connect('early'), await connect('late'), await connect('waiter')];
+    await early.acquire('z/oldest');
+    await Promise.all(Array.from({ length: 600 }, (_, index) => late.acquire(`a/${index}`)));
+    for (const name of ['a/1', 'z/oldest', 'z/oldest'])
+      waiter.acquire(name, { waitMs: 100_000 }).catch(() => undefined);
+    await late.acquire('z/lost');
+    await deployment.cli('--access-token', ADMIN.token, 'revoke', 'z/lost', '--now', '--yes');
+    const page = await open('');
+    await page.getByRole('link', { name: '601 Leases' }).waitFor();
+    await page.getByRole('link', { name: '3 Waiters' }).waitFor();
+    await rowsOf(page, 'Most contended').first().getByText('z/oldest').waitFor();
+    await rowsOf(page, 'Held longest').first().getByText('early').waitFor();
+    await rowsOf(page, 'Recent losses')
+      .filter({ hasText: /^z\/lost.*late.*revoked/ })
+      .waitFor();
+    await page.getByRole('heading', { name: 'Failing checks' }).waitFor();
+    await (await open('', TEAM)).getByText('These are your locks').waitFor();
+  });
+
+  it('tells pods apart in the graph, and fits a phone without breaking short words', async () => {
+    const name = 'tenants/3f2b8c1e-7a4d-4e9b-b1c2-9d8e7f6a5b4c/invoices/1001';
+    const pods = ['x2k4p/1', 'q9z7m/1', 'a-sidecar-of-the-same-pod/1', 'b-sidecar-of-the-same-pod/1'];
+    for (const pod of pods)
+      (await connect(`checkout-service-7d9f8b6c5d-${pod}`)).acquire(name, { waitMs: 100_000 }).catch(() => undefined);
+    const page = await open('waits');
+    await page.locator('.node.client').nth(3).waitFor();
+    expect(new Set(await page.locator('.node.client text').allTextContents()).size).to.equal(4);
+    await page.setViewportSize({ width: 390, height: 844 });
+    for (const [view, table] of [
+      ['overview', 'Held longest'],
+      ['locks', 'Locks'],
+      [`lock?name=${name}`, 'Holders'],
+    ] as const) {
+      await page.goto(`${deployment.httpUrl}/#/${view}`);
+      const kind = rowsOf(page, table).getByText('exclusive');
+      expect((await kind.boundingBox())?.height, view).to.be.below(30);
+      const isTooWide = '[...document.querySelectorAll("html, table")].some((each) => each.scrollWidth > 390)';
+      expect(await page.evaluate(isTooWide), view).to.equal(false);
+    }
+  });
+
+  it('says so when the timeline gets no events', async () => {
+    await (await connect('quiet')).acquire('buffered');
+    const page = await open('locks');
+    await page.route('**/Watch', (route) => route.abort());
+    await page.getByRole('link', { name: 'buffered' }).click();
+    await page.getByText('No events are arriving').waitFor();
+    expect(await page.getByText('No holder').count()).to.equal(0);
+  });
+
   it('shows HTML and direction controls in names, values and keys as text in every view', async () => {
     const name = `${HTML}\u202egnp`;
     const shown = `${HTML}\\u202egnp`;

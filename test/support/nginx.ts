@@ -50,8 +50,7 @@ function httpBalancer(address: string, urls: readonly string[]): string {
       location / {
         proxy_pass http://holdfast-http;
         proxy_http_version 1.1;
-        proxy_buffering off;
-        proxy_set_header Host $http_host;
+        proxy_set_header Host $host;
       }
     }`;
 }

@@ -36,7 +36,7 @@ export function Table<Row>({ columns, empty, keyOf, label, rows = [] }: TablePro
           {rows.map((row, index) => (
             <tr key={keyOf(row, index)}>
               {columns.map(({ cell, head, isNumber }) => (
-                <td key={head} class={isNumber ? 'number' : undefined}>
+                <td key={head} data-head={head} class={isNumber ? 'number' : undefined}>
                   {cell(row, index)}
                 </td>
               ))}
@@ -54,9 +54,14 @@ export function Badge({ children, tone }: { readonly tone: Tone; readonly childr
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-/** Shows text that a client chose. */
+/** Ends at a slash, or where a word is too long for any column. */
+const UNBROKEN = /[^/\s-]{20}(?=[^/\s-]{4})|\/(?!\/)/gu;
+
+/** Shows text that a client chose. A line may break after a slash, and inside a word only if the word is very long. */
 export function Text({ value }: { readonly value: string | undefined }): JSX.Element {
-  return <bdi>{visible(value)}</bdi>;
+  // `visible` has escaped every line feed.
+  const parts = visible(value).replace(UNBROKEN, '$&\n').split('\n');
+  return <bdi>{parts.flatMap((part, index) => (index === 0 ? part || [] : [<wbr key={index} />, part]))}</bdi>;
 }
 
 export function LockLink({

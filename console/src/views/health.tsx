@@ -27,8 +27,8 @@ const STATES: Readonly<Partial<Record<State, readonly [Tone, string]>>> = {
   SEVERITY_NOTE: ['plain', 'note'],
 };
 
-function badge(state: State | undefined): JSX.Element {
-  const [tone, label] = (state && STATES[state]) ?? ['plain', 'unknown'];
+function badge(state: State | undefined, labels = STATES): JSX.Element {
+  const [tone, label] = (state && labels[state]) ?? ['plain', 'unknown'];
   return <Badge tone={tone}>{label}</Badge>;
 }
 
@@ -42,18 +42,38 @@ const SERVER_COLUMNS: readonly Column<Server>[] = [
   { head: 'Waiters', isNumber: true, cell: ({ waiters = 0 }) => waiters.toLocaleString('en') },
 ];
 
-const NODE_COLUMNS: readonly Column<StoreNode>[] = [
-  { head: 'Node', cell: ({ nodeId }) => <Text value={nodeId} /> },
-  { head: 'State', cell: ({ state, detail }) => [badge(state), ' ', <Text key="detail" value={detail} />] },
-  { head: 'Address', cell: ({ address }) => <Text value={address} /> },
-  { head: 'Version', cell: ({ version }) => <Text value={version} /> },
-  { head: 'Votes in', isNumber: true, cell: ({ quarantineLeftMs: ms }) => (ms === undefined ? '' : duration(ms)) },
-  {
-    head: 'Round trip',
-    isNumber: true,
-    cell: ({ roundTripMs: ms }) => (ms === undefined ? '' : `${ms.toFixed(1)} ms`),
-  },
-];
+/** PostgreSQL, like a single Redis node, does not vote. */
+const SINGLE_NODE_STATES: typeof STATES = {
+  ...STATES,
+  STATE_ADMITTED: ['good', 'available'],
+  STATE_QUARANTINED: ['warn', 'paused'],
+};
+
+function nodeColumns(isQuorum: boolean): readonly Column<StoreNode>[] {
+  return [
+    { head: 'Node', cell: ({ nodeId }) => <Text value={nodeId} /> },
+    {
+      head: 'State',
+      cell: ({ state, detail }) => [
+        badge(state, isQuorum ? STATES : SINGLE_NODE_STATES),
+        ' ',
+        <Text key="detail" value={detail} />,
+      ],
+    },
+    { head: 'Address', cell: ({ address }) => <Text value={address} /> },
+    { head: 'Version', cell: ({ version }) => <Text value={version} /> },
+    {
+      head: isQuorum ? 'Votes in' : 'Grants in',
+      isNumber: true,
+      cell: ({ quarantineLeftMs: ms }) => (ms === undefined ? '' : duration(ms)),
+    },
+    {
+      head: 'Round trip',
+      isNumber: true,
+      cell: ({ roundTripMs: ms }) => (ms === undefined ? '' : `${ms.toFixed(1)} ms`),
+    },
+  ];
+}
 
 const FINDING_COLUMNS: readonly Column<Finding>[] = [
   { head: 'Severity', cell: ({ severity }) => badge(severity) },
@@ -86,15 +106,7 @@ export function HealthView(): JSX.Element {
               keyOf={({ serverId = '' }) => serverId}
               empty=""
             />
-            <h2>Store nodes</h2>
-            <Quorum nodes={nodes} />
-            <Table
-              label="Store nodes"
-              columns={NODE_COLUMNS}
-              rows={nodes.nodes}
-              keyOf={({ nodeId = '' }) => nodeId}
-              empty="The embedded store has no nodes."
-            />
+            <Store store={nodes} />
           </>
         )}
       </LivePanel>
@@ -112,8 +124,25 @@ async function listNodes(signal: AbortSignal): Promise<Nodes> {
   }
 }
 
-function Quorum({ nodes: { nodes, quorum = 0 } }: { readonly nodes: Nodes }): JSX.Element | null {
-  if (nodes === undefined) return null;
+function Store({ store }: { readonly store: Nodes }): JSX.Element {
+  const isQuorum = (store.nodes?.length ?? 0) > 1;
+  const label = isQuorum ? 'Store nodes' : 'Store';
+  return (
+    <>
+      <h2>{label}</h2>
+      {isQuorum && <Quorum store={store} />}
+      <Table
+        label={label}
+        columns={nodeColumns(isQuorum)}
+        rows={store.nodes}
+        keyOf={({ nodeId = '' }) => nodeId}
+        empty="This server uses the embedded store."
+      />
+    </>
+  );
+}
+
+function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: Nodes }): JSX.Element {
   const voting = nodes.filter(({ state }) => state === 'STATE_ADMITTED').length;
   return (
     <p>
@@ -123,17 +152,18 @@ function Quorum({ nodes: { nodes, quorum = 0 } }: { readonly nodes: Nodes }): JS
   );
 }
 
-function Findings(): JSX.Element {
+/** The findings of `holdfast doctor`. `onlyFailing` omits the notes. */
+export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boolean }): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/Diagnose', {}, signal), DIAGNOSIS_INTERVAL_MS);
   return (
     <>
-      <h2>Doctor</h2>
+      <h2>{onlyFailing ? 'Failing checks' : 'Doctor'}</h2>
       <LivePanel live={live} loading="Checking…">
         {({ symptoms }) => (
           <Table
             label="Findings"
             columns={FINDING_COLUMNS}
-            rows={symptoms}
+            rows={symptoms?.filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')}
             keyOf={(_, index) => String(index)}
             empty="No problems found."
           />

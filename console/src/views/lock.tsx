@@ -127,7 +127,7 @@ function Details({ asOfMs, explanation, namespace, onRevoke }: DetailsProps): JS
         columns={columns}
         rows={holders.slice(0, MAX_HOLDER_ROWS)}
         keyOf={({ permit, token }) => `${permit?.slot} ${token}`}
-        empty="No holder."
+        empty={storeProblem ? 'Unknown.' : 'No holder.'}
       />
       <h2>Queue</h2>
       <Table
@@ -138,7 +138,7 @@ function Details({ asOfMs, explanation, namespace, onRevoke }: DetailsProps): JS
         empty="No client is waiting."
       />
       {waiterCount > waiters.length && <p class="muted">And {count(waiterCount - waiters.length, 'more waiter')}.</p>}
-      {nodeLocks && (
+      {nodeLocks && nodeLocks.length > 1 && (
         <>
           <h2>Store nodes</h2>
           <Table
@@ -193,7 +193,7 @@ function summary(explanation: Explanation): string {
   if (lease === undefined) {
     if (storeProblem) return 'It is not known whether the lock is held.';
     const isAtNodes = nodeLocks.some(({ state }) => state === 'STATE_HELD');
-    return isAtNodes ? 'No lease holds the lock, but some store nodes have its key.' : 'The lock is free.';
+    return isAtNodes ? 'No lease holds the lock, but the store has a key for it.' : 'The lock is free.';
   }
   if (holderCount > 1) return `Held by ${count(holderCount, 'lease')}.`;
   const who = visible(lease.clientName || 'an unknown client');

@@ -38,8 +38,7 @@ export function Timeline({ name, namespace }: TimelineProps): JSX.Element {
   return (
     <section aria-label="Timeline">
       <h2>Timeline</h2>
-      {history.isInterrupted && <p class="notice warn">The timeline is interrupted. Hatched periods are unknown.</p>}
-      {clients.length === 0 && <p class="empty">No holder has been seen since this page was opened.</p>}
+      <Status history={history} />
       <ul class="timeline">
         {clients
           .slice(0, MAX_LANES)
@@ -68,12 +67,29 @@ export function Timeline({ name, namespace }: TimelineProps): JSX.Element {
             );
           })}
       </ul>
-      <p class="muted">
+      <p class="muted" hidden={!history.hasBegun}>
         Holders since {new Date(startMs).toLocaleTimeString()}. Very short holds may be missing.
         {clients.length > MAX_LANES && ` Only the latest ${MAX_LANES} of ${clients.length} clients are shown.`}
       </p>
     </section>
   );
+}
+
+function Status({ history }: { readonly history: HolderHistory }): JSX.Element | null {
+  const { gaps, hasBegun, isInterrupted, spans } = history;
+  if (!hasBegun && !isInterrupted) return <p class="empty">Waiting for the first event…</p>;
+  if (!hasBegun) {
+    return (
+      <p class="notice warn">
+        No events are arriving, so the holders are unknown. If a proxy is in between, turn off its response buffering;
+        in nginx, set <code>proxy_buffering off</code>.
+      </p>
+    );
+  }
+  if (isInterrupted) return <p class="notice warn">The timeline is interrupted. Hatched periods are unknown.</p>;
+  if (spans.length > 0) return null;
+  const when = gaps.length === 0 ? 'since this page was opened' : 'while events were arriving';
+  return <p class="empty">No holder has been seen {when}.</p>;
 }
 
 /** Feeds a watch into the history until `signal` aborts, and watches again after every failure. */

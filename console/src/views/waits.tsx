@@ -23,6 +23,7 @@ const COLUMNS: readonly Column<Contended>[] = [
   { head: 'Namespace', cell: ({ namespace }) => <Text value={namespace} /> },
   { head: 'Held by', cell: ({ holders, holderCount }) => <Clients some={holders} total={holderCount} /> },
   { head: 'Waiting', cell: ({ waiters, waiterCount }) => <Clients some={waiters} total={waiterCount} /> },
+  { head: 'Waiters', isNumber: true, cell: ({ waiterCount }) => waiterCount },
   {
     head: 'Longest wait',
     isNumber: true,
@@ -40,13 +41,7 @@ export function WaitsView(): JSX.Element {
           <>
             <Unanswered servers={unansweredServers} />
             {resources && <WaitGraph resources={resources} />}
-            <Table
-              label="Waits"
-              columns={COLUMNS}
-              rows={resources}
-              keyOf={({ namespace, name, semaphore }) => JSON.stringify([namespace, name, semaphore])}
-              empty="No client is waiting for a lock."
-            />
+            <WaitTable label="Waits" resources={resources} />
             {truncated && (
               <p class="muted">More locks have waiters. These have suspected deadlocks or the longest waits.</p>
             )}
@@ -57,13 +52,30 @@ export function WaitsView(): JSX.Element {
   );
 }
 
+interface WaitTableProps {
+  readonly label: string;
+  readonly resources: readonly Contended[] | undefined;
+}
+
+export function WaitTable({ label, resources }: WaitTableProps): JSX.Element {
+  return (
+    <Table
+      label={label}
+      columns={COLUMNS}
+      rows={resources}
+      keyOf={({ namespace, name, semaphore }) => JSON.stringify([namespace, name, semaphore])}
+      empty="No client is waiting for a lock."
+    />
+  );
+}
+
 interface ClientsProps {
   readonly some: readonly { readonly clientName?: string }[] | undefined;
   readonly total: number | undefined;
 }
 
 function Clients({ some = [], total = 0 }: ClientsProps): JSX.Element {
-  const names = some.map(({ clientName }) => clientName || 'unknown').join(', ');
+  const names = [...new Set(some.map(({ clientName }) => clientName || 'unknown'))].join(', ');
   return <Text value={total > some.length ? `${names} and ${total - some.length} more` : names || 'nobody'} />;
 }
 

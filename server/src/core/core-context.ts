@@ -6,6 +6,7 @@ import { ResourceIndex } from './model/resource.js';
 import { resourceParts, type SessionId } from './names.js';
 import { PeerChannel } from './peers/peer-channel.js';
 import type { AcquireOutcome, Clock, CorePorts, Telemetry } from './ports.js';
+import { RecentProblems } from './recent-problems.js';
 import { StoreBatcher } from './store-batcher.js';
 import { TimerQueue } from './structures/timer-queue.js';
 
@@ -19,6 +20,7 @@ export class CoreContext {
   readonly sessions = new Map<SessionId, Session>();
   readonly resources: ResourceTable = new ResourceIndex();
   readonly quotas: Quotas;
+  readonly recent: RecentProblems;
   draining = false;
   /** The number of leases held for longer than `longHeldMs`. */
   longHeld = 0;
@@ -38,6 +40,7 @@ export class CoreContext {
       ports.store.broadcast && ((texts) => ports.store.broadcast?.(texts)),
     );
     this.quotas = ports.quotas ?? new Quotas();
+    this.recent = new RecentProblems(ports.clock);
   }
 
   nowMs(): number {

@@ -89,6 +89,9 @@ export type CoreEvent =
       readonly resource: ResourceKey;
       readonly token: bigint;
       readonly reason: 'expired' | 'displaced' | 'revoked';
+      readonly ttlMs: number;
+      /** Time since the client's last frame or, without a stream, since the lease's last extension. */
+      readonly silentMs: number;
     }
   /** A lease has been held for longer than `longHeldMs`. */
   | {

@@ -4,6 +4,7 @@ import { CoreContext } from './core-context.js';
 import { Extensions } from './leases/extensions.js';
 import { LeaseEnds } from './leases/lease-ends.js';
 import { firstLease, leaseFinder } from './leases/listing.js';
+import { type OldestLeases, oldestLeases } from './leases/oldest-leases.js';
 import { Revocations } from './leases/revocations.js';
 import type { LeaseRequest } from './model/lease-request.js';
 import type { Quotas } from './model/quotas.js';
@@ -13,6 +14,7 @@ import type { CorePorts, CoreSizes, LeaseInspection } from './ports.js';
 import { type Explanation, explain } from './queues/explanation.js';
 import { listQueues, type QueuePage } from './queues/queue-listing.js';
 import { WaitQueues } from './queues/wait-queues.js';
+import type { RecentProblems } from './recent-problems.js';
 import type {
   CoreSettings,
   LeaseDescription,
@@ -127,6 +129,14 @@ export class ServerCore implements ServerCoreApi {
 
   listQueues(from: string): QueuePage {
     return listQueues(this.#ctx, from, this.#parts.scheduler.deadlocks.suspicions.requests());
+  }
+
+  oldestLeases(from: string, limit: number): OldestLeases {
+    return oldestLeases(this.#ctx, from, limit);
+  }
+
+  get recent(): RecentProblems {
+    return this.#ctx.recent;
   }
 
   permissionsChanged(): void {

@@ -1,12 +1,14 @@
 import type { CoreSettings } from './core-settings.js';
 import type { LeaseInspection } from './inspection-port.js';
 import type { ListedLease } from './leases/listing.js';
+import type { OldestLeases } from './leases/oldest-leases.js';
 import type { Revocations } from './leases/revocations.js';
 import type { LeaseId, ResourceKey } from './names.js';
 import type { PeerChannel } from './peers/peer-channel.js';
 import type { CoreSizes } from './ports.js';
 import type { Explanation } from './queues/explanation.js';
 import type { QueuePage } from './queues/queue-listing.js';
+import type { RecentProblems } from './recent-problems.js';
 import type { SessionPage } from './sessions/session-listing.js';
 import type { StreamHandler, StreamPort } from './stream-port.js';
 import type { UnaryLeasesApi } from './unary/unary-lease.js';
@@ -52,6 +54,9 @@ export interface ServerCoreApi {
   explain(resource: ResourceKey): Explanation;
   /** Returns some of this server's wait queues, beginning at a key. The empty key begins a listing. */
   listQueues(from: string): QueuePage;
+  /** Returns the oldest leases among some of this server's resources. Pages like `listQueues`. */
+  oldestLeases(from: string, limit: number): OldestLeases;
+  readonly recent: Pick<RecentProblems, 'losses' | 'refusals' | 'failed'>;
   /** Revokes leases for an operator. */
   readonly revocations: Pick<Revocations, 'revoke' | 'revokeOnly' | 'announce' | 'release'>;
   /** Unary locks, whose holders have a lock key instead of a session. */

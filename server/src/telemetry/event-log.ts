@@ -23,12 +23,24 @@ export function logEvent(logger: Logger, event: CoreEvent): void {
       logger.log(event.kind, { sessionId: event.sessionId });
       break;
     case 'lease_lost': {
-      const { kind, sessionId, clientName, leaseId, reason } = event;
+      const { kind, sessionId, clientName, leaseId, reason, ttlMs } = event;
+      const silentMs = Math.round(event.silentMs);
       const { namespace, name: resource } = resourceParts(event.resource);
       const identity = event.identity === '' ? undefined : event.identity;
       // JSON numbers cannot represent every 64-bit integer.
       const token = event.token.toString();
-      logger.log(kind, { sessionId, clientName, identity, leaseId, namespace, resource, token, reason });
+      logger.log(kind, {
+        sessionId,
+        clientName,
+        identity,
+        leaseId,
+        namespace,
+        resource,
+        token,
+        reason,
+        ttlMs,
+        silentMs,
+      });
       break;
     }
     case 'lease_long_held': {

@@ -100,6 +100,8 @@ export const LOG_EVENTS = {
     'resource',
     'token',
     'reason',
+    'ttlMs',
+    'silentMs',
   ),
   lease_long_held: event(
     'warn',

@@ -190,6 +190,12 @@ export class ScriptedCore implements ServerCoreApi {
     return { ...this.explained, lease };
   }
 
+  oldestLeases(): ReturnType<ServerCoreApi['oldestLeases']> {
+    return { leases: [], next: undefined };
+  }
+
+  readonly recent = { losses: () => [], refusals: () => [], failed: () => undefined };
+
   readonly revocations = {
     revoke: () => undefined,
     revokeOnly: () => undefined,

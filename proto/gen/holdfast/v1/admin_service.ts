@@ -289,6 +289,8 @@ export interface ExplainResourceResponse {
 
 /** Asks who waits for whom. */
 export interface ListWaitsRequest {
+  /** Selects and orders the resources by their number of waiters instead. */
+  mostWaitersFirst?: boolean | undefined;
 }
 
 /** The resources that have waiters. */
@@ -317,6 +319,47 @@ export interface ContendedResource {
   waiters: WaiterInfo[];
   /** The number of waiters at all servers. */
   waiterCount: number;
+}
+
+/** Asks for an overview. */
+export interface GetOverviewRequest {
+}
+
+/**
+ * What deserves attention first. Leases whose server is down or older than 0.4.0 are missing from `oldest` and
+ * `recent_losses`.
+ */
+export interface GetOverviewResponse {
+  /** The resources with the most waiters. */
+  mostContended: ContendedResource[];
+  /** The oldest leases, one per resource. `waiters` counts only those at the holder's server. */
+  oldest: LeaseInfo[];
+  /** The losses of the last ten minutes, latest first. */
+  recentLosses: LeaseLoss[];
+  /** The servers that did not reply. See `ListServersResponse.unanswered_servers`. */
+  unansweredServers: string[];
+}
+
+/** One occasion on which a client lost leases. */
+export interface LeaseLoss {
+  /** The namespace. */
+  namespace: string;
+  /** The resource of the last lease. */
+  name: string;
+  /** The client's name. */
+  clientName: string;
+  /** The client's authenticated identity; empty without authentication. */
+  identity: string;
+  /** `expired`, `displaced` or `revoked`, as in the log event `lease_lost`. */
+  reason: string;
+  /** How many leases the client lost without sending a message in between. */
+  leases: number;
+  /** Time since the last lease was lost. */
+  agoMs: bigint;
+  /** The TTL of the last lease. */
+  ttlMs: number;
+  /** How long the client had been silent by then. */
+  silentMs: bigint;
 }
 
 /** Which name to free. */
@@ -2094,11 +2137,14 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
 };
 
 function createBaseListWaitsRequest(): ListWaitsRequest {
-  return {};
+  return { mostWaitersFirst: undefined };
 }
 
 export const ListWaitsRequest: MessageFns<ListWaitsRequest> = {
-  encode(_: ListWaitsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: ListWaitsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.mostWaitersFirst !== undefined) {
+      writer.uint32(8).bool(message.mostWaitersFirst);
+    }
     return writer;
   },
 
@@ -2115,6 +2161,14 @@ export const ListWaitsRequest: MessageFns<ListWaitsRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.mostWaitersFirst = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2130,8 +2184,9 @@ export const ListWaitsRequest: MessageFns<ListWaitsRequest> = {
   create(base?: DeepPartial<ListWaitsRequest>): ListWaitsRequest {
     return ListWaitsRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<ListWaitsRequest>): ListWaitsRequest {
+  fromPartial(object: DeepPartial<ListWaitsRequest>): ListWaitsRequest {
     const message = createBaseListWaitsRequest();
+    message.mostWaitersFirst = object.mostWaitersFirst ?? undefined;
     return message;
   },
 };
@@ -2338,6 +2393,307 @@ export const ContendedResource: MessageFns<ContendedResource> = {
     message.holderCount = object.holderCount ?? 0;
     message.waiters = object.waiters?.map((e) => WaiterInfo.fromPartial(e)) || [];
     message.waiterCount = object.waiterCount ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetOverviewRequest(): GetOverviewRequest {
+  return {};
+}
+
+export const GetOverviewRequest: MessageFns<GetOverviewRequest> = {
+  encode(_: GetOverviewRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetOverviewRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetOverviewRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetOverviewRequest>): GetOverviewRequest {
+    return GetOverviewRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<GetOverviewRequest>): GetOverviewRequest {
+    const message = createBaseGetOverviewRequest();
+    return message;
+  },
+};
+
+function createBaseGetOverviewResponse(): GetOverviewResponse {
+  return { mostContended: [], oldest: [], recentLosses: [], unansweredServers: [] };
+}
+
+export const GetOverviewResponse: MessageFns<GetOverviewResponse> = {
+  encode(message: GetOverviewResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.mostContended) {
+      ContendedResource.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.oldest) {
+      LeaseInfo.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.recentLosses) {
+      LeaseLoss.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.unansweredServers) {
+      writer.uint32(34).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetOverviewResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetOverviewResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.mostContended.push(ContendedResource.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.oldest.push(LeaseInfo.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.recentLosses.push(LeaseLoss.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.unansweredServers.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetOverviewResponse>): GetOverviewResponse {
+    return GetOverviewResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetOverviewResponse>): GetOverviewResponse {
+    const message = createBaseGetOverviewResponse();
+    message.mostContended = object.mostContended?.map((e) => ContendedResource.fromPartial(e)) || [];
+    message.oldest = object.oldest?.map((e) => LeaseInfo.fromPartial(e)) || [];
+    message.recentLosses = object.recentLosses?.map((e) => LeaseLoss.fromPartial(e)) || [];
+    message.unansweredServers = object.unansweredServers?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseLeaseLoss(): LeaseLoss {
+  return {
+    namespace: "",
+    name: "",
+    clientName: "",
+    identity: "",
+    reason: "",
+    leases: 0,
+    agoMs: 0n,
+    ttlMs: 0,
+    silentMs: 0n,
+  };
+}
+
+export const LeaseLoss: MessageFns<LeaseLoss> = {
+  encode(message: LeaseLoss, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.namespace !== "") {
+      writer.uint32(10).string(message.namespace);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.clientName !== "") {
+      writer.uint32(26).string(message.clientName);
+    }
+    if (message.identity !== "") {
+      writer.uint32(34).string(message.identity);
+    }
+    if (message.reason !== "") {
+      writer.uint32(42).string(message.reason);
+    }
+    if (message.leases !== 0) {
+      writer.uint32(48).uint32(message.leases);
+    }
+    if (message.agoMs !== 0n) {
+      if (BigInt.asUintN(64, message.agoMs) !== message.agoMs) {
+        throw new globalThis.Error("value provided for field message.agoMs of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.agoMs);
+    }
+    if (message.ttlMs !== 0) {
+      writer.uint32(64).uint32(message.ttlMs);
+    }
+    if (message.silentMs !== 0n) {
+      if (BigInt.asUintN(64, message.silentMs) !== message.silentMs) {
+        throw new globalThis.Error("value provided for field message.silentMs of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.silentMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaseLoss {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaseLoss();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.namespace = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.clientName = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.identity = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.leases = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.agoMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.ttlMs = reader.uint32();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.silentMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LeaseLoss>): LeaseLoss {
+    return LeaseLoss.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LeaseLoss>): LeaseLoss {
+    const message = createBaseLeaseLoss();
+    message.namespace = object.namespace ?? "";
+    message.name = object.name ?? "";
+    message.clientName = object.clientName ?? "";
+    message.identity = object.identity ?? "";
+    message.reason = object.reason ?? "";
+    message.leases = object.leases ?? 0;
+    message.agoMs = (object.agoMs !== undefined && object.agoMs !== null) ? BigInt(object.agoMs) : 0n;
+    message.ttlMs = object.ttlMs ?? 0;
+    message.silentMs = (object.silentMs !== undefined && object.silentMs !== null) ? BigInt(object.silentMs) : 0n;
     return message;
   },
 };
@@ -3899,6 +4255,19 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): ListWaitsResponse => ListWaitsResponse.decode(value),
   },
   /**
+   * Returns the most contended resources, the oldest leases and the latest losses, up to 10 of each. Needs the inspect
+   * permission on `*`.
+   */
+  getOverview: {
+    path: "/holdfast.v1.AdminService/GetOverview" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetOverviewRequest): Buffer => Buffer.from(GetOverviewRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetOverviewRequest => GetOverviewRequest.decode(value),
+    responseSerialize: (value: GetOverviewResponse): Buffer => Buffer.from(GetOverviewResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetOverviewResponse => GetOverviewResponse.decode(value),
+  },
+  /**
    * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which
    * ends by the deadline that the holder already has. With `now`, it ends immediately.
    */
@@ -4053,6 +4422,11 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    */
   listWaits: handleUnaryCall<ListWaitsRequest, ListWaitsResponse>;
   /**
+   * Returns the most contended resources, the oldest leases and the latest losses, up to 10 of each. Needs the inspect
+   * permission on `*`.
+   */
+  getOverview: handleUnaryCall<GetOverviewRequest, GetOverviewResponse>;
+  /**
    * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which
    * ends by the deadline that the holder already has. With `now`, it ends immediately.
    */
@@ -4153,6 +4527,25 @@ export interface AdminServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListWaitsResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Returns the most contended resources, the oldest leases and the latest losses, up to 10 of each. Needs the inspect
+   * permission on `*`.
+   */
+  getOverview(
+    request: GetOverviewRequest,
+    callback: (error: ServiceError | null, response: GetOverviewResponse) => void,
+  ): ClientUnaryCall;
+  getOverview(
+    request: GetOverviewRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: GetOverviewResponse) => void,
+  ): ClientUnaryCall;
+  getOverview(
+    request: GetOverviewRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: GetOverviewResponse) => void,
   ): ClientUnaryCall;
   /**
    * Revokes every lease that holds a name when the call arrives. A holder is notified and cannot extend its lease, which

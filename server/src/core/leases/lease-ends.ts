@@ -184,7 +184,7 @@ export class LeaseEnds {
 
   #notifyLost(request: LeaseRequest, reason: LostReason): void {
     const { session } = request;
-    const { leaseId, token } = request.heldLease();
+    const { grantedAtMs, leaseId, token } = request.heldLease();
     const { attachment } = session;
     if (attachment !== undefined && session.canNotify(request.id)) {
       const push = attachment.held.nextPush();
@@ -194,10 +194,13 @@ export class LeaseEnds {
     if (reason !== 'revoked' && request.hasMoved) return;
     const resource = request.resource.key;
     const { id: sessionId, clientName, identity } = session;
-    this.ctx.telemetry.event({
-      ...{ kind: 'lease_lost', sessionId, clientName, identity },
-      ...{ leaseId, resource, token, reason },
-    });
+    const heardAtMs = attachment?.anchor.receivedAtMs ?? Math.max(request.renewedAtMs, grantedAtMs);
+    const event = {
+      ...{ kind: 'lease_lost' as const, sessionId, clientName, identity },
+      ...{ leaseId, resource, token, reason, ttlMs: request.ttlMs, silentMs: this.ctx.nowMs() - heardAtMs },
+    };
+    this.ctx.recent.lost(event, session.detachedAtMs ?? heardAtMs);
+    this.ctx.telemetry.event(event);
   }
 }
 

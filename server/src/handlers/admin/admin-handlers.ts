@@ -10,7 +10,9 @@ import type { Answer, CallContext, Handlers, UnaryHandler } from '../handler.js'
 import { Explainer } from './explainer.js';
 import { LeaseDirectory, type MayInspect } from './lease-directory.js';
 import { listLeases, narrowTo } from './list-leases.js';
+import { LossDirectory } from './loss-directory.js';
 import { NodeAdministration } from './node-administration.js';
+import { Overview } from './overview.js';
 import { Revoker } from './revoker.js';
 import { type HealthParts, ServiceHealth } from './service-health.js';
 import { SessionDirectory } from './session-directory.js';
@@ -43,7 +45,9 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
   const revoker = new Revoker(core, nodes, directory, clock);
   const sessions = new SessionDirectory(core, replicas);
   const waits = new WaitDirectory(core, clock, directory, replicas);
-  const health = new ServiceHealth(parts);
+  const losses = new LossDirectory(core, replicas);
+  const overview = new Overview(core, clock, waits, losses, replicas);
+  const health = new ServiceHealth(parts, losses);
   const cluster = new NodeAdministration(nodes);
   const checks = new Checks(parts);
   return {
@@ -63,7 +67,8 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
     diagnose: checks.query(async () => ({ response: await health.diagnose() })),
     listServers: checks.query(async () => ({ response: await health.listServers() })),
     listSessions: checks.query((request) => sessions.list(request)),
-    listWaits: checks.query(() => waits.list()),
+    listWaits: checks.query((request) => waits.list(request)),
+    getOverview: checks.query(() => overview.get()),
     listNodes: checks.query(() => cluster.list()),
     initCluster: checks.command('InitCluster', () => cluster.init()),
     resetNode: checks.command('ResetNode', (request) => cluster.reset(request)),

@@ -114,12 +114,16 @@ export class Replicas {
     return [...this.#others.values()];
   }
 
-  /** Registers this server's answer to a query, and returns the function that asks all replicas. */
+  /**
+   * Registers this server's answer to a query, and returns the function that asks all replicas. Replicas older than
+   * version `since` do not know the query, so they are reported as unanswered without being waited for.
+   */
   query<Request, Reply>(
     name: string,
     requests: Codec<Request>,
     replies: Codec<Reply>,
     answer: (request: Request) => Reply | Promise<Reply>,
+    since = '',
   ): Gather<Request, Reply> {
     const { peers, serverId, reportInternalError } = this.options;
     const queryTopic = jsonTopic(`query-${name}`, isEnvelope);
@@ -143,7 +147,7 @@ export class Replicas {
     return async (request, timeoutMs = REPLY_TIMEOUT_MS) => {
       if (!peers.isShared) return { replies: [await answer(request)], unanswered: [] };
       const query = ++this.#lastQuery;
-      const collected = this.#collect<Reply>(timeoutMs, (onReply) => pending.set(query, onReply));
+      const collected = this.#collect<Reply>(timeoutMs, since, (onReply) => pending.set(query, onReply));
       peers.send(queryTopic, { asker: serverId, query, body: encode(requests, request) });
       const [received, own] = await Promise.all([collected.finally(() => pending.delete(query)), answer(request)]);
       const unanswered = this.others().flatMap((replica) => (received.has(replica.id) ? [] : replica.name));
@@ -156,11 +160,15 @@ export class Replicas {
   /** Collects replies until every live replica has sent one, or the time is up. */
   async #collect<Reply>(
     timeoutMs: number,
+    since: string,
     subscribe: (onReply: (server: string, reply: Reply) => void) => void,
   ): Promise<Map<string, Reply>> {
     const { clock } = this.options;
     const received = new Map<string, Reply>();
-    const awaited = new Set(this.others().flatMap(({ id, isSilent }) => (isSilent ? [] : id)));
+    const isOlder = (version: string): boolean => version.localeCompare(since, 'en', { numeric: true }) < 0;
+    const awaited = new Set(
+      this.others().flatMap(({ id, isSilent, version }) => (isSilent || isOlder(version) ? [] : id)),
+    );
     const isNew = clock.nowMs() < this.#discoveredAtMs;
     const discovery = isNew && new Promise<void>((resolve) => clock.after(DISCOVERY_WAIT_MS, resolve));
     let timeout: Timer | undefined;

@@ -12,6 +12,7 @@ import type { Clock, StoreNodes } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Symptom } from '../../core/symptom.js';
 import { uint64 } from '../wire-integers.js';
+import { type LossDirectory, repeatedLosses } from './loss-directory.js';
 import type { Gather, Replicas } from './replicas.js';
 
 /** A diagnosis opens new connections to the store, so it takes longer than other queries. */
@@ -41,16 +42,15 @@ export class ServiceHealth {
   readonly #statuses: Gather<ListServersRequest, ServerInfo>;
   readonly #diagnoses: Gather<DiagnoseRequest, DiagnoseResponse>;
 
-  constructor(private readonly parts: HealthParts) {
+  constructor(
+    private readonly parts: HealthParts,
+    private readonly losses: LossDirectory,
+  ) {
     const { clock, diagnose, replicas } = parts;
     this.#startedAtMs = clock.nowMs();
     this.#statuses = replicas.query('status', ListServersRequest, ServerInfo, () => this.#status());
     this.#diagnoses = replicas.query('diagnose', DiagnoseRequest, DiagnoseResponse, async () => ({
-      symptoms: (await diagnose()).map((symptom) => ({
-        ...symptom,
-        severity: SEVERITIES[symptom.severity],
-        servers: [replicas.self.name],
-      })),
+      symptoms: (await diagnose()).map((symptom) => toWire(symptom, [replicas.self.name])),
     }));
   }
 
@@ -72,14 +72,21 @@ export class ServiceHealth {
   async diagnose(): Promise<DiagnoseResponse> {
     // The quick query finds dead replicas, so that the slow one does not wait for them.
     await this.#statuses({});
-    const { replies, unanswered } = await this.#diagnoses({}, DIAGNOSIS_TIMEOUT_MS);
+    const [{ replies, unanswered }, losses] = await Promise.all([
+      this.#diagnoses({}, DIAGNOSIS_TIMEOUT_MS),
+      this.losses.list(),
+    ]);
     const merged = new Map<string, WireSymptom>();
     for (const { servers: reporter, ...symptom } of replies.flatMap(({ symptoms }) => symptoms)) {
       const key = JSON.stringify([symptom.severity, symptom.subject, symptom.finding]);
       const servers = [...(merged.get(key)?.servers ?? []), ...reporter].sort();
       merged.set(key, { ...symptom, servers: servers.length === replies.length ? [] : servers });
     }
-    const symptoms = [...unanswered.map(noReply), ...merged.values()];
+    const symptoms = [
+      ...unanswered.map(noReply),
+      ...merged.values(),
+      ...repeatedLosses(losses).map((each) => toWire(each, [])),
+    ];
     return { symptoms: symptoms.sort((one, other) => one.severity - other.severity) };
   }
 
@@ -99,6 +106,10 @@ export class ServiceHealth {
       waiters,
     };
   }
+}
+
+function toWire(symptom: Symptom, servers: string[]): WireSymptom {
+  return { ...symptom, severity: SEVERITIES[symptom.severity], servers };
 }
 
 function noReply(server: string): WireSymptom {

@@ -22,12 +22,14 @@ export class WaitDirectory {
     private readonly directory: LeaseDirectory,
     replicas: Replicas,
   ) {
-    this.#gather = replicas.query('waits', ListWaitsRequest, ListWaitsResponse, () => this.#listLocally());
+    this.#gather = replicas.query('waits', ListWaitsRequest, ListWaitsResponse, (request) =>
+      this.#listLocally(request),
+    );
   }
 
-  async list(): Promise<Answer<ListWaitsResponse>> {
-    const { replies, unanswered } = await this.#gather({});
-    const { resources, truncated } = merge(replies);
+  async list(request: ListWaitsRequest): Promise<Answer<ListWaitsResponse>> {
+    const { replies, unanswered } = await this.#gather(request);
+    const { resources, truncated } = merge(replies, request);
     const holders: (readonly HolderRecord[])[] = [];
     for (const answer of await this.core.inspection.holders(resources.map(keyOf))) {
       if (answer.kind === 'unknown') return { failure: storeUnavailable(answer.message) };
@@ -41,7 +43,7 @@ export class WaitDirectory {
     return { response: { resources: withHolders, truncated, unansweredServers: unanswered } };
   }
 
-  async #listLocally(): Promise<ListWaitsResponse> {
+  async #listLocally(request: ListWaitsRequest): Promise<ListWaitsResponse> {
     let found = ListWaitsResponse.create();
     for (let from = ''; ; ) {
       const { queues, next } = this.core.listQueues(from);
@@ -53,7 +55,7 @@ export class WaitDirectory {
           waiterCount,
         }),
       );
-      found = merge([found, { resources, truncated: false, unansweredServers: [] }]);
+      found = merge([found, { resources, truncated: false, unansweredServers: [] }], request);
       if (next === undefined) return found;
       from = next;
       await new Promise<void>((resolve) => this.clock.after(0, resolve));
@@ -62,7 +64,7 @@ export class WaitDirectory {
 }
 
 /** Joins the queues of each resource, and keeps the most urgent resources. */
-function merge(parts: readonly ListWaitsResponse[]): ListWaitsResponse {
+function merge(parts: readonly ListWaitsResponse[], { mostWaitersFirst }: ListWaitsRequest): ListWaitsResponse {
   const byKey = new Map<ResourceKey, ContendedResource>();
   for (const resource of parts.flatMap(({ resources }) => resources)) {
     const { waiters = [], waiterCount = 0 } = byKey.get(keyOf(resource)) ?? {};
@@ -72,7 +74,10 @@ function merge(parts: readonly ListWaitsResponse[]): ListWaitsResponse {
       waiterCount: waiterCount + resource.waiterCount,
     });
   }
-  const resources = [...byKey.values()].sort((one, other) => mostUrgentFirst(one.waiters[0], other.waiters[0]));
+  const resources = [...byKey.values()].sort(
+    (one, other) =>
+      (mostWaitersFirst ? other.waiterCount - one.waiterCount : 0) || mostUrgentFirst(one.waiters[0], other.waiters[0]),
+  );
   const truncated = resources.length > MAX_RESOURCES || parts.some((part) => part.truncated);
   return { resources: resources.slice(0, MAX_RESOURCES), truncated, unansweredServers: [] };
 }

@@ -25,8 +25,14 @@ export function checkBrowserRequest(headers: IncomingHttpHeaders, hosts: HostPol
   }
   // Sec-Fetch-Site cannot be set by scripts, and stays correct when a proxy rewrites Host.
   if (origin === undefined || headers['sec-fetch-site'] === 'same-origin') return undefined;
-  if (headers['sec-fetch-site'] === undefined && parseUrl(origin)?.host === host.toLowerCase()) return undefined;
-  const message = `cross-origin request refused: a page from ${printable(origin)} may not call this server`;
+  // Browsers omit it for plain HTTP, except to localhost. The usual nginx setting, `Host $host`, drops the port; a page
+  // on another port of the same host still fails the CORS preflight that every accepted content type requires.
+  const page = headers['sec-fetch-site'] === undefined ? parseUrl(origin) : undefined;
+  if (page !== undefined && [page.host, page.hostname].includes(host.toLowerCase())) return undefined;
+  const advice = page
+    ? `, whose Host header is ${printable(host)}; behind nginx, set proxy_set_header Host $http_host`
+    : '';
+  const message = `cross-origin request refused: a page from ${printable(origin)} may not call this server${advice}`;
   return { reason: 'NOT_PERMITTED', message, field: 'origin' };
 }
 

@@ -94,6 +94,8 @@ export class HttpServer {
     const { clock, settings, reportInternalError } = this.parts;
     const { openedAtMs = 0, failure } = this.#connections.get(request.socket) ?? {};
     response.setHeader('cache-control', 'no-store').setHeader('x-content-type-options', 'nosniff');
+    // By default, nginx would hold back the events of a watch.
+    response.setHeader('x-accel-buffering', 'no');
     if (this.#isDraining || failure !== undefined || clock.nowMs() - openedAtMs > settings.maxConnectionAgeMs) {
       response.setHeader('connection', 'close');
     }

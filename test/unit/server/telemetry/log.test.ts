@@ -57,6 +57,8 @@ describe('event log', () => {
         resource: resourceKey('default', 'orders/42'),
         token: 1_790_000_000_000_001n,
         reason: 'expired',
+        ttlMs: 2_000,
+        silentMs: 2_000.4,
       },
       'warn',
       {
@@ -68,6 +70,8 @@ describe('event log', () => {
         resource: 'orders/42',
         token: '1790000000000001',
         reason: 'expired',
+        ttlMs: 2_000,
+        silentMs: 2_000,
       },
     ],
     [{ kind: 'store_unavailable', message: 'disk full' }, 'warn', { cause: 'disk full' }],

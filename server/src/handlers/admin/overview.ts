@@ -1,0 +1,71 @@
+import { GetOverviewRequest, GetOverviewResponse, type LeaseInfo } from '@holdfast/protocol';
+import type { Clock } from '../../core/ports.js';
+import type { ServerCoreApi } from '../../core/session-api.js';
+import type { Answer } from '../handler.js';
+import { leaseInfo } from './lease-directory.js';
+import type { LossDirectory } from './loss-directory.js';
+import type { Gather, Replicas } from './replicas.js';
+import type { WaitDirectory } from './wait-directory.js';
+
+const MAX_ROWS = 10;
+
+/** Answers `GetOverview` from the replicas' memory, so that its cost to the store does not grow with the leases. */
+export class Overview {
+  readonly #gather: Gather<GetOverviewRequest, GetOverviewResponse>;
+
+  constructor(
+    private readonly core: Pick<ServerCoreApi, 'oldestLeases'>,
+    private readonly clock: Pick<Clock, 'after'>,
+    private readonly waits: WaitDirectory,
+    private readonly losses: LossDirectory,
+    replicas: Replicas,
+  ) {
+    this.#gather = replicas.query(
+      'oldest',
+      GetOverviewRequest,
+      GetOverviewResponse,
+      async () => GetOverviewResponse.create({ oldest: await this.#oldestHere() }),
+      '0.4.0',
+    );
+  }
+
+  async get(): Promise<Answer<GetOverviewResponse>> {
+    const [{ replies, unanswered }, waits, losses] = await Promise.all([
+      this.#gather({}),
+      this.waits.list({ mostWaitersFirst: true }),
+      this.losses.list(),
+    ]);
+    if ('failure' in waits) return waits;
+    return {
+      response: {
+        mostContended: waits.response.resources.slice(0, MAX_ROWS),
+        oldest: oldestOf(replies.flatMap(({ oldest }) => oldest)),
+        recentLosses: losses.slice(0, MAX_ROWS),
+        unansweredServers: [...new Set([...unanswered, ...waits.response.unansweredServers])],
+      },
+    };
+  }
+
+  async #oldestHere(): Promise<LeaseInfo[]> {
+    let found: LeaseInfo[] = [];
+    for (let from = ''; ; ) {
+      const { leases, next } = this.core.oldestLeases(from, MAX_ROWS);
+      found = oldestOf([...found, ...leases.map(leaseInfo)]);
+      if (next === undefined) return found;
+      from = next;
+      await new Promise<void>((resolve) => this.clock.after(0, resolve));
+    }
+  }
+}
+
+/** Keeps the oldest lease of each resource: readers and permits may be at several replicas. */
+function oldestOf(leases: readonly LeaseInfo[]): LeaseInfo[] {
+  const grantedAtMs = ({ grantedAt }: LeaseInfo): number =>
+    Number(grantedAt?.seconds ?? 0n) * 1_000 + (grantedAt?.nanos ?? 0) / 1_000_000;
+  const byResource = new Map<string, LeaseInfo>();
+  for (const lease of leases.toSorted((one, other) => grantedAtMs(one) - grantedAtMs(other))) {
+    const key = JSON.stringify([lease.namespace, lease.name, lease.permit === undefined]);
+    if (!byResource.has(key)) byResource.set(key, lease);
+  }
+  return [...byResource.values()].slice(0, MAX_ROWS);
+}
