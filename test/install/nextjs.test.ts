@@ -29,6 +29,13 @@ const APPLICATION = {
   'app/route/route.js': EXTEND_ROUTE,
   'app/edge/route.js': `${EXTEND_ROUTE} export const runtime = 'edge';`,
   'app/forced/route.js': `${EXTEND_ROUTE} export const fetchCache = 'force-cache';`,
+  'app/plain/route.js': `
+    export async function GET(request) {
+      const body = JSON.stringify({ name: request.nextUrl.searchParams.get('name') });
+      const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
+      const response = await fetch(process.env.HOLDFAST_URL + '/holdfast.v1.LockService/GetHolders', init);
+      return new Response(await response.text());
+    }`,
   'app/cron/route.js': `${LOCKS}
     export const GET = async () => (await locks.acquire('cron')).using((lock) => new Response(String(lock.token)));`,
 };
@@ -67,6 +74,15 @@ describe('lock handles in a production build of Next.js 14', function () {
     if (next?.kill('SIGKILL')) await once(next, 'exit');
     await server.stop();
     rmSync(project, { recursive: true });
+  });
+
+  it('run where a plain POST is answered from the cache', async () => {
+    const lock = await new LockClient(server.httpUrl).acquire('plain');
+    const held = await get('/plain?name=plain');
+    await lock.release();
+    expect(await get('/plain?name=plain'))
+      .to.equal(held)
+      .and.include(lock.id);
   });
 
   for (const place of ['page', 'route', 'edge', 'forced']) {

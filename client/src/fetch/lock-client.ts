@@ -46,7 +46,9 @@ export class LockClient {
     const settings = checkOptions('LockClient', options, CLIENT_OPTIONS);
     const { insecure = false, name, namespace, timeoutMs = DEFAULT_TIMEOUT_MS, token } = settings;
     const needsTls = token !== undefined && !checkBoolean('insecure', insecure);
-    const http = { fetch: settings.fetch ?? fetch, token: tokenSource(token), runtime: WEB_RUNTIME };
+    // Frameworks replace the global `fetch`, possibly after this client was created.
+    const globalFetch: Fetch = (url, init) => fetch(url, init);
+    const http = { fetch: settings.fetch ?? globalFetch, token: tokenSource(token), runtime: WEB_RUNTIME };
     if (typeof http.fetch !== 'function') throw invalid('fetch', http.fetch, 'a function');
     const servers = [urls].flat().map((url) => new HttpLockServer(checkUrl(url, needsTls), http));
     if (servers.length === 0) throw invalid('urls', urls, 'a URL, or a list of at least one');
