@@ -60,8 +60,14 @@ function readToken(flags: AccessFlags, environment: Environment): AccessOptions[
   if (token !== undefined && file !== undefined)
     throw new UsageError(`give ${token.source} or ${file.source}, not both`);
   if (file === undefined) return token?.text;
-  contentOf(file);
-  return () => contentOf(file);
+  const read = (): string => {
+    const text = contentOf(file);
+    if (text.trim() === '')
+      throw new UsageError(`empty token file: the file of ${file.source} contains no access token`);
+    return text;
+  };
+  read();
+  return read;
 }
 
 /** A value, and the flag or variable it came from. */

@@ -57,6 +57,12 @@ describe('CLI TLS and authentication flags', () => {
     expect((await shown([])).tls).to.equal(undefined);
   });
 
+  it('report an empty token file', () => {
+    writeFileSync(authority.path('empty.token'), '\n');
+    const read = () => readCommandLine(['ls'], { HOLDFAST_ACCESS_TOKEN_FILE: authority.path('empty.token') }, '1.2.3');
+    expect(read).to.throw(UsageError, 'empty token file: the file of HOLDFAST_ACCESS_TOKEN_FILE');
+  });
+
   it('name the flag or variable of an unreadable file without revealing its value', () => {
     for (const [args, environment, source] of [
       [['--access-token-file', 'hf_canary'], {}, '--access-token-file'],
