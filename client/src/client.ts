@@ -2,6 +2,7 @@ import type { WatchedLeases } from '@holdfast/protocol';
 import { whenAborted } from './abort-watch.js';
 import { withCallerStack } from './caller-stack.js';
 import { terms } from './campaign.js';
+import { type CloseOptions, gracePeriodOf } from './close-options.js';
 import {
   ClientClosedError,
   type HolderInfo,
@@ -11,6 +12,7 @@ import {
 } from './errors.js';
 import type { Holder } from './holders.js';
 import { readHolders } from './holders-call.js';
+import { warnIgnored, warnOfEvent } from './ignored-argument.js';
 import { Lease } from './lease.js';
 import { leasesInUse, runWithLease } from './leases-in-use.js';
 import { Listeners } from './listeners.js';
@@ -50,7 +52,6 @@ import { checkWatched, type Watched } from './watch-target.js';
 
 const DEFAULT_WAIT_MS = 30_000;
 const DEFAULT_RESYNC_TIMEOUT_MS = 30_000;
-const MAX_FINISH_MS = 2 ** 31 - 1;
 const MAX_WATCHES = 50;
 const NO_LEASES: readonly string[] = [];
 const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
@@ -106,12 +107,6 @@ export interface WatchOptions extends Pick<TryAcquireOptions, 'signal'> {
   readonly resyncTimeoutMs?: number | undefined;
 }
 
-/** Options of `close`. */
-export interface CloseOptions {
-  /** The grace period in milliseconds during which held leases stay usable and are extended. Default 0. */
-  readonly finishWithinMs?: number | undefined;
-}
-
 const TRY_OPTIONS: OptionKeys<TryAcquireOptions> = {
   ttlMs: true,
   signal: true,
@@ -131,7 +126,6 @@ const CAMPAIGN_OPTIONS: OptionKeys<CampaignOptions> = {
   value: true,
 };
 const WATCH_OPTIONS: OptionKeys<WatchOptions> = { signal: true, resyncTimeoutMs: true };
-const CLOSE_OPTIONS: OptionKeys<CloseOptions> = { finishWithinMs: true };
 
 /** A session with a Holdfast server that acquires, extends and releases leases. Create one with `connect`. */
 export class Client implements AsyncDisposable {
@@ -186,7 +180,8 @@ export class Client implements AsyncDisposable {
   }
 
   /** Adds a listener for changes of `state`. It receives the cause of `reconnecting` and `failed`. */
-  on(_event: 'state', listener: (state: ClientState, error: HoldfastError | undefined) => void): this {
+  on(event: 'state', listener: (state: ClientState, error: HoldfastError | undefined) => void): this {
+    warnOfEvent(event);
     this.#listeners.add(listener);
     return this;
   }
@@ -285,6 +280,9 @@ export class Client implements AsyncDisposable {
     maybeFn?: (lease: Lease) => T | PromiseLike<T>,
   ): Promise<T> {
     const [options, fn] = typeof optionsOrFn === 'function' ? [undefined, optionsOrFn] : [optionsOrFn, maybeFn];
+    if (fn === optionsOrFn && maybeFn !== undefined) {
+      warnIgnored('using', 'an argument after the function', 'call using(name, options, fn)');
+    }
     checkOptions('using', options, ACQUIRE_OPTIONS);
     if (typeof fn !== 'function') throw invalid('fn', fn, 'a function to run under the lease');
     const lease = await this.acquire(name, options);
@@ -410,9 +408,9 @@ export class Client implements AsyncDisposable {
    * `finishWithinMs`, first waits that long for holders to release. A second call can only shorten the wait.
    */
   async close(options?: CloseOptions): Promise<void> {
-    const { finishWithinMs = 0 } = isCallbackArgument(options) ? {} : checkOptions('close', options, CLOSE_OPTIONS);
+    const finishWithinMs = gracePeriodOf(options);
     for (const moved of this.#watches) moved(new ClientClosedError());
-    await this.#session.close(checkInteger('finishWithinMs', finishWithinMs, 0, MAX_FINISH_MS));
+    await this.#session.close(finishWithinMs);
   }
 
   /** Closes the client. */
@@ -498,11 +496,6 @@ function checkUnder(under: NonNullable<TryAcquireOptions['under']>): readonly st
     return [...new Set(ids.map((id) => id.toLowerCase()))].slice(0, MAX_UNDER);
   }
   throw invalid('under', under, 'a lease, the id of one, or a list');
-}
-
-/** Detects an argument that is not options, such as a signal name, for when `close` is used as a callback. */
-function isCallbackArgument(options: unknown): boolean {
-  return typeof options !== 'object' || Object.keys(options ?? {}).length > Object.keys(CLOSE_OPTIONS).length;
 }
 
 /** Wraps a sink so that `settled` runs before any outcome is delivered. */

@@ -11,10 +11,10 @@ export {
   type AcquireOptions,
   type CampaignOptions,
   Client,
-  type CloseOptions,
   type TryAcquireOptions,
   type WatchOptions,
 } from './client.js';
+export type { CloseOptions } from './close-options.js';
 export { type ConnectOptions, connect } from './connect.js';
 export {
   AccessDeniedError,

@@ -2,6 +2,7 @@ import { inspect } from 'node:util';
 import { inCallersContext } from './async-context.js';
 import { withCallerStack } from './caller-stack.js';
 import type { LeaseLostError } from './errors.js';
+import { warnOfEvent, warnOfTtl } from './ignored-argument.js';
 import { Listeners } from './listeners.js';
 import type { Leases } from './session/leases.js';
 import { HeldLease, type LeaseListener, type LeaseState, type ReleaseResult } from './session/request-state.js';
@@ -172,7 +173,9 @@ export class Lease implements AsyncDisposable {
    *
    * @throws LeaseLostError if the lease is lost, UnavailableError if the store did not confirm.
    */
-  extend(): Promise<void> {
+  extend(): Promise<void>;
+  extend(...ignored: unknown[]): Promise<void> {
+    warnOfTtl(ignored);
     const extended = new Promise<void>((done, failed) => this.#leases.extend(this.#lease, { done, failed }));
     return extended.catch((error: unknown) => {
       throw withCallerStack(error, this.name);
@@ -208,7 +211,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /** Adds a listener for changes of `state`. It receives the error if the lease is lost. */
-  on(_event: 'state', listener: (state: LeaseState, error: LeaseLostError | undefined) => void): this {
+  on(event: 'state', listener: (state: LeaseState, error: LeaseLostError | undefined) => void): this {
+    warnOfEvent(event);
     this.#listeners ??= new Listeners();
     this.#listeners.add(listener);
     return this;

@@ -1,10 +1,13 @@
 import { InvalidArgumentError } from './errors.js';
+import { warnIgnored } from './ignored-argument.js';
 import { invalid, show } from './validation.js';
 
 /** The maximum edit distance for a "did you mean" suggestion. */
 const MAX_TYPOS = 3;
 /** Longer keys get no suggestion. */
 const MAX_COMPARED = 64;
+/** Objects that have no keys of their own, and so would pass as empty options. */
+const NOT_OPTIONS = /^(Abort(Signal|Controller)|Map|Promise|Date)$/;
 
 /** The names of all options of a type: leaving one out does not compile. */
 export type OptionKeys<T> = Readonly<Record<keyof T, true>>;
@@ -19,6 +22,8 @@ export function checkOptions<T extends object>(call: string, options: T | undefi
     const example = call === 'connect' ? '{ connectTimeoutMs: 5_000 }' : '{ ttlMs: 30_000 }';
     throw invalid('options', options, `an object such as ${example}`);
   }
+  const kind = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  if (NOT_OPTIONS.test(kind)) warnIgnored(call, `the ${kind} given as its options`, 'pass a plain object');
   for (const key of Object.keys(value)) {
     if (!Object.hasOwn(known, key)) throw unknownOption(call, key, Reflect.get(value, key), Object.keys(known));
   }

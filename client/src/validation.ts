@@ -15,7 +15,7 @@ const MAX_SHOWN = 64;
 const SECRET = /\bhf(l1)?_[\w-]{20,}|-----BEGIN .*/gs;
 
 /** The `fetch` entry point also uses this file, in runtimes that lack the globals and modules of Node.js. */
-const IS_NODE = typeof process === 'object' && typeof process.getBuiltinModule === 'function';
+export const IS_NODE = typeof process === 'object' && typeof process.getBuiltinModule === 'function';
 const byteLength = IS_NODE ? Buffer.byteLength : (text: string): number => new TextEncoder().encode(text).length;
 
 /** Validates a name. `what` replaces the field name in the message if that would be ambiguous. */

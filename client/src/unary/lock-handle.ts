@@ -1,4 +1,5 @@
 import { HoldfastError, LeaseLostError, type LossCause } from '../errors.js';
+import { warnOfTtl } from '../ignored-argument.js';
 import { Deadline } from '../session/deadline.js';
 import type { Timer } from '../session/ports.js';
 import type { SentAt } from '../session/send-times.js';
@@ -108,7 +109,9 @@ export class LockHandle implements AsyncDisposable {
    * @throws LeaseLostError if the lock is lost.
    * @throws UnavailableError if no server confirmed it. The handle keeps the validity that it had.
    */
-  async extend(): Promise<void> {
+  extend(): Promise<void>;
+  async extend(...ignored: unknown[]): Promise<void> {
+    warnOfTtl(ignored);
     const { servers, timeoutMs } = this.#host;
     const leftMs = this.#deadline === undefined ? Infinity : this.remainingMs();
     if (this.#end !== undefined) throw this.#end;

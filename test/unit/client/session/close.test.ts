@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { expect } from 'chai';
 import { readFailure } from '../../../../client/src/transport/failure-details.js';
 import { wireStatus } from '../../../../server/src/rpc/failure-status.js';
@@ -150,6 +151,20 @@ describe('client: close', () => {
       harness.stream.close();
       await Reflect.apply(harness.client.close, harness.client, [handed]);
       expect(harness.client.state).to.equal('closed');
+    });
+  }
+
+  for (const options of [
+    { finishWithinMs: 10_000, closeTimeoutMs: 2_000 },
+    { finishWithinMs: 9_999.5, reason: 'deploy', signal: 'SIGTERM' },
+    { finishWithinMs: Infinity, reason: 'deploy' },
+  ]) {
+    it(`keeps the grace period of ${inspect(options)}`, async () => {
+      const harness = await ClientHarness.connected();
+      const { lease, id } = await harness.hold('r');
+      void harness.client.close(options);
+      await harness.heartbeat(5_000, 30_000, id);
+      expect(lease.state).to.equal('held');
     });
   }
 

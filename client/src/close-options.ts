@@ -1,0 +1,43 @@
+import { warnIgnored } from './ignored-argument.js';
+import { checkOptions, type OptionKeys } from './option-keys.js';
+import { checkInteger, show } from './validation.js';
+
+/** Options of `close`. */
+export interface CloseOptions {
+  /** The grace period in milliseconds during which held leases stay usable and are extended. Default 0. */
+  readonly finishWithinMs?: number | undefined;
+}
+
+const CLOSE_OPTIONS: OptionKeys<CloseOptions> = { finishWithinMs: true };
+const MAX_FINISH_MS = 2 ** 31 - 1;
+/** Keys that were probably meant as a grace period. */
+const DURATION_KEY = /finish|within|grace|drain|timeout|wait|ms$/i;
+const REMEDY = 'it releases all leases at once unless given a number as in { finishWithinMs: 3000 }';
+
+/**
+ * Returns the grace period that the argument of `close` asks for. As a callback, `close` also receives signal names,
+ * exit codes, errors and the objects of frameworks, so only an object with a single key can be refused.
+ *
+ * @internal
+ */
+export function gracePeriodOf(argument: unknown): number {
+  if (typeof argument !== 'object' || argument === null || argument instanceof Error) {
+    const isDuration = typeof argument !== 'object' && /^\d*\.?\d*[1-9]|^Infinity$/.test(String(argument));
+    if (isDuration) warnIgnored('close', `the bare value ${show(argument)}`, REMEDY);
+    return 0;
+  }
+  const keys = Object.keys(argument);
+  const { finishWithinMs: given } = argument as CloseOptions;
+  if (keys.length <= 1) {
+    checkOptions('close', argument, CLOSE_OPTIONS);
+    return given === undefined ? 0 : checkInteger('finishWithinMs', given, 0, MAX_FINISH_MS);
+  }
+  const isUsable = typeof given === 'number' && given >= 0;
+  const ignored = keys.filter((key) =>
+    key === 'finishWithinMs' ? given !== undefined && !isUsable : DURATION_KEY.test(key),
+  );
+  if (ignored.length > 0) {
+    warnIgnored('close', show(ignored.join(', ')), isUsable ? 'its only option is finishWithinMs' : REMEDY);
+  }
+  return isUsable ? Math.min(Math.ceil(given), MAX_FINISH_MS) : 0;
+}
