@@ -66,6 +66,19 @@ describe('JWTs from an external issuer', function () {
     await client.close();
   });
 
+  it('are accepted without aud under --jwt-audience-claim', async () => {
+    const keys = join(directory, 'keys.json');
+    writeFileSync(keys, JSON.stringify(issuer.keySet));
+    const other = await startServer({ args: [...settings(keys), '--jwt-audience-claim', 'client_id'] });
+    try {
+      const token = await tokenFor('shop:invoicer', { aud: undefined, client_id: AUDIENCE });
+      await using client = await connect(other.address, { token });
+      expect(client.state).to.equal('connected');
+    } finally {
+      await other.stop();
+    }
+  });
+
   it('are refused with a reason, which is logged without any part of the token', async () => {
     const token = await tokenFor('shop:invoicer', { aud: 'payments' });
     const error = await connect(server.address, { token }).catch((caught: HoldfastError) => caught);

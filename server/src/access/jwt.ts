@@ -23,6 +23,8 @@ const KEYS_UNAVAILABLE: Refusal = {
 export interface JwtSettings {
   readonly issuer: string;
   readonly audience: string;
+  /** The claim that must contain `audience`. Default `aud`. */
+  readonly audienceClaim?: string;
   /** The claim that names the caller. */
   readonly identityClaim: string;
 }
@@ -39,11 +41,10 @@ export class JwtVerifier {
     private readonly keys: JwtKeySource,
     private readonly clock: Pick<Clock, 'wallMs'>,
   ) {
-    const { issuer, audience, identityClaim } = settings;
+    const { issuer, identityClaim } = settings;
     const requiredClaims = ['exp', identityClaim];
     this.#options = {
       issuer,
-      audience,
       requiredClaims,
       algorithms: ALGORITHMS,
       clockTolerance: CLOCK_SKEW_S + UNARY_GRACE_MS / MS_PER_S,
@@ -85,6 +86,7 @@ export class JwtVerifier {
   async #verify(token: string, keys: JwtKeys): Promise<AuthenticatedCaller> {
     const currentDate = new Date(this.clock.wallMs());
     const { payload, protectedHeader } = await jwtVerify(token, keys.find, { ...this.#options, currentDate });
+    if (!isForAudience(payload, this.settings)) throw new WrongAudienceError();
     const name = payload[this.settings.identityClaim];
     if (typeof name !== 'string' || !isIdentity(name)) throw new InvalidIdentityError();
     const { kid } = protectedHeader;
@@ -109,7 +111,11 @@ export class JwtVerifier {
 
   /** Converts a verification error to a message for the caller. */
   #refusal(error: unknown): string {
-    const { issuer, audience, identityClaim } = this.settings;
+    const { issuer, audience, audienceClaim = 'aud', identityClaim } = this.settings;
+    if (error instanceof WrongAudienceError) {
+      const where = audienceClaim === 'aud' ? '' : ` in the claim ${audienceClaim}, and with no other aud`;
+      return `JWT audience mismatch: get an access token for ${printable(audience)}${where}`;
+    }
     if (error instanceof InvalidIdentityError)
       return `the claim ${identityClaim} of the access token is not a name of ${IDENTITY_FORM}`;
     if (error instanceof errors.JWTExpired) {
@@ -117,8 +123,6 @@ export class JwtVerifier {
     }
     if (error instanceof errors.JWTClaimValidationFailed) {
       switch (error.claim) {
-        case 'aud':
-          return `JWT audience mismatch: get an access token for ${printable(audience)}`;
         case 'iss':
           return `JWT issuer mismatch: get an access token from ${printable(issuer)}`;
         case 'nbf':
@@ -142,6 +146,16 @@ export class JwtVerifier {
 
 class KeysUnavailableError extends Error {}
 class InvalidIdentityError extends Error {}
+class WrongAudienceError extends Error {}
+
+/** Checks the configured claim, and `aud` too if the token has one: RFC 7519 forbids accepting another's token. */
+function isForAudience(payload: JWTPayload, { audience, audienceClaim = 'aud' }: JwtSettings): boolean {
+  const has = (claim: string): boolean => {
+    const value = payload[claim];
+    return (claim === 'scope' && typeof value === 'string' ? value.split(' ') : [value].flat()).includes(audience);
+  };
+  return has(audienceClaim) && (payload.aud === undefined || has('aud'));
+}
 
 function expiryMs({ exp = 0 }: JWTPayload): number {
   return exp * MS_PER_S;

@@ -43,7 +43,7 @@ const onlyWith = (name: OptionName, other: 'tlsCert' | 'tlsClientCa' | 'jwtKeys'
       : { message: `has no effect without ${flagOf(other)}`, bound: `nothing; or add ${flagOf(other)}` },
 });
 
-const neededWithJwtKeys = (name: 'jwtIssuer' | 'jwtAudience' | 'jwtIdentity', bound: string): Check => ({
+const neededWithJwtKeys = (name: OptionName, bound: string): Check => ({
   reportedFor: name,
   needs: [name, 'jwtKeys'],
   test: (values) =>
@@ -73,9 +73,11 @@ export const ACCESS_CHECKS: readonly Check[] = [
   onlyWith('httpHosts', 'httpListen'),
   onlyWith('jwtIssuer', 'jwtKeys'),
   onlyWith('jwtAudience', 'jwtKeys'),
+  onlyWith('jwtAudienceClaim', 'jwtKeys'),
   onlyWith('jwtIdentity', 'jwtKeys'),
   neededWithJwtKeys('jwtIssuer', 'the issuer of the tokens'),
   neededWithJwtKeys('jwtAudience', 'the aud claim for this server, so that tokens for other services are rejected'),
+  neededWithJwtKeys('jwtAudienceClaim', 'the claim that names the audience, such as aud'),
   neededWithJwtKeys('jwtIdentity', 'the claim that names the caller, such as sub'),
   onlyWithIdentities('permissions'),
   onlyWithIdentities('maxSessionsPerIdentity'),

@@ -75,6 +75,7 @@ export const OPTIONS = {
   ),
   jwtIssuer: option(textOrNone(), 'none', 'Required JWT issuer (iss).'),
   jwtAudience: option(textOrNone(), 'none', 'Required JWT audience (aud), identifying this server or its cluster.'),
+  jwtAudienceClaim: option(textOrNone(), 'aud', 'JWT claim that must contain the audience, for tokens without aud.'),
   jwtIdentity: option(textOrNone(), 'sub', 'JWT claim that identifies the caller.'),
   permissions: option(fileOrNone(), 'none', 'File of acquire, inspect and admin permissions. All else is denied.'),
   metricsListen: option(tcpAddressOrOff(), '127.0.0.1:7421', 'Address of the Prometheus endpoint /metrics.'),

@@ -65,6 +65,7 @@ export interface ServerConfig {
           readonly keys: string | URL;
           readonly issuer: string;
           readonly audience: string;
+          readonly audienceClaim: string;
           readonly identityClaim: string;
         }
       | undefined;
@@ -188,7 +189,7 @@ function jwtConfig(values: OptionValues): ServerConfig['access']['jwt'] {
   const { jwtKeys: keys, jwtIssuer: issuer, jwtAudience: audience, jwtIdentity: identityClaim } = values;
   if (keys === undefined || issuer === undefined || audience === undefined || identityClaim === undefined)
     return undefined;
-  return { keys, issuer, audience, identityClaim };
+  return { keys, issuer, audience, audienceClaim: values.jwtAudienceClaim ?? 'aud', identityClaim };
 }
 
 function storeConfig(values: OptionValues): StoreConfig {

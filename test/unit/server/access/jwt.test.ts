@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { base64url, SignJWT } from 'jose';
 import { type Authentication, authenticator } from '../../../../server/src/access/identity.js';
-import { JwtVerifier } from '../../../../server/src/access/jwt.js';
+import { type JwtSettings, JwtVerifier } from '../../../../server/src/access/jwt.js';
 import { FetchedKeys, JwtKeys, readJwtKeys } from '../../../../server/src/access/jwt-keys.js';
 import { makeToken, readTokens } from '../../../../server/src/access/tokens.js';
 import { AuthenticatedStreams } from '../../../../server/src/rpc/connections/authenticated-streams.js';
@@ -21,7 +21,7 @@ describe('JSON Web Tokens', () => {
     keys.current = new JwtKeys(issuer.keySet);
   });
 
-  const checkBy = (settings = SETTINGS) => new JwtVerifier(settings, keys, clock);
+  const checkBy = (settings: JwtSettings = SETTINGS) => new JwtVerifier(settings, keys, clock);
   const answer = async (token: string, check = checkBy()): Promise<string> => {
     const caller = await check.callerOf(token);
     return 'refusal' in caller ? caller.refusal : `is ${caller.identity.name}`;
@@ -39,6 +39,25 @@ describe('JSON Web Tokens', () => {
     }
     const byClient = checkBy({ ...SETTINGS, identityClaim: 'azp' });
     expect(await answer(await sign('user 7', { azp: 'reports' }), byClient)).to.equal('is reports');
+  });
+
+  it('may name their audience in another configured claim', async () => {
+    for (const [audienceClaim, claims, isAccepted] of [
+      ['aud', { aud: ['payments', AUDIENCE] }, true],
+      ['aud', { client_id: AUDIENCE }, false],
+      ['client_id', { client_id: AUDIENCE }, true],
+      ['client_id', { client_id: `${AUDIENCE} 2` }, false],
+      ['client_id', { client_id: AUDIENCE, aud: 'payments' }, false],
+      ['client_id', { aud: AUDIENCE }, false],
+      ['client_id', {}, false],
+      ['scope', { scope: `openid ${AUDIENCE}` }, true],
+      ['scope', { scope: `openid ${AUDIENCE}-test` }, false],
+    ] as const) {
+      const token = await sign('invoicer', { aud: undefined, ...claims });
+      expect(await answer(token, checkBy({ ...SETTINGS, audienceClaim })), JSON.stringify(claims)).to.match(
+        isAccepted ? /^is invoicer$/ : /^JWT audience mismatch/,
+      );
+    }
   });
 
   it('are rejected with the cause and remedy', async () => {
