@@ -192,9 +192,14 @@ describe('Unary locks', () => {
     expect(await refused({ names: [], shared_names: ['b', 'b'] })).to.match(/^shared_names\[1\] repeats "b"/);
     expect(await refused({ names: [], permit: { name: '', of: 1 } })).to.match(/^permit\.name is empty/);
     expect(await refused({ names: [], permit: { name: 'a' } })).to.equal('permit.of is 0; allowed: 1 to 1000');
-    expect(await refused({ ttl_ms: 5 })).to.equal('ttl_ms is 5; allowed: 1000 to 60000');
+    expect(await refused({ ttl_ms: 5 })).to.equal(
+      "ttl_ms is 5; allowed: 1000 to 60000, set by the server's --min-ttl and --max-ttl",
+    );
+    expect(await refused({ names: ['a'.repeat(257)] })).to.match(/257 bytes long.*--max-name-bytes$/);
     expect(await refused({ max_hold_ms: 5 })).to.match(/^max_hold_ms is 5; allowed: 1000 to/);
-    expect(await refused({ hold_least_ms: 60_001 })).to.equal('hold_least_ms is 60001; allowed: 0 to 60000');
+    expect(await refused({ hold_least_ms: 60_001 })).to.equal(
+      "hold_least_ms is 60001; allowed: 0 to 60000, set by the server's --max-ttl",
+    );
     expect(await refused({ names: [], shared_names: ['b'], hold_least_ms: 1 })).to.match(/^hold_least_ms /);
     expect(await refused({ namespace: '\n' })).to.match(/^namespace contains a control character/);
     for (const weak of ['', 'job', '1'.repeat(64), 'nightly-backup', '2026-12-21T08:00:00Z']) {

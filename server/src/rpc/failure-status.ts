@@ -8,6 +8,11 @@ export const ERROR_DOMAIN = 'holdfast';
 const ERROR_INFO_TYPE = 'type.googleapis.com/google.rpc.ErrorInfo';
 const RETRY_INFO_TYPE = 'type.googleapis.com/google.rpc.RetryInfo';
 const DETAILS_KEY = 'grpc-status-details-bin';
+/** A status travels in headers, for which nginx has a buffer of 4 KiB by default. */
+const MAX_HEADER_BYTES = 3_500;
+/** The percent-encoded sizes of the parts of a status that was too large. */
+const MAX_MESSAGE_BYTES = 1_000;
+const MAX_METADATA_BYTES = 200;
 
 /** Maps failure reasons to the protocol's enum. The compiler and a test check that both sides are complete. */
 export const WIRE_REASONS: Readonly<Record<FailureReason, ErrorReason>> = {
@@ -52,7 +57,9 @@ export function wireStatus(failure: Failure): Status {
 
 /** Encodes a failure as a call's final status, with details in `grpc-status-details-bin`. */
 export function grpcStatus(failure: Failure): StatusObject {
-  const wire = wireStatus(failure);
+  const whole = wireStatus(failure);
+  const headerBytes = encodeURI(whole.message).length + (Status.encode(whole).finish().length * 4) / 3;
+  const wire = headerBytes <= MAX_HEADER_BYTES ? whole : wireStatus(shortened(failure));
   const metadata = new Metadata();
   metadata.set(DETAILS_KEY, Buffer.from(Status.encode(wire).finish()));
   return { code: wire.code, details: wire.message, metadata };
@@ -66,6 +73,30 @@ export function errorMetadata(failure: Failure): Record<string, string> {
   if (failure.limit !== undefined) metadata['limit'] = failure.limit;
   if (failure.cycle !== undefined) metadata['cycle'] = failure.cycle;
   return metadata;
+}
+
+/** Shortens the texts of a failure, and drops its cycle, which would no longer parse. */
+function shortened({ cycle: _, ...failure }: Failure): Failure {
+  const short = { ...failure, message: withoutMiddle(failure.message, MAX_MESSAGE_BYTES) };
+  for (const key of ['field', 'value', 'limit'] as const) {
+    if (short[key] !== undefined) short[key] = withoutMiddle(short[key], MAX_METADATA_BYTES);
+  }
+  return short;
+}
+
+/** Keeps both ends of a text: a message starts with its searchable phrase and ends with the remedy. */
+function withoutMiddle(text: string, maxBytes: number): string {
+  const characters = [...wellFormed(text)];
+  if (encodeURI(characters.join('')).length <= maxBytes) return text;
+  const half = (from: readonly string[]): string[] => {
+    let leftBytes = (maxBytes - '...'.length) / 2;
+    const end = from.findIndex((character) => {
+      leftBytes -= encodeURI(character).length;
+      return leftBytes < 0;
+    });
+    return from.slice(0, end);
+  };
+  return [...half(characters), '...', ...half(characters.toReversed()).reverse()].join('');
 }
 
 function wireDuration(durationMs: number): { readonly seconds: bigint; readonly nanos: number } {

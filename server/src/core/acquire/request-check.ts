@@ -13,6 +13,9 @@ export const MAX_LABEL_BYTES = 256;
 /** The size limit of a holder's value. Together with the longest names, it fits into one peer message. */
 export const MAX_VALUE_BYTES = 1_024;
 
+const TTL_FLAGS = '--min-ttl and --max-ttl';
+/** Other names and values have fixed limits. */
+const RESOURCE_NAME_FIELD = /(^|\.)name(_prefix)?$/;
 const CONTROL = /\p{Cc}/u;
 
 /** Validates the name in `field`. Like every check here, returns the failure, or `undefined` if the input is valid. */
@@ -20,7 +23,8 @@ export function checkName(field: string, name: string, maxBytes: number): Failur
   if (name.length === 0) return invalid(field, name, `1 to ${maxBytes} bytes`, 'is empty');
   const bytes = name.length > maxBytes ? Number.POSITIVE_INFINITY : Buffer.byteLength(name);
   if (bytes > maxBytes) {
-    return invalid(field, name, `1 to ${maxBytes} bytes`, `is ${Buffer.byteLength(name)} bytes long`);
+    const flag = RESOURCE_NAME_FIELD.test(field) ? '--max-name-bytes' : undefined;
+    return invalid(field, name, `1 to ${maxBytes} bytes`, `is ${Buffer.byteLength(name)} bytes long`, flag);
   }
   if (CONTROL.test(name)) return invalid(field, name, 'no control characters', 'contains a control character');
   return undefined;
@@ -33,10 +37,16 @@ export type BoundedFields = Pick<AcquireRequest, 'names' | 'ttlMs' | 'waitMs' | 
 export function checkAcquire(request: BoundedFields, limits: Limits): Failure | undefined {
   return (
     checkNames(request.names, limits) ??
-    checkMs('acquire.ttl_ms', request.ttlMs ?? limits.defaultTtlMs, limits.minTtlMs, limits.maxTtlMs) ??
+    checkMs('acquire.ttl_ms', request.ttlMs ?? limits.defaultTtlMs, limits.minTtlMs, limits.maxTtlMs, TTL_FLAGS) ??
     checkMs('acquire.wait_ms', request.waitMs, 0, MAX_WAIT_MS) ??
-    checkMs('acquire.hold_least_ms', request.holdLeastMs ?? 0, 0, limits.maxTtlMs) ??
-    checkMs('acquire.max_hold_ms', request.maxHoldMs ?? limits.minTtlMs, limits.minTtlMs, Number.MAX_SAFE_INTEGER) ??
+    checkMs('acquire.hold_least_ms', request.holdLeastMs ?? 0, 0, limits.maxTtlMs, '--max-ttl') ??
+    checkMs(
+      'acquire.max_hold_ms',
+      request.maxHoldMs ?? limits.minTtlMs,
+      limits.minTtlMs,
+      Number.MAX_SAFE_INTEGER,
+      '--min-ttl',
+    ) ??
     (request.value === undefined ? undefined : checkName('acquire.value', request.value, MAX_VALUE_BYTES))
   );
 }
@@ -129,13 +139,14 @@ export function checkNamespace(namespace: string, onlyNamespace: string | undefi
   return { reason: 'FIELD_INVALID', message, field, value, limit };
 }
 
-function checkMs(field: string, value: number, min: number, max: number): Failure | undefined {
+function checkMs(field: string, value: number, min: number, max: number, flags?: string): Failure | undefined {
   if (value >= min && value <= max) return undefined;
-  return invalid(field, String(value), `${min} to ${max}`, `is ${value}`);
+  return invalid(field, String(value), `${min} to ${max}`, `is ${value}`, flags);
 }
 
-function invalid(field: string, value: string, limit: string, what: string): Failure {
-  const message = `${field} ${what}; allowed: ${limit}`;
+function invalid(field: string, value: string, limit: string, what: string, flags?: string): Failure {
+  const source = flags === undefined ? '' : `, set by the server's ${flags}`;
+  const message = `${field} ${what}; allowed: ${limit}${source}`;
   return { reason: 'FIELD_INVALID', message, field, value: printable(value), limit };
 }
 

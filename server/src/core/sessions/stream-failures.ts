@@ -9,9 +9,19 @@ export function draining(): Failure {
   };
 }
 
+/** The flag that raises each limit that is not fixed. */
+const LIMIT_FLAGS: Readonly<Record<string, string>> = {
+  sessions: '--max-sessions',
+  'requests of the session': '--max-requests-per-session',
+  'pushes without a Heartbeat': '--max-requests-per-session',
+  'resume.entries': '--max-requests-per-session',
+  'waiters for the resource': '--max-waiters-per-resource',
+};
+
 /** The retryable failure of a request that would exceed a limit. */
 export function tooMany(what: string, value: number, limit: number): Failure {
-  const message = `too many ${what}: ${value} exceeds the limit of ${limit}`;
+  const source = LIMIT_FLAGS[what] === undefined ? 'which is fixed' : `set by the server's ${LIMIT_FLAGS[what]}`;
+  const message = `too many ${what}: ${value} exceeds the limit of ${limit}, ${source}`;
   return {
     reason: 'LIMIT_REACHED',
     message,

@@ -39,7 +39,7 @@ export function decodeMessage(message: Uint8Array, maxFrames: number, caller = A
   if (wires === undefined) {
     return refused({
       reason: 'TOO_MANY_FRAMES',
-      message: `too many frames: a message has more than ${maxFrames}; split it`,
+      message: `too many frames: a message has more than ${maxFrames}; split it, or raise --max-frames-per-message`,
       field: 'frames',
       value: `more than ${maxFrames}`,
       limit: `at most ${maxFrames}`,

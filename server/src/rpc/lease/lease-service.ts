@@ -107,7 +107,7 @@ function finish(call: RawCall, failure: Failure | undefined): void {
 function tooManyStreams(maxStreams: number): Failure {
   return {
     reason: 'LIMIT_REACHED',
-    message: `too many open streams: the server is at its limit of ${maxStreams}; use another server or retry later`,
+    message: `too many open streams: the server is at its fixed limit of ${maxStreams}; use another server or retry later`,
     field: 'streams',
     value: `more than ${maxStreams}`,
     limit: `at most ${maxStreams}`,

@@ -51,7 +51,7 @@ const J1: ProcessScenario = {
       {
         file: 'server/src/core/acquire/request-check.ts',
         original:
-          "checkMs('acquire.ttl_ms', request.ttlMs ?? limits.defaultTtlMs, limits.minTtlMs, limits.maxTtlMs) ??",
+          "checkMs('acquire.ttl_ms', request.ttlMs ?? limits.defaultTtlMs, limits.minTtlMs, limits.maxTtlMs, TTL_FLAGS) ??",
         replacement: '',
       },
     ],

@@ -26,6 +26,19 @@ describe('Failures as statuses', () => {
     expect(retry.retryDelay).to.deep.equal({ seconds: 1n, nanos: 251_000_000 });
   });
 
+  it('fit into 4 KiB of headers, whatever their texts, and keep both ends of the message', () => {
+    for (const character of ['a', ' ', '倉', '😀', '\ud800']) {
+      for (const count of [10, 100, 300, 1_000, 10_000]) {
+        const text = character.repeat(count);
+        const parts = { field: text, value: text, limit: text, cycle: text, retryAfterMs: 1 };
+        const { details, metadata } = grpcStatus({ reason: 'HELD', message: `held: ${text}; wait`, ...parts });
+        const [encoded = ''] = metadata.get('grpc-status-details-bin');
+        expect(encodeURI(details).length + encoded.toString('base64').length).to.be.below(3_600);
+        expect(details).to.match(/^held: .*; wait$/);
+      }
+    }
+  });
+
   it('always have a message that can be percent-encoded', () => {
     const { details } = grpcStatus({ reason: 'FIELD_INVALID', message: 'half a pair: \ud800' });
     expect(() => encodeURI(details)).not.to.throw();
