@@ -78,7 +78,7 @@ test-sdks: tools $(INSTALLED) ## check the Python and Go SDKs and run them again
 	@scripts/build
 	@scripts/test-sdks
 
-test-install: $(INSTALLED) ## install the tarballs and the last commit with npm, pnpm and Yarn, outside the checkout
+test-install: $(INSTALLED) ## install the tarballs and the last commit with npm, pnpm and Yarn, and build a Next.js application
 	@cd test && exec ../$(BIN)/mocha 'install/*.test.ts'
 
 coverage: $(INSTALLED) ## measure the line coverage of the unit, wire and contract tests, or of TESTS=; see build/coverage

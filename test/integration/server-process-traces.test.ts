@@ -2,7 +2,11 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
+import { promisify } from 'node:util';
+import { Server as GrpcServer, type handleUnaryCall, ServerCredentials } from '@grpc/grpc-js';
+import { connect } from '@holdfast/client';
 import { expect } from 'chai';
+import { eventually } from '../support/deadline.js';
 import { startServer } from '../support/server-process.js';
 import { acquire, WireClient } from '../wire/support/wire-client.js';
 
@@ -72,6 +76,42 @@ describe('traces of holdfast-server', function () {
     const end = await server.stop();
     return [end, ...server.logs.filter(({ event }) => event === 'traces_lost').map(({ cause }) => cause)];
   }
+
+  it('reach a gRPC collector, whose refusals are logged once while the server runs', async () => {
+    const grpc = new GrpcServer();
+    const exports: string[] = [];
+    const asBytes = (bytes: Buffer): Buffer => bytes;
+    const path = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
+    const refuse: handleUnaryCall<Buffer, Buffer> = ({ request }, done) => {
+      exports.push(String(request));
+      done({ code: 7, details: 'wrong API key' });
+    };
+    grpc.register(path, refuse, asBytes, asBytes, 'unary');
+    const port = await promisify(grpc.bindAsync.bind(grpc))('127.0.0.1:0', ServerCredentials.createInsecure());
+    const server = await startServer({
+      env: {
+        OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${port}`,
+        OTEL_EXPORTER_OTLP_TRACES_PROTOCOL: 'thrift',
+        OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc',
+        OTEL_BSP_SCHEDULE_DELAY: '10',
+      },
+    });
+    const logged = (name: string) => server.logs.filter(({ event }) => event === name);
+    try {
+      await using client = await connect(server.address);
+      for (const name of ['orders/1', 'orders/2']) {
+        await client.acquire(name);
+        await eventually(20_000, 'an export', () => exports.find((bytes) => bytes.includes(name)));
+      }
+      const { cause } = await eventually(20_000, 'the warning', () => logged('traces_lost')[0]);
+      expect(cause).to.include('wrong API key');
+    } finally {
+      await server.stop();
+      grpc.forceShutdown();
+    }
+    expect(logged('traces_lost')).to.have.lengthOf(1);
+    expect(logged('trace_setting_ignored')[0]).to.include({ variable: 'OTEL_EXPORTER_OTLP_TRACES_PROTOCOL' });
+  });
 
   it('do not block a clean shutdown when export fails, which is logged once', async () => {
     const refused: string[] = [];

@@ -59,6 +59,7 @@ export const LOG_EVENTS = {
   ),
   start_refused: event('fatal', 'cannot start', 'reason'),
   draining: event('info', 'draining; another signal stops at once', 'signal', 'streams', 'timeoutMs'),
+  trace_setting_ignored: event('warn', 'unsupported tracing setting ignored', 'variable', 'value', 'supported'),
   traces_lost: event('warn', 'trace export failed: some spans did not reach the collector', 'cause'),
   stopped: event('info', 'stopped'),
   stopped_at_once: event('warn', 'second signal: stopping at once', 'signal'),

@@ -17,7 +17,7 @@ export interface ServerTelemetry {
   readings(): readonly Reading[];
   /** Exports buffered spans and stops monitoring. */
   close(): Promise<void>;
-  /** Logs a warning if spans were lost. */
+  /** Logs a warning if exports are still unanswered. */
   reportLosses(): void;
 }
 
@@ -39,7 +39,7 @@ export async function startTelemetry(
   environment: NodeJS.ProcessEnv,
 ): Promise<ServerTelemetry> {
   const metrics = new CoreMetrics();
-  const tracing = await tracingFor(server, environment);
+  const tracing = await tracingFor(server, logger, environment);
   const eventLoop = new EventLoopMonitor((stalledMs) => {
     logger.log('event_loop_stalled', { stalledMs: Math.round(stalledMs) });
   });
@@ -59,21 +59,20 @@ export async function startTelemetry(
       eventLoop.stop();
       await tracing?.close();
     },
-    reportLosses: () => {
-      const cause = tracing?.problem();
-      if (cause !== undefined) logger.log('traces_lost', { cause });
-    },
+    reportLosses: () => tracing?.abandonExports(),
   };
 }
 
 async function tracingFor(
   { serverId }: ServerDescription,
+  logger: Logger,
   environment: NodeJS.ProcessEnv,
 ): Promise<Tracing | undefined> {
   const isOff = environment['OTEL_SDK_DISABLED']?.trim().toLowerCase() === 'true';
   // An empty variable counts as unset.
   const hasCollector = TRACE_ENDPOINTS.some((name) => (environment[name] ?? '').trim() !== '');
-  if (isOff || !hasCollector || environment['OTEL_TRACES_EXPORTER']?.trim() === 'none') return undefined;
+  if (isOff || !hasCollector || environment['OTEL_TRACES_EXPORTER']?.trim().toLowerCase() === 'none') return undefined;
   const { otlpExporter, startTracing } = await import('./tracing.js');
-  return startTracing(serverId, await otlpExporter(environment), environment);
+  const exporter = await otlpExporter(environment, (setting) => logger.log('trace_setting_ignored', setting));
+  return startTracing(serverId, exporter, environment, (cause) => logger.log('traces_lost', { cause }));
 }

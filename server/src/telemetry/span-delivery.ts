@@ -4,16 +4,22 @@ type ExportDone = Parameters<SpanExporter['export']>[1];
 
 /** The SDK's code for a success. */
 const EXPORTED = 0;
+/** A busy server exports many times a second, so losses are reported at most this often. */
+const REPORT_INTERVAL_MS = 60_000;
 
 /**
- * Wraps a span exporter and records its failures. Always reports success to the SDK, which would turn a failure into a
+ * Wraps a span exporter and reports its failures. Always reports success to the SDK, which would turn a failure into a
  * rejection that could stop the server.
  */
 export class SpanDelivery implements SpanExporter {
   #unanswered = 0;
-  #failure: string | undefined;
+  #reportedAtMs = -Infinity;
 
-  constructor(private readonly exporter: SpanExporter) {}
+  constructor(
+    private readonly exporter: SpanExporter,
+    private readonly onLoss: (cause: string) => void,
+    private readonly nowMs: () => number,
+  ) {}
 
   export(spans: ReadableSpan[], done: ExportDone): void {
     let isAnswered = false;
@@ -21,7 +27,7 @@ export class SpanDelivery implements SpanExporter {
       if (isAnswered) return;
       isAnswered = true;
       this.#unanswered -= 1;
-      if (failure !== undefined) this.#failure = textOf(failure);
+      if (failure !== undefined) this.#report(failure);
       done({ code: EXPORTED });
     };
     this.#unanswered += 1;
@@ -38,16 +44,18 @@ export class SpanDelivery implements SpanExporter {
     try {
       await this.exporter.shutdown();
     } catch (error) {
-      this.#failure = textOf(error);
+      this.#report(error);
     }
   }
 
-  /** Returns why spans were not delivered, or `undefined` if all were. */
-  problem(): string | undefined {
-    return this.#failure ?? (this.#unanswered > 0 ? 'the collector has not answered' : undefined);
+  /** Reports the exports that are still unanswered as lost. */
+  abandon(): void {
+    if (this.#unanswered > 0) this.#report('the collector has not answered');
   }
-}
 
-function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  #report(error: unknown): void {
+    if (this.nowMs() - this.#reportedAtMs < REPORT_INTERVAL_MS) return;
+    this.#reportedAtMs = this.nowMs();
+    this.onLoss(error instanceof Error ? error.message : String(error));
+  }
 }

@@ -19,17 +19,31 @@ export interface Tracing {
   startNodeSpan(node: string, hash: string): ((vote: string) => void) | undefined;
   /** Exports the buffered spans and stops. Never rejects. */
   close(): Promise<void>;
-  /** Returns why spans did not reach the collector, or `undefined` if all did. */
-  problem(): string | undefined;
+  /** Reports the exports that the collector has not answered as lost. */
+  abandonExports(): void;
 }
 
-/** Creates the OTLP/HTTP exporter: JSON, unless the environment asks for `http/protobuf`. */
-export async function otlpExporter(environment: NodeJS.ProcessEnv): Promise<SpanExporter> {
-  const protocol =
-    environment['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL']?.trim() || environment['OTEL_EXPORTER_OTLP_PROTOCOL']?.trim();
-  const { OTLPTraceExporter } = await (protocol === 'http/protobuf'
-    ? import('@opentelemetry/exporter-trace-otlp-proto')
-    : import('@opentelemetry/exporter-trace-otlp-http'));
+const EXPORTERS = {
+  grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
+  'http/protobuf': () => import('@opentelemetry/exporter-trace-otlp-proto'),
+  'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
+};
+const PROTOCOL_VARIABLES = ['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL', 'OTEL_EXPORTER_OTLP_PROTOCOL'];
+
+/** Creates the OTLP exporter that the environment asks for. Like other SDKs, reports and ignores unknown values. */
+export async function otlpExporter(
+  environment: NodeJS.ProcessEnv,
+  onIgnored: (setting: { readonly variable: string; readonly value: string; readonly supported: string }) => void,
+): Promise<SpanExporter> {
+  const choice = (variable: string, supported: readonly string[]): string | undefined => {
+    const value = environment[variable]?.trim().toLowerCase() ?? '';
+    if (supported.includes(value)) return value;
+    if (value !== '') onIgnored({ variable, value, supported: supported.join(', ') });
+    return undefined;
+  };
+  choice('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
+  const [specific, general] = PROTOCOL_VARIABLES.map((variable) => choice(variable, Object.keys(EXPORTERS)));
+  const { OTLPTraceExporter } = await EXPORTERS[(specific ?? general ?? 'http/json') as keyof typeof EXPORTERS]();
   return new OTLPTraceExporter();
 }
 
@@ -41,8 +55,9 @@ export function startTracing(
   serverId: string,
   exporter: SpanExporter,
   environment: NodeJS.ProcessEnv = process.env,
+  onLoss: (cause: string) => void = () => undefined,
 ): Tracing {
-  const delivery = new SpanDelivery(exporter);
+  const delivery = new SpanDelivery(exporter, onLoss, () => performance.now());
   const defaults = resourceFromAttributes({ 'service.name': 'holdfast-server', 'service.instance.id': serverId });
   const provider = new NodeTracerProvider({
     resource: defaults.merge(detectResources({ detectors: [envDetector] })),
@@ -89,7 +104,7 @@ export function startTracing(
       return (vote) => span.setAttributes({ 'holdfast.node': node, 'holdfast.vote': vote }).end();
     },
     close: () => provider.shutdown(),
-    problem: () => delivery.problem(),
+    abandonExports: () => delivery.abandon(),
   };
 }
 
