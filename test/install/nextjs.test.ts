@@ -19,19 +19,19 @@ import { LockClient } from '@holdfast/client/fetch';
 const locks = new LockClient(process.env.HOLDFAST_URL);
 const extend = (handle) => locks.restore(handle).extend().then(() => 'held', (error) => error.code);`;
 const EXTEND_ROUTE = `${LOCKS}
-export const GET = async (request) => new Response(await extend(request.nextUrl.searchParams.get('handle')));`;
+export const GET = async (_, { params }) => new Response(await extend(params.handle));`;
 
-/** The places where Next.js applies different caching rules. */
+/** The places where Next.js applies different caching rules. None reads its request, which would turn caching off. */
 const APPLICATION = {
   'app/layout.js': 'export default ({ children }) => <html><body>{children}</body></html>;',
-  'app/page/page.js': `${LOCKS}
-    export default async ({ searchParams }) => <p>{await extend(searchParams.handle)}</p>;`,
-  'app/route/route.js': EXTEND_ROUTE,
-  'app/edge/route.js': `${EXTEND_ROUTE} export const runtime = 'edge';`,
-  'app/forced/route.js': `${EXTEND_ROUTE} export const fetchCache = 'force-cache';`,
-  'app/plain/route.js': `
-    export async function GET(request) {
-      const body = JSON.stringify({ name: request.nextUrl.searchParams.get('name') });
+  'app/page/[handle]/page.js': `${LOCKS}
+    export default async ({ params }) => <p>{await extend(params.handle)}</p>;`,
+  'app/route/[handle]/route.js': EXTEND_ROUTE,
+  'app/edge/[handle]/route.js': `${EXTEND_ROUTE} export const runtime = 'edge';`,
+  'app/forced/[handle]/route.js': `${EXTEND_ROUTE} export const fetchCache = 'force-cache';`,
+  'app/plain/[name]/route.js': `
+    export async function GET(_, { params }) {
+      const body = JSON.stringify({ name: params.name });
       const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body };
       const response = await fetch(process.env.HOLDFAST_URL + '/holdfast.v1.LockService/GetHolders', init);
       return new Response(await response.text());
@@ -78,9 +78,9 @@ describe('lock handles in a production build of Next.js 14', function () {
 
   it('run where a plain POST is answered from the cache', async () => {
     const lock = await new LockClient(server.httpUrl).acquire('plain');
-    const held = await get('/plain?name=plain');
+    const held = await get('/plain/plain');
     await lock.release();
-    expect(await get('/plain?name=plain'))
+    expect(await get('/plain/plain'))
       .to.equal(held)
       .and.include(lock.id);
   });
@@ -89,10 +89,10 @@ describe('lock handles in a production build of Next.js 14', function () {
     it(`learn that another client has the lock, in /${place}`, async () => {
       const locks = new LockClient(server.httpUrl);
       const handle = (await locks.acquire(place, { ttlMs: 60_000 })).handOff();
-      expect(await get(`/${place}?handle=${handle}`)).to.match(/(^|<p>)held/);
+      expect(await get(`/${place}/${handle}`)).to.match(/(^|<p>)held/);
       await locks.restore(handle).release();
       await using _second = await locks.acquire(place);
-      expect(await get(`/${place}?handle=${handle}`)).to.match(/(^|<p>)LEASE_LOST/);
+      expect(await get(`/${place}/${handle}`)).to.match(/(^|<p>)LEASE_LOST/);
     });
   }
 
