@@ -60,29 +60,28 @@ export class Resumption {
 
   #entry(claim: Claim, nowMs: number): ResumeEntry {
     const { id, secrets, spec, stage } = claim;
-    const entry = { requestId: BigInt(id), leaseId: '', tokens: [] };
+    // Object spreads would dominate the cost of resuming many leases.
+    const requestId = BigInt(id);
     switch (stage.kind) {
       case 'open':
-        return { ...entry, claim: OPEN, acquire: this.acquisitions.request(stage.acquisition, secrets) };
+        return {
+          requestId,
+          claim: OPEN,
+          acquire: this.acquisitions.request(stage.acquisition, secrets),
+          leaseId: '',
+          tokens: [],
+        };
       case 'held': {
         const { leaseId, tokens, ttlMs } = stage.lease;
         const acquire = acquireMessage(spec, ttlMs, 0, secrets, claim.slot);
-        return {
-          ...entry,
-          claim: HELD,
-          acquire,
-          leaseId,
-          tokens: [...tokens],
-          ...heldFor(nowMs, stage.lease.sinceMs),
-        };
+        const heldMs = heldFor(nowMs, stage.lease.sinceMs);
+        return { requestId, claim: HELD, acquire, leaseId, tokens: [...tokens], heldMs };
       }
-      case 'givenUp':
-        return {
-          ...entry,
-          claim: GIVEN_UP,
-          acquire: acquireMessage(spec, spec.ttlMs, 0, secrets, claim.slot),
-          ...heldFor(nowMs, stage.heldSinceMs),
-        };
+      case 'givenUp': {
+        const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, claim.slot);
+        const heldMs = heldFor(nowMs, stage.heldSinceMs);
+        return { requestId, claim: GIVEN_UP, acquire, leaseId: '', tokens: [], heldMs };
+      }
     }
   }
 
@@ -123,6 +122,6 @@ export class Resumption {
 }
 
 /** Reports the hold time so far, which servers need for listings and their maximum hold time. */
-function heldFor(nowMs: number, sinceMs: number | undefined): Pick<ResumeEntry, 'heldMs'> {
-  return sinceMs === undefined ? {} : { heldMs: BigInt(Math.ceil(nowMs - sinceMs)) };
+function heldFor(nowMs: number, sinceMs: number | undefined): bigint | undefined {
+  return sinceMs === undefined ? undefined : BigInt(Math.ceil(nowMs - sinceMs));
 }

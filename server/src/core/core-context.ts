@@ -24,6 +24,8 @@ export class CoreContext {
   draining = false;
   /** The number of leases held for longer than `longHeldMs`. */
   longHeld = 0;
+  /** When a store call last succeeded. */
+  storeAnsweredAtMs = Number.NEGATIVE_INFINITY;
   #storeAvailable = true;
 
   constructor(
@@ -115,6 +117,7 @@ export class CoreContext {
   /** Records whether the store is available, and emits an event when that changes. */
   recordStoreStatus(problem: string | undefined): void {
     if (problem === undefined) {
+      this.storeAnsweredAtMs = this.nowMs();
       if (!this.#storeAvailable) this.telemetry.event({ kind: 'store_available' });
       this.#storeAvailable = true;
       return;

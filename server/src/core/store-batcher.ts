@@ -157,10 +157,11 @@ export class StoreBatcher {
     this.#ports.clock.atTurnEnd(() => this.#flush());
   }
 
-  /** Sends releases before acquisitions, and acquisitions before extensions. */
+  /** Sends releases and extensions first, so that resumes and new requests cannot cost a holder its lease. */
   #flush(): void {
     this.#scheduled = false;
     this.#release.flush();
+    this.#extend.flush();
     this.#handOff.flush();
     this.#adopt.flush();
     this.#acquire.flush();
@@ -179,6 +180,5 @@ export class StoreBatcher {
       this.#introductions = [];
       this.#ports.store.introduce(introductions);
     }
-    this.#extend.flush();
   }
 }

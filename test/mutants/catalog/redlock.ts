@@ -251,7 +251,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       {
         file: 'server/src/store/redlock/coordinator/clocks/clock-monitor.ts',
         original: lines('    const before = this.#ownSinceMs;', ''),
-        replacement: lines('    const before = this.#ownSinceMs;', '    if (why !== undefined) return;', ''),
+        replacement: lines('    const before = this.#ownSinceMs;', '    if (before === undefined) return;', ''),
       },
     ],
   },

@@ -131,8 +131,7 @@ export class Extensions {
 
   #extendDue(request: LeaseRequest, trigger: Trigger, round: Round): void {
     round.pending += 1;
-    this.#extend(request, trigger.anchor, (answer, durationMs) => {
-      if (answer !== 'unknown') trigger.attachment.renewalDueSinceMs = undefined;
+    this.#extend(request, trigger.anchor, (_, durationMs) => {
       round.pending -= 1;
       if (durationMs !== undefined) {
         round.renewed += 1;

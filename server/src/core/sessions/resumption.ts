@@ -72,7 +72,6 @@ export class Resumption {
       this.#adopt(request, (answer, calledAtMs) => {
         if (answer.kind === 'lost' && !request.hasEnded) this.#leaseEnds.onDisplaced(request);
         if (answer.kind !== 'adopted' || session.attachment !== attachment) return;
-        attachment.renewalDueSinceMs = undefined;
         const timing = anchoredValidity(this.#ctx.settings, anchor, calledAtMs, request.durationFrom(calledAtMs));
         request.raiseDeadlines(timing.deadlines);
         const groups = [{ durationMs: timing.validity.durationMs, requestIds: [request.id] }];

@@ -4,13 +4,16 @@ import type { StoreNodes } from '../ports.js';
 
 /**
  * Runs at each heartbeat, and advises the client to try another server if this one cannot reach the store. A hung
- * connection shows first as a renewal that is still unconfirmed at the next heartbeat.
+ * connection shows first as a renewal that is still unconfirmed at the next heartbeat. A store that has answered any
+ * session meanwhile is only busy, and moving would add the load of resuming every lease.
  */
 export function reportStoreOutage(ctx: CoreContext, attachment: Attachment, needsRenewal: boolean): void {
   const { capabilities, nodes } = ctx.ports.store;
   if (!capabilities.severalServers) return;
   const nowMs = ctx.nowMs();
-  attachment.renewalDueSinceMs = needsRenewal ? (attachment.renewalDueSinceMs ?? nowMs) : undefined;
+  const dueSinceMs = attachment.renewalDueSinceMs ?? nowMs;
+  if (needsRenewal) attachment.renewalDueSinceMs = ctx.storeAnsweredAtMs >= dueSinceMs ? nowMs : dueSinceMs;
+  else attachment.renewalDueSinceMs = undefined;
   const isOverdue = nowMs - (attachment.renewalDueSinceMs ?? nowMs) > attachment.sentIntervalMs / 2;
   // Leases that cannot move, such as advisory locks, are better off waiting for a slow store.
   if ((isOverdue && capabilities.resumeAfterRestart) || isUnreachable(nodes)) {

@@ -116,7 +116,7 @@ function logNodeEvent(logger: Pick<Logger, 'log'>, event: MembershipEvent): void
       logger.log(event.kind, { node: event.node, byMs: Math.round(event.byMs) });
       break;
     case 'self_suspected':
-      logger.log(event.kind, { why: event.why });
+      logger.log(event.kind, { why: 'shift' });
       break;
     case 'self_trusted':
       logger.log(event.kind, {});

@@ -92,8 +92,8 @@ const C4: ProcessScenario = {
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/calls/round.ts',
-        original: 'deadline = clock.after(deadlineMs, () => {',
-        replacement: 'deadline = clock.after(1_000 * deadlineMs, () => {',
+        original: 'deadline = replyTimeout(clock, deadlineMs, () => {',
+        replacement: 'deadline = replyTimeout(clock, 1_000 * deadlineMs, () => {',
       },
       ...guard('window-script'),
       ...guard('deadline-from-call'),

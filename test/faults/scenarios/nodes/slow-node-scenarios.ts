@@ -138,8 +138,8 @@ const NO_NODE_DEADLINE: Control = {
     },
     {
       file: 'server/src/store/redlock/coordinator/calls/dispatcher.ts',
-      original: 'deadlineMs = Math.min(deadlineMs, ttlMs / 10);',
-      replacement: 'deadlineMs = Math.max(deadlineMs, ttlMs / 10);',
+      original: 'Math.min(this.nodeDeadlineMs, patienceMs);',
+      replacement: 'Math.max(this.nodeDeadlineMs, patienceMs);',
     },
   ],
   breaks: /^I5: answered only after/,

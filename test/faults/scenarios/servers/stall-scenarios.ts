@@ -10,11 +10,11 @@ import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, SMALL, sleepUntil, underLoad } from '../steps.js';
 
 const STALLS = 20;
-/** Longer than the server's stall threshold, and shorter than any deadline. */
+/** Longer than the clock shift that counts as a fault. */
 const STALL_US = 150_000;
 
-/** Log events that blame a node for a clock shift. */
-const BLAMES = new Set(['clock_shifted', 'node_quarantined']);
+/** Log events that blame a clock. */
+const BLAMES = new Set(['self_suspected', 'clock_shifted', 'node_quarantined']);
 
 function since(server: ServerProcess, before: number): readonly LogLine[] {
   return server.logs.slice(before);
@@ -26,51 +26,40 @@ const C25: ProcessScenario = {
   kind: 'played',
   controlRuns: 'afterwards',
   control: {
-    without: 'stall detection',
+    without: 'the allowance for replies that are read late',
     edits: [
       {
-        file: 'server/src/store/redlock/coordinator/members/membership.ts',
-        original: '    this.#clockMonitor.stalled();',
-        replacement: '',
+        file: 'server/src/store/redlock/coordinator/clocks/clock-monitor.ts',
+        original: 'offsetInterval(clockUs, sentMs, receivedMs)',
+        replacement: 'offsetInterval(clockUs, receivedMs, receivedMs)',
       },
     ],
-    breaks: /^C25: it suspects itself/,
+    breaks: /^C25: clocks were blamed/,
   },
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
     const server = deployment.server(1);
     const before = deployment.servers.map(({ logs }) => logs.length);
-    const pausesMs: number[] = [];
     const { shifts, failures } = await underLoad(stage, deployment, async () => {
-      // An idle server probes too rarely to notice such a short stall.
+      // An idle server rarely has a reply in its buffers.
       await eventually(
         STEP_TIMEOUT_MS,
         'leases',
         async () => (await deployment.metric('holdfast_leases')) > 0 || undefined,
       );
       for (let stalls = 0; stalls < STALLS; stalls += 1) {
-        // Before the first stall, this also outlasts the last timer that the server set while it was idle.
         await sleepUntil(nowUs() + STALL_US);
-        const seen = server.logs.length;
         server.signal('SIGSTOP');
         await sleepUntil(nowUs() + STALL_US);
         server.signal('SIGCONT');
-        // The server reports this only after detecting its own stall.
-        const pauseMs = await stage.soon('C25', 'it suspects itself, and no more', STEP_TIMEOUT_MS / 5, () =>
-          since(server, seen).some(({ event }) => event === 'self_trusted'),
-        );
-        pausesMs.push(pauseMs);
-        // One round is enough for the control to show the violation.
-        if (stage.control !== undefined) return;
       }
     });
     const blamed = deployment.servers.flatMap((each, index) =>
       since(each, before[index] ?? 0).filter(({ event }) => BLAMES.has(event ?? '')),
     );
-    stage.check('C25', `nodes were blamed: ${JSON.stringify(blamed)}`, blamed.length === 0);
+    stage.check('C25', `clocks were blamed: ${JSON.stringify(blamed)}`, blamed.length === 0);
     stage.check('C25', `${failures} requests failed`, failures === 0);
-    const longest = seconds(Math.max(...pausesMs));
-    return (figures) => `itself again within ${longest}, ${shifts.join(' and ')} leases; ${measured(figures)}`;
+    return (figures) => `${shifts.join(' and ')} leases; ${measured(figures)}`;
   },
 };
 

@@ -50,12 +50,14 @@ export class Extender {
           ),
         );
     });
-    this.ctx.dispatcher.put('adopt', adoptions);
     this.ctx.dispatcher.put('extend', plain);
+    this.ctx.dispatcher.put('extend_by_adoption', adoptions);
   }
 
   adopt(requests: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
-    const calls: ExtendCall<'adopt'>[] = [];
+    const resumes: ExtendCall<'adopt'>[] = [];
+    // A unary lock is extended by an adoption that keeps its secret.
+    const extensions: ExtendCall<'adopt'>[] = [];
     const unconfirmed = this.ctx.voters.confirmed()
       ? undefined
       : 'cluster record unconfirmed: it is not known yet, or conflicts with this server';
@@ -76,15 +78,17 @@ export class Extender {
       for (const key of keysOf(locks)) this.ctx.partialAdoptions.expect(key, value, presented, this.ctx.voters.size);
       // A seal names no lease, and keeps the stored metadata.
       const metadata = request.grantee.leaseId === '' ? undefined : encodeMetadata(request.grantee);
-      const entry = { ...locks, presented, value, metadata, expiryMs: this.ctx.terms.expiryMs(ttlMs) };
+      const entry = { presented, value, metadata, expiryMs: this.ctx.terms.expiryMs(ttlMs), ...locks };
       const done = (outcome: ExtensionOutcome): void => {
         if (outcome.kind === 'lost') this.#lost(locks, value, hash);
         answered(index, outcome.kind === 'renewed' ? { kind: 'adopted', token: request.token } : outcome);
       };
       const incomplete = locks.others === undefined ? undefined : (): void => this.#extendEach(request);
+      const calls = older.length > 0 ? resumes : extensions;
       calls.push(this.#extension<'adopt'>(entry, { hash, isShared, ttlMs, token }, done, incomplete));
     });
-    this.ctx.dispatcher.put('adopt', calls);
+    this.ctx.dispatcher.put('extend_by_adoption', extensions);
+    this.ctx.dispatcher.put('adopt', resumes);
   }
 
   /**

@@ -23,8 +23,9 @@ export class PartialAdoptions {
   /** Records the start of an adoption. */
   expect(key: string, value: LockValue, presented: readonly LockValue[], nodes: number): void {
     this.#byKey.delete(key);
-    const [oldest] = this.#byKey.keys();
-    if (this.#byKey.size >= MAX_KEPT && oldest !== undefined) this.#byKey.delete(oldest);
+    // Finding the oldest key skips every deleted entry before it, which is too slow to do for each adoption.
+    const [oldest] = this.#byKey.size >= MAX_KEPT ? this.#byKey.keys() : [];
+    if (oldest !== undefined) this.#byKey.delete(oldest);
     this.#byKey.set(key, { value, presented, waitingFor: 2 ** nodes - 1 });
   }
 

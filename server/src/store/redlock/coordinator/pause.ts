@@ -1,10 +1,11 @@
 import type { Clock, Timer } from '../../../core/ports.js';
+import { replyTimeout } from '../../../core/reply-timeout.js';
 
 /** Further calls run immediately, and are refused as they would be without a pause. */
 const MAX_HELD = 4_096;
 
 /**
- * Delays calls briefly, for example while the server remeasures clocks, so that a short stall causes latency instead of
+ * Delays calls briefly, for example while the server remeasures clocks, so that a stall causes latency instead of
  * errors. At the deadline the calls run regardless, and may be refused.
  */
 export class Pause {
@@ -12,7 +13,7 @@ export class Pause {
   #deadline: Timer | undefined;
 
   constructor(
-    private readonly clock: Pick<Clock, 'after'>,
+    private readonly clock: Pick<Clock, 'after' | 'atTurnEnd'>,
     private readonly deadlineMs: number,
   ) {}
 
@@ -22,7 +23,7 @@ export class Pause {
       return;
     }
     this.#held.push(call);
-    this.#deadline ??= this.clock.after(this.deadlineMs, () => this.end());
+    this.#deadline ??= replyTimeout(this.clock, this.deadlineMs, () => this.end());
   }
 
   /** Runs all delayed calls. */

@@ -1,5 +1,6 @@
 import { reconnectDelayMs } from '../../../core/backoff.js';
 import type { Clock, Random, Timer } from '../../../core/ports.js';
+import { replyTimeout } from '../../../core/reply-timeout.js';
 import {
   type BatchOperation,
   type BatchReply,
@@ -237,7 +238,10 @@ export class IoredisNode implements RedisNode {
 
   #watch(what: string): void {
     const message = `${what} within ${VERIFY_DEADLINE_MS} ms`;
-    this.#next(VERIFY_DEADLINE_MS, () => this.#lost({ kind: 'timed_out', message }));
+    this.#timer?.cancel();
+    this.#timer = replyTimeout(this.#options.clock, VERIFY_DEADLINE_MS, () =>
+      this.#lost({ kind: 'timed_out', message }),
+    );
   }
 
   #next(delayMs: number, action: () => void): void {

@@ -39,6 +39,20 @@ describe('core: a store outage', () => {
     }
   });
 
+  it('is not reported for a failed extension, if the store has answered another session since', async () => {
+    const [rig] = CoreRig.several(2) as [CoreRig];
+    const { client } = await holder(rig);
+    const other = await rig.client('bob');
+    rig.store.unavailable = true;
+    for (let beats = 0; beats < 4; beats += 1) {
+      expect(await heartbeat(rig, client, 1)).to.equal(0);
+      rig.store.unavailable = false;
+      other.acquire(`other ${beats}`, { ttlMs: TTL_MS });
+      await rig.clock.settle();
+      rig.store.unavailable = true;
+    }
+  });
+
   it('does not slow the heartbeats of a client that moves during it', async () => {
     const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
     const { client, id } = await holder(first);

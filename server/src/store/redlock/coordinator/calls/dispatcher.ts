@@ -1,41 +1,50 @@
+import type { Timer } from '../../../../core/ports.js';
+import type { BatchOperation } from '../nodes/redis-node.js';
 import { batchLength } from './batch-size.js';
 import type { Absence, QuorumCall } from './quorum-call.js';
 import { type RoundPorts, startVoteRound } from './round.js';
 
-/** Operations in priority order. Those that free a lock go before those that take one. */
-const OPERATIONS = ['release', 'hand_off', 'adopt', 'acquire', 'extend'] as const;
-export type QuorumOperation = (typeof OPERATIONS)[number];
+/** Work in priority order: first what frees a lock or keeps one held, then resumes, then new requests. */
+const PRIORITIES = ['release', 'extend', 'extend_by_adoption', 'hand_off', 'adopt', 'acquire'] as const;
+type Work = (typeof PRIORITIES)[number];
+type OperationOf<W extends Work> = W extends 'extend_by_adoption' ? 'adopt' : W;
 
-/** Prevents starvation: an operation goes first once this many other batches have overtaken it. */
+/** The calls of one kind that wait for the nodes. */
+interface CallQueue<V extends BatchOperation> {
+  readonly operation: V;
+  readonly calls: QuorumCall<V>[];
+  /** How many other batches were sent while it waited. */
+  overtaken: number;
+}
+
+/** Prevents starvation: a queue goes first once this many other batches have overtaken it. */
 const MAX_OVERTAKES = 4;
-/** A few seconds of work for the nodes. Further calls fail immediately. */
+/** A few seconds of work. Further calls of that kind fail immediately, so a flood of resumes fails no extension. */
 const MAX_PENDING = 65_536;
+/** A held lease waits up to this many node deadlines for slow nodes, but at most a tenth of its TTL. */
+const PATIENCE_DEADLINES = 10;
 
 const OVERLOADED: Absence = { kind: 'overloaded', message: 'has too many calls waiting' };
 
 /**
  * Queues calls while the nodes are busy and sends them in batches. A batch is sent once a quorum of nodes has capacity,
- * so slow nodes do not delay it.
+ * so a slow minority does not delay it. While a majority is overdue, new requests fail at once, but extensions and
+ * resumes wait: their next chance would only come with the next heartbeat.
  */
 export class Dispatcher {
-  readonly #pending: { readonly [V in QuorumOperation]: QuorumCall<V>[] } = {
-    release: [],
-    hand_off: [],
-    adopt: [],
-    acquire: [],
-    extend: [],
+  readonly #queues: { readonly [W in Work]: CallQueue<OperationOf<W>> } = {
+    release: emptyQueue('release'),
+    extend: emptyQueue('extend'),
+    extend_by_adoption: emptyQueue('adopt'),
+    hand_off: emptyQueue('hand_off'),
+    adopt: emptyQueue('adopt'),
+    acquire: emptyQueue('acquire'),
   };
+  readonly #byPriority: readonly CallQueue<BatchOperation>[] = PRIORITIES.map((work) => this.#queues[work]);
   #count = 0;
-  /** Per operation, how many other batches were sent while it waited. */
-  readonly #overtaken: { [V in QuorumOperation]: number } = {
-    release: 0,
-    hand_off: 0,
-    adopt: 0,
-    acquire: 0,
-    extend: 0,
-  };
   #pumping = false;
   #rounds = 0;
+  #recheck: Timer | undefined;
   readonly #waiting: (() => void)[] = [];
 
   constructor(
@@ -44,10 +53,10 @@ export class Dispatcher {
   ) {}
 
   /** Queues calls, and sends them as soon as the nodes have capacity. */
-  put<V extends QuorumOperation>(operation: V, calls: readonly QuorumCall<V>[]): void {
-    const pending: QuorumCall<V>[] = this.#pending[operation];
+  put<W extends Work>(work: W, calls: readonly QuorumCall<OperationOf<W>>[]): void {
+    const pending: QuorumCall<OperationOf<W>>[] = this.#queues[work].calls;
     for (const call of calls) {
-      if (this.#count >= MAX_PENDING) this.#refuse(call);
+      if (pending.length >= MAX_PENDING) this.#refuse(call);
       else {
         pending.push(call);
         this.#count += 1;
@@ -56,7 +65,7 @@ export class Dispatcher {
     this.pump();
   }
 
-  /** Resolves when no call is queued or undecided. */
+  /** Resolves when no call is queued, and every round has been answered or is overdue. */
   settled(): Promise<void> {
     if (this.#rounds === 0 && this.#count === 0) return Promise.resolve();
     return new Promise((resolve) => this.#waiting.push(resolve));
@@ -67,41 +76,63 @@ export class Dispatcher {
     // Guards against re-entry: a disconnected node answers synchronously.
     if (this.#pumping) return;
     this.#pumping = true;
-    while (this.#count > 0 && this.#quorumHasCapacity()) this.#sendOne(this.#nextOperation());
+    while (this.#count > 0 && this.#sendNext());
     this.#pumping = false;
   }
 
-  /**
-   * Whether a quorum can take a batch. If this server knows fewer members, those suffice, so that releases reach them.
-   */
-  #quorumHasCapacity(): boolean {
-    const { quorum, inCluster } = this.ports.voters.voterSet;
-    let known = 0;
-    let ready = 0;
-    for (const queue of this.ports.queues) {
-      if (inCluster[queue.index] !== true) continue;
-      known += 1;
-      if (queue.ready) ready += 1;
+  /** Sends the most urgent batch. Returns false if every call has to wait. */
+  #sendNext(): boolean {
+    const nodes = this.#nodeStatus();
+    if (nodes === 'busy') return false;
+    const waiting = this.#byPriority.filter((queue) => queue.calls.length > 0);
+    const sendable = nodes === 'overdue' ? waiting.filter((queue) => !this.#canWait(queue)) : waiting;
+    const next = sendable.find(({ overtaken }) => overtaken >= MAX_OVERTAKES) ?? sendable[0];
+    if (next === undefined) {
+      this.#recheck ??= this.ports.clock.after(this.nodeDeadlineMs, () => {
+        this.#recheck = undefined;
+        this.pump();
+      });
+      return false;
     }
-    return ready >= quorum || (ready > 0 && ready === known);
+    for (const queue of sendable) queue.overtaken = queue === next ? 0 : queue.overtaken + 1;
+    this.#send(next);
+    return true;
   }
 
-  #nextOperation(): QuorumOperation {
-    const waiting = OPERATIONS.filter((operation) => this.#pending[operation].length > 0);
-    const next = waiting.find((operation) => this.#overtaken[operation] >= MAX_OVERTAKES) ?? waiting[0] ?? 'extend';
-    for (const operation of waiting)
-      this.#overtaken[operation] = operation === next ? 0 : this.#overtaken[operation] + 1;
-    return next;
+  /** `overdue`: a quorum of members is connected, but too many of them have missed a deadline. */
+  #nodeStatus(): 'ready' | 'busy' | 'overdue' {
+    const { queues, voters } = this.ports;
+    const { quorum, inCluster } = voters.voterSet;
+    const known = queues.filter(({ index }) => inCluster[index] === true);
+    const connected = known.filter(({ index }) => voters.reachable(index) && voters.isMember(index));
+    const responsive = connected.filter(({ isStuck }) => !isStuck);
+    if (responsive.length >= quorum) return responsive.filter(({ ready }) => ready).length >= quorum ? 'ready' : 'busy';
+    // If this server knows fewer members than a quorum, those suffice, so that releases reach them.
+    if (known.filter(({ ready }) => ready).length < Math.max(1, Math.min(quorum, known.length))) return 'busy';
+    return connected.length >= quorum ? 'overdue' : 'ready';
   }
 
-  #sendOne<V extends QuorumOperation>(operation: V): void {
-    const pending: QuorumCall<V>[] = this.#pending[operation];
+  #canWait({ operation, calls: [first] }: CallQueue<BatchOperation>): boolean {
+    if (first === undefined) return false;
+    // The wait must not outlast the patience by the time of the next check.
+    const waitedMs = this.ports.clock.nowMs() + this.nodeDeadlineMs - first.calledAtMs;
+    return waitedMs < this.#patienceMs(operation, first.ttlMs);
+  }
+
+  #patienceMs(operation: BatchOperation, ttlMs: number): number {
+    const isHeld = operation === 'extend' || operation === 'adopt';
+    return Math.min(this.nodeDeadlineMs * (isHeld ? PATIENCE_DEADLINES : 1), ttlMs / 10);
+  }
+
+  #send({ operation, calls: pending }: CallQueue<BatchOperation>): void {
     const calls = pending.splice(0, batchLength(pending));
     this.#count -= calls.length;
-    let deadlineMs = this.nodeDeadlineMs;
-    for (const { ttlMs } of calls) deadlineMs = Math.min(deadlineMs, ttlMs / 10);
+    let ttlMs = Number.POSITIVE_INFINITY;
+    for (const call of calls) ttlMs = Math.min(ttlMs, call.ttlMs);
+    const patienceMs = this.#patienceMs(operation, ttlMs);
+    const deadlineMs = Math.min(this.nodeDeadlineMs, patienceMs);
     this.#rounds += 1;
-    startVoteRound(this.ports, operation, calls, deadlineMs, () => this.#roundOver());
+    startVoteRound(this.ports, operation, calls, deadlineMs, () => this.#roundOver(), patienceMs);
   }
 
   #roundOver(): void {
@@ -112,11 +143,15 @@ export class Dispatcher {
     for (const settled of this.#waiting.splice(0)) settled();
   }
 
-  #refuse<V extends QuorumOperation>(call: QuorumCall<V>): void {
+  #refuse<V extends BatchOperation>(call: QuorumCall<V>): void {
     const { voterSet } = this.ports.voters;
     call.begin(voterSet);
     voterSet.inCluster.forEach((isInCluster, node) => {
       if (isInCluster && !call.decided) call.absent(node, OVERLOADED, false, false);
     });
   }
+}
+
+function emptyQueue<V extends BatchOperation>(operation: V): CallQueue<V> {
+  return { operation, calls: [], overtaken: 0 };
 }

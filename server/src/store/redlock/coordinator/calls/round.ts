@@ -1,4 +1,5 @@
 import type { Clock, Timer } from '../../../../core/ports.js';
+import { replyTimeout } from '../../../../core/reply-timeout.js';
 import type { NodeQueue, QueuedNodeCall } from '../nodes/node-queue.js';
 import type { BatchOperation, BatchReply, NodeBatch, NodeFault } from '../nodes/redis-node.js';
 import type { Voters } from '../voters.js';
@@ -11,14 +12,14 @@ const MEMBERS_ONLY: ReadonlySet<BatchOperation> = new Set(['acquire', 'hand_off'
 const QUARANTINED: Absence = { kind: 'unverified', message: 'has no vote now' };
 
 export interface RoundPorts {
-  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
+  readonly clock: Pick<Clock, 'nowMs' | 'after' | 'atTurnEnd'>;
   readonly voters: Voters;
   readonly queues: readonly NodeQueue[];
 }
 
 /**
  * Sends one batch to all nodes and passes each call its votes, including late ones. Calls `over` when every node has
- * answered or the deadline has passed.
+ * answered or the deadline has passed. Votes of nodes that already have the batch still count until `patienceMs`.
  */
 export function startVoteRound<V extends BatchOperation>(
   ports: RoundPorts,
@@ -26,6 +27,7 @@ export function startVoteRound<V extends BatchOperation>(
   calls: readonly QuorumCall<V>[],
   deadlineMs: number,
   over: () => void = () => undefined,
+  patienceMs = deadlineMs,
 ): void {
   const { clock, voters, queues } = ports;
   const { voterSet } = voters;
@@ -34,6 +36,7 @@ export function startVoteRound<V extends BatchOperation>(
   const members = queues.filter(({ index }) => voterSet.inCluster[index] === true);
   const outstanding = new Map<number, QueuedNodeCall>();
   const answered = new Set<number>();
+  let isOverdue = false;
   let late = false;
   let deadline: Timer | undefined;
   const isQuarantined = ({ index }: NodeQueue): boolean =>
@@ -53,22 +56,33 @@ export function startVoteRound<V extends BatchOperation>(
       answered.add(node);
       outstanding.delete(node);
       deliverVotes(voters, operation, calls, node, reply, late);
-      if (answered.size < members.length || late) return;
+      if (answered.size < members.length) return;
       deadline?.cancel();
-      over();
+      if (!isOverdue) over();
     });
     if (!answered.has(node)) outstanding.set(node, call);
   }
   if (answered.size === members.length) return;
-  deadline = clock.after(deadlineMs, () => {
+  const giveUp = (afterMs: number): void => {
     late = true;
-    const absence: Absence = { kind: 'timed_out', message: `timed out after ${Math.round(deadlineMs)} ms` };
+    for (const node of outstanding.keys()) for (const call of calls) call.absent(node, timedOut(afterMs), true, false);
+  };
+  deadline = replyTimeout(clock, deadlineMs, () => {
+    isOverdue = true;
     for (const [node, queuedCall] of outstanding) {
-      const sent = queuedCall.expire();
-      for (const call of calls) call.absent(node, absence, sent, false);
+      if (queuedCall.expire()) continue;
+      outstanding.delete(node);
+      answered.add(node);
+      for (const call of calls) call.absent(node, timedOut(deadlineMs), false, false);
     }
+    if (patienceMs <= deadlineMs || calls.every(({ decided }) => decided)) giveUp(deadlineMs);
+    else deadline = replyTimeout(clock, patienceMs - deadlineMs, () => giveUp(patienceMs));
     over();
   });
+}
+
+function timedOut(afterMs: number): Absence {
+  return { kind: 'timed_out', message: `timed out after ${Math.round(afterMs)} ms` };
 }
 
 /**

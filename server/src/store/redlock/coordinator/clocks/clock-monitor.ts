@@ -29,13 +29,10 @@ export interface ClockMonitorPorts {
   /** Called when a node's clock has jumped. The node must be quarantined. */
   moved(node: number, shiftMs: number): void;
   /** Called when this server's own clock may have jumped. It must grant nothing until `trusted`. */
-  suspected(why: SelfSuspicion): void;
+  suspected(): void;
   /** Called when a quorum of measurements is consistent again. */
   trusted(): void;
 }
-
-/** `stall`: the process stalled. `shift`: several node clocks appear to have shifted by the same amount. */
-export type SelfSuspicion = 'stall' | 'shift';
 
 /** An observed shift that has not yet been attributed to the node or to this server. */
 interface Suspicion extends Movement {
@@ -70,6 +67,8 @@ interface Measurement {
  * that shifts therefore loses its vote until the others have been measured again. If most of them show the same
  * shift, the server is at fault: it discards its baselines and grants nothing until new measurements are consistent.
  * Otherwise the node is at fault.
+ *
+ * A stall of this process is no clock fault: a reply that is read late only gives wider bounds.
  */
 export class ClockMonitor {
   readonly #clocks: readonly NodeClock[];
@@ -117,12 +116,6 @@ export class ClockMonitor {
     this.#evaluate();
   }
 
-  /** Handles a stall of this process, which may have invalidated its timestamps. */
-  stalled(): void {
-    this.#suspectItself('stall');
-    this.ports.measureAll();
-  }
-
   /** Records the time that a node reported in a reply. */
   observed(node: number, { clockUs }: Pick<NodeReplyStatus, 'clockUs'>, sentMs: number, receivedMs: number): void {
     // The round trip spans the server's clock jump, so it gives no valid bounds.
@@ -162,7 +155,7 @@ export class ClockMonitor {
     const goodMs = this.clockOf(node).lastSentMs;
     const suspicion: Suspicion = { sinceMs: latest.receivedMs, goodMs, shift, nowShift: shift, latest };
     for (const other of this.#suspicions.values()) {
-      if (movementsMatch(other, suspicion)) this.#suspectItself('shift');
+      if (movementsMatch(other, suspicion)) this.#suspectItself();
     }
     this.#suspicions.set(node, suspicion);
     this.#unmoved.delete(node);
@@ -171,11 +164,11 @@ export class ClockMonitor {
     this.#evaluate();
   }
 
-  #suspectItself(why: SelfSuspicion): void {
+  #suspectItself(): void {
     const before = this.#ownSinceMs;
     this.#ownSinceMs = this.ports.clock.nowMs();
     this.#agreeing.clear();
-    if (before === undefined) this.ports.suspected(why);
+    if (before === undefined) this.ports.suspected();
   }
 
   /** Decides every suspicion that has enough evidence. One verdict may enable the next. */
@@ -273,7 +266,7 @@ export class ClockMonitor {
     this.#unmoved.clear();
     for (const clock of this.#clocks) clock.forget();
     this.#resetMs = this.ports.clock.nowMs();
-    this.#suspectItself('shift');
+    this.#suspectItself();
     this.ports.measureAll();
   }
 

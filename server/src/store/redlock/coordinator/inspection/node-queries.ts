@@ -1,4 +1,5 @@
 import type { UnknownHolders } from '../../../../core/inspection-port.js';
+import { replyTimeout } from '../../../../core/reply-timeout.js';
 import type { RoundPorts } from '../calls/round.js';
 import type { NodeQueue } from '../nodes/node-queue.js';
 import type { BatchOperations } from '../nodes/redis-node.js';
@@ -46,7 +47,7 @@ export class NodeQueries {
     const { clock, voters } = this.ports;
     return (operation, entries) =>
       new Promise((resolve) => {
-        const deadline = clock.after(this.deadlineMs, () => {
+        const deadline = replyTimeout(clock, this.deadlineMs, () => {
           call.expire();
           resolve(`timed out after ${this.deadlineMs} ms`);
           this.onTimeout();

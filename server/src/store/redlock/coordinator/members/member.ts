@@ -104,6 +104,12 @@ export class Member {
     return this.ports.clockMonitor.clockOf(this.index).offsetMs(nowMs, FRESH_MS);
   }
 
+  /** Whether the node responds, but its clock has not been measured lately, as after a long stall of this server. */
+  get needsMeasuring(): boolean {
+    const { clock, clockMonitor } = this.ports;
+    return this.reachable && clockMonitor.clockOf(this.index).lastSentMs < clock.nowMs() - FRESH_MS;
+  }
+
   /** Records a successful verification. Returns true if the node was disconnected before. */
   verified(facts: NodeFacts): boolean {
     const { events, clockMonitor } = this.ports;
@@ -184,7 +190,7 @@ export class Member {
     const nowMs = this.ports.clock.nowMs();
     const sentMs = this.#sender.sentMs;
     if (sentMs !== undefined) {
-      if (nowMs - Math.max(sentMs, this.#answeredMs) >= SILENCE_MS) this.#giveUp();
+      if (this.#sender.isOverdue && nowMs - Math.max(sentMs, this.#answeredMs) >= SILENCE_MS) this.#giveUp();
       return;
     }
     const queued = this.#commands.shift();
@@ -244,7 +250,8 @@ export class Member {
     const command =
       this.incarnation.next(nowMs, () => this.ports.pollReport(), isSuspect) ?? this.ports.recordFor(this);
     if (command !== undefined) return command;
-    return this.#measure || nowMs - this.#askedMs >= paceMs ? { kind: 'pulse' } : undefined;
+    const isUrgent = this.#measure || (this.needsMeasuring && !isSuspect);
+    return isUrgent || nowMs - this.#askedMs >= paceMs ? { kind: 'pulse' } : undefined;
   }
 
   #send(command: ControlCommand, deadlineMs: number, onReply?: (reply: ControlReply) => void): void {

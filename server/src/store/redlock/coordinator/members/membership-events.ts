@@ -1,4 +1,3 @@
-import type { SelfSuspicion } from '../clocks/clock-monitor.js';
 import type { NodeFault, NodeId } from '../nodes/redis-node.js';
 
 /** Node and cluster events, for logs and metrics. */
@@ -10,8 +9,8 @@ export type MembershipEvent =
   /** The node has evicted keys, so it may have lost locks. */
   | { readonly kind: 'node_evicts'; readonly node: NodeId; readonly evictedKeys: number }
   | { readonly kind: 'clock_shifted'; readonly node: NodeId; readonly byMs: number }
-  /** This server stalled, or its own clock may have jumped. */
-  | { readonly kind: 'self_suspected'; readonly why: SelfSuspicion }
+  /** This server's own clock may have jumped. */
+  | { readonly kind: 'self_suspected' }
   | { readonly kind: 'self_trusted' }
   /** The node is out of memory and accepts no new leases. */
   | { readonly kind: 'node_full'; readonly node: NodeId }

@@ -21,8 +21,6 @@ const IDLE_TICK_MS = 100;
 const STARTING_MS = 10_000;
 /** Kept small, because each admin command can take seconds while its caller waits. */
 const MAX_PENDING_COMMANDS = 8;
-/** A timer that fires this late means that the process stalled. */
-const STALL_MS = 100;
 
 export interface MembershipPorts {
   readonly clock: Clock;
@@ -30,7 +28,7 @@ export interface MembershipPorts {
   readonly events: MembershipEvents;
   /** Called when a node reconnects. */
   readonly onReconnect: (node: number) => void;
-  /** Called when the server trusts its own clock again. */
+  /** Called when the clocks have been measured again, which ends a pause in granting. */
   readonly trusted: () => void;
   /** Pub/sub notifications, forwarded from each `NodeListener`. */
   readonly released: (node: number, key: string) => void;
@@ -54,7 +52,7 @@ export class Membership implements Voters {
   /** The latest expiry of any lease that this server has granted or extended. */
   #busyUntilMs = Number.NEGATIVE_INFINITY;
   readonly #longestLeaseMs: number;
-  #tick: { readonly timer: Timer; readonly dueMs: number } | undefined;
+  #tick: Timer | undefined;
   #problem: string | undefined;
   #lastCommand = Promise.resolve();
   #pendingCommands = 0;
@@ -70,7 +68,7 @@ export class Membership implements Voters {
       clock,
       measureAll: () => this.#measureAll(),
       moved: (node, byMs) => this.#clockMoved(node, byMs),
-      suspected: (why) => events.event({ kind: 'self_suspected', why }),
+      suspected: () => events.event({ kind: 'self_suspected' }),
       trusted: () => {
         events.event({ kind: 'self_trusted' });
         ports.trusted();
@@ -137,7 +135,8 @@ export class Membership implements Voters {
   }
 
   pausing(): boolean {
-    return this.#clockMonitor.suspectsItself;
+    if (this.#clockMonitor.suspectsItself) return true;
+    return this.#members.filter((member) => member.needsMeasuring).length >= this.voterSet.quorum;
   }
 
   settling(): boolean {
@@ -155,7 +154,7 @@ export class Membership implements Voters {
     const members = this.#members.filter(({ index }) => inCluster[index] === true);
     const reached = members.filter((member) => member.reachable).length;
     if (reached >= quorum && this.#clockMonitor.suspectsItself) {
-      return 'this server is being checked: it stalled or its clock jumped, so it is measuring the node clocks again';
+      return 'this server is being checked: its clock may have jumped, so it is measuring the node clocks again';
     }
     const absent = members.filter((member) => !member.canVoteNow);
     return members.length - absent.length < quorum ? absenceText(absent, size) : undefined;
@@ -244,11 +243,12 @@ export class Membership implements Voters {
 
   #answered(node: number, status: NodeReplyStatus, sentMs: number, receivedMs: number): void {
     if (this.#problem !== undefined) return;
-    this.#noticeStall();
     const member = this.#member(node);
+    const { needsMeasuring } = member;
     // Check the clock first, so that the reply that reveals a jump does not count as a vote.
     this.#clockMonitor.observed(node, status, sentMs, receivedMs);
     member.seen(status, receivedMs);
+    if (needsMeasuring && !this.pausing()) this.#ports.trusted();
   }
 
   /** Installs a new record on the nodes without waiting for the next tick. */
@@ -265,25 +265,11 @@ export class Membership implements Voters {
     for (const member of this.#members) member.measure();
   }
 
-  /** Detects a stall from an overdue timer, even if replies are processed before the timer fires. */
-  #noticeStall(): void {
-    const nowMs = this.#ports.clock.nowMs();
-    if (this.#tick === undefined || nowMs - this.#tick.dueMs <= STALL_MS) return;
-    this.#arm();
-    this.#clockMonitor.stalled();
-  }
-
   #arm(): void {
-    const { clock } = this.#ports;
-    this.#tick?.timer.cancel();
-    const tickMs = this.#isBusy() ? BUSY_TICK_MS : IDLE_TICK_MS;
-    const dueMs = clock.nowMs() + tickMs;
-    this.#tick = { timer: clock.after(tickMs, () => this.#ticked()), dueMs };
+    this.#tick = this.#ports.clock.after(this.#isBusy() ? BUSY_TICK_MS : IDLE_TICK_MS, () => this.#ticked());
   }
 
   #ticked(): void {
-    this.#noticeStall();
-    // Rearm first, so that a stall during the work below is detected too.
     this.#arm();
     const paceMs = this.#isBusy() ? BUSY_PACE_MS : IDLE_PACE_MS;
     for (const member of this.#members) member.pump(paceMs);
@@ -317,8 +303,7 @@ export class Membership implements Voters {
   #stop(problem: string): void {
     this.#problem ??= problem;
     for (const member of this.#members) member.close();
-    this.#tick?.timer.cancel();
-    this.#tick = undefined;
+    this.#tick?.cancel();
     this.#clockMonitor.close();
   }
 

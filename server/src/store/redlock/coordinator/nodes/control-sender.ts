@@ -1,8 +1,6 @@
 import type { Clock, Timer } from '../../../../core/ports.js';
+import { replyTimeout } from '../../../../core/reply-timeout.js';
 import type { ControlCommand, ControlReply, RedisNode } from './redis-node.js';
-
-/** A timer that fires this late means that the process stalled, so the reply may be waiting in a socket buffer. */
-const LATE_MS = 50;
 
 export type ControlCallback = (reply: ControlReply, sentMs: number, receivedMs: number) => void;
 
@@ -10,6 +8,7 @@ interface InFlight {
   readonly sentMs: number;
   readonly answered: ControlCallback;
   deadline: Timer | undefined;
+  isOverdue: boolean;
 }
 
 /** Sends control commands to one node, one at a time, so that a hung node builds up no backlog. */
@@ -18,11 +17,16 @@ export class ControlSender {
 
   constructor(
     private readonly node: RedisNode,
-    private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
+    private readonly clock: Pick<Clock, 'nowMs' | 'after' | 'atTurnEnd'>,
   ) {}
 
   get idle(): boolean {
     return this.#inFlight === undefined;
+  }
+
+  /** Whether the command in flight has missed its deadline. */
+  get isOverdue(): boolean {
+    return this.#inFlight?.isOverdue === true;
   }
 
   /** When the command in flight was sent. */
@@ -35,10 +39,14 @@ export class ControlSender {
    * is still delivered, unless the command was abandoned.
    */
   send(command: ControlCommand, deadlineMs: number, answered: ControlCallback, overdue: () => void): void {
-    const inFlight: InFlight = { sentMs: this.clock.nowMs(), answered, deadline: undefined };
+    const inFlight: InFlight = { sentMs: this.clock.nowMs(), answered, deadline: undefined, isOverdue: false };
     this.#inFlight = inFlight;
     this.node.command(command, (reply) => this.#take(inFlight, reply));
-    if (this.#inFlight === inFlight) this.#arm(inFlight, deadlineMs, overdue);
+    if (this.#inFlight !== inFlight) return;
+    inFlight.deadline = replyTimeout(this.clock, deadlineMs, () => {
+      inFlight.isOverdue = true;
+      overdue();
+    });
   }
 
   /** Fails the command in flight and ignores any later reply to it. */
@@ -53,13 +61,5 @@ export class ControlSender {
     this.#inFlight = undefined;
     inFlight.deadline?.cancel();
     inFlight.answered(reply, inFlight.sentMs, this.clock.nowMs());
-  }
-
-  #arm(inFlight: InFlight, deadlineMs: number, overdue: () => void): void {
-    const dueMs = this.clock.nowMs() + deadlineMs;
-    inFlight.deadline = this.clock.after(deadlineMs, () => {
-      if (this.clock.nowMs() - dueMs > LATE_MS) this.#arm(inFlight, deadlineMs, overdue);
-      else overdue();
-    });
   }
 }

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../../core/ports.js';
+import { replyTimeout } from '../../../../core/reply-timeout.js';
 import { batchLength } from '../calls/batch-size.js';
 import type { Voters } from '../voters.js';
 import {
@@ -38,7 +39,7 @@ const NO_CALL: QueuedNodeCall = { expire: () => false };
 
 export interface NodeQueuePorts {
   readonly node: Pick<RedisNode, 'batch'>;
-  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
+  readonly clock: Pick<Clock, 'nowMs' | 'after' | 'atTurnEnd'>;
   readonly voters: Pick<Voters, 'reachable' | 'observed' | 'voterSet'>;
   /** The deadline for cleanups and repairs. */
   readonly deadlineMs: number;
@@ -79,17 +80,18 @@ export class NodeQueue {
 
   /** Whether a call would be sent, or fail, at once. */
   get ready(): boolean {
-    return this.#inFlight < MAX_IN_FLIGHT || this.#stuck;
+    return this.#inFlight < MAX_IN_FLIGHT || this.isStuck;
   }
 
-  get #stuck(): boolean {
+  /** Whether the node has missed a deadline and not answered since. */
+  get isStuck(): boolean {
     return this.#overdue > 0;
   }
 
   /** Sends the batch once the node has capacity. `answered` is called once, unless the call expires unsent. */
   call<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): QueuedNodeCall {
-    if (this.#stuck || this.#queue.length >= MAX_QUEUED) {
-      const message = this.#stuck ? 'has not answered for some time' : 'has too many calls waiting';
+    if (this.isStuck || this.#queue.length >= MAX_QUEUED) {
+      const message = this.isStuck ? 'has not answered for some time' : 'has too many calls waiting';
       answered({ kind: 'fault', fault: { kind: 'overloaded', message } });
       return NO_CALL;
     }
@@ -121,7 +123,7 @@ export class NodeQueue {
 
   /** Restores a lease if the node is available now. Otherwise drops the repair. */
   repair(entry: RepairEntry, stamps: ExpectedStamps): void {
-    const now = !this.#stuck && !this.#maintenancePaused && this.ports.voters.reachable(this.index);
+    const now = !this.isStuck && !this.#maintenancePaused && this.ports.voters.reachable(this.index);
     if (!now || this.#repairs.length >= MAX_ENTRIES) return;
     this.#repairs.push({ entry, stamps });
     this.#runMaintenance();
@@ -150,7 +152,7 @@ export class NodeQueue {
   /** Maintenance goes first, because a stale value would block the next acquire. */
   #runMaintenance(): void {
     if (this.#cleanups.length === 0 && this.#repairs.length === 0) return;
-    if (this.#maintenancePaused || this.#stuck || !this.ports.voters.reachable(this.index)) return;
+    if (this.#maintenancePaused || this.isStuck || !this.ports.voters.reachable(this.index)) return;
     if (this.#cleanups.length > 0 && this.#inFlight < MAX_IN_FLIGHT) this.#cleanUpNow();
     if (this.#repairs.length > 0 && this.#inFlight < MAX_IN_FLIGHT) this.#repairNow();
   }
@@ -186,10 +188,10 @@ export class NodeQueue {
   #sendMaintenance<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
     const call = this.#send(batch, answered);
     // Expiring an answered call has no effect.
-    this.ports.clock.after(this.ports.deadlineMs, () => {
+    replyTimeout(this.ports.clock, this.ports.deadlineMs, () => {
       call.expire();
       // Fail the waiting calls now, rather than when the connection is dropped.
-      if (this.#stuck) this.ports.onCapacity();
+      if (this.isStuck) this.ports.onCapacity();
     });
   }
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { AcquireAnswer } from '../../../../../../server/src/core/store-port.js';
 import { RedlockStore } from '../../../../../../server/src/store/redlock/coordinator/redlock-store.js';
-import { acquireEntry, grantee } from '../../../../../contract/store-entries.js';
+import { acquireEntry, extendEntry, grantee } from '../../../../../contract/store-entries.js';
 import { SeededRandom } from '../../../../../simulation/seeded-random.js';
 import { ModelNode } from '../../../../../support/redlock/model-node.js';
 import { ModelRedis } from '../../../../../support/redlock/model-redis.js';
@@ -9,7 +9,7 @@ import { redlockSettings } from '../../../../../support/redlock/model-settings.j
 import { ServerClock } from '../../../../../support/redlock/server-clock.js';
 import { VirtualClock } from '../../../../../support/virtual-clock.js';
 
-describe('a server after a brief stall', () => {
+describe('a server after a stall', () => {
   const world = new VirtualClock();
   const clock = new ServerClock(world);
   const settings = redlockSettings();
@@ -43,11 +43,11 @@ describe('a server after a brief stall', () => {
     await store.close();
   });
 
-  async function stall(): Promise<void> {
+  async function stall(forMs = 5_000): Promise<void> {
     clock.stall();
-    await world.advance(500);
+    await world.advance(forMs);
     clock.resume();
-    expect(doubts).to.equal(1);
+    expect(doubts).to.equal(0);
   }
 
   function acquire(): AcquireAnswer[] {
@@ -55,6 +55,27 @@ describe('a server after a brief stall', () => {
     store.acquire([acquireEntry('a', grantee('h'))], (_, answer) => answers.push(answer));
     return answers;
   }
+
+  it('fails no extension that was in flight or queued, however long it stalled (C25)', async () => {
+    const granted: AcquireAnswer[] = [];
+    store.acquire([acquireEntry('a', grantee('h', { ttlMs: 60_000 }))], (_, answer) => granted.push(answer));
+    await world.advance(20);
+    const [answer] = granted;
+    if (answer?.kind !== 'granted') throw new Error('the lease was not granted');
+    const entries = Array.from({ length: 2_000 }, () => ({ ...extendEntry('a', 'h', answer.token), ttlMs: 60_000 }));
+    const answers: string[] = [];
+    store.extend(entries, (_, extended) => answers.push(extended));
+    await stall();
+    await world.advance(50);
+    expect(answers).to.deep.equal(entries.map(() => 'renewed'));
+  });
+
+  it('does not pause acquires after a brief one', async () => {
+    await stall(500);
+    const answers = acquire();
+    await world.advance(0.75);
+    expect(answers.map(({ kind }) => kind)).to.deep.equal(['granted']);
+  });
 
   it('delays acquires while it remeasures the clocks, and refuses none (C25)', async () => {
     await stall();

@@ -63,6 +63,70 @@ describe('the dispatcher', () => {
     expect(await rig.during(server.on.extend('a', 'h', 1n, 1_000), rig.settings.nodeDeadlineMs)).to.equal('unknown');
   });
 
+  it('sends extensions before a backlog of resumes and new requests, even when that is over the limit', async () => {
+    const to = grantee('h', { ttlMs: 60_000 });
+    const token = await rig.during(server.on.granted('held', to));
+    const unaryToken = await rig.during(server.on.granted('unary', to));
+    const { coordinator } = server;
+    const names = Array.from({ length: 66_000 }, (_, index) => `n${index}`);
+    let served = 0;
+    coordinator.adopt(
+      names.map((name) => adoptEntry(name, ['older'], 1n, to)),
+      (_, { kind }) => void (kind === 'lost' && served++),
+    );
+    coordinator.acquire(
+      names.slice(0, 2_000).map((name) => acquireEntry(name, to)),
+      () => served++,
+    );
+    const outcomes: [answer: string, servedBefore: number][] = [];
+    coordinator.extend([extendEntry('held', 'h', token)], (_, answer) => outcomes.push([answer, served]));
+    coordinator.adopt([adoptEntry('unary', ['h'], unaryToken, to)], (_, { kind }) => outcomes.push([kind, served]));
+    await rig.pass(1.25);
+    expect(outcomes.map(([answer]) => answer)).to.deep.equal(['renewed', 'adopted']);
+    for (const [, servedBefore] of outcomes) expect(servedBefore, 'two batches were in flight').to.be.at.most(512);
+  });
+
+  describe('with a backlog of extensions', () => {
+    async function extendMany(): Promise<readonly string[]> {
+      const token = await rig.during(server.on.granted('a', grantee('h', { ttlMs: 30_000 })));
+      const answers: string[] = [];
+      for (const number of [2, 3]) rig.redis(number).pause();
+      const entries = Array.from({ length: 2_000 }, () => ({ ...extendEntry('a', 'h', token), ttlMs: 30_000 }));
+      server.coordinator.extend(entries, (_, answer) => answers.push(answer));
+      return answers;
+    }
+
+    it('fails none when most nodes are late for a moment, but fails new requests at once', async () => {
+      const answers = await extendMany();
+      await rig.pass(2_000);
+      const refusals: string[] = [];
+      server.coordinator.acquire([acquireEntry('b', grantee('g'))], (_, { kind }) => refusals.push(kind));
+      await rig.pass(rig.settings.nodeDeadlineMs);
+      expect(refusals).to.deep.equal(['unavailable']);
+      rig.redis(2).resume();
+      await rig.pass(100);
+      expect(answers).to.deep.equal(Array(2_000).fill('renewed'));
+    });
+
+    it('fails all within a tenth of the TTL when most nodes hang (I5)', async () => {
+      const answers = await extendMany();
+      await rig.pass(3_010);
+      expect(answers).to.deep.equal(Array(2_000).fill('unknown'));
+    });
+
+    it('keeps to the pace of the slower node when only a quorum is left', async () => {
+      const token = await rig.during(server.on.granted('a', grantee('h', { ttlMs: 30_000 })));
+      rig.redis(1).stop();
+      await rig.pass(10);
+      for (const node of server.nodes.slice(2)) node.replyMs = () => 100;
+      const entries = Array.from({ length: 5_000 }, () => ({ ...extendEntry('a', 'h', token), ttlMs: 30_000 }));
+      const answers: string[] = [];
+      server.coordinator.extend(entries, (_, answer) => answers.push(answer));
+      await rig.pass(2_000);
+      expect(answers).to.deep.equal(Array(5_000).fill('renewed'));
+    });
+  });
+
   it('starves no operation', async () => {
     const [node] = server.nodes;
     if (node === undefined) throw new Error('there is no node');

@@ -99,22 +99,24 @@ describe('the clock monitor', () => {
     expect(server.membership.blockingReason()).to.equal(undefined);
   });
 
-  it('suspects the server after a stall, with answers in its buffers', async () => {
-    const rig = new MembershipRig();
-    const server = await rig.ready();
-    server.holdLeases();
-    await rig.world.advance(200);
-    server.holdLeases();
-    server.clock.stall();
-    await rig.world.advance(150);
-    server.clock.resume();
-    expect(server.membership.blockingReason()).to.match(/^this server is being checked/);
-    expect(server.membership.mayVote(0), 'what was asked before may still be counted').to.equal(true);
-    await rig.world.advance(50);
-    expect(server.membership.blockingReason()).to.equal(undefined);
-    expect(server.kinds()).to.deep.equal(['self_suspected', 'self_trusted']);
-    expect(server.votes()).to.deep.equal(ALL);
-  });
+  for (const stallMs of [150, 10_000]) {
+    it(`suspects no clock and no node after a stall of ${stallMs} ms, with answers in its buffers (C25)`, async () => {
+      const rig = new MembershipRig();
+      const server = await rig.ready();
+      server.holdLeases();
+      await rig.world.advance(200);
+      for (const node of server.nodes) node.replyMs = () => 40;
+      await rig.world.advance(100);
+      server.holdLeases();
+      server.clock.stall();
+      await rig.world.advance(stallMs);
+      server.clock.resume();
+      expect(server.membership.blockingReason()).to.equal(undefined);
+      await rig.world.advance(1_000);
+      expect(server.kinds()).to.deep.equal([]);
+      expect(server.votes()).to.deep.equal(ALL);
+    });
+  }
 
   it('admits the current incarnation after a clock was set back during the quarantine', async () => {
     const rig = new MembershipRig();

@@ -18,7 +18,7 @@ describe('a server whose machine was suspended', () => {
       clock,
       measureAll: () => undefined,
       moved: (node) => events.push(`moved ${node}`),
-      suspected: (why) => events.push(`suspected ${why}`),
+      suspected: () => events.push('suspected'),
       trusted: () => events.push('trusted'),
     });
   });
@@ -37,11 +37,11 @@ describe('a server whose machine was suspended', () => {
     const askedMs = clock.nowMs();
     await clock.advance(1);
     await measured([0, 1, 2], SLEPT_MS);
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     // Sent before the suspend, and answered during it.
     watch.observed(3, { clockUs: (askedMs + SLEPT_MS / 2) * 1_000 }, askedMs, clock.nowMs());
     await measured(ALL, SLEPT_MS);
     await measured(ALL, SLEPT_MS);
-    expect(events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(events).to.deep.equal(['suspected', 'trusted']);
   });
 });

@@ -13,7 +13,7 @@ class Watched {
       clock: this.clock,
       measureAll: () => undefined,
       moved: (node) => this.events.push(`moved ${node}`),
-      suspected: (why) => this.events.push(`suspected ${why}`),
+      suspected: () => this.events.push('suspected'),
       trusted: () => this.events.push('trusted'),
     });
   }
@@ -46,11 +46,11 @@ describe('attributing a clock jump', () => {
     await watched.measured([2, 3, 4], 500);
     expect(events).to.deep.equal([]);
     await watched.measured([1], 500);
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     await watched.measured([0, 1, 2, 3], 500);
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     await watched.measured([0, 1, 2, 3], 500);
-    expect(events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(events).to.deep.equal(['suspected', 'trusted']);
     watch.close();
   });
 
@@ -76,7 +76,7 @@ describe('attributing a clock jump', () => {
     expect(watched.watch.suspects(0)).to.equal(true);
     await watched.clock.advance(200);
     expect(watched.watch.suspects(0)).to.equal(false);
-    expect(watched.events).to.deep.equal(['suspected shift']);
+    expect(watched.events).to.deep.equal(['suspected']);
     watched.watch.close();
   });
 
@@ -106,10 +106,10 @@ describe('attributing a clock jump', () => {
     await watched.slowly(0, 205, { answerMs: 90 });
     expect(watched.watch.suspects(0)).to.equal(true);
     await watched.measured([1], 205);
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     await watched.measured([2, 3, 4], 205);
     for (let round = 0; round < 2; round += 1) await watched.measured([0, 1, 2, 3, 4], 205);
-    expect(events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(events).to.deep.equal(['suspected', 'trusted']);
     watched.watch.close();
   });
 
@@ -125,9 +125,9 @@ describe('attributing a clock jump', () => {
     await watched.measured([2], 900);
     expect(events).to.deep.equal([]);
     await watched.slowly(0, 900, { questionMs: 30, answerMs: 33 });
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     for (let round = 0; round < 2; round += 1) await watched.measured([0, 1, 2], 900);
-    expect(events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(events).to.deep.equal(['suspected', 'trusted']);
     watch.close();
   });
 
@@ -136,9 +136,9 @@ describe('attributing a clock jump', () => {
     await watched.measured([0, 1, 2, 3, 4], 0);
     await watched.slowly(0, 130, { answerMs: 10 });
     for (const node of [1, 2, 3, 4]) await watched.slowly(node, 130, { answerMs: 40 });
-    expect(watched.events).to.deep.equal(['suspected shift']);
+    expect(watched.events).to.deep.equal(['suspected']);
     for (let round = 0; round < 2; round += 1) await watched.measured([0, 1, 2, 3, 4], 130);
-    expect(watched.events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(watched.events).to.deep.equal(['suspected', 'trusted']);
     watched.watch.close();
   });
 
@@ -149,7 +149,7 @@ describe('attributing a clock jump', () => {
     await watched.measured([0], 505);
     await watched.measured([1, 2, 3, 4], 505);
     for (let round = 0; round < 2; round += 1) await watched.measured([0, 1, 2, 3, 4], 505);
-    expect(watched.events).to.deep.equal(['suspected shift', 'trusted']);
+    expect(watched.events).to.deep.equal(['suspected', 'trusted']);
     watched.watch.close();
   });
 
@@ -162,7 +162,7 @@ describe('attributing a clock jump', () => {
     expect(watched.events, 'with nobody to compare it with').to.deep.equal(['moved 0']);
     await watched.measured([2, 3, 4], 205);
     await watched.measured([1], 205);
-    expect(watched.events).to.deep.equal(['moved 0', 'suspected shift']);
+    expect(watched.events).to.deep.equal(['moved 0', 'suspected']);
     watched.watch.close();
   });
 
@@ -181,7 +181,7 @@ describe('attributing a clock jump', () => {
     await watched.measured([0], 205);
     await watched.measured([2, 3, 4], 205);
     await watched.measured([1], 205);
-    expect(events).to.deep.equal(['suspected shift']);
+    expect(events).to.deep.equal(['suspected']);
     watch.close();
   });
 
@@ -192,7 +192,7 @@ describe('attributing a clock jump', () => {
     await watched.measured([0], 900);
     await watched.measured([2, 3, 4], 205);
     for (let round = 0; round < 2; round += 1) await watched.measured([1, 2, 3, 4], 205);
-    expect(watched.events).to.deep.equal(['suspected shift', 'moved 0', 'trusted']);
+    expect(watched.events).to.deep.equal(['suspected', 'moved 0', 'trusted']);
     watched.watch.close();
   });
 
@@ -205,7 +205,7 @@ describe('attributing a clock jump', () => {
     expect(watched.watch.suspects(0)).to.equal(true);
     await watched.measured([1], 4_500);
     await watched.clock.advance(5_000);
-    expect(watched.events).to.deep.equal(['suspected shift']);
+    expect(watched.events).to.deep.equal(['suspected']);
     await watched.measured([2], 4_500);
     await watched.clock.advance(1_000);
     for (let round = 0; round < 2; round += 1) await watched.measured([0, 1, 2, 3, 4], 4_500);
@@ -220,7 +220,7 @@ describe('attributing a clock jump', () => {
     await watched.clock.advance(10_000);
     for (const node of [0, 1, 2, 3, 4]) await watched.measured([node], 250);
     await watched.clock.advance(1_000);
-    expect(watched.events).to.deep.equal(['suspected shift']);
+    expect(watched.events).to.deep.equal(['suspected']);
     watched.watch.close();
   });
 

@@ -104,36 +104,16 @@ describe('the membership', () => {
   });
 
   it('reports the missing nodes, not its own clock, when too few remain to check that clock', async () => {
-    const rig = new MembershipRig(3);
-    const server = await rig.ready();
-    rig.redis(0).stop();
-    rig.redis(1).stop();
-    server.holdLeases();
-    await rig.world.advance(50);
-    server.clock.stall();
-    await rig.world.advance(500);
-    server.clock.resume();
-    await rig.world.advance(500);
-    expect(server.kinds()).to.include('self_suspected');
-    expect(server.membership.blockingReason()).to.match(/^2 of 3 nodes unreachable: redis-1 /);
-    expect(server.membership.canExtend()).to.equal(false);
-  });
-
-  it('detects a stall that happens while it polls the nodes (C25)', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
+    for (const index of [0, 1, 2]) rig.redis(index).stop();
     server.holdLeases();
-    await rig.world.advance(10);
-    const [node] = server.nodes;
-    if (node === undefined) throw new Error('there is no node');
-    const ask = node.command.bind(node);
-    node.command = (command, answered) => {
-      rig.world.stall(150);
-      node.command = ask;
-      ask(command, answered);
-    };
+    await rig.world.advance(50);
+    server.clock.shift(-500);
     await rig.world.advance(500);
-    expect(server.kinds()).to.deep.equal(['self_suspected', 'self_trusted']);
+    expect(server.kinds()).to.include('self_suspected');
+    expect(server.membership.blockingReason()).to.match(/^3 of 5 nodes unreachable: redis-1 /);
+    expect(server.membership.canExtend()).to.equal(false);
   });
 
   it('needs more than half of an even number', async () => {
