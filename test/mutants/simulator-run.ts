@@ -14,6 +14,7 @@ const MIN_TIMEOUT_MS = 120_000;
 
 /** The simulator models Redis and PostgreSQL, and has no intents, access tokens, HTTP or lock handles. */
 const NOT_SIMULATED: readonly string[] = [
+  'client/src/fetch/',
   'client/src/http/',
   'client/src/once/',
   'client/src/postgres/',

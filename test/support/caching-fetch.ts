@@ -1,11 +1,12 @@
 import { type Fetch, LeaseLostError, LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 
-/** Checks that a handle learns of its loss behind a cache that looks only at the URL and the body. */
+/** Checks that a handle learns of its loss behind a cache that looks only at URL and body, and drops the nonce. */
 export async function expectNoCachedExtension(httpUrl: string): Promise<void> {
   const cache = new Map<string, Response>();
   const caching: Fetch = async (url, init) => {
-    const response = cache.get(url + init.body) ?? (await fetch(url, init));
+    const { 'holdfast-nonce': _, ...headers } = init.headers;
+    const response = cache.get(url + init.body) ?? (await fetch(url, { ...init, headers }));
     cache.set(url + init.body, response.clone());
     return response;
   };
