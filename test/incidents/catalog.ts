@@ -1,11 +1,14 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from '@holdfast/client';
+import pg from 'pg';
 import { WallClock } from '../faults/harness/wall-clock.js';
 import { CertificateAuthority } from '../support/certificate-authority.js';
 import { eventually } from '../support/deadline.js';
+import { runHoldfast } from '../support/holdfast-command.js';
 import { PostgresServer } from '../support/postgres/postgres-server.js';
+import { ROOT } from '../support/project-root.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import type { Incident } from './incident.js';
 import type { Scene } from './scene.js';
@@ -16,6 +19,17 @@ const FLOOD = 200;
 
 const NODES = ['ls', '--nodes'] as const;
 const EXPLAIN = ['explain', NAME] as const;
+
+/** A client that computes for longer than its TTL, again and again. */
+const BUSY_WORKER = `
+  const { connect } = require('@holdfast/client');
+  connect(process.argv[1], { name: 'renderer' }).then(async (client) => {
+    for (;;) {
+      const lease = await client.acquire('${NAME}', { ttlMs: 1000 }).catch(() => undefined);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500);
+      await lease?.release();
+    }
+  });`;
 
 /** Repeatedly requests the resource and times out. */
 function requestUntilTimeout(scene: Scene, client: Client, waitMs = 300): void {
@@ -71,7 +85,7 @@ export const INCIDENTS: readonly Incident[] = [
     alert: 'HoldfastLongHeld',
     command: EXPLAIN,
     cause: /held by "invoicer"[\s\S]*its client is active/,
-    remedy: `holdfast revoke ${NAME}, and look at what the invoicer is doing.`,
+    remedy: 'Run the revoke command that explain prints, and look at what the invoicer is doing.',
     async stage(scene) {
       await scene.begin(['--long-held', '1s']);
       const lease = await (await scene.client('invoicer')).acquire(NAME, { ttlMs: 2_000 });
@@ -215,6 +229,89 @@ export const INCIDENTS: readonly Incident[] = [
       proxy.cut(true);
       requestUntilTimeout(scene, await scene.client('web-1'));
       await until('waits in vain', scene, /outcome="wait_expired"\} [1-9]/);
+    },
+  },
+  {
+    name: 'forgotten-transaction',
+    report: `Nobody holds ${NAME}, and yet nobody gets it.`,
+    alert: 'HoldfastWaitsTooLong',
+    command: EXPLAIN,
+    cause: /not granted: PostgreSQL session \d+ \(.*"psql", idle in transaction.*\) has locked its row/,
+    remedy: 'Have its owner commit or roll back, or terminate the session as explain shows.',
+    async stage(scene) {
+      const postgres = await PostgresServer.start({ durable: true });
+      scene.finally(() => postgres.stop());
+      await scene.begin(['--store', 'postgres', '--postgres-url', postgres.url()]);
+      const client = await scene.client('web-1');
+      await (await client.acquire(NAME)).release();
+      const psql = new pg.Client({ connectionString: postgres.url(), application_name: 'psql' });
+      await psql.on('error', () => undefined).connect();
+      scene.finally(() => psql.end());
+      await psql.query('begin');
+      await psql.query('select from holdfast.leases where name = $1 for update', [NAME]);
+      requestUntilTimeout(scene, client);
+      await until('waits in vain', scene, /outcome="wait_expired"\} ([4-9]|\d\d)/);
+    },
+  },
+  {
+    name: 'blocked-event-loop',
+    report: 'Some documents are rendered twice.',
+    alert: 'HoldfastLeasesLost',
+    command: ['doctor'],
+    cause: /client "renderer": lost leases \d+ times.*TTL of 1000 ms, after \d{3,} ms of silence/,
+    remedy: 'Move the computation to a worker thread, or give the lease a TTL well above its duration.',
+    async stage(scene) {
+      await scene.begin();
+      const worker = spawn(process.execPath, ['-e', BUSY_WORKER, scene.server.address], { cwd: ROOT, stdio: 'ignore' });
+      scene.finally(() => worker.kill('SIGKILL'));
+      await until('repeated losses', scene, /leases_ended_total\{end="expired"\} ([3-9]|\d\d)/);
+    },
+  },
+  {
+    name: 'limit-full',
+    report: 'The new pods cannot connect, but the old ones work.',
+    alert: 'HoldfastLimitNear',
+    command: ['doctor'],
+    cause: /--max-sessions: all 3 sessions are in use[\s\S]*refused .*too many sessions/,
+    remedy: 'holdfast sessions shows who opens them. Share one client per process, or raise --max-sessions.',
+    async stage(scene) {
+      await scene.begin(['--max-sessions', '3']);
+      for (let count = 0; count < 3; count += 1) await scene.client('leaky');
+      const { stderr } = await runHoldfast(['run', NAME, '--', 'true'], { env: scene.environment });
+      if (!/too many sessions.*holdfast doctor/.test(stderr) || stderr.includes('no server')) throw new Error(stderr);
+    },
+  },
+  {
+    name: 'two-namespaces',
+    report: `The job for ${NAME} runs on two hosts at once.`,
+    alert: undefined,
+    command: EXPLAIN,
+    cause: /held by "host-a"[\s\S]*the same name is in use in namespace "Default"/,
+    remedy: 'Give both hosts the same namespace. Namespaces are case-sensitive.',
+    async stage(scene) {
+      await scene.begin();
+      await (await scene.client('host-a')).acquire(NAME);
+      await (await scene.client('host-b', scene.server.address, 'Default')).acquire(NAME);
+    },
+  },
+  {
+    name: 'node-full',
+    report: 'One Redis is down, which should do no harm, but nobody gets a lock.',
+    alert: 'HoldfastStoreAway',
+    command: NODES,
+    cause: /redis-2 .* full [\s\S]*1 of 3 nodes vote.*\nnothing is granted: redis-2 is full, redis-3/,
+    remedy: 'Raise maxmemory at redis-2 or remove the data that is not ours, and start redis-3.',
+    async stage(scene) {
+      const deployment = await scene.beginWithNodes();
+      await deployment.redis(3).kill();
+      deployment.nodeProxy(1, 3).cut(true);
+      await deployment.redis(2).client.config('SET', 'maxmemory', '1');
+      requestUntilTimeout(scene, await scene.client('web-1'), 5_000);
+      await eventually(
+        60_000,
+        'word of the outage',
+        async () => /^holdfast_store_available 0$/m.test(await scene.metrics()) || undefined,
+      );
     },
   },
 ];

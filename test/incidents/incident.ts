@@ -5,8 +5,8 @@ export interface Incident {
   readonly name: string;
   /** The symptom as first reported. */
   readonly report: string;
-  /** The alert that fires. */
-  readonly alert: string;
+  /** The alert that fires; `undefined` if the service sees nothing wrong. */
+  readonly alert: string | undefined;
   /** Arguments of `holdfast` that reveal the cause, or `undefined` if only the log does. */
   readonly command: readonly string[] | undefined;
   /** Matches the cause in that output. */

@@ -28,7 +28,7 @@ async function practise(incident: Incident): Promise<void> {
     await lines.next();
     const { alerts, output } = await observe();
     say(
-      `\nalerts   ${alerts.join(', ')}\ncause    ${commandOf(incident)}\n\n${output.trimEnd()}\n\nremedy   ${incident.remedy}`,
+      `\nalerts   ${alerts.join(', ') || 'none'}\ncause    ${commandOf(incident)}\n\n${output.trimEnd()}\n\nremedy   ${incident.remedy}`,
     );
     say('\nEnter ends it.');
     await lines.next();
@@ -37,7 +37,7 @@ async function practise(incident: Incident): Promise<void> {
 }
 
 function verdict({ alert, cause }: Incident, { alerts, output }: Symptoms): string {
-  if (!alerts.includes(alert)) return `${alert} does not fire, but ${alerts.join(', ')}`;
+  if (alert !== undefined && !alerts.includes(alert)) return `${alert} does not fire, but ${alerts.join(', ')}`;
   return cause.test(output) ? 'as it should be' : `the cause is not in:\n${output}`;
 }
 

@@ -53,8 +53,8 @@ export class Scene {
     return { HOLDFAST_SERVER: this.server.address, ...secured };
   }
 
-  async client(name: string, address = this.server.address): Promise<Client> {
-    const client = await connect(address, { name });
+  async client(name: string, address = this.server.address, namespace?: string): Promise<Client> {
+    const client = await connect(address, { name, namespace });
     this.finally(() => client.close());
     return client;
   }

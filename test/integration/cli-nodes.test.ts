@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { nodeReport, ScriptedNodes } from '../support/scripted-nodes.js';
+import { TcpProxy } from '../support/tcp-proxy.js';
 import { ScriptedCore } from '../wire/support/scripted-core.js';
 import { type Served, serve } from '../wire/support/served.js';
 
@@ -39,6 +40,40 @@ describe('holdfast node administration', function () {
   const holdfast = (...args: readonly string[]): ReturnType<typeof runHoldfast> =>
     runHoldfast(args, { server: served.target });
 
+  it('counts no vote for a full node, and says that nothing is granted', async () => {
+    const reports = [
+      nodeReport(),
+      nodeReport({ id: 'b', isFull: true }),
+      nodeReport({ id: 'c', state: 'unavailable', detail: 'is down' }),
+    ];
+    const other = await serve(new ScriptedCore(), {}, new ScriptedNodes(reports, 2));
+    const { stdout } = await runHoldfast(['ls', '--nodes'], { server: other.target }).finally(() => other.stop());
+    expect(stdout).to.match(/^1 of 3 nodes vote.*\nnothing is granted: b is full, c is down$/m);
+  });
+
+  it('does not repeat a revocation by name at the next server once it may have arrived', async () => {
+    const proxy = await TcpProxy.start(served.target);
+    let calls = 0;
+    const core = Object.assign(new ScriptedCore(), {
+      inspection: {
+        holders: async () => {
+          if (++calls === 1) proxy.cut(true);
+          return [];
+        },
+      },
+    });
+    const other = await serve(core, {}, nodes);
+    proxy.redirect(Number(other.target.split(':').at(-1)));
+    const revoke = () => runHoldfast(['revoke', 'r'], { server: `${proxy.address},${other.target}` });
+    try {
+      expect((await revoke()).stderr).to.include('may have taken effect');
+      expect(calls).to.equal(1);
+      expect((await revoke()).stderr).to.include('nobody holds r');
+    } finally {
+      await Promise.all([proxy.stop(), other.stop()]);
+    }
+  });
+
   it('lists nodes', async () => {
     const { code, stdout, stderr } = await holdfast('ls', '--nodes');
     expect({ code, stderr }).to.deep.equal({ code: 0, stderr: '' });
@@ -48,6 +83,7 @@ describe('holdfast node administration', function () {
       'b        redis://h:1            quarantined       41s  redis 7.0.15  -12.0ms       0.5ms  c0ffee',
       'c        redis://10.0.0.1:6379  unavailable                                               c0ffee  refused the connection',
       '1 of 3 nodes vote, and 2 must agree to a grant; generation 4 of the members',
+      'nothing is granted: too few nodes vote',
       '',
     ]);
   });

@@ -3,8 +3,8 @@ import { INCIDENTS } from '../incidents/catalog.js';
 import { staged } from '../incidents/play.js';
 import { requireTools } from '../support/tools.js';
 
-/** Only the fastest incident runs here. `make incident NAME=all` runs all of them. */
-const PLAYED = ['dead-holder'];
+/** Only the fastest incidents run here. `make incident NAME=all` runs all of them. */
+const PLAYED = ['dead-holder', 'limit-full'];
 
 describe('incident response', function () {
   this.timeout(300_000);
@@ -14,9 +14,9 @@ describe('incident response', function () {
   });
 
   for (const incident of INCIDENTS.filter(({ name }) => PLAYED.includes(name))) {
-    it(`an alert fires for ${incident.name}, and one command names the cause`, async () => {
+    it(`one command names the cause of ${incident.name}, and its alert fires`, async () => {
       const { alerts, output } = await staged(incident, (_scene, observe) => observe());
-      expect(alerts).to.include(incident.alert);
+      if (incident.alert !== undefined) expect(alerts).to.include(incident.alert);
       expect(output).to.match(incident.cause);
     });
   }

@@ -163,6 +163,13 @@ for (const [release, storeName, startStore] of UPGRADES) {
       expect(await target.extend().catch(String)).to.include('LeaseLostError');
       await Promise.all([older.extend(), newer.extend()]);
     });
+
+    it('does not take an old server for dead because it ignores a new query', async () => {
+      await start(release.startServer);
+      const { address: server } = await start(startServer);
+      expect((await runHoldfast(['doctor'], { server })).stdout).not.to.include('no reply');
+      expect((await runHoldfast(['servers'], { server })).stdout).not.to.include('no-reply');
+    });
   });
 }
 

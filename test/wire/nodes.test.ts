@@ -79,6 +79,7 @@ describe('AdminService node calls', () => {
         clockOffsetMs: 0.125,
         roundTripMs: 0.5,
         memory: 'c0ffee',
+        full: undefined,
       },
       {
         nodeId: 'redis-2',
@@ -90,6 +91,7 @@ describe('AdminService node calls', () => {
         clockOffsetMs: 0.125,
         roundTripMs: 0.5,
         memory: 'c0ffee',
+        full: undefined,
       },
       {
         nodeId: 'redis-3',
@@ -101,6 +103,7 @@ describe('AdminService node calls', () => {
         clockOffsetMs: undefined,
         roundTripMs: undefined,
         memory: 'c0ffee',
+        full: undefined,
       },
     ]);
   });

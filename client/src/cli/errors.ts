@@ -24,14 +24,21 @@ export class InterruptedError extends Error {
   }
 }
 
-/** No server could be reached at all. */
+/** No server could be reached, or those that answered turned the caller away. */
 export class NoServerError extends Error {
   override readonly name = 'NoServerError';
 
   constructor(servers: readonly string[], error: Error) {
     const what = servers.length === 1 ? `no server at ${servers[0]}` : `no server at any of ${servers.join(', ')}`;
-    super(`${what} (${reasonOf(error.message)}); ${remedyOf(servers)}`, { cause: error });
+    const refusal = [error, error.cause].find(isServerAnswer);
+    const unreachable = `${what} (${reasonOf(error.message)}); ${remedyOf(servers)}`;
+    super(refusal === undefined ? unreachable : `${refusal.message}; see holdfast doctor`, { cause: error });
   }
+}
+
+/** Only a running server gives a reason. */
+function isServerAnswer(error: unknown): error is HoldfastError {
+  return error instanceof HoldfastError && Boolean(error.reason);
 }
 
 /** Readable names for system error codes. */

@@ -1,4 +1,4 @@
-import { type ListNodesResponse, type NodeInfo, NodeInfo_State } from '@holdfast/protocol';
+import { type ListNodesResponse, type ListWaitsResponse, type NodeInfo, NodeInfo_State } from '@holdfast/protocol';
 import { HoldfastError, UnavailableError } from '../errors.js';
 import { type AdminCall, AdminClient, type Destination } from './admin-client.js';
 
@@ -16,6 +16,8 @@ export interface ListedNode {
   readonly roundTripMs: number | undefined;
   /** Identifies the node's incarnation, which changes when it loses its data; empty if unknown. */
   readonly memory: string;
+  /** Set if the node is out of memory, and so votes for no grant. */
+  readonly full?: true;
 }
 
 export interface ListedNodes {
@@ -24,6 +26,8 @@ export interface ListedNodes {
   readonly quorum: number;
   /** The generation of the membership record; 0 if there is none. */
   readonly generation: number;
+  /** Why the server grants nothing; missing if it can grant. */
+  readonly problem?: string;
 }
 
 /** An admin command. */
@@ -53,14 +57,35 @@ const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
  * @throws HoldfastError; an `UnavailableError` on timeout.
  */
 export async function listNodes(server: Destination, deadline: number): Promise<ListedNodes> {
-  const { nodes, quorum, generation } = await callOnce<ListNodesResponse>(
+  const { nodes, quorum, generation, problem } = await callOnce<ListNodesResponse>(
     server,
     deadline,
     (client, metadata, options, done) => {
       client.listNodes({}, metadata, options, done);
     },
   );
-  return { nodes: nodes.map(toListedNode), quorum, generation };
+  return { nodes: nodes.map(toListedNode), quorum, generation, ...(problem && { problem }) };
+}
+
+/** A hand-off leaves a name without a holder for a moment, so shorter waits do not count. */
+const UNGRANTED_AFTER_MS = 1_000n;
+
+/** Returns names that clients wait for although nobody holds them, in any namespace. */
+export async function listUngranted(server: Destination, deadline: number): Promise<readonly string[]> {
+  const client = await AdminClient.open(server);
+  try {
+    const { resources } = await client.query<ListWaitsResponse>(deadline, (service, metadata, options, done) =>
+      service.listWaits({}, metadata, options, done),
+    );
+    return resources
+      .filter(
+        ({ holderCount, waiters }) =>
+          holderCount === 0 && waiters.some(({ waitedMs }) => waitedMs > UNGRANTED_AFTER_MS),
+      )
+      .map(({ name, namespace }) => (namespace === 'default' ? name : `${name} in ${namespace}`));
+  } finally {
+    client.close();
+  }
 }
 
 /** The result of an admin command. The numeric fields describe a revoked lease. */
@@ -135,5 +160,16 @@ async function callOnce<Response>(server: Destination, deadline: number, call: A
 function toListedNode(info: NodeInfo): ListedNode {
   const { nodeId: node, address, detail, quarantineLeftMs, version, clockOffsetMs, roundTripMs, memory } = info;
   const state = STATES.get(info.state) ?? 'unknown';
-  return { node, address, state, detail, quarantineLeftMs, version, clockOffsetMs, roundTripMs, memory };
+  return {
+    node,
+    address,
+    state,
+    detail,
+    quarantineLeftMs,
+    version,
+    clockOffsetMs,
+    roundTripMs,
+    memory,
+    ...(info.full && { full: true }),
+  };
 }

@@ -30,6 +30,10 @@ export interface ResourceExplanation {
   readonly storeProblem: string;
   /** The lock on each store node; empty for a store without nodes. */
   readonly nodeLocks: readonly NodeLock[];
+  /** Why the resource is not granted although nobody holds it. */
+  readonly obstacles?: readonly string[];
+  /** The other namespaces in which the same name is in use. */
+  readonly otherNamespaces?: readonly string[];
 }
 
 /** The state of a resource on one store node. */

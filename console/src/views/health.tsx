@@ -54,8 +54,14 @@ function nodeColumns(isQuorum: boolean): readonly Column<StoreNode>[] {
     { head: 'Node', cell: ({ nodeId }) => <Text value={nodeId} /> },
     {
       head: 'State',
-      cell: ({ state, detail }) => [
-        badge(state, isQuorum ? STATES : SINGLE_NODE_STATES),
+      cell: ({ state, detail, full }) => [
+        full ? (
+          <Badge key="full" tone="bad">
+            full
+          </Badge>
+        ) : (
+          badge(state, isQuorum ? STATES : SINGLE_NODE_STATES)
+        ),
         ' ',
         <Text key="detail" value={detail} />,
       ],
@@ -130,6 +136,11 @@ function Store({ store }: { readonly store: Nodes }): JSX.Element {
   return (
     <>
       <h2>{label}</h2>
+      {store.problem && (
+        <p class="notice bad">
+          Nothing is granted: <Text value={store.problem} />
+        </p>
+      )}
       {isQuorum && <Quorum store={store} />}
       <Table
         label={label}
@@ -143,7 +154,7 @@ function Store({ store }: { readonly store: Nodes }): JSX.Element {
 }
 
 function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: Nodes }): JSX.Element {
-  const voting = nodes.filter(({ state }) => state === 'STATE_ADMITTED').length;
+  const voting = nodes.filter(({ full, state }) => state === 'STATE_ADMITTED' && !full).length;
   return (
     <p>
       {voting >= quorum ? <Badge tone="good">quorum</Badge> : <Badge tone="bad">no quorum</Badge>} Voting nodes:{' '}

@@ -6,6 +6,7 @@ import { LivePanel, Unanswered } from '../components/live-panel.js';
 import { Badge, type Column, LockLink, Table, Text } from '../components/table.js';
 import { count, duration, kindOf, visible } from '../format.js';
 import { useLive } from '../live.js';
+import { link } from '../route.js';
 import type { Lease, ResponseOf, Waiter } from '../wire.js';
 import { holderColumns } from './locks.js';
 import { Timeline } from './timeline.js';
@@ -55,7 +56,13 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
       <div role="status">{outcome && <p class="notice good">{visible(outcome)}</p>}</div>
       <LivePanel live={live}>
         {(explanation) => (
-          <Details explanation={explanation} namespace={namespace} asOfMs={live.loadedAtMs} onRevoke={setTarget} />
+          <Details
+            explanation={explanation}
+            name={name}
+            namespace={namespace}
+            asOfMs={live.loadedAtMs}
+            onRevoke={setTarget}
+          />
         )}
       </LivePanel>
       {live.data && <Timeline namespace={namespace} name={name} />}
@@ -92,14 +99,13 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
   );
 }
 
-interface DetailsProps {
+interface DetailsProps extends Resource {
   readonly explanation: Explanation;
-  readonly namespace: string;
   readonly asOfMs: number;
   readonly onRevoke: (lease: Lease) => void;
 }
 
-function Details({ asOfMs, explanation, namespace, onRevoke }: DetailsProps): JSX.Element {
+function Details({ asOfMs, explanation, name, namespace, onRevoke }: DetailsProps): JSX.Element {
   const { alsoHeldBy = [], lease, nodeLocks, storeProblem, waiterCount = 0, waiters = [] } = explanation;
   const holders = lease ? [lease, ...alsoHeldBy] : [];
   const cycle = holders.find((each) => each.suspectedDeadlock)?.suspectedDeadlock;
@@ -121,6 +127,17 @@ function Details({ asOfMs, explanation, namespace, onRevoke }: DetailsProps): JS
         </p>
       )}
       <p>{summary(explanation)}</p>
+      {explanation.obstacles?.map((obstacle) => (
+        <p key={obstacle} class="notice warn">
+          Not granted: {visible(obstacle)}
+        </p>
+      ))}
+      {explanation.otherNamespaces?.map((other) => (
+        <p key={other} class="notice plain">
+          The same name is in use in namespace <a href={link('lock', { namespace: other, name })}>{visible(other)}</a>,
+          where it is a separate lock.
+        </p>
+      ))}
       <h2>Holders</h2>
       <Table
         label="Holders"

@@ -111,6 +111,7 @@ export class CoreContext {
 
   fail(session: Session, id: number, failure: Failure): void {
     this.telemetry.failed(failure.reason);
+    this.recent.failed(failure);
     session.send({ kind: 'failed', id, failure });
   }
 

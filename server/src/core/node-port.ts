@@ -18,6 +18,8 @@ export interface NodeReport {
   readonly roundTripMs: number | undefined;
   /** Identifies the node's current data set, where that applies and is known. Changes when the node loses its data. */
   readonly memory?: string | undefined;
+  /** The node is out of memory: it extends and releases leases, but accepts no new ones. */
+  readonly isFull?: boolean;
 }
 
 /** One node's record of one resource. */
@@ -33,6 +35,14 @@ export interface NodeLock {
   readonly endsInMs?: number | undefined;
   /** Present if the node stores the holder with the lock. */
   readonly holder?: { readonly leaseId: string; readonly clientName: string; readonly value?: string | undefined };
+}
+
+/** Something in the store, other than a lease, that keeps a resource from being granted. */
+export interface StoreBlocker {
+  /** Names the cause and the remedy. */
+  readonly description: string;
+  /** False if it may concern other resources only. */
+  readonly isCertain: boolean;
 }
 
 /** The result of an admin command. */
@@ -59,6 +69,8 @@ export interface StoreNodes {
   readonly quorum: number;
   /** Reads each node's record of a resource, in node order, for diagnosis. */
   locks(resource: ResourceKey): Promise<readonly NodeLock[]>;
+  /** Looks for blockers of the lock or semaphore with a name, for diagnosis. */
+  blockers?(resource: ResourceKey): Promise<readonly StoreBlocker[]>;
   /**
    * Stores the lease with this token under its `sealedHash`, so that a server that missed the revocation cannot extend
    * it. On a read lock, seals the readers with tokens from `oldest` to `token`. `gone`: the lease has ended.

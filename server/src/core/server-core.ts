@@ -4,6 +4,7 @@ import { CoreContext } from './core-context.js';
 import { Extensions } from './leases/extensions.js';
 import { LeaseEnds } from './leases/lease-ends.js';
 import { firstLease, leaseFinder } from './leases/listing.js';
+import { namesakes } from './leases/namesakes.js';
 import { type OldestLeases, oldestLeases } from './leases/oldest-leases.js';
 import { Revocations } from './leases/revocations.js';
 import type { LeaseRequest } from './model/lease-request.js';
@@ -133,6 +134,10 @@ export class ServerCore implements ServerCoreApi {
 
   oldestLeases(from: string, limit: number): OldestLeases {
     return oldestLeases(this.#ctx, from, limit);
+  }
+
+  namesakes(key: ResourceKey): readonly string[] {
+    return namesakes(this.#ctx, key);
   }
 
   get recent(): RecentProblems {

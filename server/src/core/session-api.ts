@@ -56,6 +56,8 @@ export interface ServerCoreApi {
   listQueues(from: string): QueuePage;
   /** Returns the oldest leases among some of this server's resources. Pages like `listQueues`. */
   oldestLeases(from: string, limit: number): OldestLeases;
+  /** Returns the other namespaces in which a client of this server holds or waits for the same name. */
+  namesakes(resource: ResourceKey): readonly string[];
   readonly recent: Pick<RecentProblems, 'losses' | 'refusals' | 'failed'>;
   /** Revokes leases for an operator. */
   readonly revocations: Pick<Revocations, 'revoke' | 'revokeOnly' | 'announce' | 'release'>;

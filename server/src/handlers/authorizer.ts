@@ -19,11 +19,14 @@ export class Authorizer {
   constructor(
     private readonly permissions: () => Permissions | undefined,
     private readonly quotas = new Quotas(),
+    private readonly onRateLimited?: (failure: Failure) => void,
   ) {}
 
   /** Counts a request, and fails if it exceeds the rate limit. Calls that extend or end a lease skip this check. */
   checkRateLimit(identity: string): Failure | undefined {
-    return this.quotas.of(identity).request();
+    const failure = this.quotas.of(identity).request();
+    if (failure !== undefined) this.onRateLimited?.(failure);
+    return failure;
   }
 
   /** Whether an identity has a permission on a name. */

@@ -60,7 +60,9 @@ export function unaryServices(
 ): { readonly services: readonly UnaryService[]; readonly replicas: Replicas; readonly watchers: WatchCalls } {
   const { core, clock, random, nodes, reportInternalError } = options;
   const { auditCommand = () => undefined, diagnose = async () => [], receivesPeerMessages = () => true } = options;
-  const authorizer = new Authorizer(options.permissions ?? (() => undefined), quotas);
+  const authorizer = new Authorizer(options.permissions ?? (() => undefined), quotas, (failure) =>
+    core.recent.failed(failure),
+  );
   const common = { core, clock, random, authorizer, auditCommand };
   const { serverId } = core.settings;
   const replicas = new Replicas({ serverId, peers: core.peers, clock, receivesPeerMessages, reportInternalError });

@@ -194,6 +194,10 @@ export class ScriptedCore implements ServerCoreApi {
     return { leases: [], next: undefined };
   }
 
+  namesakes(): readonly string[] {
+    return [];
+  }
+
   readonly recent = { losses: () => [], refusals: () => [], failed: () => undefined };
 
   readonly revocations = {

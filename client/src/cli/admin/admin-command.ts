@@ -5,6 +5,7 @@ import type { AdminOptions, ServerOptions } from '../args/command-options.js';
 import { roughDuration } from '../duration.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';
+import { nodeState, problemLines, quorumLines } from '../output/quorum.js';
 import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
 
@@ -14,17 +15,15 @@ const ADMIN_TIMEOUT_MS = 15_000;
 /** Runs `holdfast ls --nodes`: prints the store's nodes as a table or one JSON object. */
 export async function nodesCommand(options: ServerOptions, json: boolean, output: Output): Promise<void> {
   const clock = new SystemClock();
-  const { nodes, quorum, generation } = await firstServer(options, (server) =>
-    listNodes(server, clock.wallMs() + options.connectTimeoutMs),
-  );
+  const store = await firstServer(options, (server) => listNodes(server, clock.wallMs() + options.connectTimeoutMs));
+  const { generation, nodes, problem, quorum } = store;
   if (json) {
-    output.write(`${JSON.stringify({ quorum, generation, nodes }, null, 2)}\n`);
+    output.write(`${JSON.stringify({ quorum, generation, problem, nodes }, null, 2)}\n`);
     return;
   }
-  const voting = nodes.filter(({ state }) => state === 'admitted').length;
-  const verdict = `${voting} of ${nodes.length} nodes vote, and ${quorum} must agree to a grant`;
   const members = generation === 0 ? '' : `; generation ${generation} of the members`;
-  output.write([...nodeLines(nodes), `${verdict}${members}`, ''].join('\n'));
+  const verdict = quorumLines(store).map((line) => `${line}${members}`);
+  output.write([...nodeLines(nodes), ...verdict, ...problemLines(store), ''].join('\n'));
 }
 
 /** Sends an admin command and prints the result. */
@@ -49,7 +48,7 @@ function resultJson({ message, token, nextToken, freeWithinMs }: AdminResult): o
 const COLUMNS: readonly Column<ListedNode>[] = [
   { head: 'NODE', cell: ({ node }) => node, align: 'left' },
   { head: 'ADDRESS', cell: ({ address }) => address, align: 'left' },
-  { head: 'STATE', cell: ({ state }) => state, align: 'left' },
+  { head: 'STATE', cell: nodeState, align: 'left' },
   { head: 'VOTES IN', cell: ({ quarantineLeftMs: ms }) => (ms === undefined ? '' : roughDuration(ms)), align: 'right' },
   { head: 'VERSION', cell: ({ version }) => version, align: 'left' },
   { head: 'CLOCK', cell: ({ clockOffsetMs: ms }) => (ms === undefined ? '' : offsetText(ms)), align: 'right' },

@@ -4,6 +4,7 @@ import type { ListedWaiter, NodeLock, ResourceExplanation } from '../../transpor
 import { roughDuration } from '../duration.js';
 import { DEFAULT_NAMESPACE, deadlockLine } from '../ls/list-command.js';
 import { escaped, quoted } from '../output/escape.js';
+import { quorumLines } from '../output/quorum.js';
 import { shellOperand, shellWord } from '../output/shell-word.js';
 import { type Column, TextTable } from '../output/text-table.js';
 import { unansweredLines } from '../output/unanswered.js';
@@ -35,11 +36,15 @@ export function explanationLines(
   store: ListedNodes | undefined,
   wallMs: number,
 ): readonly string[] {
-  const { lease, waiters, waiterCount } = explanation;
+  const { lease, obstacles = [], otherNamespaces = [], waiters, waiterCount } = explanation;
   const rows = waiters.map((waiter, index) => ({ ...waiter, position: index + 1 }));
   const more = waiterCount - rows.length;
   return [
     ...holderLines(name, explanation, wallMs),
+    ...obstacles.map((obstacle) => `not granted: ${escaped(obstacle)}`),
+    ...otherNamespaces.map(
+      (other) => `the same name is in use in namespace ${quoted(other)}, where it is a separate lock`,
+    ),
     ...(lease !== undefined && lease.suspectedDeadlock.length > 0
       ? [deadlockLine(lease.suspectedDeadlock).trimEnd()]
       : []),
@@ -148,21 +153,18 @@ function waiterDetail({ mode, passedOver, alsoWaitsFor }: ListedWaiter): string 
 }
 
 function storeLines(explanation: ResourceExplanation, store: ListedNodes | undefined): readonly string[] {
-  const { nodeLocks, storeProblem } = explanation;
-  const problem = storeProblem === '' ? [] : [`the store could not say whether it is free: ${storeProblem}`];
+  const { nodeLocks, obstacles = [], storeProblem } = explanation;
+  const isTold = storeProblem === '' || obstacles.some((obstacle) => obstacle.includes(storeProblem));
+  const problem = isTold ? [] : [`the store could not say whether it is free: ${storeProblem}`];
   const rows = nodeLocks.map((lock) => {
     const { state = '', detail = '' } = store?.nodes.find(({ node }) => node === lock.node) ?? {};
     const isHealthy = state === 'admitted' || state === '';
     return { node: lock.node, answer: lockText(lock, explanation), detail: isHealthy ? detail : detail || state };
   });
-  const voting = store?.nodes.filter(({ state }) => state === 'admitted').length;
   return [
     ...problem,
     ...(rows.length > 0 ? new TextTable(NODES).lines(rows) : []),
-    // A single healthy node needs no quorum summary.
-    ...(store && (store.nodes.length > 1 || voting === 0)
-      ? [`${voting} of ${store.nodes.length} nodes vote, and ${store.quorum} must agree to a grant`]
-      : []),
+    ...(store ? quorumLines(store) : []),
   ];
 }
 

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../errors.js';
 import { KeepAlive, SystemClock } from '../../system-clock.js';
-import { listNodes } from '../../transport/admin-calls.js';
+import { listNodes, listUngranted } from '../../transport/admin-calls.js';
 import { listSessions } from '../../transport/session-listing.js';
 import type { ViewOptions } from '../args/command-options.js';
 import { firstServer } from '../first-server.js';
@@ -69,11 +69,12 @@ async function takeSnapshot(options: ViewOptions, clock: SystemClock): Promise<S
   const unanswered: string[] = [];
   const note = (servers: readonly string[]): void => void unanswered.push(...servers);
   const leases = await allLeases(options, clock, note);
-  const [sessions, store] = await Promise.all([
+  const [sessions, store, ungranted] = await Promise.all([
     firstServer(options, (server) => listSessions(server, deadline, note)).catch(ignoreRefusal),
     firstServer(options, (server) => listNodes(server, deadline())).catch(ignoreRefusal),
+    firstServer(options, (server) => listUngranted(server, deadline())).catch(ignoreRefusal),
   ]);
-  return { leases, sessions, store, unansweredServers: [...new Set(unanswered)] };
+  return { leases, sessions, store, ungranted, unansweredServers: [...new Set(unanswered)] };
 }
 
 /** Ignores errors for calls that are forbidden or that the server does not support. */

@@ -4,6 +4,7 @@ import type { ListedSession } from '../../transport/session-listing.js';
 import { LeaseTable } from '../ls/lease-table.js';
 import { deadlockLine } from '../ls/list-command.js';
 import { escaped } from '../output/escape.js';
+import { nodeState, problemLines, quorumLines } from '../output/quorum.js';
 import { unansweredLines } from '../output/unanswered.js';
 
 /** The data of one screen. Parts that the caller may not see are `undefined`. */
@@ -11,6 +12,8 @@ export interface Snapshot {
   readonly leases: readonly ListedLease[];
   readonly sessions: readonly ListedSession[] | undefined;
   readonly store: ListedNodes | undefined;
+  /** The names that have waiters but no holder. */
+  readonly ungranted?: readonly string[] | undefined;
   readonly unansweredServers?: readonly string[];
 }
 
@@ -21,7 +24,7 @@ export interface ScreenSize {
 
 /** Formats one screen of `holdfast top`, with leases sorted by queue length and then age. */
 export function topLines(
-  { leases, sessions, store, unansweredServers }: Snapshot,
+  { leases, sessions, store, unansweredServers, ungranted = [] }: Snapshot,
   { columns, rows }: ScreenSize,
   withNamespaces: boolean,
   wallMs: number,
@@ -30,11 +33,10 @@ export function topLines(
     (one, other) => other.waiters - one.waiters || one.grantedAtWallMs - other.grantedAtWallMs,
   );
   const cycle = leases.find(({ suspectedDeadlock }) => suspectedDeadlock.length > 0)?.suspectedDeadlock;
-  // A single healthy node needs no status line.
-  const isPlain = store === undefined || (store.nodes.length === 1 && store.nodes[0]?.state === 'admitted');
   const head = [
     summary(leases, sessions),
-    ...(isPlain ? [] : [storeLine(store)]),
+    ...(store ? storeLines(store) : []),
+    ...(ungranted.length > 0 ? [`free but not granted (see holdfast explain): ${ungranted.join(', ')}`] : []),
     ...unansweredLines(unansweredServers),
   ];
   if (cycle !== undefined) head.push(deadlockLine(cycle).trimEnd());
@@ -50,20 +52,28 @@ function summary(leases: readonly ListedLease[], sessions: readonly ListedSessio
   const queues = new Map(
     leases.map(({ namespace, name, permit, waiters }) => [JSON.stringify([namespace, name, !permit]), waiters]),
   );
-  const waiting = [...queues.values()].reduce((sum, waiters) => sum + waiters, 0);
-  const clients = sessions === undefined ? '' : `  clients: ${clientsText(sessions)}`;
-  return `leases: ${leases.length}  waiting: ${waiting}${clients}`;
+  const listed = [...queues.values()].reduce((sum, waiters) => sum + waiters, 0);
+  if (sessions === undefined) return `leases: ${leases.length}  waiting: ${listed}`;
+  // The sessions also count waiters for free names, and for names that the view leaves out.
+  const waiting = sessions.reduce((sum, { waiters }) => sum + waiters, 0);
+  const part = listed < waiting ? ` (${listed} for these leases)` : '';
+  return `leases: ${leases.length}  waiting: ${waiting}${part}  clients: ${clientsText(sessions)}`;
 }
 
+/** Counts connected clients, as `holdfast servers` does, and names the other sessions apart. */
 function clientsText(sessions: readonly ListedSession[]): string {
   const gone = sessions.filter(({ detachedMs }) => detachedMs !== undefined).length;
-  return `${sessions.length}${gone === 0 ? '' : `, ${gone} without a connection`}`;
+  const connected = sessions.filter(({ silentMs }) => silentMs !== undefined).length;
+  const unary = sessions.length - connected - gone;
+  return [connected, ...(gone ? [`${gone} disconnected`] : []), ...(unary ? [`${unary} by single calls`] : [])].join(
+    ' + ',
+  );
 }
 
-function storeLine({ nodes, quorum }: ListedNodes): string {
-  const voting = nodes.filter(({ state }) => state === 'admitted').length;
-  const unhealthy = nodes.filter(({ state }) => state !== 'admitted').map(({ node, state }) => `${node} is ${state}`);
-  return [`${voting} of ${nodes.length} nodes vote, and ${quorum} must agree to a grant`, ...unhealthy].join('; ');
+function storeLines(store: ListedNodes): readonly string[] {
+  const unhealthy = store.nodes.filter((each) => nodeState(each) !== 'admitted');
+  const line = [...quorumLines(store), ...unhealthy.map((each) => `${each.node} is ${nodeState(each)}`)].join('; ');
+  return [...(line === '' ? [] : [line]), ...problemLines(store)];
 }
 
 function cut(line: string, columns: number): string {

@@ -218,7 +218,7 @@ export interface ServerInfo {
   sessions: number;
   /** Resources that its clients hold. */
   leases: number;
-  /** Requests that wait at this server. */
+  /** Requests that wait at this server: the sum of `SessionInfo.waiters` over its sessions. */
   waiters: number;
 }
 
@@ -284,7 +284,13 @@ export interface ExplainResourceResponse {
   /** The servers that did not reply, whose waiters are missing. See `ListServersResponse.unanswered_servers`. */
   unansweredServers: string[];
   /** Whether the caller may revoke the leases with `RevokeHolder`. */
-  mayRevoke?: boolean | undefined;
+  mayRevoke?:
+    | boolean
+    | undefined;
+  /** Why the resource is not granted although nobody holds it, as human-readable sentences. */
+  obstacles: string[];
+  /** Up to 10 other namespaces that the caller may inspect, in which a client holds or waits for the same name. */
+  otherNamespaces: string[];
 }
 
 /** Asks who waits for whom. */
@@ -487,6 +493,8 @@ export interface ListNodesResponse {
   quorum: number;
   /** The membership generation, which increases with each change of nodes or settings. 0 if there is none. */
   generation: number;
+  /** Why this server grants nothing; absent if it can grant. */
+  problem?: string | undefined;
 }
 
 /** One node of the store as the server sees it. */
@@ -515,6 +523,8 @@ export interface NodeInfo {
     | undefined;
   /** The node's incarnation id, which changes after a restart, wipe or clock jump. Empty while unknown. */
   memory: string;
+  /** Set if the node is out of memory. It then extends and releases leases, but votes for no grant. */
+  full?: boolean | undefined;
 }
 
 /** The node's state, as this server sees it. */
@@ -1907,6 +1917,8 @@ function createBaseExplainResourceResponse(): ExplainResourceResponse {
     holderCount: 0,
     unansweredServers: [],
     mayRevoke: undefined,
+    obstacles: [],
+    otherNamespaces: [],
   };
 }
 
@@ -1962,6 +1974,12 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     }
     if (message.mayRevoke !== undefined) {
       writer.uint32(112).bool(message.mayRevoke);
+    }
+    for (const v of message.obstacles) {
+      writer.uint32(122).string(v!);
+    }
+    for (const v of message.otherNamespaces) {
+      writer.uint32(130).string(v!);
     }
     return writer;
   },
@@ -2091,6 +2109,22 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
             message.mayRevoke = reader.bool();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.obstacles.push(reader.string());
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.otherNamespaces.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2132,6 +2166,8 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     message.holderCount = object.holderCount ?? 0;
     message.unansweredServers = object.unansweredServers?.map((e) => e) || [];
     message.mayRevoke = object.mayRevoke ?? undefined;
+    message.obstacles = object.obstacles?.map((e) => e) || [];
+    message.otherNamespaces = object.otherNamespaces?.map((e) => e) || [];
     return message;
   },
 };
@@ -3403,7 +3439,7 @@ export const ListNodesRequest: MessageFns<ListNodesRequest> = {
 };
 
 function createBaseListNodesResponse(): ListNodesResponse {
-  return { nodes: [], quorum: 0, generation: 0 };
+  return { nodes: [], quorum: 0, generation: 0, problem: undefined };
 }
 
 export const ListNodesResponse: MessageFns<ListNodesResponse> = {
@@ -3416,6 +3452,9 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     }
     if (message.generation !== 0) {
       writer.uint32(24).uint32(message.generation);
+    }
+    if (message.problem !== undefined) {
+      writer.uint32(34).string(message.problem);
     }
     return writer;
   },
@@ -3457,6 +3496,14 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
             message.generation = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3477,6 +3524,7 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     message.nodes = object.nodes?.map((e) => NodeInfo.fromPartial(e)) || [];
     message.quorum = object.quorum ?? 0;
     message.generation = object.generation ?? 0;
+    message.problem = object.problem ?? undefined;
     return message;
   },
 };
@@ -3492,6 +3540,7 @@ function createBaseNodeInfo(): NodeInfo {
     clockOffsetMs: undefined,
     roundTripMs: undefined,
     memory: "",
+    full: undefined,
   };
 }
 
@@ -3523,6 +3572,9 @@ export const NodeInfo: MessageFns<NodeInfo> = {
     }
     if (message.memory !== "") {
       writer.uint32(74).string(message.memory);
+    }
+    if (message.full !== undefined) {
+      writer.uint32(80).bool(message.full);
     }
     return writer;
   },
@@ -3612,6 +3664,14 @@ export const NodeInfo: MessageFns<NodeInfo> = {
             message.memory = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.full = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3638,6 +3698,7 @@ export const NodeInfo: MessageFns<NodeInfo> = {
     message.clockOffsetMs = object.clockOffsetMs ?? undefined;
     message.roundTripMs = object.roundTripMs ?? undefined;
     message.memory = object.memory ?? "";
+    message.full = object.full ?? undefined;
     return message;
   },
 };

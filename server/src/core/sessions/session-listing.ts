@@ -1,5 +1,5 @@
 import type { CoreContext } from '../core-context.js';
-import type { Session } from '../model/lease-request.js';
+import type { LeaseRequest, Session } from '../model/lease-request.js';
 import type { SessionId } from '../names.js';
 
 /** One session in a listing. Durations in milliseconds. */
@@ -34,6 +34,11 @@ export function listSessions(ctx: CoreContext, after: string, limit: number): Se
   return { sessions, next: ids.length > limit ? page.at(-1) : undefined };
 }
 
+/** A waiter that has moved is counted by its new server. */
+function isWaitingHere({ hasMoved, state }: LeaseRequest): boolean {
+  return (state === 'waiting' || state === 'attempting') && !hasMoved;
+}
+
 function describeSession(session: Session, nowMs: number): ListedSession {
   const { attachment, clientName, detachedAtMs, id, identity, namespace, renewals, requests } = session;
   return {
@@ -41,6 +46,6 @@ function describeSession(session: Session, nowMs: number): ListedSession {
     detachedMs: detachedAtMs === undefined ? undefined : nowMs - detachedAtMs,
     silentMs: attachment === undefined ? undefined : nowMs - attachment.anchor.receivedAtMs,
     leases: renewals.size,
-    waiters: requests.size - renewals.size,
+    waiters: requests.size === renewals.size ? 0 : requests.values().filter(isWaitingHere).length,
   };
 }

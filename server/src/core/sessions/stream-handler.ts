@@ -81,6 +81,7 @@ export class CoreStreamHandler implements StreamHandler {
     if (this.#stage.name === 'ended') return;
     if (this.#stage.name === 'open') this.#parts.sessions.detach(this.#stage.session, this.#stage.attachment);
     this.#parts.ctx.telemetry.failed(failure.reason);
+    this.#parts.ctx.recent.failed(failure);
     this.#port.end(failure);
   }
 

@@ -8,8 +8,9 @@ import {
   type WaiterInfo,
   type NodeLock as WireNodeLock,
 } from '@holdfast/protocol';
+import { grantProblem } from '../../core/grant-problem.js';
 import { isSealed } from '../../core/leases/revocations.js';
-import { keyParts, permitsKey, queueKey, type ResourceKey, resourceKey } from '../../core/names.js';
+import { keyParts, lockKey, permitsKey, queueKey, type ResourceKey, resourceKey } from '../../core/names.js';
 import type { HolderRecord, NodeLock, StoreNodes } from '../../core/ports.js';
 import type { ExplainedWaiter, Explanation } from '../../core/queues/explanation.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
@@ -22,11 +23,13 @@ import {
   redactLease,
   redactName,
 } from './lease-directory.js';
+import { obstaclesTo } from './obstacles.js';
 import type { Gather, Gathered, Replicas } from './replicas.js';
 
 /** Further holders and waiters are counted but not listed, so that the response fits in a message. */
 const MAX_HOLDERS = 1_001;
 const MAX_WAITERS = 100;
+const MAX_NAMESPACES = 10;
 
 const STATES: Readonly<Record<NodeLock['state'], NodeLock_State>> = {
   held: NodeLock_State.STATE_HELD,
@@ -34,7 +37,7 @@ const STATES: Readonly<Record<NodeLock['state'], NodeLock_State>> = {
   unheard: NodeLock_State.STATE_UNHEARD,
 };
 
-/** One replica's view of a resource: its queue and its longest holder. */
+/** One replica's view of a resource: its queue, its longest holder, and an outage that stops its waiters. */
 type Report = ExplainResourceResponse;
 
 /** Answers `ExplainResource`: the holders come from the store, and the waiters from all replicas. */
@@ -42,44 +45,63 @@ export class Explainer {
   readonly #gather: Gather<ExplainResourceRequest, Report>;
 
   constructor(
-    core: Pick<ServerCoreApi, 'explain'>,
+    core: Pick<ServerCoreApi, 'explain' | 'namesakes'>,
     private readonly nodes: StoreNodes | undefined,
     private readonly directory: LeaseDirectory,
     replicas: Replicas,
   ) {
-    this.#gather = replicas.query('explain', ExplainResourceRequest, ExplainResourceResponse, ({ namespace, name }) =>
-      toReport(core.explain(resourceKey(namespace, name))),
-    );
+    this.#gather = replicas.query('explain', ExplainResourceRequest, ExplainResourceResponse, ({ namespace, name }) => {
+      const key = resourceKey(namespace, name);
+      const report = toReport(core.explain(key));
+      const outage = report.waiterCount > 0 ? nodes && grantProblem(nodes) : undefined;
+      const obstacles = outage === undefined ? [] : [`server ${replicas.self.name} grants nothing: ${outage}`];
+      return { ...report, obstacles, otherNamespaces: [...core.namesakes(lockKey(key))] };
+    });
   }
 
   async explain(key: ResourceKey, mayInspect: MayInspect): Promise<ExplainResourceResponse> {
     const stored = await this.directory.holdersOf(key);
     const holders = stored.kind === 'known' ? stored.holders.filter(({ token }) => token !== undefined) : [];
     const [oldest] = holders;
-    const [described, { replies, unanswered }, locks = []] = await Promise.all([
+    const [described, { replies, unanswered }, locks = [], blockers = []] = await Promise.all([
       this.directory.describe(holders.slice(0, MAX_HOLDERS)),
       this.#reports(oldest === undefined ? [key, permitsKey(key)] : [queueKey(oldest.resource)]),
       this.nodes?.locks(oldest?.resource ?? key),
+      oldest === undefined ? this.nodes?.blockers?.(key) : [],
     ]);
     // Without the store, the replicas' own view is all there is; `storeProblem` says so.
     const leases = stored.kind === 'known' ? described.leases : replies.flatMap((report) => report.lease ?? []);
     const [lease, ...alsoHeldBy] = leases.map((each) => redactLease(each, mayInspect));
-    const { namespace } = keyParts(key);
+    const { namespace, name } = keyParts(key);
     const problems = stored.kind === 'unknown' ? [stored.message] : replies.map(({ storeProblem }) => storeProblem);
+    const storeProblem = problems.find(Boolean) ?? '';
+    const waiters = mergeQueues(replies).map((waiter) => ({
+      ...waiter,
+      alsoWaitsFor: waiter.alsoWaitsFor.map((other) => redactName(namespace, other, mayInspect)),
+    }));
+    const isHeld = lease !== undefined || (stored.kind === 'known' && stored.holders.length > 0);
+    const outage = this.#outage(replies);
+    const namespaces = new Set(replies.flatMap(({ otherNamespaces }) => otherNamespaces).sort());
     return ExplainResourceResponse.create({
       ...(lease && holderStatus(lease, oldest, replies)),
       lease,
       alsoHeldBy,
       holderCount: Math.max(holders.length, leases.length),
-      waiters: mergeQueues(replies).map((waiter) => ({
-        ...waiter,
-        alsoWaitsFor: waiter.alsoWaitsFor.map((name) => redactName(namespace, name, mayInspect)),
-      })),
+      waiters,
       waiterCount: replies.reduce((sum, { waiterCount }) => sum + waiterCount, 0),
-      storeProblem: problems.find(Boolean) ?? '',
+      storeProblem,
+      obstacles: isHeld ? [] : obstaclesTo({ outage, storeProblem, blockers, locks, waiters }, this.nodes),
+      otherNamespaces: [...namespaces]
+        .filter((other) => mayInspect({ namespace: other, name }))
+        .slice(0, MAX_NAMESPACES),
       nodeLocks: locks.map(nodeLock),
       unansweredServers: [...new Set([...unanswered, ...described.unanswered])],
     });
+  }
+
+  #outage(reports: readonly Report[]): string | undefined {
+    const own = this.nodes && grantProblem(this.nodes);
+    return own === undefined ? reports.flatMap(({ obstacles }) => obstacles)[0] : `the store grants nothing: ${own}`;
   }
 
   async #reports(keys: readonly ResourceKey[]): Promise<Gathered<Report>> {

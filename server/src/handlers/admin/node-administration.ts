@@ -7,6 +7,7 @@ import {
   type ResetNodeRequest,
 } from '@holdfast/protocol';
 import { printable } from '../../core/failure.js';
+import { grantProblem } from '../../core/grant-problem.js';
 import type { ResourceKey } from '../../core/names.js';
 import type { NodeReport, NodesOutcome, StoreNodes } from '../../core/ports.js';
 import type { Answer } from '../handler.js';
@@ -32,7 +33,9 @@ export class NodeAdministration {
     const { nodes } = this;
     if (nodes === undefined) return NO_NODES;
     const generation = nodes.members?.generation ?? 0;
-    return { response: { nodes: nodes.report().map(nodeInfo), quorum: nodes.quorum, generation } };
+    return {
+      response: { nodes: nodes.report().map(nodeInfo), quorum: nodes.quorum, generation, problem: grantProblem(nodes) },
+    };
   }
 
   async init(): Promise<Answer<Done>> {
@@ -102,5 +105,6 @@ function nodeInfo(report: NodeReport): NodeInfo {
     clockOffsetMs,
     roundTripMs,
     memory,
+    full: report.isFull,
   };
 }

@@ -8,10 +8,12 @@ import {
   Symptom_Severity,
   type Symptom as WireSymptom,
 } from '@holdfast/protocol';
+import { grantProblem } from '../../core/grant-problem.js';
 import type { Clock, StoreNodes } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Symptom } from '../../core/symptom.js';
 import { uint64 } from '../wire-integers.js';
+import { limitSymptoms } from './limit-symptoms.js';
 import { type LossDirectory, repeatedLosses } from './loss-directory.js';
 import type { Gather, Replicas } from './replicas.js';
 
@@ -28,7 +30,7 @@ const SEVERITIES: Readonly<Record<Symptom['severity'], Symptom_Severity>> = {
 export type Diagnose = () => Promise<readonly Symptom[]>;
 
 export interface HealthParts {
-  readonly core: Pick<ServerCoreApi, 'settings' | 'sizes'>;
+  readonly core: Pick<ServerCoreApi, 'listSessions' | 'recent' | 'settings' | 'sizes'>;
   readonly nodes: StoreNodes | undefined;
   readonly replicas: Replicas;
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -46,11 +48,11 @@ export class ServiceHealth {
     private readonly parts: HealthParts,
     private readonly losses: LossDirectory,
   ) {
-    const { clock, diagnose, replicas } = parts;
+    const { clock, core, diagnose, replicas } = parts;
     this.#startedAtMs = clock.nowMs();
     this.#statuses = replicas.query('status', ListServersRequest, ServerInfo, () => this.#status());
     this.#diagnoses = replicas.query('diagnose', DiagnoseRequest, DiagnoseResponse, async () => ({
-      symptoms: (await diagnose()).map((symptom) => toWire(symptom, [replicas.self.name])),
+      symptoms: [...(await diagnose()), ...limitSymptoms(core)].map((symptom) => toWire(symptom, [replicas.self.name])),
     }));
   }
 
@@ -92,8 +94,9 @@ export class ServiceHealth {
 
   #status(): ServerInfo {
     const { clock, core, isDraining, nodes, replicas } = this.parts;
-    const { sessionsAttached, leases, waiters } = core.sizes();
-    const problem = nodes?.blockingReason();
+    const { sessionsAttached, leases } = core.sizes();
+    const waiters = core.listSessions('', Infinity).sessions.reduce((sum, session) => sum + session.waiters, 0);
+    const problem = nodes && grantProblem(nodes);
     const state = problem === undefined ? ServerInfo_State.STATE_SERVING : ServerInfo_State.STATE_STORE_UNAVAILABLE;
     return {
       ...replicas.self,

@@ -1,6 +1,7 @@
 import { flagOf } from '../../config/options.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { addressText, isLoopback } from '../../config/values.js';
+import { grantProblem } from '../../core/grant-problem.js';
 import type { StoreNodes } from '../../core/ports.js';
 import type { Symptom } from '../../core/symptom.js';
 import type { ReloadStatus } from '../security/access.js';
@@ -43,7 +44,7 @@ export async function diagnose(
 /** Reports node problems that the running store has observed. */
 function nodeSymptoms({ store }: ServerConfig, nodes: StoreNodes | undefined): readonly Symptom[] {
   if (nodes === undefined) return [];
-  const blockingReason = nodes.blockingReason();
+  const blockingReason = grantProblem(nodes);
   const remedy = 'see holdfast ls --nodes';
   const windowMs = store.kind === 'redlock' ? store.windowMs : Number.POSITIVE_INFINITY;
   return [

@@ -1,3 +1,4 @@
+import { grantProblem } from '../../core/grant-problem.js';
 import type { NodeReport, StoreNodes } from '../../core/ports.js';
 
 /** The combined status of a store's nodes. */
@@ -17,7 +18,7 @@ export interface NodeSummary {
 export function summaryOf(nodes: StoreNodes): NodeSummary {
   const { quorum } = nodes;
   const reports = nodes.report();
-  const blockingReason = nodes.blockingReason();
+  const blockingReason = grantProblem(nodes);
   const voting = inState(reports, 'admitted').length;
   const votes = `${voting} of ${reports.length} nodes vote`;
   return {

@@ -1,5 +1,8 @@
 import { keyParts, type ResourceKey, readHolderText } from '../../core/names.js';
+import type { StoreBlocker } from '../../core/node-port.js';
 import type { NodeLock, NodeReport, NodesOutcome, StoreNodes } from '../../core/ports.js';
+import type { LockKeyKind } from './advisory/lock-key.js';
+import { blockingSessions } from './blocking-sessions.js';
 import { connectionError } from './connection/connection-error.js';
 import type { ConnectionPool } from './connection/connection-pool.js';
 import type { DatabaseHeartbeat } from './failover/database-heartbeat.js';
@@ -26,6 +29,7 @@ export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
   readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'fault'>;
   readonly lockFault: (() => string | undefined) | undefined;
+  readonly lockKeys: LockKeyKind | undefined;
   readonly ask: (call: SqlCall) => Promise<readonly Row[]>;
   /** The address for display. */
   readonly address: string;
@@ -96,6 +100,10 @@ export class DatabaseNode implements StoreNodes {
     } catch {
       return [{ id: ID, state: 'unheard' }];
     }
+  }
+
+  blockers(resource: ResourceKey): Promise<readonly StoreBlocker[]> {
+    return blockingSessions(this.options.ask, resource, this.options.lockKeys).catch(() => []);
   }
 
   async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {

@@ -27,6 +27,7 @@ import type {
   StoreNodes,
 } from '../../core/ports.js';
 import { MAX_CLAIMS } from '../../core/store-port.js';
+import type { LockKeyKind } from './advisory/lock-key.js';
 import type { PostgresAddress } from './connection/address.js';
 import type { Connection } from './connection/connection.js';
 import type { ConnectionError } from './connection/connection-error.js';
@@ -74,6 +75,8 @@ export interface PostgresStoreOptions extends ExpiryRule {
   readonly scope: string;
   /** Returns why advisory locks cannot be taken. */
   readonly lockFault?: () => string | undefined;
+  /** Set if leases also take advisory locks. */
+  readonly lockKeys?: LockKeyKind;
   readonly address: PostgresAddress;
   /** The address without secrets, safe to log. */
   readonly shown: string;
@@ -183,6 +186,7 @@ export class PostgresStore implements LeaseStore {
       heartbeat: this.#heartbeat,
       ask: (call) => this.#dispatcher.ask(call),
       lockFault: options.lockFault,
+      lockKeys: options.lockKeys,
       address: options.shown,
       longestMs,
     });

@@ -62,15 +62,15 @@ describe('holdfast watch', () => {
 describe('holdfast top', () => {
   it('shows the most contended leases that fit on the screen', () => {
     const leases = [lease('old', { grantedAtWallMs: 0 }), lease('idle'), lease('wanted', { waiters: 3 })];
-    const session = { sessionId: 's', clientName: 'a', identity: '', namespace: '', leases: 3, waiters: 0 };
+    const session = { sessionId: 's', clientName: 'a', identity: '', namespace: '', leases: 3, waiters: 2 };
     const sessions = [
       { ...session, detachedMs: undefined, silentMs: 1 },
       { ...session, detachedMs: 1, silentMs: undefined },
     ];
-    const lines = topLines({ leases, sessions, store: undefined }, { columns: 60, rows: 6 }, false, WALL_MS);
-    expect(lines[0]).to.equal('leases: 3  waiting: 3  clients: 2, 1 without a connection');
+    const lines = topLines({ leases, sessions, store: undefined }, { columns: 72, rows: 6 }, false, WALL_MS);
+    expect(lines[0]).to.equal('leases: 3  waiting: 4 (3 for these leases)  clients: 1 + 1 disconnected');
     expect(lines.slice(3).map((line) => line.split(' ')[0])).to.deep.equal(['wanted', 'old', 'and']);
-    expect(lines.every((line) => line.length <= 60)).to.equal(true);
+    expect(lines.every((line) => line.length <= 72)).to.equal(true);
   });
 });
 

@@ -1,10 +1,12 @@
 /** How a name maps to an advisory lock key: by a registry table, or by a hash function that SQL clients also use. */
 export type LockKeyKind = 'registry' | 'hashtext' | 'hashtextextended';
 
+const REGISTERED = `(select (x'686f6c64'::bigint << 32) | k.id from holdfast.lock_keys k where k.namespace = n.namespace and k.name = n.name)`;
+
 const EXPRESSIONS: Readonly<Record<LockKeyKind, string>> = {
   // Try the table first, because the function call costs more than the rest of the statement.
   registry: `coalesce(
-      (select (x'686f6c64'::bigint << 32) | k.id from holdfast.lock_keys k where k.namespace = n.namespace and k.name = n.name),
+      ${REGISTERED},
       holdfast.try_lock_key(n.name, n.namespace))`,
   hashtext: 'hashtext(n.name)::bigint',
   hashtextextended: 'hashtextextended(n.name, 0)',
@@ -13,4 +15,9 @@ const EXPRESSIONS: Readonly<Record<LockKeyKind, string>> = {
 /** The key of the row `n`, in SQL. Null while another transaction is registering the name. */
 export function keyExpression(kind: LockKeyKind): string {
   return EXPRESSIONS[kind];
+}
+
+/** Like `keyExpression`, but does not register a new name. */
+export function knownKeyExpression(kind: LockKeyKind): string {
+  return kind === 'registry' ? REGISTERED : EXPRESSIONS[kind];
 }

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { readPermissions } from '../../../../../server/src/access/permissions.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports.js';
 import { AdminRig } from '../../../../support/admin-rig.js';
-import { CoreRig, type ManualClient } from '../../../../support/core-rig.js';
+import { CoreRig, ManualClient } from '../../../../support/core-rig.js';
 
 type Three<T> = [T, T, T];
 const PERMIT = { permit: { of: 3, slot: undefined }, waitMs: 1_000 };
@@ -25,6 +25,7 @@ describe('admin handlers on three replicas', () => {
     const nodes: Partial<StoreNodes> = {
       locks: async () => [],
       blockingReason: () => undefined,
+      report: () => [],
       seal: async () => 'unknown',
     };
     admins = rigs.map((rig) => new AdminRig(rig, nodes as StoreNodes)) as Three<AdminRig>;
@@ -118,6 +119,66 @@ describe('admin handlers on three replicas', () => {
       ['server host-2', []],
       ['metrics', []],
     ]);
+  });
+
+  it('mention the same name in the other namespaces that the caller may inspect', async () => {
+    for (const [index, namespace] of ['Default', 'hr', 'default'].entries()) {
+      const client = new ManualClient(rigs[index] ?? rigs[0], 'job', `01890000-0000-7000-8000-00000000ff0${index}`);
+      client.namespace = namespace;
+      client.open();
+      client.acquire('r');
+    }
+    await pass();
+    expect((await explain('r')).otherNamespaces).to.deep.equal(['Default', 'hr']);
+    admin.permissions = readPermissions(
+      'permissions',
+      Buffer.from('operator inspect default/r\noperator inspect Default/r'),
+    );
+    expect((await explain('r')).otherNamespaces).to.deep.equal(['Default']);
+  });
+
+  it('say why a free name is not granted', async () => {
+    clients[1].acquire('taken');
+    await pass();
+    clients[1].acquire('', { names: ['free', 'taken'], waitMs: 60_000 });
+    await pass();
+    expect((await explain('free')).obstacles).to.deep.equal([
+      '"client-1" wants it together with names that are held: taken',
+    ]);
+    clients[1].cut();
+    expect((await explain('free')).obstacles.join()).to.include('every waiter is disconnected');
+    expect([(await explain('taken')).obstacles, (await explain('unused')).obstacles]).to.deep.equal([[], []]);
+  });
+
+  it('count a waiter once in servers and sessions, although it wants two names and has moved', async () => {
+    clients[1].acquire('a');
+    await pass();
+    clients[0].acquire('', { names: ['a', 'b'], waitMs: 60_000 });
+    await pass();
+    const waiters = async () => {
+      const { servers } = await admin.call(admin.handlers.listServers, {});
+      const { sessions } = await admin.call(admin.handlers.listSessions, { pageSize: 9, pageToken: '' });
+      return [servers, sessions].map((rows) => rows.reduce((sum, row) => sum + row.waiters, 0));
+    };
+    expect(await waiters()).to.deep.equal([1, 1]);
+    clients[0].cut();
+    clients[0].moveTo(rigs[2], []);
+    clients[0].acquire('a', { waitMs: 60_000 });
+    await pass();
+    expect(await waiters()).to.deep.equal([1, 1]);
+  });
+
+  it('report a client that loses leases repeatedly at different replicas, but not one crash', async () => {
+    for (const name of ['a', 'b', 'c']) clients[0].acquire(name, { ttlMs: 2_000 });
+    for (const [index, rig] of rigs.entries()) (await rig.client('busy')).acquire(`r${index}`, { ttlMs: 2_000 });
+    await pass(3_000);
+    const findings = async () =>
+      (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ subject, finding }) => `${subject}: ${finding}`);
+    expect((await findings()).join('\n')).to.match(
+      /^client "busy": lost leases 3 times.*TTL of 2000 ms, after \d{4} ms of silence$/,
+    );
+    await pass(600_000);
+    expect(await findings()).to.deep.equal([]);
   });
 
   it('say that they cannot tell while the store is unavailable', async () => {

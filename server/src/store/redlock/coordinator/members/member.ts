@@ -224,6 +224,7 @@ export class Member {
       clockOffsetMs: known ? offsetMs - medianOffsetMs : undefined,
       roundTripMs: this.ports.clockMonitor.clockOf(this.index).roundTripMs,
       memory: this.incarnation.tag?.split('/')[0],
+      ...(this.reachable && this.#facts?.isFull === true && { isFull: true }),
     };
   }
 

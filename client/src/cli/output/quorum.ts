@@ -1,0 +1,17 @@
+import type { ListedNode, ListedNodes } from '../../transport/admin-calls.js';
+import { escaped } from './escape.js';
+
+/** A node's state for display. A full node is admitted, but votes for no grant. */
+export function nodeState({ full, state }: ListedNode): string {
+  return state === 'admitted' && full ? 'full' : state;
+}
+
+/** Says how many nodes vote for grants and how many must. Empty for a single node, such as PostgreSQL. */
+export function quorumLines({ nodes, quorum }: ListedNodes): readonly string[] {
+  const voting = nodes.filter((node) => nodeState(node) === 'admitted').length;
+  return nodes.length === 1 ? [] : [`${voting} of ${nodes.length} nodes vote, and ${quorum} must agree to a grant`];
+}
+
+export function problemLines({ problem }: ListedNodes): readonly string[] {
+  return problem === undefined ? [] : [`nothing is granted: ${escaped(problem)}`];
+}

@@ -1,0 +1,28 @@
+import type { ServerCoreApi } from '../../core/session-api.js';
+import type { Symptom } from '../../core/symptom.js';
+
+const MAX_SYMPTOMS = 5;
+
+/** Reports a full session table, and the limits that have recently refused requests at this server. */
+export function limitSymptoms(core: Pick<ServerCoreApi, 'recent' | 'settings' | 'sizes'>): readonly Symptom[] {
+  const { sessionsAttached, sessionsDetached } = core.sizes();
+  const { maxSessions } = core.settings;
+  const full: Symptom = {
+    severity: 'error',
+    subject: '--max-sessions',
+    finding: `all ${maxSessions} sessions are in use, so new clients are refused`,
+    remedy: 'find who opens so many with holdfast sessions, or raise the limit',
+  };
+  const refusals = core.recent.refusals().slice(-MAX_SYMPTOMS);
+  return [
+    ...(sessionsAttached + sessionsDetached >= maxSessions ? [full] : []),
+    ...refusals.map(
+      ({ agoMs, count, latest }): Symptom => ({
+        severity: 'warning',
+        subject: 'limit',
+        finding: `refused ${count === 1 ? 'a request' : `${count} requests`}, the last ${Math.round(agoMs / 1_000)} s ago: ${latest.message}`,
+        remedy: 'find the clients with holdfast top and holdfast sessions, or raise the limit',
+      }),
+    ),
+  ];
+}

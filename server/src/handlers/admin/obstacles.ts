@@ -1,0 +1,47 @@
+import type { WaiterInfo } from '@holdfast/protocol';
+import { canGrant } from '../../core/grant-problem.js';
+import type { NodeLock, StoreBlocker, StoreNodes } from '../../core/node-port.js';
+
+const UNEXPLAINED =
+  'no lasting obstacle was found: a grant is under way, or servers are taking turns; if this stays, run holdfast doctor';
+
+/** What is known about a resource that nobody holds. */
+export interface FreeResource {
+  /** Why this server, or a server with waiters, grants nothing. */
+  readonly outage: string | undefined;
+  readonly storeProblem: string;
+  readonly blockers: readonly StoreBlocker[];
+  readonly locks: readonly NodeLock[];
+  readonly waiters: readonly WaiterInfo[];
+}
+
+/** Returns the reasons why a resource that nobody holds is not granted. With waiters, there is at least one. */
+export function obstaclesTo(resource: FreeResource, nodes: StoreNodes | undefined): string[] {
+  const { blockers, locks, outage, storeProblem, waiters } = resource;
+  const found = [
+    ...[outage ?? leftovers(locks, nodes) ?? []].flat(),
+    ...blockers.filter(({ isCertain }) => isCertain).map(({ description }) => description),
+    ...queueObstacles(waiters),
+  ];
+  if (found.length > 0 || (waiters.length === 0 && storeProblem === '')) return found;
+  if (blockers.length > 0) return blockers.map(({ description }) => description);
+  return [storeProblem === '' ? UNEXPLAINED : `the store failed: ${storeProblem}`];
+}
+
+/** A key on a minority of the nodes is no lease, but prevents a grant while other nodes are out. */
+function leftovers(locks: readonly NodeLock[], nodes: StoreNodes | undefined): string | undefined {
+  const taken = locks.filter(({ state }) => state === 'held').map(({ id }) => id);
+  if (nodes === undefined || locks.length < 2 || taken.length === 0) return undefined;
+  const able = nodes.report().filter((node) => canGrant(node) && !taken.includes(node.id)).length;
+  if (able >= nodes.quorum) return undefined;
+  return `a key is left at ${taken.join(', ')}, so only ${able} of the ${nodes.quorum} nodes needed can agree`;
+}
+
+function queueObstacles(waiters: readonly WaiterInfo[]): readonly string[] {
+  if (waiters.length === 0) return [];
+  const first = waiters.find(({ passedOver }) => !passedOver);
+  if (first === undefined) return ['every waiter is disconnected or silent, and is skipped until it is back'];
+  const { alsoWaitsFor, clientName } = first;
+  if (alsoWaitsFor.length === 0) return [];
+  return [`${JSON.stringify(clientName)} wants it together with names that are held: ${alsoWaitsFor.join(', ')}`];
+}
