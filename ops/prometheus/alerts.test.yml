@@ -82,6 +82,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastPostgresSplitBrain"}', value: 1 }
 
+  - name: a server that does not hear the others
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'holdfast_peer_messages_available{instance="a"}', values: '1x3 0x30' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="HoldfastPeerMessagesLost"}', value: 1 }
+
   - name: a store that takes a second
     interval: 1m
     input_series:

@@ -29,6 +29,14 @@ groups:
           summary: "{{ $labels.instance }} sees several writable PostgreSQL primaries"
           runbook_url: docs/operations/runbook.md#holdfastpostgressplitbrain
 
+      - alert: HoldfastPeerMessagesLost
+        expr: holdfast_peer_messages_available == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not hear other servers: deadlocks across servers go undetected"
+          runbook_url: docs/operations/runbook.md#holdfastpeermessageslost
+
       - alert: HoldfastStoreSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(holdfast_store_call_seconds_bucket[5m]))) > 0.5
         for: 5m

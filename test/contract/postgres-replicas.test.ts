@@ -78,7 +78,7 @@ describe('several PostgreSQL stores on one database', function () {
     const elsewhere = new StoreOperations(() => third);
     const endsYield: boolean[] = [];
     stores[0]?.listen({ released: (_key, ends) => void endsYield.push(ends) });
-    await eventually(PATIENCE_MS, 'hints', () => stores[0]?.receivesHints || undefined);
+    await eventually(PATIENCE_MS, 'hints', () => stores[0]?.messagingFault === undefined || undefined);
     await here.granted('a', grantee('1'));
     for (const other of [there, elsewhere]) await other.batch.acquire([waitingEntry('a', 'waiter')]);
     // The waits must outlast a slow machine.
@@ -103,7 +103,7 @@ describe('several PostgreSQL stores on one database', function () {
       };
       listening?.listen({ released: notify, wanted: () => undefined });
     });
-    await eventually(PATIENCE_MS, 'hints', () => listening?.receivesHints || undefined);
+    await eventually(PATIENCE_MS, 'hints', () => listening?.messagingFault === undefined || undefined);
     for (const name of ['unwanted', 'wanted "by" \\ many', 'last']) await here.granted(name, grantee(name));
     await there.batch.acquire([waitingEntry('wanted "by" \\ many', 'w'), waitingEntry('last', 'w')]);
     for (const name of ['unwanted', 'wanted "by" \\ many', 'last']) await here.release(name, name);
@@ -117,7 +117,7 @@ describe('several PostgreSQL stores on one database', function () {
     const released: string[] = [];
     const [speaking, listening] = stores;
     listening?.listen({ released: (key) => void released.push(key), onMessage: (message) => void heard.push(message) });
-    await eventually(PATIENCE_MS, 'hints', () => listening?.receivesHints || undefined);
+    await eventually(PATIENCE_MS, 'hints', () => listening?.messagingFault === undefined || undefined);
     speaking?.broadcast(messages);
     await eventually(PATIENCE_MS, 'the messages', () => heard.length === messages.length || undefined);
     expect(heard).to.deep.equal(messages);

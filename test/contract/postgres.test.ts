@@ -143,8 +143,13 @@ describe('the PostgreSQL store on a real database', function () {
       const backends = `select from pg_stat_activity where datname = '${database.name}' and usename = 'holdfast'`;
       expect((await database.client.query(backends)).rowCount).to.be.at.most(2);
       for (const store of stores) store.listen({ released: () => undefined, wanted: () => undefined });
-      await eventually(10_000, 'hints', () => stores[2]?.receivesHints || undefined);
-      expect(stores.map(({ receivesHints }) => receivesHints)).to.deep.equal([false, false, true]);
+      await eventually(10_000, 'hints', () => stores[2]?.messagingFault === undefined || undefined);
+      expect(stores[0]?.messagingFault).to.be.a('string');
+      await eventually(
+        10_000,
+        'the cause',
+        () => stores[1]?.messagingFault?.match(/--postgres-direct-url/) ?? undefined,
+      );
       await Promise.all(stores.map((store) => store.close()));
     });
   });

@@ -89,6 +89,8 @@ describe('checking a Redis node', () => {
     const node = await opened();
     await node.waitForEvent(({ kind }) => kind === 'verified');
     await node.declare();
+    // The pause below would hold up the first self-test, and the check behind it.
+    await eventually(5_000, 'the self-test', () => node.node.messagingFault === undefined || undefined);
     await redis.client.config('SET', 'maxmemory-policy', 'volatile-ttl');
     // The node fails the check at once, and shortly afterwards accepts a call that was already sent.
     await redis.client.call('CLIENT', 'PAUSE', '60000', 'WRITE');

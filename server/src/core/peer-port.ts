@@ -29,8 +29,8 @@ export interface Introduction {
 
 /** Carries best-effort messages between the servers that share a store. */
 export interface PeerMessaging {
-  /** False while the store knows that messages from other servers do not reach this one. */
-  readonly receivesHints?: boolean;
+  /** Why messages from other servers do not reach this one, according to the store's latest self-test. */
+  readonly messagingFault?: string | undefined;
   /** Registers the only listener. A single-server store never calls it. */
   listen(listener: StoreListener): void;
   /** Publishes who holds a resource, in answer to `StoreListener.wanted` or in advance. */

@@ -16,12 +16,13 @@ import { trafficReadings } from '../telemetry/traffic-metrics.js';
 import { listenProblem } from './addresses.js';
 import { EXIT, StartRefused } from './exit-codes.js';
 import { diagnose } from './health/diagnosis.js';
+import { MessagingMonitor } from './health/messaging-monitor.js';
 import { NodeMonitor } from './health/node-monitor.js';
 import { StoreHealth } from './health/store-health.js';
 import { Access } from './security/access.js';
 import { identityQuotas, refusalLog } from './security/rejections.js';
-import type { IntentsAgreement } from './stores/intents-agreement.js';
 import { selectStore } from './stores/select-store.js';
+import type { OpenedStore } from './stores/store-descriptor.js';
 import { settledWithin } from './system-clock.js';
 import { systemRandom } from './system-random.js';
 import { VERSION } from './version.js';
@@ -58,10 +59,8 @@ export interface ServerContext {
 }
 
 /** Creates and connects the components. Rejects with `StartRefused` if a file, address or the store is unusable. */
-export async function startServer(
-  config: ServerConfig,
-  { clock, logger, environment, onStoreFailure, onStoreRefusal }: ServerContext,
-): Promise<RunningServer> {
+export async function startServer(config: ServerConfig, context: ServerContext): Promise<RunningServer> {
+  const { clock, logger, environment } = context;
   const random = systemRandom();
   const serverId = uuidV7(clock, random);
   let rpc: RpcServer | undefined;
@@ -75,19 +74,7 @@ export async function startServer(
   };
   const access = await Access.open(config.access);
   const telemetry = await startTelemetry(observed, logger, environment);
-  const { store, intents, agreement, readings } = await selectStore(config)
-    .open({
-      serverId,
-      clock,
-      logger,
-      ...{ metrics: telemetry.metrics, startNodeSpan: telemetry.startNodeSpan },
-      onFailure: onStoreFailure,
-      onRefusal: onStoreRefusal,
-    })
-    .catch(async (error: unknown) => {
-      await stopWatching({ access, telemetry, clock });
-      throw error;
-    });
+  const { store, intents, agreement, readings } = await openStore(config, context, { serverId, access, telemetry });
   const limitMetrics = new LimitMetrics();
   const quotas = identityQuotas(access, limitMetrics, logger);
   const settings = { ...config.core, serverId };
@@ -96,12 +83,13 @@ export async function startServer(
     mayAcquire: access.permissions && ((identity, resource, value) => access.mayAcquire(identity, resource, value)),
   });
   agreement?.start(core.peers);
+  const messaging = new MessagingMonitor(store, clock, logger);
   const intentMetrics = new IntentMetrics();
   rpc = createRpcServer({
     core,
     nodes: store.nodes,
     version: VERSION,
-    receivesPeerMessages: () => store.receivesHints !== false,
+    receivesPeerMessages: () => store.messagingFault === undefined,
     intents,
     onIntentEvent: (event) => intentMetrics.counted(event),
     clock,
@@ -112,7 +100,7 @@ export async function startServer(
     permissions: () => access.permissions,
     quotas,
     ...callLogging(logger),
-    diagnose: () => diagnose(config, access, store.nodes),
+    diagnose: async () => [...messaging.symptoms(), ...(await diagnose(config, access, store.nodes))],
     reportRefusal: refusalLog(clock, logger, (reason) => telemetry.metrics.failed(reason)),
   });
   const nodeMonitor =
@@ -121,12 +109,14 @@ export async function startServer(
     telemetry.readings,
     () => sizeReadings(core.sizes(), core.openStreams(), settings.maxSessions),
     readings,
+    () => messaging.readings(),
     () => intentMetrics.readings(),
     () => limitMetrics.readings(),
     () => trafficReadings(rpc.traffic),
     () => access.readings(),
   ];
-  const parts: Parts = { clock, rpc, access, store, intents, agreement, nodeMonitor, telemetry, metrics: undefined };
+  const monitors = [nodeMonitor, messaging, agreement];
+  const parts: Parts = { clock, rpc, access, store, intents, monitors, telemetry, metrics: undefined };
   const addresses = await listenEverywhere(parts, config, sources);
   const { metrics } = parts;
   access.watch([rpc, core, quotas, ...(metrics ? [metrics] : [])], logger);
@@ -139,6 +129,21 @@ export async function startServer(
     openStreams: () => core.openStreams(),
     drainAndStop: (drainTimeoutMs = config.drainTimeoutMs) => drainAndStop(parts, drainTimeoutMs),
   };
+}
+
+/** Opens the store, and stops the components that are already running if that fails. */
+async function openStore(
+  config: ServerConfig,
+  { clock, logger, onStoreFailure: onFailure, onStoreRefusal: onRefusal }: ServerContext,
+  { serverId, access, telemetry }: Pick<Parts, 'access' | 'telemetry'> & Pick<RunningServer, 'serverId'>,
+): Promise<OpenedStore> {
+  const { metrics, startNodeSpan } = telemetry;
+  try {
+    return await selectStore(config).open({ serverId, clock, logger, metrics, startNodeSpan, onFailure, onRefusal });
+  } catch (error) {
+    await stopWatching({ access, telemetry, clock });
+    throw error;
+  }
 }
 
 /** Returns the callbacks that log internal errors and admin commands. */
@@ -157,8 +162,7 @@ interface Parts {
   readonly access: Access;
   readonly store: LeaseStore;
   readonly intents: IntentStore | string;
-  readonly agreement: IntentsAgreement | undefined;
-  readonly nodeMonitor: NodeMonitor | undefined;
+  readonly monitors: readonly ({ stop(): void } | undefined)[];
   readonly telemetry: ServerTelemetry;
   metrics: MetricsEndpoint | undefined;
 }
@@ -184,12 +188,11 @@ async function listenEverywhere(
 }
 
 async function drainAndStop(
-  { clock, rpc, access, store, intents, agreement, nodeMonitor, telemetry, metrics }: Parts,
+  { clock, rpc, access, store, intents, monitors, telemetry, metrics }: Parts,
   drainTimeoutMs: number,
 ): Promise<void> {
   await rpc.shutdown(drainTimeoutMs);
-  nodeMonitor?.stop();
-  agreement?.stop();
+  for (const monitor of monitors) monitor?.stop();
   if (typeof intents !== 'string') await intents.close();
   await store.close();
   await stopWatching({ access, telemetry, metrics, clock });

@@ -139,6 +139,12 @@ export const LOG_EVENTS = {
     'node',
     'leftMs',
   ),
+  peer_messages_lost: event(
+    'error',
+    'messages from other servers do not arrive: deadlocks across servers go undetected, and waiters poll',
+    'cause',
+  ),
+  peer_messages_restored: event('info', 'messages from other servers arrive again'),
   postgres_split_brain: event('error', 'several PostgreSQL hosts are writable: stop the superseded one', 'cause'),
   postgres_scope_mismatch: event(
     'error',

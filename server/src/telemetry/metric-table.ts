@@ -37,6 +37,11 @@ export const METRICS = {
   holdfast_store_batch_entries: metric('histogram', ['verb'], 'Store requests per batch, by operation.'),
   holdfast_store_commit_seconds: metric('histogram', ['store'], 'Latency of a disk commit.'),
   holdfast_store_commit_grants: metric('histogram', ['store'], 'Grants, hand-offs and adoptions per disk commit.'),
+  holdfast_peer_messages_available: metric(
+    'gauge',
+    [],
+    '0 while this server fails its self-test of messages between servers; not with the embedded store.',
+  ),
   holdfast_postgres_split_brain: metric(
     'gauge',
     [],

@@ -1,8 +1,8 @@
 import pg from 'pg';
-import { refusePooler } from './advisory/pooler-probe.js';
 import type { Connection } from './connection/connection.js';
 import { ConnectionError, connectionError } from './connection/connection-error.js';
 import type { ServerFacts } from './connection/connection-pool.js';
+import { refusePooler } from './connection/pooler-probe.js';
 import { pauseText } from './database-node.js';
 import { PrimaryMonitor } from './failover/primary-monitor.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';

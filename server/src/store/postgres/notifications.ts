@@ -2,16 +2,19 @@ import type { ResourceKey } from '../../core/names.js';
 import type { Clock, Random, Timer } from '../../core/ports.js';
 import type { PostgresAddress } from './connection/address.js';
 import type { Connection } from './connection/connection.js';
-import { ConnectionError } from './connection/connection-error.js';
+import { ConnectionError, connectionError } from './connection/connection-error.js';
 import { ConnectionPool } from './connection/connection-pool.js';
+import { isPooled } from './connection/pooler-probe.js';
 import { type SqlCall, textArray } from './sql-call.js';
 
 const CHANNEL = 'holdfast';
 /** A NOTIFY payload must be shorter than 8,000 bytes. */
 const MAX_BYTES = 7_900;
-const PING_MS = 10_000;
+const TEST_EVERY_MS = 5_000;
 /** Timeout for the test notification that the server sends to itself. */
 const SELF_TEST_MS = 2_000;
+/** A call that fails may still notify: PostgreSQL warns once its queue is half full. */
+const AFTER_FAILURE_MS = 250;
 /** Separators that cannot occur in names. */
 const BETWEEN_NAMES = '\n';
 const AFTER_NAMESPACE = '\t';
@@ -33,12 +36,12 @@ export interface NotificationsOptions {
 }
 
 /**
- * Receives releases and messages from other servers through LISTEN on a dedicated connection. A transaction pooler
- * would drop notifications, so the connection must be direct and must pass a self-test.
+ * Receives releases and messages from other servers through LISTEN on a dedicated connection, which must keep
+ * passing a self-test.
  */
 export class Notifications {
   readonly #database: ConnectionPool;
-  #ping: Timer | undefined;
+  #nextTest: Timer | undefined;
   #tests = 0;
   #passed: ((test: string) => void) | undefined;
 
@@ -58,37 +61,47 @@ export class Notifications {
       verify,
       changed: () => undefined,
     });
-    this.#pingLater();
+    this.#testLater();
   }
 
-  get isListening(): boolean {
-    return this.#database.isConnected;
+  /** Why notifications do not arrive. */
+  get fault(): string | undefined {
+    return this.#database.isConnected ? undefined : (this.#database.fault?.message ?? 'not listening yet');
   }
 
   async close(): Promise<void> {
-    this.#ping?.cancel();
+    this.#nextTest?.cancel();
     await this.#database.close();
   }
 
   async #subscribe(connection: Connection): Promise<void> {
-    if (!(await connection.isDirect())) {
+    // The self-test would fail too, but the pooler would pass the listening backend on to its other clients.
+    if (await isPooled(connection)) {
       throw new ConnectionError('a pooler is in between: notifications need --postgres-direct-url', undefined);
     }
     connection.onNotification = (payload) => this.#receive(payload);
     await connection.ask({ text: `listen ${CHANNEL}`, values: [] });
+    await this.#selfTest();
+  }
+
+  /** Sends a notification as any other is sent, and rejects unless it arrives. */
+  async #selfTest(): Promise<void> {
+    const { ask, clock, serverId } = this.options;
     this.#tests += 1;
     const test = `test ${this.#tests}`;
-    const passed = new Promise<void>((resolve, reject) => {
-      const overdue = this.options.clock.after(SELF_TEST_MS, () =>
-        reject(new ConnectionError('LISTEN self-test failed: the notification did not arrive', undefined)),
-      );
-      this.#passed = (arrived) => {
-        if (arrived !== test) return;
-        overdue.cancel();
-        resolve();
-      };
+    const arrival = new Promise<true>((resolve) => {
+      this.#passed = (arrived) => void (arrived === test && resolve(true));
     });
-    await Promise.all([passed, this.options.ask(notifyCall([`${this.options.serverId}${BETWEEN_NAMES}${test}`]))]);
+    const failure = await ask(notifyCall([`${serverId}${BETWEEN_NAMES}${test}`])).then(
+      () => undefined,
+      (error: unknown) => connectionError(error).message,
+    );
+    const hasArrived = await new Promise<boolean>((resolve) => {
+      const overdue = clock.after(failure === undefined ? SELF_TEST_MS : AFTER_FAILURE_MS, () => resolve(false));
+      void arrival.then(resolve).then(() => overdue.cancel());
+    });
+    if (hasArrived) return;
+    throw new ConnectionError(`LISTEN self-test failed: ${failure ?? 'the notification did not arrive'}`, undefined);
   }
 
   #receive(payload: string): void {
@@ -103,15 +116,19 @@ export class Notifications {
     }
   }
 
-  /** Pings periodically to detect a dead connection. */
-  #pingLater(): void {
-    this.#ping = this.options.clock.after(PING_MS, () => {
+  /** Repeats the self-test, and replaces a connection that fails it. */
+  #testLater(): void {
+    this.#nextTest = this.options.clock.after(TEST_EVERY_MS, () => {
+      this.#testLater();
       const connection = this.#database.take();
+      // The query keeps PostgreSQL and proxies from closing the connection as idle.
       void connection
         ?.ask({ text: 'select 1', values: [] })
-        .catch(() => undefined)
-        .then(() => this.#database.release(connection));
-      this.#pingLater();
+        .then(() => this.#selfTest())
+        .then(
+          () => this.#database.release(connection),
+          (error: unknown) => connection.drop(connectionError(error).message),
+        );
     });
   }
 }

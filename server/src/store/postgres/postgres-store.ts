@@ -261,9 +261,8 @@ export class PostgresStore implements LeaseStore {
     });
   }
 
-  /** Whether notifications from other servers arrive. Without them, waiters rely on polling. */
-  get receivesHints(): boolean {
-    return this.#hints?.isListening === true;
+  get messagingFault(): string | undefined {
+    return this.#hints === undefined ? 'not listening yet' : this.#hints.fault;
   }
 
   introduce(_introductions: readonly Introduction[]): void {

@@ -84,6 +84,10 @@ export class ObservedNode implements RedisNode {
     });
   }
 
+  get messagingFault(): string | undefined {
+    return this.node.messagingFault;
+  }
+
   broadcast(message: string): void {
     this.node.broadcast(message);
   }

@@ -48,7 +48,7 @@ export const POSTGRES_SCENARIOS: readonly Scenario[] = [
   ]),
   tested('F5', LOCKS, 'advisory locks are to be taken through a transaction-pooling PgBouncer', [
     'pooler detection',
-    edit('advisory/pooler-probe.ts', 'if (await keepsBackend(connection, other)) return;', 'if (other) return;'),
+    edit('connection/pooler-probe.ts', 'if (await probe(connection, options)) return;', 'if (options) return;'),
     /F5: .*a refusal/,
   ]),
   tested('F6', DATABASE, 'PostgreSQL allows fewer connections than the pool size', [

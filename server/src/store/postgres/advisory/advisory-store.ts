@@ -195,8 +195,8 @@ export class AdvisoryStore implements LeaseStore {
     this.rows.listen(listener);
   }
 
-  get receivesHints(): boolean {
-    return this.rows.receivesHints;
+  get messagingFault(): string | undefined {
+    return this.rows.messagingFault;
   }
 
   introduce(introductions: readonly Introduction[]): void {

@@ -1,9 +1,9 @@
 import { coverMs } from '../../../core/expiry-rule.js';
+import { refusePooler } from '../connection/pooler-probe.js';
 import { checkRequirements, UnusableDatabaseError } from '../connection/requirements.js';
 import { type OpenPostgresStoreOptions, openPostgresStore } from '../open-postgres-store.js';
 import { AdvisoryStore } from './advisory-store.js';
 import type { LockKeyKind } from './lock-key.js';
-import { refusePooler } from './pooler-probe.js';
 import { SessionLocks } from './session-locks.js';
 
 export interface OpenAdvisoryStoreOptions extends OpenPostgresStoreOptions {

@@ -122,13 +122,7 @@ export class Connection {
     }
   }
 
-  /** Whether there is no pooler in between. A pooler reports a made-up process id at login. */
-  async isDirect(): Promise<boolean> {
-    const [[backend] = []] = await this.ask({ text: 'select pg_backend_pid()', values: [] });
-    return this.isProcess(backend);
-  }
-
-  /** Whether `id` is the backend process id that was reported at login. */
+  /** Whether `id` is the backend process id that was reported at login. Poolers and some proxies make one up. */
   isProcess(id: string | null | undefined): boolean {
     const client: pg.Client & { readonly processID?: number | null } = this.client;
     return id === String(client.processID);

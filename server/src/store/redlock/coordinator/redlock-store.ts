@@ -138,6 +138,10 @@ export class RedlockStore implements LeaseStore {
     if (this.#closing === undefined) this.#coordinator.introduce(introductions);
   }
 
+  get messagingFault(): string | undefined {
+    return this.#membership.messagingFault;
+  }
+
   broadcast(messages: readonly string[]): void {
     if (this.#closing !== undefined) return;
     for (const message of messages) this.#membership.broadcast(message);

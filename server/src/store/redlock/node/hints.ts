@@ -13,13 +13,24 @@ export interface HintEvents {
 /** The prefix of server-to-server messages on the channel. */
 export const MESSAGE = 'm';
 
+/** The prefix of a self-test. Earlier releases ignore it. */
+const TEST = 't';
+const TEST_EVERY_MS = 5_000;
+/** One test may be late because this process stalled. */
+const MAX_UNANSWERED_TESTS = 2;
+
 export interface HintPorts {
+  readonly serverId: string;
+  /** Publishes on the channel over the node's command connection. */
+  readonly publish: (text: string) => void;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-/** Subscribes to a node's notifications on a separate connection. They are best effort, so failures retry silently. */
+/** Subscribes to a node's notifications on a separate connection, and replaces it when it fails its self-tests. */
 export class HintListener {
+  #fault: string | undefined = GONE.message;
+  #unansweredTests = 0;
   #connection: Connection | undefined;
   #timer: Timer | undefined;
   #failures = 0;
@@ -31,12 +42,18 @@ export class HintListener {
     private readonly ports: HintPorts,
   ) {}
 
+  /** Why notifications do not arrive. Reads on from the node's name. */
+  get fault(): string | undefined {
+    return this.#fault;
+  }
+
   /** Starts listening. Idempotent. */
   start(): void {
     if (this.#connection === undefined && this.#timer === undefined) this.#connect();
   }
 
   stop(): void {
+    this.#fault = GONE.message;
     this.#timer?.cancel();
     this.#timer = undefined;
     const connection = this.#connection;
@@ -45,24 +62,40 @@ export class HintListener {
   }
 
   #connect(): void {
-    this.#timer = undefined;
     const connection: Connection = new Connection(this.endpoint, {
       opened: () => void this.#subscribe(connection),
-      closed: () => this.#failed(connection),
+      closed: () => this.#failed(connection, GONE.message),
       message: (text) => this.#hint(text),
     });
     this.#connection = connection;
+    this.#unansweredTests = 0;
+    this.#testLater(connection);
   }
 
   async #subscribe(connection: Connection): Promise<void> {
     const refused = await connection.introduce();
     const subscribed = refused === undefined ? await connection.ask('subscribe', this.channel) : undefined;
-    if (subscribed?.kind === 'reply') this.#failures = 0;
-    else this.#failed(connection);
+    const fault = subscribed?.kind === 'fault' ? subscribed.fault : refused;
+    if (fault === undefined) this.ports.publish(`${TEST}${this.ports.serverId}`);
+    else this.#failed(connection, fault.message);
   }
 
-  #failed(connection: Connection): void {
+  #testLater(connection: Connection): void {
+    this.#timer = this.ports.clock.after(TEST_EVERY_MS, () => {
+      if (this.#unansweredTests === MAX_UNANSWERED_TESTS) {
+        this.#failed(connection, 'did not deliver a test message');
+        return;
+      }
+      this.#unansweredTests += 1;
+      this.#testLater(connection);
+      this.ports.publish(`${TEST}${this.ports.serverId}`);
+    });
+  }
+
+  #failed(connection: Connection, fault: string): void {
     if (this.#connection !== connection) return;
+    this.#fault = fault;
+    this.#timer?.cancel();
     this.#connection = undefined;
     connection.drop(GONE);
     this.#timer = this.ports.clock.after(reconnectDelayMs(this.#failures, this.ports.random), () => this.#connect());
@@ -74,5 +107,10 @@ export class HintListener {
     if (text.startsWith('r')) this.events.released(key);
     else if (text.startsWith('w')) this.events.wanted(key);
     else if (text.startsWith(MESSAGE)) this.events.onMessage(key);
+    else if (text.startsWith(TEST) && key === this.ports.serverId) {
+      this.#fault = undefined;
+      this.#unansweredTests = 0;
+      this.#failures = 0;
+    }
   }
 }

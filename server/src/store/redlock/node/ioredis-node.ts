@@ -79,8 +79,8 @@ export class IoredisNode implements RedisNode {
   open(listener: NodeListener): void {
     if (this.#listener !== undefined) throw new Error(`node ${this.id} is open already`);
     this.#listener = listener;
-    const { clusterId, clock, random } = this.#options;
-    this.#hints = new HintListener(this.#endpoint, nodeKeys(clusterId).hints, listener, { clock, random });
+    const ports = { ...this.#options, publish: (text: string) => this.#publish(text) };
+    this.#hints = new HintListener(this.#endpoint, nodeKeys(ports.clusterId).hints, listener, ports);
     this.#connect();
   }
 
@@ -108,10 +108,18 @@ export class IoredisNode implements RedisNode {
     );
   }
 
+  get messagingFault(): string | undefined {
+    return this.#hints?.fault;
+  }
+
   broadcast(message: string): void {
+    this.#publish(`${MESSAGE}${message}`);
+  }
+
+  #publish(text: string): void {
     if (this.#verified === undefined) return;
     const { hints } = nodeKeys(this.#options.clusterId);
-    this.#connection?.send('publish', [hints, `${MESSAGE}${message}`], () => undefined);
+    this.#connection?.send('publish', [hints, text], () => undefined);
   }
 
   reconnect(): void {

@@ -114,6 +114,14 @@ export class Membership implements Voters {
     for (const { node } of this.#members) node.broadcast(message);
   }
 
+  /** Set unless a quorum of nodes delivers messages: only then do any two servers share such a node. */
+  get messagingFault(): string | undefined {
+    const faults = this.#members.flatMap(({ node: { id, messagingFault } }) =>
+      messagingFault === undefined ? [] : `${id} ${messagingFault}`,
+    );
+    return this.size - faults.length >= this.voterSet.quorum ? undefined : faults.join('; ');
+  }
+
   nodeName(node: number): string {
     return this.#member(node).node.id;
   }

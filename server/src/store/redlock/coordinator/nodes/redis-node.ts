@@ -309,6 +309,8 @@ export interface RedisNode {
   open(listener: NodeListener): void;
   batch<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void;
   command(command: ControlCommand, answered: (reply: ControlReply) => void): void;
+  /** Why published messages do not arrive from this node. Reads on from the node's name. */
+  readonly messagingFault?: string | undefined;
   /** Publishes a message to all servers, including this one. Delivery is best effort. */
   broadcast(message: string): void;
   /** Replaces a connection that has stopped answering. */

@@ -1,25 +1,32 @@
-import { Connection, type ConnectionOptions } from '../connection/connection.js';
-import { UnusableDatabaseError } from '../connection/requirements.js';
+import { Connection, type ConnectionOptions } from './connection.js';
+import { UnusableDatabaseError } from './requirements.js';
 
 /** Other clients of a pooler can make a single round pass by chance, so the probe is repeated. */
 const ROUNDS_BEHIND_A_PROXY = 20;
 
-/**
- * Rejects unless the connection keeps its backend process, which owns its advisory locks. An idle transaction pooler
- * reuses the same backend, so the probe competes for it with a second connection.
- */
+/** Rejects unless the connection keeps its backend process, which owns its advisory locks. */
 export async function refusePooler(connection: Connection, options: ConnectionOptions): Promise<void> {
-  const other = await Connection.open(options, () => undefined);
-  try {
-    if (await keepsBackend(connection, other)) return;
-  } finally {
-    other.drop('the pooler probe has finished');
-  }
+  if (await probe(connection, options)) return;
   const remedy = 'connect directly with --postgres-direct-url';
   throw new UnusableDatabaseError(
     `a pooler is in between, and cannot hold session advisory locks: ${remedy}`,
     undefined,
   );
+}
+
+/** Whether a transaction pooler is in between. Other proxies hide the process id too, but keep the backend. */
+export async function isPooled(connection: Connection): Promise<boolean> {
+  return !connection.isProcess(await backendOf(connection)) && !(await probe(connection, connection.options));
+}
+
+/** An idle transaction pooler reuses the same backend, so the probe competes for it with a second connection. */
+async function probe(connection: Connection, options: ConnectionOptions): Promise<boolean> {
+  const other = await Connection.open(options, () => undefined);
+  try {
+    return await keepsBackend(connection, other);
+  } finally {
+    other.drop('the pooler probe has finished');
+  }
 }
 
 async function keepsBackend(connection: Connection, other: Connection): Promise<boolean> {

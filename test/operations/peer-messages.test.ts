@@ -1,0 +1,110 @@
+import { type Client, connect, type Lease } from '@holdfast/client';
+import { expect } from 'chai';
+import { eventually } from '../support/deadline.js';
+import { runHoldfast } from '../support/holdfast-command.js';
+import { startPgBouncer } from '../support/postgres/pgbouncer.js';
+import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { addressOn, newLeaseDatabase, openStoreOn } from '../support/postgres/postgres-stores.js';
+import { RealCluster } from '../support/redlock/real-cluster.js';
+import { canGrant } from '../support/server-cluster.js';
+import { type ServerProcess, startServer } from '../support/server-process.js';
+import { TcpProxy } from '../support/tcp-proxy.js';
+
+const PATIENCE_MS = 40_000;
+
+describe('messages between servers', function () {
+  this.timeout(180_000);
+  const cleanups: (() => Promise<unknown>)[] = [];
+  afterEach(async () => {
+    for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+  });
+
+  function owned<Part extends { stop(): Promise<unknown> }>(part: Part): Part {
+    cleanups.push(() => part.stop());
+    return part;
+  }
+  const newDatabase = async (): Promise<TestDatabase> => owned(await newLeaseDatabase(await sharedPostgres()));
+  async function serve(...args: readonly string[]): Promise<ServerProcess> {
+    const server = owned(await startServer({ args }));
+    await canGrant(server);
+    return server;
+  }
+  const servePostgres = ({ name }: TestDatabase, port: number): Promise<ServerProcess> =>
+    serve(
+      '--store=postgres',
+      `--postgres-url=postgres://holdfast@127.0.0.1:${port}/${name}`,
+      '--postgres-without-fsync',
+    );
+
+  /** Waits for the log event, and checks that the metric and `doctor` agree. */
+  async function expectReport(server: ServerProcess, cause: string | undefined): Promise<void> {
+    const wanted = cause === undefined ? 'peer_messages_restored' : 'peer_messages_lost';
+    const line = await eventually(PATIENCE_MS, wanted, () => server.logs.find(({ event }) => event === wanted));
+    const metrics = await (await fetch(server.metricsUrl ?? '')).text();
+    expect(metrics).to.include(`\nholdfast_peer_messages_available ${cause === undefined ? 1 : 0}\n`);
+    const { stdout } = await runHoldfast(['doctor'], { server: server.address });
+    expect(stdout.includes('messages from other servers do not arrive'), stdout).to.equal(cause !== undefined);
+    if (cause !== undefined) expect(line['cause']).to.include(cause);
+  }
+
+  it('arrive through a proxy that keeps the backend but hides its process id', async () => {
+    const database = await newDatabase();
+    const { port } = owned(await startPgBouncer(database.server, 20, 'session'));
+    const [here, there] = await Promise.all([servePostgres(database, port), servePostgres(database, port)]);
+    await using one = await connect(here.address);
+    await using other = await connect(there.address);
+    const [x, y] = [await one.acquire('x'), await other.acquire('y')];
+    const ask = (client: Client, name: string, under: Lease): Promise<string> =>
+      client.acquire(name, { under, waitMs: PATIENCE_MS }).then(
+        () => 'granted',
+        (error: Error) => under.release().then(() => error.name),
+      );
+    expect(await Promise.all([ask(one, 'y', x), ask(other, 'x', y)])).to.have.members(['granted', 'DeadlockError']);
+    expect((await runHoldfast(['doctor'], { server: here.address })).stdout).to.not.include('pooler');
+  });
+
+  it('are reported as lost behind a transaction pooler', async () => {
+    const database = await newDatabase();
+    const { port } = owned(await startPgBouncer(database.server, 4));
+    await expectReport(await servePostgres(database, port), '--postgres-direct-url');
+  });
+
+  it('are reported as lost while NOTIFY fails, and then recover', async () => {
+    const database = await newDatabase();
+    const server = await servePostgres(database, database.server.port);
+    await database.client.query('revoke execute on function pg_notify from public');
+    await expectReport(server, 'pg_notify');
+    await database.client.query('grant execute on function pg_notify to public');
+    await expectReport(server, undefined);
+  });
+
+  it('recover when the listening connection goes silent', async () => {
+    const database = await newDatabase();
+    const proxy = owned(await TcpProxy.start(`127.0.0.1:${database.server.port}`));
+    const direct = addressOn(database, Number(proxy.address.split(':')[1]));
+    const [listening, speaking] = await Promise.all([openStoreOn(database, { direct }), openStoreOn(database)]);
+    cleanups.push(() => Promise.all([listening.close(), speaking.close()]));
+    const heard: string[] = [];
+    listening.listen({ onMessage: (message) => void heard.push(message) });
+    for (const message of ['before', 'after']) {
+      await eventually(PATIENCE_MS, `the message "${message}"`, () => {
+        speaking.broadcast([message]);
+        return heard.includes(message) || undefined;
+      });
+      proxy.deafen();
+    }
+  });
+
+  it('are reported as lost while a quorum of Redis nodes does not deliver them, and then recover', async () => {
+    const nodes = owned(await RealCluster.start(3));
+    await nodes.close(await nodes.openNew());
+    const urls = nodes.redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
+    const server = await serve('--store=redlock', '--redis-cluster=test', `--redis-nodes=${urls}`);
+    const allow = (rule: string) =>
+      Promise.all(nodes.redises.slice(1).map(({ client }) => client.call('ACL', 'SETUSER', 'default', rule)));
+    await allow('-publish');
+    await expectReport(server, 'redis-2 did not deliver a test message');
+    await allow('+publish');
+    await expectReport(server, undefined);
+  });
+});
