@@ -22,7 +22,7 @@ import { drizzle } from 'drizzle-orm/node-postgres';
 import pg from 'pg';
 import { isSampled } from '../../client/src/once/key.js';
 import { errorOf, type Ledger, pay, startLedger } from '../support/postgres/ledger.js';
-import { endPool, PostgresServer } from '../support/postgres/postgres-server.js';
+import { endPool, ISOLATION_LEVELS, PostgresServer } from '../support/postgres/postgres-server.js';
 
 type Options = TransactionOptions & {
   readonly pool?: pg.Pool;
@@ -181,6 +181,29 @@ describe('once in a real application', function () {
         await endPool(pool);
         expect(results.filter(({ status }) => status === 'rejected')).to.deep.equal([]);
       });
+
+      for (const level of ISOLATION_LEVELS) {
+        it(`pays once for concurrent duplicates if the database defaults to ${level} (S7)`, async () => {
+          const settings = [
+            `default_transaction_isolation=${level.replace(' ', '\\ ')}`,
+            'datestyle=german',
+            'timezone=Pacific/Chatham',
+            'intervalstyle=sql_standard',
+            'standard_conforming_strings=off',
+          ];
+          const pool = new pg.Pool({ connectionString: ledger.url, options: `-c ${settings.join(' -c ')}` });
+          const work = async (tx: pg.PoolClient) => [
+            await pay(tx, key),
+            (await tx.query('show transaction_isolation')).rows[0].transaction_isolation,
+          ];
+          const answers = await Promise.all(Array.from({ length: 12 }, () => run(key, work, { pool })));
+          await endPool(pool);
+          expect(await ledger.paid(key)).to.equal(1);
+          const first = answers.filter(({ replayed }) => !replayed);
+          expect(first).to.have.length(1).and.to.have.nested.property('[0].result[1]', level);
+          for (const { result } of answers) expect(result).to.deep.equal(first[0]?.result);
+        });
+      }
 
       it('purges even if its objects are created for each call', async () => {
         await run(key);

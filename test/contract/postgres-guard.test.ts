@@ -6,7 +6,7 @@ import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import pg from 'pg';
 import { pageText } from '../support/markdown-blocks.js';
-import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
+import { endPool, ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 
 const fence = (token: bigint, ...names: readonly string[]) => new Map(names.map((name) => [name, token]));
 
@@ -56,6 +56,29 @@ describe('the PostgreSQL fencing guard', function () {
     await guardedTransaction(pool, fence(1n, 'b'), add(10_000));
     expect(await balance()).to.equal(10_111);
   });
+
+  for (const level of ISOLATION_LEVELS) {
+    it(`lets no transaction at ${level} work from a snapshot older than the last guarded commit (S2)`, async () => {
+      await guardedTransaction(pool, fence(7n, 'known'), add(1));
+      const outcomes: unknown[] = [];
+      for (const [name, token] of [
+        ['known', 7n],
+        ['new', 7n],
+        ['known', 9n],
+        ['known', 10n],
+      ] as const) {
+        const late = await pool.connect();
+        await late.query(`begin isolation level ${level}; select 1`);
+        await guardedTransaction(pool, fence(9n, name), add(1));
+        const error = await refusal(guard(late, fence(token, name)));
+        if (error === undefined) outcomes.push((await late.query('select amount from balance')).rows[0].amount);
+        else outcomes.push(error instanceof LeaseLostError ? 'stale' : (error as pg.DatabaseError).code);
+        await late.query('rollback');
+        late.release();
+      }
+      expect(outcomes).to.deep.equal(level === 'read committed' ? ['stale', 'stale', 4, 5] : Array(4).fill('40001'));
+    });
+  }
 
   it('prevents a commit after a rejection', async () => {
     await guardedTransaction(pool, fence(9n, 'a'), add(1));
