@@ -2,8 +2,10 @@ import { coverMs } from '../../core/expiry-rule.js';
 import type { Symptom } from '../../core/symptom.js';
 import type { Connection } from './connection/connection.js';
 import { connectionError } from './connection/connection-error.js';
+import { isPooled } from './connection/pooler-probe.js';
 import { type DryRunResult, dryRun } from './dry-run.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
+import { findVacuumBlocker } from './vacuum-blocker.js';
 
 const SUBJECT = 'postgres';
 const READ_SETTINGS = `select current_setting('full_page_writes'), current_setting('synchronous_standby_names'),
@@ -12,7 +14,7 @@ const READ_SETTINGS = `select current_setting('full_page_writes'), current_setti
   (select setting from pg_settings where name = 'idle_session_timeout'),
   (select rolsuper from pg_roles where rolname = current_user),
   (select count(*) from pg_stat_replication), (select count(*) from pg_stat_activity), current_setting('max_connections')`;
-const BACKEND = { text: 'select pg_backend_pid()', values: [] };
+const PING = { text: 'select 1', values: [] };
 /** Warning threshold for the round-trip time, which every grant and extension pays. */
 const SLOW_MS = 100;
 const NEARLY_ALL = 0.9;
@@ -23,6 +25,7 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
     return await dryRun(options, async (connection, result) => [
       ...failoverSymptoms(result, options),
       ...(await checkSettings(connection, options)),
+      ...(await findVacuumBlocker(connection, SUBJECT)),
     ]);
   } catch (error) {
     const finding = `cannot be used: ${connectionError(error).message}`;
@@ -61,19 +64,20 @@ function failoverSymptoms(
 
 async function checkSettings(
   connection: Connection,
-  { callDeadlineMs: deadlineMs, clock, direct }: Pick<OpenPostgresStoreOptions, 'callDeadlineMs' | 'clock' | 'direct'>,
+  { callDeadlineMs: deadlineMs, clock, direct, withoutFsync }: Omit<OpenPostgresStoreOptions, 'events'>,
 ): Promise<readonly Symptom[]> {
   const symptoms: Symptom[] = [];
   const add = (severity: Symptom['severity'], finding: string, remedy: string): void => {
     symptoms.push({ severity, subject: SUBJECT, finding, remedy });
   };
   const askedAtMs = clock.nowMs();
-  const [[backend] = []] = await connection.ask(BACKEND);
+  await connection.ask(PING);
   const tookMs = Math.round(clock.nowMs() - askedAtMs);
   if (tookMs > SLOW_MS) add('warning', `takes ${tookMs} ms to answer`, 'check its load and the network latency');
   const [row = []] = await connection.ask({ text: READ_SETTINGS, values: [] });
   const [pages, synchronous, statementMs, lockMs, idleMs, isSuperuser, standbys, connections, most] = row;
-  if (pages === 'off') add('error', 'has full_page_writes off: a crash may damage it', 'turn it on');
+  // A platform that makes writes durable by other means, such as Neon, has no torn pages either.
+  if (pages === 'off' && !withoutFsync) add('error', 'has full_page_writes off: a crash may damage it', 'turn it on');
   if (Number(standbys) > 0 && synchronous === '') {
     const finding = 'has standbys that may lack the last leases when one of them takes over';
     add('note', finding, 'set synchronous_standby_names, or make sure that a failover stops the old primary');
@@ -99,8 +103,8 @@ async function checkSettings(
       `has ${connections} of ${most} connections in use`,
       'raise max_connections, or put a pooler in between',
     );
-  if (direct === undefined && !connection.isProcess(backend)) {
-    const remedy = 'add --postgres-direct-url, so that waiters are notified of releases on other servers';
+  if (direct === undefined && (await isPooled(connection))) {
+    const remedy = 'add --postgres-direct-url, so that servers hear each other and detect deadlocks across servers';
     add('note', 'is behind a pooler', remedy);
   }
   return symptoms;

@@ -1,22 +1,27 @@
 import type { Clock, Timer } from '../../core/ports.js';
 import { callOf, type Row, type SqlCall } from './sql-call.js';
 
-/** Rows scanned per call, which takes a few milliseconds. */
+/** Rows read per call, which takes a few milliseconds. */
 const ROWS = 2_000;
-const PURGE_INTERVAL_MS = 10_000;
-/** The interval while a backlog may remain. */
-const BACKLOG_INTERVAL_MS = 100;
+/** The pause between the calls of a round, unless most rows are being deleted. */
+const STEP_MS = 100;
+/** The pause between rounds grows with their length, so that a large table costs the database little. */
+const REST = { shortestMs: 10_000, longestMs: 300_000, perRoundMs: 5 };
+const LAST_KEY = {
+  text: 'select namespace, name from holdfast.leases order by namespace desc, name desc limit 1',
+  values: [],
+};
 
-/** Scans the lease table continuously and deletes long-unused rows, so that its size stays bounded. */
+/** Reads the lease table in rounds and deletes long-unused rows, so that its size stays bounded. */
 export class Purger {
   #timer: Timer | undefined;
   #stopped = false;
 
   constructor(
-    private readonly clock: Pick<Clock, 'after'>,
+    private readonly clock: Pick<Clock, 'after' | 'nowMs'>,
     private readonly ask: (call: SqlCall) => Promise<readonly Row[]>,
   ) {
-    this.#schedule(PURGE_INTERVAL_MS, ['', '']);
+    void this.#run();
   }
 
   stop(): void {
@@ -24,18 +29,44 @@ export class Purger {
     this.#timer?.cancel();
   }
 
-  #schedule(ms: number, after: readonly [namespace: string, name: string]): void {
-    if (this.#stopped) return;
-    this.#timer = this.clock.after(ms, () => {
-      this.ask(callOf('purge', [...after, String(ROWS)])).then(
-        ([row]) => {
-          const [namespace, name, purged] = row ?? [];
-          const isBusy = Number(purged ?? 0) > ROWS / 2;
-          // No row means the end of the table, so start again.
-          this.#schedule(isBusy ? BACKLOG_INTERVAL_MS : PURGE_INTERVAL_MS, [namespace ?? '', name ?? '']);
-        },
-        () => this.#schedule(PURGE_INTERVAL_MS, after),
-      );
+  async #run(): Promise<void> {
+    for (let roundMs = 0; ; ) {
+      await this.#pause(Math.min(Math.max(REST.perRoundMs * roundMs, REST.shortestMs), REST.longestMs));
+      const startMs = this.clock.nowMs();
+      await this.#round();
+      roundMs = this.clock.nowMs() - startMs;
+    }
+  }
+
+  /** Ends at the key that is last now. A round that followed rising names, such as `orders/1234`, would never end. */
+  async #round(): Promise<void> {
+    const [last = []] = await this.#askUntilAnswered(LAST_KEY);
+    for (let after = ['', '']; ; ) {
+      const [row] = await this.#askUntilAnswered(callOf('purge', [...after, String(ROWS)]));
+      if (row === undefined || Buffer.compare(keyOf(row), keyOf(last)) >= 0) return;
+      const [namespace, name, purged] = row;
+      after = [namespace ?? '', name ?? ''];
+      await this.#pause(Number(purged) > ROWS / 2 ? 0 : STEP_MS);
+    }
+  }
+
+  async #askUntilAnswered(call: SqlCall): Promise<readonly Row[]> {
+    for (;;) {
+      const rows = await this.ask(call).catch(() => undefined);
+      if (rows !== undefined) return rows;
+      await this.#pause(REST.shortestMs);
+    }
+  }
+
+  /** Never resolves after `stop`. */
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      if (!this.#stopped) this.#timer = this.clock.after(ms, resolve);
     });
   }
+}
+
+/** Encodes a row's namespace and name so that they sort as in the table. */
+function keyOf([namespace, name]: Row): Buffer {
+  return Buffer.from(`${namespace ?? ''}\u0000${name ?? ''}`);
 }
