@@ -88,6 +88,8 @@ export class WaitObserver {
 
   #observe(stream: WatchedStream, frame: ClientFrame): void {
     if (frame.kind === 'open') this.#opened(stream, frame);
+    // A client that resumes keeps to its old stream until the new one works.
+    if (frame.kind === 'resume' || (frame.kind === 'open' && !frame.resume)) this.#movedTo(stream);
     const { sessionId } = stream;
     // A late frame: the client has since moved to another server.
     if (stream.openedBy < this.#session(sessionId).openedBy) return;
@@ -125,11 +127,14 @@ export class WaitObserver {
     stream.sessionId = sessionId;
     stream.openedBy = id;
     stream.isResuming = resume;
-    const session = this.#session(sessionId);
-    if (id < session.openedBy) return;
-    session.openedBy = id;
+  }
+
+  #movedTo(stream: WatchedStream): void {
+    const session = this.#session(stream.sessionId);
+    if (stream.openedBy < session.openedBy) return;
+    session.openedBy = stream.openedBy;
     session.stream = stream;
-    if (!resume) this.#forgetAll(sessionId);
+    if (!stream.isResuming) this.#forgetAll(stream.sessionId);
   }
 
   #onServerFrame(stream: WatchedStream, frame: ServerFrame): void {

@@ -14,12 +14,14 @@ const UNAVAILABLE = 14;
 
 /** The connection events that the session handles. */
 export interface LinkEvents {
-  /** A new stream is connected and needs `Open`. Frames from earlier streams are ignored from now on. */
+  /** A new stream is connected and needs `Open`. The current stream, if any, stays in use. */
+  connected(stream: Stream): void;
+  /** A server has accepted the new stream. Frames from earlier streams are ignored from now on. */
   attached(stream: Stream): void;
   received(frames: readonly ServerFrame[]): void;
   /** The stream is gone and another will be tried. */
   broken(end: StreamEnd): void;
-  /** An attempt failed before there was a stream. */
+  /** An attempt failed before a server accepted it. */
   unreachable(end: StreamEnd): void;
   /** All targets, or the server that had accepted the session, rejected it permanently. */
   refused(end: StreamEnd): void;
@@ -28,17 +30,19 @@ export interface LinkEvents {
 interface Connection {
   readonly target: number;
   stream: Stream | undefined;
+  hasSentOpen: boolean;
   openedAtMs: number | undefined;
 }
 
 /**
  * Maintains one stream to one of the targets. After a disconnection it tries each target once without backoff, then
- * with capped, jittered backoff. When a server drains, it connects to another before disconnecting.
+ * with capped, jittered backoff. When it moves, it keeps the current stream until a server has accepted the new one:
+ * a proxy accepts connections even when it has no server behind it.
  */
 export class Link {
-  /** The stream on which `Open` was sent last. */
+  /** The stream that a server accepted last. */
   #current: Connection | undefined;
-  /** The connection being established. During a drain it coexists with the current one. */
+  /** The connection being established. During a move it coexists with the current one. */
   #dialing: Connection | undefined;
   #lastTarget = -1;
   /** The target of the current stream while that drains. */
@@ -96,7 +100,7 @@ export class Link {
     this.move();
   }
 
-  /** Opens a new connection, to another target if there is one, and keeps the current stream until it is ready. */
+  /** Opens a new connection, to another target if there is one, and keeps the current stream until that works. */
   move(): void {
     if (this.#current === undefined || this.#dialing !== undefined) return;
     if (this.#transport.targetCount > 1) this.#avoided = this.#current.target;
@@ -116,16 +120,23 @@ export class Link {
   }
 
   #dial(): void {
-    const connection: Connection = { target: this.#nextTarget(), stream: undefined, openedAtMs: undefined };
+    const connection: Connection = {
+      target: this.#nextTarget(),
+      stream: undefined,
+      hasSentOpen: false,
+      openedAtMs: undefined,
+    };
     this.#dialing = connection;
     this.#attempt.start(this.ctx.options.attemptTimeoutMs);
     connection.stream = this.#transport.open(connection.target, {
       ready: () => this.#ready(connection),
       receive: (frames) => {
+        if (connection === this.#dialing) this.#takeOver(connection);
         if (connection === this.#current) this.events.received(frames);
       },
       closing: () => {
-        if (connection === this.#current) this.drain();
+        // A GOAWAY alone may come from a proxy, behind which the stream keeps working.
+        if (connection === this.#current) this.move();
       },
       closed: (end) => this.#closed(connection, end),
     });
@@ -140,12 +151,18 @@ export class Link {
 
   #ready(connection: Connection): void {
     if (connection !== this.#dialing || connection.stream === undefined) return;
+    connection.hasSentOpen = true;
+    this.#attempt.start(this.ctx.options.attemptTimeoutMs);
+    this.events.connected(connection.stream);
+  }
+
+  #takeOver(connection: Connection): void {
+    if (connection.stream === undefined) return;
     const old = this.#current;
     this.#dialing = undefined;
     this.#current = connection;
     this.#avoided = -1;
     this.#leaving = undefined;
-    this.#attempt.start(this.ctx.options.attemptTimeoutMs);
     this.events.attached(connection.stream);
     old?.stream?.end();
   }
@@ -164,6 +181,11 @@ export class Link {
   #closed(connection: Connection, end: StreamEnd): void {
     if (this.#stopped || (connection !== this.#current && connection !== this.#dialing)) return;
     const wasCurrent = connection === this.#current;
+    // The new stream has reached the same server, and its answer is on the way.
+    if (wasCurrent && this.#dialing?.hasSentOpen && end.failure?.reason === 'SESSION_SUPERSEDED') {
+      this.#takeOver(this.#dialing);
+      return;
+    }
     if (wasCurrent) {
       this.#current = undefined;
       this.#avoided = -1;
@@ -172,7 +194,7 @@ export class Link {
       this.#dialing = undefined;
     }
     if (this.#dialing === undefined) this.#attempt.stop();
-    if (isPermanent(end, this.#wasAccepted) && this.#recordRejection(connection)) {
+    if (this.#current === undefined && isPermanent(end, this.#wasAccepted) && this.#recordRejection(connection)) {
       this.events.refused(end);
       return;
     }

@@ -13,6 +13,11 @@ const FIRST_MAX_FRAMES = 16;
 const FRAME_SHARE = 0.9;
 /** The bytes reserved for the message envelope. */
 const MESSAGE_OVERHEAD_BYTES = 64;
+/**
+ * The ids left for the present stream while `Open` travels on a new one. Both may lead to one server, which refuses an
+ * `Open` whose id is not above every id that it has seen.
+ */
+const RESERVED_IDS = 2 ** 20;
 
 /**
  * Queues outgoing frames. Assigns ids that increase throughout the session, batches the frames of one event loop turn
@@ -24,6 +29,8 @@ export class Outbox {
   #waiting: ClientFrame[] = [];
   #flushing = false;
   #lastId = 0;
+  /** The id of the latest `Open`. A server may have seen it even if the stream was never attached. */
+  #offeredId = 0;
   #epoch = 0;
   #maxBytes = FIRST_MAX_BYTES;
   #maxFrames = FIRST_MAX_FRAMES;
@@ -36,11 +43,6 @@ export class Outbox {
   /** Whether frames can be sent. */
   get open(): boolean {
     return this.#open;
-  }
-
-  /** Whether a stream is waiting for the reply to `Open`. */
-  get opening(): boolean {
-    return this.#stream !== undefined && !this.#open;
   }
 
   /** Increases whenever a stream is attached or detached. */
@@ -58,12 +60,18 @@ export class Outbox {
     return this.#lastId;
   }
 
-  /** Takes a new stream and sends its first frame at once. */
-  attach(stream: Stream, open: FrameKind): void {
+  /** Sends `Open` on a new stream. The present stream stays in use until `attach`. */
+  offer(stream: Stream, open: FrameKind): void {
+    this.#offeredId = Math.max(this.#offeredId, this.#lastId) + 1 + (this.#open ? RESERVED_IDS : 0);
+    stream.send([{ id: BigInt(this.#offeredId), kind: open }]);
+  }
+
+  /** Switches to the stream that was offered last. */
+  attach(stream: Stream): void {
     this.detach();
     this.#stream = stream;
+    this.#lastId = Math.max(this.#offeredId, this.#lastId);
     this.sendTimes.clear();
-    this.#write([this.#frame(open)]);
   }
 
   /** Enables sending within the server's message limits, once it has answered `Open`. */

@@ -105,6 +105,7 @@ export class Session {
       ports.readFailure,
     );
     this.#link = new Link(ctx, ports.transport, {
+      connected: (stream) => this.#sendOpen(stream),
       attached: (stream) => this.#attached(stream),
       received: (frames) => receiver.receive(frames),
       broken: (end) => this.#broken(end),
@@ -178,10 +179,10 @@ export class Session {
     this.#setState('closed', undefined);
   }
 
-  #attached(stream: Stream): void {
-    this.#detachStream();
+  #sendOpen(stream: Stream): void {
     const { claims, options, outbox } = this.#ctx;
-    this.#resumes = claims.size > 0;
+    // A stream that is still open may gain claims before the new one takes over.
+    this.#resumes = claims.size > 0 || outbox.open;
     const value = {
       protocolVersion: PROTOCOL_VERSION,
       sessionId: this.id,
@@ -190,7 +191,12 @@ export class Session {
       namespace: options.namespace,
       resume: this.#resumes,
     };
-    outbox.attach(stream, { $case: 'open', value });
+    outbox.offer(stream, { $case: 'open', value });
+  }
+
+  #attached(stream: Stream): void {
+    this.#detachStream();
+    this.#ctx.outbox.attach(stream);
     this.leases.watchWallClock();
   }
 

@@ -27,8 +27,8 @@ export class GrpcTransport implements Transport {
     return stream;
   }
 
-  /** The newest live connection. */
+  /** The oldest live connection: a newer one is still being tried. */
   get connection(): ServerConnection | undefined {
-    return this.#streams.findLast((stream) => stream.connection !== undefined)?.connection;
+    return this.#streams.find((stream) => stream.connection !== undefined)?.connection;
   }
 }

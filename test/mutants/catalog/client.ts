@@ -21,8 +21,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'client/src/session/link.ts',
-        original: 'if (connection === this.#current) this.drain();',
-        replacement: 'if (connection !== this.#current) this.drain();',
+        original: 'if (connection === this.#current) this.move();',
+        replacement: 'if (connection !== this.#current) this.move();',
       },
     ],
     test: 'reconnects on GOAWAY before the connection closes',
@@ -83,7 +83,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       {
         file: 'client/src/session/outbox.ts',
         original: lines('    this.#epoch += 1;', ''),
-        replacement: lines('    this.#epoch += 1;', '    this.#lastId = 0;', ''),
+        replacement: lines('    this.#epoch += 1;', '    this.#lastId = this.#offeredId = 0;', ''),
       },
     ],
   },

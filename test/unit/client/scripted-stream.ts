@@ -39,6 +39,7 @@ export class ScriptedStream implements Stream {
   /** The server's message limit. A longer message fails the test. */
   maxMessageBytes = MAX_MESSAGE_BYTES;
   #push = 0n;
+  #lastOwnId: number | undefined;
 
   constructor(
     private readonly clock: VirtualClock,
@@ -51,8 +52,10 @@ export class ScriptedStream implements Stream {
     expect(this.ended, 'sent after end').to.equal(false);
     expect(SessionRequest.encode({ frames: [...frames] }).finish().length).to.be.at.most(this.maxMessageBytes);
     for (const { id } of frames) {
-      expect(Number(id)).to.be.greaterThan(this.lastId.value);
-      this.lastId.value = Number(id);
+      // Ids rise within a stream, and a stream begins above every id of the session.
+      expect(Number(id)).to.be.greaterThan(this.#lastOwnId ?? this.lastId.value);
+      this.#lastOwnId = Number(id);
+      this.lastId.value = Math.max(this.lastId.value, Number(id));
     }
     this.messages.push(structuredClone(frames));
     this.#sentAtMs.push(this.clock.nowMs());

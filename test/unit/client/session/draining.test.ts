@@ -15,8 +15,8 @@ describe('client: draining', () => {
     await harness.clock.advance(1_000);
     expect(old?.sent('heartbeat'), 'the old one still carries the lease').to.have.length(1);
     harness.stream.ready();
-    expect(old?.ended).to.equal(true);
     harness.stream.opened();
+    expect(old?.ended).to.equal(true);
     await harness.clock.settle();
     expect(harness.stream.last('resume').value.entries[0]?.requestId).to.equal(BigInt(id));
     harness.stream.resumed({ request: id, outcome: 1, durationMs: 30_000 });
@@ -58,15 +58,25 @@ describe('client: draining', () => {
       expect(harness.stream.target).to.equal(targetCount - 1);
       expect(old?.ended).to.equal(false);
       harness.stream.ready();
-      expect(old?.ended).to.equal(true);
       old?.closing();
       harness.stream.opened();
+      expect(old?.ended).to.equal(true);
       await harness.clock.settle();
       harness.stream.resumed({ request: id, outcome: 1, durationMs: 30_000 });
       expect(harness.streams).to.have.length(2);
       expect(harness.states).to.deep.equal(['connected']);
       expect(lease.state).to.equal('held');
     }
+  });
+
+  it('keeps its stream after a GOAWAY while no new one works', async () => {
+    const harness = await ClientHarness.connected();
+    const [old] = harness.streams;
+    old?.closing();
+    harness.stream.close({ message: 'ECONNREFUSED' });
+    await harness.clock.advance(100);
+    expect(harness.streams).to.have.length(3);
+    expect(old?.ended).to.equal(false);
   });
 
   it('returns to the drained target after its stream has ended', async () => {

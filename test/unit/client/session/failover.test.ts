@@ -1,7 +1,12 @@
 import { expect } from 'chai';
+import { readFailure } from '../../../../client/src/transport/failure-details.js';
+import type { FailureReason } from '../../../../server/src/core/failure.js';
+import { wireStatus } from '../../../../server/src/rpc/failure-status.js';
 import { ClientHarness, rejectionOf } from '../harness.js';
 
 const UNAVAILABLE = { reason: 'STORE_UNAVAILABLE', message: '5 of 5 nodes unreachable' } as const;
+
+const failure = (reason: FailureReason) => readFailure(wireStatus({ reason, message: 'no' }));
 
 /** Tries `r` on the newest stream, whose server cannot reach its store. */
 async function tryInVain(harness: ClientHarness): Promise<void> {
@@ -35,8 +40,8 @@ describe('client: failover during a store outage', () => {
     expect(harness.stream.target).to.equal(1);
     expect(blind?.ended).to.equal(false);
     harness.stream.ready();
-    expect(blind?.ended).to.equal(true);
     harness.stream.opened();
+    expect(blind?.ended).to.equal(true);
     await harness.clock.settle();
     harness.stream.resumed({ request: id, outcome: 1, durationMs: 30_000 });
     expect(lease.state).to.equal('held');
@@ -72,6 +77,51 @@ describe('client: failover during a store outage', () => {
     }
     expect(harness.streams.slice(1).map(({ target }) => target)).to.deep.equal([1, 2, 1, 2, 1]);
     expect(blind?.ended).to.equal(false);
+  });
+
+  for (const [answer, end] of [
+    ['an error', { message: 'no healthy upstream' }],
+    ['a permanent rejection', { statusCode: 7, failure: failure('SESSION_SECRET_MISMATCH') }],
+    ['nothing', undefined],
+  ] as const) {
+    it(`keeps extending on its stream while a balancer accepts new ones and answers with ${answer}`, async () => {
+      const harness = await ClientHarness.connected();
+      const { lease, id } = await harness.hold('kept', { ttlMs: 10_000 });
+      const working = harness.stream;
+      reportOutage(harness);
+      for (let seconds = 0, tried = 1; seconds < 20; seconds += 1) {
+        if (harness.streams.length > tried) {
+          tried = harness.streams.length;
+          harness.stream.ready();
+          if (end !== undefined) harness.stream.close(end);
+        }
+        await harness.clock.advance(1_000);
+        working.extendAtHeartbeat(10_000, id);
+      }
+      expect(harness.streams.length).to.be.above(3);
+      expect(working.ended).to.equal(false);
+      expect(lease.state).to.equal('held');
+      expect(harness.states).to.deep.equal(['connected']);
+    });
+  }
+
+  it('resumes what it acquired while the new stream was opening, also when both lead to one server', async () => {
+    const harness = await ClientHarness.connected();
+    const old = harness.stream;
+    reportOutage(harness);
+    harness.stream.ready();
+    const pending = harness.client.acquire('late');
+    await harness.clock.settle();
+    const id = old.grantLast();
+    const lease = await pending;
+    expect(harness.stream.last('open').value.resume).to.equal(true);
+    expect(harness.stream.last('open').id, 'the old stream may overtake Open').to.be.above(id);
+    old.close({ statusCode: 10, failure: failure('SESSION_SUPERSEDED') });
+    harness.stream.opened();
+    await harness.clock.settle();
+    expect(harness.stream.last('resume').value.entries.map(({ requestId }) => Number(requestId))).to.deep.equal([id]);
+    expect(lease.state).to.equal('held');
+    expect(harness.states).to.deep.equal(['connected']);
   });
 
   it('keeps reconnecting to a single address until a server confirms the lease', async () => {

@@ -192,7 +192,7 @@ describe('client: resume', () => {
     expect((await pending).state).to.equal('held');
   });
 
-  it('ignores an older stream from the moment it opens another', async () => {
+  it('ignores an older stream from the moment a server accepts another', async () => {
     const harness = await ClientHarness.connected({}, 2);
     const { lease, id } = await harness.hold('r');
     const pending = harness.client.acquire('s');
@@ -203,6 +203,7 @@ describe('client: resume', () => {
     await harness.clock.settle();
     expect(harness.streams).to.have.length(2);
     harness.stream.ready();
+    harness.stream.opened();
     old.lose(id);
     old.grant(waiting);
     old.deny(waiting, Denied_Reason.REASON_HELD);

@@ -31,13 +31,15 @@ describe('client: tryAcquire', () => {
 
   it('uses the next server during a failover', async () => {
     const harness = await ClientHarness.connected({}, 2);
-    harness.stream.say(0, { $case: 'draining', value: { remainingMs: 10_000 } });
+    const old = harness.stream;
+    old.say(0, { $case: 'draining', value: { remainingMs: 10_000 } });
     harness.stream.ready();
     const pending = harness.client.tryAcquire('r');
     await harness.clock.settle();
     expect(harness.stream.sent('acquire')).to.deep.equal([]);
+    old.fail(old.last('acquire').id, { reason: 'DRAINING', message: 'shutting down' });
     harness.stream.opened();
-    await harness.clock.settle();
+    await harness.clock.advance(50);
     harness.stream.grantLast();
     expect((await pending)?.state).to.equal('held');
   });
