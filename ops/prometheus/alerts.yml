@@ -18,7 +18,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "The store of {{ $labels.instance }} is unavailable: grants have stopped and leases are expiring"
+          summary: "The store of {{ $labels.instance }} is unavailable or paused: nothing is granted"
           runbook_url: docs/operations/runbook.md#holdfaststoreaway
 
       - alert: HoldfastPostgresSplitBrain

@@ -177,7 +177,7 @@ export const LOG_EVENTS = {
     'database',
   ),
   clock_shifted: event('warn', 'node clock jumped', 'node', 'byMs'),
-  self_suspected: event('warn', 'possible process stall: granting is paused until clocks are measured again', 'why'),
+  self_suspected: event('warn', 'possible clock jump: granting is paused until clocks are measured again', 'why'),
   self_trusted: event('info', 'clocks were measured again'),
   configuration_conflict: event(
     'error',
