@@ -15,8 +15,10 @@ export function reportStoreOutage(ctx: CoreContext, attachment: Attachment, need
   if (needsRenewal) attachment.renewalDueSinceMs = ctx.storeAnsweredAtMs >= dueSinceMs ? nowMs : dueSinceMs;
   else attachment.renewalDueSinceMs = undefined;
   const isOverdue = nowMs - (attachment.renewalDueSinceMs ?? nowMs) > attachment.sentIntervalMs / 2;
+  // Busy nodes miss a deadline now and then.
+  const isSilent = nowMs - ctx.storeAnsweredAtMs > attachment.sentIntervalMs / 4;
   // Leases that cannot move, such as advisory locks, are better off waiting for a slow store.
-  if ((isOverdue && capabilities.resumeAfterRestart) || isUnreachable(nodes)) {
+  if ((isOverdue && capabilities.resumeAfterRestart) || (isSilent && isUnreachable(nodes))) {
     attachment.port.send({
       kind: 'extended',
       id: 0,

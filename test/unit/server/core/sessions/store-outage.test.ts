@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { CoreRig, hash, type ManualClient, request } from '../../../../support/core-rig.js';
+import { nodeReport, ScriptedNodes } from '../../../../support/scripted-nodes.js';
 
 const TTL_MS = 6_000;
 
@@ -51,6 +52,16 @@ describe('core: a store outage', () => {
       await rig.clock.settle();
       rig.store.unavailable = true;
     }
+  });
+
+  it('is reported for unreachable nodes only once the store has stopped answering', async () => {
+    const [rig] = CoreRig.several(2) as [CoreRig];
+    const { client } = await holder(rig);
+    const nodes = new ScriptedNodes([nodeReport({ state: 'unavailable' })], 1);
+    Object.defineProperty(rig.store, 'nodes', { value: nodes });
+    client.heartbeat();
+    expect(await heartbeat(rig, client, 0)).to.equal(0);
+    expect(await heartbeat(rig, client, 1)).to.equal(1);
   });
 
   it('does not slow the heartbeats of a client that moves during it', async () => {
