@@ -10,7 +10,7 @@ import type { StoreUnderTest } from './store-under-test.js';
 const CLOCK_RATE_DRIFT = 0.01;
 const CLOCK_MARGIN_MS = 5;
 
-describeLeaseStore('embedded', {
+const TRAITS = {
   capabilities: {
     resumeAfterRestart: true,
     severalServers: false,
@@ -22,15 +22,18 @@ describeLeaseStore('embedded', {
   tokensRiseStoreWide: true,
   repeatsAnswers: true,
   expirySlackMs: TTL_MS * CLOCK_RATE_DRIFT + CLOCK_MARGIN_MS,
-  open,
-});
+};
 
-async function open(): Promise<StoreUnderTest> {
+describeLeaseStore('embedded', { ...TRAITS, open: () => open(false) });
+describe('with --defer-flush', () => describeLeaseStore('embedded', { ...TRAITS, open: () => open(true) }));
+
+async function open(defersFlush: boolean): Promise<StoreUnderTest> {
   const clock = new VirtualClock();
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-contract-'));
   const start = () =>
     openEmbeddedStore({
       directory,
+      defersFlush,
       clock,
       clockRateDrift: CLOCK_RATE_DRIFT,
       clockMarginMs: CLOCK_MARGIN_MS,

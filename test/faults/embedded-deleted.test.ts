@@ -38,6 +38,22 @@ describe('a deleted or replaced data directory', function () {
   const heldIn = (store: EmbeddedStore): readonly string[] =>
     Array.from(store.storedLeases(), (lease) => lease.resource).sort();
 
+  it('is rewritten with its pause before the next grant with --defer-flush (S1)', async () => {
+    const store = await openDirectory(directory, { defersFlush: true });
+    const on = new StoreOperations(() => store);
+    await on.granted('before', grantee('before'));
+    await rm(directory, { recursive: true });
+    await on.granted('after', grantee('after'));
+    await cp(join(directory, 'leases.mdb'), join(parent, 'copy', 'leases.mdb'));
+    await store.close();
+    const copy = await openDirectory(join(parent, 'copy'));
+    expect(copy.pause?.reason()).to.include('grants are paused');
+    await copy.close();
+    const next = await open();
+    expect([next.pause, heldIn(next)]).to.deep.equal([undefined, [resource('after'), resource('before')]]);
+    await next.close();
+  });
+
   const deletions: readonly [string, () => Promise<void>][] = [
     ['it is deleted', () => rm(directory, { recursive: true })],
     [

@@ -19,6 +19,8 @@ export class EmbeddedServer implements SimServer {
   slowestMs = 120;
   /** The fraction of commits that are slow. */
   slowShare = 0.05;
+  /** The fraction of starts with `--defer-flush`. */
+  deferringShare = 0;
   readonly #disk = new MemoryDisk();
   #store: EmbeddedStore | undefined;
   #crash: { readonly moment: LogMoment; readonly run: () => void } | undefined;
@@ -37,7 +39,8 @@ export class EmbeddedServer implements SimServer {
 
   start(): void {
     const { process, random, settings } = this;
-    this.world.note(process.name, 'starts');
+    const defersFlush = this.deferringShare > 0 && random.chance(this.deferringShare);
+    this.world.note(process.name, defersFlush ? 'starts with --defer-flush' : 'starts');
     const { generation } = process;
     const log = new SlowLog(this.#disk, {
       after: (delayMs, callback) => void process.after(delayMs, callback),
@@ -49,6 +52,7 @@ export class EmbeddedServer implements SimServer {
     const store = new EmbeddedStore({
       clock: process,
       log,
+      defersFlush,
       clockRateDrift: settings.clockRateDrift,
       clockMarginMs: settings.clockMarginMs,
       onFailure: (error) => {

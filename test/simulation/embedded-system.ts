@@ -130,6 +130,7 @@ class EmbeddedDeployment implements Deployment {
     const own = { minTtlMs, maxTtlMs, defaultTtlMs: maxTtlMs, graceMs, maxRequestsPerSession };
     const limits = { ...SETTINGS.limits, ...own };
     const server = new EmbeddedServer(world, newProcess('server'), random.fork(), { ...SETTINGS, limits }, polling);
+    server.deferringShare = scenario.deferringShare ?? 0;
     this.servers = [server];
     this.faults = new DiskFaults({ scenario, network, server, activeFaults, world }).kinds;
     this.recoveryMs = SLOWEST * 2 * maxTtlMs + RECOVERY_MS;

@@ -25,6 +25,8 @@ export interface Scenario {
   readonly grants: number;
   /** How long clients keep working after the faults end. Default: 0. */
   readonly calmMs?: number;
+  /** The fraction of an embedded server's starts with `--defer-flush`. Default: 0. */
+  readonly deferringShare?: number;
 }
 
 /** What a control run breaks on purpose. */

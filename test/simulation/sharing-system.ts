@@ -31,7 +31,8 @@ export function simulateSharing(
     shared: random.pick([0.3, 0.6, 0.9]),
     permits: random.pick([0, 0.5]),
   }));
-  const isEmbedded = random.chance(0.5) && sabotage.without === undefined;
+  const isEmbedded =
+    (random.chance(0.5) || sabotage.scenario?.deferringShare !== undefined) && sabotage.without === undefined;
   const nestedBase = { ...base, resources: NESTED.slice(0, random.pick([2, 3])) };
   const nesting = company(random, nestedBase, [random.pick([0, 0, 2, 3]), nestedLocks]).map((work) => ({
     ...work,
@@ -45,6 +46,6 @@ export function simulateSharing(
     calls: { shared: 0.5, permits: 0.5 },
   };
   return isEmbedded
-    ? simulateEmbedded(seed, play, { scenario })
+    ? simulateEmbedded(seed, play, { scenario: { ...scenario, ...sabotage.scenario } })
     : simulatePostgres(seed, play, { ...sabotage, scenario });
 }

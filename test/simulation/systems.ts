@@ -31,11 +31,21 @@ const POSTGRES: SimulatedSystem = { name: 'postgres', share: 0, simulate: simula
 export const SHARING_SEEDS_FROM = 200_000_000;
 const SHARING: SimulatedSystem = { name: 'sharing', share: 0, simulate: simulateSharing };
 
+/** The first seed for the embedded store with `--defer-flush`. Every fourth has read-write locks and semaphores. */
+export const DEFERRING_SEEDS_FROM = 300_000_000;
+const DEFERRING: SimulatedSystem = {
+  name: 'deferring',
+  share: 0,
+  simulate: (seed, play) =>
+    (seed % 4 === 3 ? simulateSharing : simulateEmbedded)(seed, play, { scenario: { deferringShare: 0.7 } }),
+};
+
 /** Decorrelates the choice of system from the rest of the run. */
 const CHOICE = 0x5eed;
 
 /** Returns the system that a seed selects. */
 export function systemOf(seed: number): SimulatedSystem {
+  if (seed >= DEFERRING_SEEDS_FROM) return DEFERRING;
   if (seed >= SHARING_SEEDS_FROM) return SHARING;
   if (seed >= POSTGRES_SEEDS_FROM) return POSTGRES;
   const total = SYSTEMS.reduce((sum, { share }) => sum + share, 0);

@@ -10,10 +10,12 @@ import type {
 /** In-memory durable state, which survives a simulated crash. */
 export class MemoryDisk {
   lastToken = 0n;
+  lostTtlMs: number | undefined;
   readonly resources = new Map<ResourceKey, DurableResource>();
   readonly sessions = new Map<SessionId, SessionRecord>();
 
-  apply({ lastToken, changes, sessions }: LogBatch): void {
+  apply({ lastToken, lostTtlMs, changes, sessions }: LogBatch): void {
+    this.lostTtlMs = lostTtlMs;
     this.lastToken = lastToken;
     for (const { resource, state } of changes) {
       if (state === undefined) this.resources.delete(resource);
@@ -54,7 +56,8 @@ export class MemoryLog implements CommitLog {
 
   contents(): LogContents {
     const resources = [...this.disk.resources].map(([resource, state]) => ({ resource, state }));
-    return { lastToken: this.disk.lastToken, resources, sessions: new Map(this.disk.sessions) };
+    const { lastToken, lostTtlMs } = this.disk;
+    return { lastToken, lostTtlMs, resources, sessions: new Map(this.disk.sessions) };
   }
 
   append(batch: LogBatch): Promise<void> {

@@ -1,5 +1,5 @@
 import { ACCESS_CHECKS } from './access-checks.js';
-import type { Check } from './check.js';
+import { type Check, onlyWithStore } from './check.js';
 import { flagOf } from './options.js';
 import { POSTGRES_CHECKS } from './postgres-checks.js';
 import { REDIS_CHECKS } from './redis-checks.js';
@@ -19,6 +19,7 @@ const ownAddress = (name: 'metricsListen' | 'httpListen', other: 'listen' | 'met
 });
 
 export const CHECKS: readonly Check[] = [
+  ...onlyWithStore('embedded', 'deferFlush'),
   ...REDIS_CHECKS,
   ...POSTGRES_CHECKS,
   ...ACCESS_CHECKS,

@@ -95,6 +95,11 @@ export const OPTIONS = {
 
   store: option(oneOf(['embedded', 'redlock', 'postgres']), 'embedded', 'Storage backend for leases.'),
   dataDir: option(directory(), './.holdfast', 'Directory of the embedded store, used by one server at a time.'),
+  deferFlush: option(
+    onOff(),
+    'false',
+    'Grant without waiting for the disk. After a crash, all leases end and grants pause for the longest TTL.',
+  ),
 
   redisNodes: option(redisNodes(), 'none', 'The independent Redis nodes of the redlock store; five are recommended.'),
   redisCluster: option(

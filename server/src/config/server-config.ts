@@ -10,9 +10,14 @@ import { isLoopback, type ListenAddress } from './values.js';
 
 /** The selected store and its settings. */
 export type StoreConfig =
-  | { readonly kind: 'embedded'; readonly directory: string }
+  | ({ readonly kind: 'embedded' } & EmbeddedConfig)
   | ({ readonly kind: 'redlock' } & RedlockConfig)
   | ({ readonly kind: 'postgres' } & PostgresConfig);
+
+export interface EmbeddedConfig {
+  readonly directory: string;
+  readonly defersFlush: boolean;
+}
 
 export interface PostgresConfig {
   readonly database: PostgresSetting;
@@ -195,7 +200,7 @@ function jwtConfig(values: OptionValues): ServerConfig['access']['jwt'] {
 function storeConfig(values: OptionValues): StoreConfig {
   switch (values.store) {
     case 'embedded':
-      return { kind: 'embedded', directory: resolve(values.dataDir) };
+      return { kind: 'embedded', directory: resolve(values.dataDir), defersFlush: values.deferFlush };
     case 'postgres': {
       const { postgresUrl: database } = values;
       if (database === undefined) throw new Error('internal error: --postgres-url is missing after validation');

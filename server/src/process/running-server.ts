@@ -18,7 +18,7 @@ import { EXIT, StartRefused } from './exit-codes.js';
 import { diagnose } from './health/diagnosis.js';
 import { MessagingMonitor } from './health/messaging-monitor.js';
 import { NodeMonitor } from './health/node-monitor.js';
-import { StoreHealth } from './health/store-health.js';
+import { pauseSymptoms, StoreHealth } from './health/store-health.js';
 import { Access } from './security/access.js';
 import { identityQuotas, refusalLog } from './security/rejections.js';
 import { selectStore } from './stores/select-store.js';
@@ -74,7 +74,9 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   };
   const access = await Access.open(config.access);
   const telemetry = await startTelemetry(observed, logger, environment);
-  const { store, intents, agreement, readings } = await openStore(config, context, { serverId, access, telemetry });
+  const opened = await openStore(config, context, { serverId, access, telemetry });
+  const { store, intents, agreement, pause, readings } = opened;
+  if (pause !== undefined) health.follow(pause);
   const limitMetrics = new LimitMetrics();
   const quotas = identityQuotas(access, limitMetrics, logger);
   const settings = { ...config.core, serverId };
@@ -100,7 +102,11 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     permissions: () => access.permissions,
     quotas,
     ...callLogging(logger),
-    diagnose: async () => [...messaging.symptoms(), ...(await diagnose(config, access, store.nodes))],
+    diagnose: async () => [
+      ...pauseSymptoms(pause),
+      ...messaging.symptoms(),
+      ...(await diagnose(config, access, store.nodes)),
+    ],
     reportRefusal: refusalLog(clock, logger, (reason) => telemetry.metrics.failed(reason)),
   });
   const nodeMonitor =

@@ -57,6 +57,13 @@ export const LOG_EVENTS = {
     'cause',
     'endsInMs',
   ),
+  grants_paused: event(
+    'warn',
+    'grants paused: the last server crashed with --defer-flush, so its leases have ended',
+    'dataDir',
+    'endsInMs',
+  ),
+  grants_resumed: event('info', 'grants resumed'),
   start_refused: event('fatal', 'cannot start', 'reason'),
   draining: event('info', 'draining; another signal stops at once', 'signal', 'streams', 'timeoutMs'),
   trace_setting_ignored: event('warn', 'unsupported tracing setting ignored', 'variable', 'value', 'supported'),

@@ -1,3 +1,6 @@
+import type { Symptom } from '../../core/symptom.js';
+import type { StartupPause } from '../stores/store-descriptor.js';
+
 /** What a server can do with its store. */
 export interface StoreAbilities {
   /** New leases can be granted. Metrics and alerts follow this. */
@@ -17,9 +20,26 @@ export class StoreHealth {
     this.onChange(this.#ofNodes ?? { canGrant: succeeded, canExtend: succeeded });
   }
 
+  /** Keeps the server ready during a pause. A balancer would otherwise never send the call that ends the outage. */
+  follow(pause: StartupPause): void {
+    if (pause.reason() === undefined) return;
+    this.recordNodes({ canGrant: false, canExtend: true });
+    pause.onEnd(() => {
+      this.#ofNodes = undefined;
+      this.recordCall(true);
+    });
+  }
+
   /** Records the status of the nodes. */
   recordNodes(abilities: StoreAbilities): void {
     this.#ofNodes = abilities;
     this.onChange(abilities);
   }
+}
+
+/** Reports a pause that has not ended yet. */
+export function pauseSymptoms(pause: StartupPause | undefined): readonly Symptom[] {
+  const finding = pause?.reason();
+  if (finding === undefined) return [];
+  return [{ severity: 'error', subject: 'store', finding, remedy: 'wait: a restart begins the pause again' }];
 }

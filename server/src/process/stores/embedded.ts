@@ -1,6 +1,6 @@
 import { rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { ServerConfig } from '../../config/server-config.js';
+import type { EmbeddedConfig, ServerConfig } from '../../config/server-config.js';
 import type { StoreNotice } from '../../store/embedded/open-embedded-store.js';
 import { StoreRefusedError } from '../../store/embedded/store-refused-error.js';
 import type { Logger } from '../../telemetry/logger.js';
@@ -9,9 +9,10 @@ import { systemClock } from '../system-clock.js';
 import type { OpenedStore, StoreContext, StoreDescriptor } from './store-descriptor.js';
 
 /** The embedded store: leases and intents in a local data directory. */
-export function embeddedDescriptor(directory: string, config: ServerConfig): StoreDescriptor {
+export function embeddedDescriptor(embedded: EmbeddedConfig, config: ServerConfig): StoreDescriptor {
+  const { directory } = embedded;
   return {
-    open: (context) => openEmbedded(directory, config, context),
+    open: (context) => openEmbedded(embedded, config, context),
     check: () => checkDirectory(directory),
     diagnose: async (isRunning) => {
       const { diagnoseDirectory } = await import('../../store/embedded/directory/diagnosis.js');
@@ -23,7 +24,7 @@ export function embeddedDescriptor(directory: string, config: ServerConfig): Sto
 }
 
 async function openEmbedded(
-  directory: string,
+  { directory, defersFlush }: EmbeddedConfig,
   config: ServerConfig,
   { clock, logger, metrics, onFailure }: StoreContext,
 ): Promise<OpenedStore> {
@@ -33,6 +34,7 @@ async function openEmbedded(
   try {
     const opened = await openDataDirectory({
       directory,
+      defersFlush,
       clock,
       clockRateDrift,
       clockMarginMs,
@@ -42,7 +44,11 @@ async function openEmbedded(
     });
     const { store, intentLog: log, onFailure: failed } = opened;
     const intents = new EmbeddedIntents({ log, clock, keepMs: config.intents.keepMs, onFailure: failed });
-    return { store, intents, readings: () => [] };
+    const { pause } = store;
+    if (pause === undefined) return { store, intents, readings: () => [] };
+    logger.log('grants_paused', { dataDir: directory, endsInMs: Math.ceil(pause.durationMs) });
+    pause.onEnd(() => logger.log('grants_resumed', {}));
+    return { store, intents, pause, readings: () => [] };
   } catch (error) {
     if (!(error instanceof StoreRefusedError)) throw error;
     throw new StartRefused(error.message, EXIT.storeRefused, { cause: error });

@@ -9,7 +9,7 @@ export function selectStore(config: ServerConfig): StoreDescriptor {
   const { store } = config;
   switch (store.kind) {
     case 'embedded':
-      return embeddedDescriptor(store.directory, config);
+      return embeddedDescriptor(store, config);
     case 'postgres':
       return postgresDescriptor(store, config);
     case 'redlock':

@@ -40,4 +40,12 @@ export interface OpenedStore {
   readonly intents: IntentStore | string;
   /** Present if servers could be configured with different intent databases. */
   readonly agreement?: IntentsAgreement;
+  /** Present if a store without nodes begins with a pause in granting. */
+  readonly pause?: StartupPause;
+}
+
+export interface StartupPause {
+  /** Returns why nothing is granted, or `undefined` once the pause is over. */
+  reason(): string | undefined;
+  onEnd(listener: () => void): void;
 }

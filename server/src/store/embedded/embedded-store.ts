@@ -1,5 +1,5 @@
 import { entryProblem, granteeProblem, resourcesProblem, ttlProblem } from '../../core/entry-limits.js';
-import type { ExpiryRule } from '../../core/expiry-rule.js';
+import { coverMs, type ExpiryRule } from '../../core/expiry-rule.js';
 import { MemoryInspection } from '../../core/leases/memory-inspection.js';
 import type {
   AcquireAnswer,
@@ -27,10 +27,12 @@ import type {
   Timer,
 } from '../../core/ports.js';
 import { MAX_CLAIMS } from '../../core/store-port.js';
+import { GrantPause } from './grant-pause.js';
 import { LeaseTable } from './leases/lease-table.js';
 import { AT_ONCE, atOnce, type Step } from './leases/step.js';
 import type { CommitLog } from './log/commit-log.js';
-import { type CommitStats, GroupCommit } from './log/group-commit.js';
+import { DeferredLog } from './log/deferred-log.js';
+import { type CommitStats, type Drained, GroupCommit } from './log/group-commit.js';
 
 /** How long a release may stay uncommitted, so that it can share a commit with the next grant. */
 const FLUSH_DELAY_MS = 50;
@@ -40,6 +42,8 @@ const SWEEP_EVERY_MS = 1_000;
 export interface EmbeddedStoreOptions extends ExpiryRule {
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>;
   readonly log: CommitLog;
+  /** Acknowledges grants from memory, and writes leases only at `close`. The next start after a crash pauses. */
+  readonly defersFlush?: boolean;
   /**
    * Called once if a commit fails or an invariant is broken. The store rejects all further operations, and the process
    * should exit: the state on disk is unknown until a restart.
@@ -68,6 +72,9 @@ export class EmbeddedStore implements LeaseStore {
     () => this.#unavailable(),
   );
   readonly sessions: SessionMemory;
+  /** Present if the log lacked leases at startup. */
+  readonly pause: GrantPause | undefined;
+  readonly #deferred: DeferredLog | undefined;
   readonly #table: LeaseTable;
   readonly #commits: GroupCommit;
   #closing: Promise<void> | undefined;
@@ -81,18 +88,36 @@ export class EmbeddedStore implements LeaseStore {
 
   /** Reads the log: every lease in it gets one full time to live from now. */
   constructor(private readonly options: EmbeddedStoreOptions) {
-    const { clock, log, onCommit = () => undefined, onFailure } = options;
-    this.#table = new LeaseTable(clock, options, log.contents());
+    const { clock, onCommit = () => undefined, onFailure } = options;
+    this.#deferred = options.defersFlush === true ? new DeferredLog(options.log) : undefined;
+    const log = this.#deferred ?? options.log;
+    const contents = log.contents();
+    this.#table = new LeaseTable(clock, options, contents);
     this.sessions = this.#table.sessions;
-    this.#commits = new GroupCommit({ log, clock, onCommit, onFailure, drain: () => this.#table.drain() });
+    /** Set when a pause has ended, until a batch removes it from the log. */
+    let isPauseStale = false;
+    const drain = (): Drained | undefined => {
+      const drained = this.#table.drain(isPauseStale);
+      isPauseStale = false;
+      return drained;
+    };
+    this.#commits = new GroupCommit({ log, clock, onCommit, onFailure, drain });
+    const { lostTtlMs } = contents;
+    this.pause = lostTtlMs === undefined ? undefined : new GrantPause(clock, coverMs(lostTtlMs, options));
+    this.pause?.onEnd(() => {
+      isPauseStale = true;
+      this.#commits.schedule();
+    });
     this.#sweepLater();
   }
 
   acquire(requests: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
+    // The table is empty during a pause, so no other operation can grant or extend anything.
+    const paused = this.pause?.reason();
     this.#answer<AcquireEntry, AcquireAnswer>(
       requests,
       answered,
-      entryProblem,
+      (request) => paused ?? entryProblem(request),
       (request, commit) => this.#table.acquire(request, commit),
       unavailable,
     );
@@ -183,8 +208,12 @@ export class EmbeddedStore implements LeaseStore {
   async #close(): Promise<void> {
     this.#flushTimer?.cancel();
     this.#sweep?.cancel();
+    this.pause?.cancel();
     this.#table.finish();
     await this.#commits.flush();
+    if (this.#commits.failure === undefined) {
+      await this.#deferred?.finish().catch((error: Error) => this.#commits.stop(error));
+    }
     await this.options.log.close();
     await this.options.onClosed?.();
   }

@@ -263,7 +263,7 @@ describe('settings', () => {
     const resolved = resolveSettings({ clockDrift: '2%', grace: '1m', dataDir: '/data/../leases' }, {});
     if (!resolved.ok) throw new Error('unexpected');
     const config = serverConfig(resolved.values);
-    expect(config.store).to.deep.equal({ kind: 'embedded', directory: '/leases' });
+    expect(config.store).to.deep.equal({ kind: 'embedded', directory: '/leases', defersFlush: false });
     const { limits } = config.core;
     expect(rpcDefaults(limits)).to.deep.include(config.rpc);
     expect(config.core).to.deep.include({ clockRateDrift: 0.02, clockMarginMs: 5, minValidityShare: 0.1 });

@@ -263,9 +263,9 @@ export class LeaseTable {
   }
 
   /** Takes what has changed since the last call, as one transaction. */
-  drain(): Drained | undefined {
+  drain(evenIfEmpty = false): Drained | undefined {
     this.#slots.sweep(SWEPT_PER_COMMIT + this.#slots.unwritten);
-    if (this.#slots.unwritten === 0) return undefined;
+    if (this.#slots.unwritten === 0 && !evenIfEmpty) return undefined;
     const grants = this.#grants;
     this.#grants = 0;
     const changes = this.#slots.takeChanges();

@@ -29,7 +29,11 @@ import {
 } from './record-codec.js';
 
 const FORMAT = '1';
+/** Format 1 with `LOST_TTL_KEY`. Servers up to 0.3.0 would not pause, so they must refuse the file. */
+const INCOMPLETE_FORMAT = '2';
 const FORMAT_KEY = Buffer.from('mformat');
+/** Stores `lostTtlMs`, rounded up and encoded like a token. */
+const LOST_TTL_KEY = Buffer.from('mlost');
 const TOKEN_KEY = Buffer.from('mtoken');
 /** Stores the file's identity, so that a copy can be detected. */
 const FILE_ID_KEY = Buffer.from('mhome');
@@ -57,6 +61,7 @@ export class LmdbLog implements CommitLog {
   readonly #buffer = new BatchBuffer();
   /** Intent writes must not overlap with `append`. */
   readonly intents: IntentLog;
+  #isIncomplete: boolean;
 
   private constructor(
     private readonly db: Database,
@@ -66,6 +71,7 @@ export class LmdbLog implements CommitLog {
     private readonly isNew: boolean,
   ) {
     this.intents = new LmdbIntents(db, reserve, (what) => damaged(path, what));
+    this.#isIncomplete = db.get(FORMAT_KEY)?.toString() === INCOMPLETE_FORMAT;
   }
 
   /** Opens or creates the log. The caller must hold the directory lock. */
@@ -141,10 +147,10 @@ export class LmdbLog implements CommitLog {
     const lastToken = token === undefined ? 0n : this.#decoded('the last token', token, decodeToken);
     const greatest = resources.flatMap(({ state }) => [state.holder, ...state.planned]).map((record) => record.token);
     if (greatest.some((used) => used > lastToken)) throw damaged(this.path, 'the last token is below one in use');
-    return { lastToken, resources, sessions: this.#sessions() };
+    return { lastToken, lostTtlMs: this.#lostTtlMs(), resources, sessions: this.#sessions() };
   }
 
-  async append({ lastToken, changes, sessions }: LogBatch): Promise<void> {
+  async append({ lastToken, lostTtlMs, changes, sessions }: LogBatch): Promise<void> {
     const buffer = this.#buffer;
     buffer.reset();
     try {
@@ -152,6 +158,7 @@ export class LmdbLog implements CommitLog {
       if (reserving !== undefined) await reserving;
       await this.db.batch(() => {
         void this.db.put(TOKEN_KEY, encodeToken(lastToken));
+        this.#putLostTtl(lostTtlMs);
         /** The resources of a multi-resource lease share one record, which is encoded only once. */
         let last: { readonly holder: LeaseRecord; readonly value: Buffer } | undefined;
         for (const { resource, state } of changes) {
@@ -180,6 +187,21 @@ export class LmdbLog implements CommitLog {
     await this.reserve.close();
   }
 
+  #putLostTtl(ttlMs: number | undefined): void {
+    if (ttlMs === undefined && !this.#isIncomplete) return;
+    this.#isIncomplete = ttlMs !== undefined;
+    void this.db.put(FORMAT_KEY, Buffer.from(this.#isIncomplete ? INCOMPLETE_FORMAT : FORMAT));
+    if (ttlMs === undefined) void this.db.remove(LOST_TTL_KEY);
+    else void this.db.put(LOST_TTL_KEY, encodeToken(BigInt(Math.ceil(ttlMs))));
+  }
+
+  #lostTtlMs(): number | undefined {
+    const value = this.db.get(LOST_TTL_KEY);
+    if (this.#isIncomplete !== (value !== undefined))
+      throw damaged(this.path, 'the longest TTL contradicts the format');
+    return value && Number(this.#decoded('the longest TTL', value, decodeToken));
+  }
+
   #sessions(): ReadonlyMap<SessionId, SessionRecord> {
     const sessions = new Map<SessionId, SessionRecord>();
     const range = { start: Buffer.from(SESSION_PREFIX), end: Buffer.from(AFTER_SESSIONS) };
@@ -192,10 +214,10 @@ export class LmdbLog implements CommitLog {
 
   #checkFormat(): void {
     const format = this.db.get(FORMAT_KEY)?.toString();
-    if (format === FORMAT) return;
+    if (format === FORMAT || format === INCOMPLETE_FORMAT) return;
     if (format === undefined) throw damaged(this.path, 'the format version is missing');
     throw new StoreRefusedError(
-      `unsupported store format: ${this.path} has store format ${JSON.stringify(format)} and this server reads format ${FORMAT}: start the server version that wrote it, or choose another --data-dir`,
+      `unsupported store format: ${this.path} has store format ${JSON.stringify(format)} and this server reads formats ${FORMAT} and ${INCOMPLETE_FORMAT}: start the server version that wrote it, or choose another --data-dir`,
     );
   }
 

@@ -26,8 +26,10 @@ export interface SessionRecord {
 
 /** One atomic transaction. */
 export interface LogBatch {
-  /** The greatest token assigned so far, store-wide. */
+  /** No token assigned so far, store-wide, is greater. */
   readonly lastToken: bigint;
+  /** Declares that leases with up to this TTL are missing from the log. A batch without it declares the log complete. */
+  readonly lostTtlMs?: number;
   /** The new state of each changed resource; `undefined` deletes it. */
   readonly changes: readonly { readonly resource: ResourceKey; readonly state: DurableResource | undefined }[];
   /** The new state of each changed session; `undefined` deletes it. */
@@ -37,6 +39,8 @@ export interface LogBatch {
 /** What a log holds when it is opened. */
 export interface LogContents {
   readonly lastToken: bigint;
+  /** As in the last batch. */
+  readonly lostTtlMs?: number | undefined;
   readonly resources: readonly { readonly resource: ResourceKey; readonly state: DurableResource }[];
   readonly sessions: ReadonlyMap<SessionId, SessionRecord>;
 }
@@ -47,5 +51,7 @@ export interface CommitLog {
   contents(): LogContents;
   /** Resolves when the batch would survive a power cut. Calls must not overlap. A failure is permanent. */
   append(batch: LogBatch): Promise<void>;
+  /** Checks, as `append` does, that the next server will find this log. Returns `undefined` if that is known at once. */
+  verify?(): Promise<void> | undefined;
   close(): Promise<void>;
 }

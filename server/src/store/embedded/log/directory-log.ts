@@ -96,6 +96,11 @@ export class DirectoryLog implements CommitLog {
     return this.#writeAndVerify((log) => log.append(batch));
   }
 
+  verify(): Promise<void> | undefined {
+    if (!this.isRemote && this.#isFileInPlace() === true) return undefined;
+    return this.#writeAndVerify(() => Promise.resolve());
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#checkTimer?.cancel();

@@ -14,6 +14,8 @@ export class EmbeddedInMemory {
   readonly on = new StoreOperations(() => this.store);
   readonly stats: CommitStats[] = [];
   readonly failures: Error[] = [];
+  /** Applies from the next start. */
+  defersFlush = false;
   log: MemoryLog;
   store: EmbeddedStore;
 
@@ -76,6 +78,7 @@ export class EmbeddedInMemory {
     return new EmbeddedStore({
       clock: this.clock,
       log: this.log,
+      defersFlush: this.defersFlush,
       clockRateDrift: DRIFT,
       clockMarginMs: MARGIN_MS,
       onCommit: (stats) => this.stats.push(stats),

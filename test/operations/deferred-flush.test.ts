@@ -1,0 +1,117 @@
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Client, connect } from '@holdfast/client';
+import { expect } from 'chai';
+import { runHoldfast } from '../support/holdfast-command.js';
+import { RELEASES } from '../support/releases.js';
+import { ANY_PORTS, runServer, type ServerProcess, startServer } from '../support/server-process.js';
+
+const DEFER = '--defer-flush';
+/** Outlasts every test, so that a pause for this TTL is certainly still running. */
+const LONG_MS = 600_000;
+const SHORT_MS = 2_000;
+
+describe('a server with --defer-flush', function () {
+  this.timeout(120_000);
+  let dataDir: string;
+  let servers: ServerProcess[];
+  let clients: Client[];
+  beforeEach(async () => {
+    dataDir = await mkdtemp(join(tmpdir(), 'holdfast-deferred-'));
+    [servers, clients] = [[], []];
+  });
+  afterEach(async () => {
+    await Promise.all(clients.map((client) => client.close()));
+    await Promise.all(servers.map((server) => server.kill()));
+    await rm(dataDir, { recursive: true });
+  });
+
+  /** Starts a server at the address of the first one. */
+  async function start(flags: readonly string[], starter = startServer): Promise<ServerProcess> {
+    const listen = ['--listen', servers[0]?.address ?? '127.0.0.1:0'];
+    const args = [...listen, '--max-ttl', '10m', '--drain-timeout', '0s', ...flags];
+    const server = await starter({ dataDir, args });
+    servers.push(server);
+    return server;
+  }
+
+  async function newClient(): Promise<Client> {
+    const client = await connect(servers[0]?.address ?? '');
+    clients.push(client);
+    return client;
+  }
+
+  async function expectRefusedByReleases(): Promise<void> {
+    for (const release of RELEASES) {
+      const program = release.file('server/dist/main.js');
+      const { code, stderr } = await runServer({ program, args: [...ANY_PORTS, '--data-dir', dataDir] });
+      expect(stderr).to.include('store format');
+      expect(code).to.equal(3);
+    }
+  }
+
+  it('ends all leases after SIGKILL, and stays ready while it reports the pause (S1, S4)', async () => {
+    const killed = await start([DEFER]);
+    const client = await newClient();
+    const lease = await client.acquire('a', { ttlMs: LONG_MS });
+    const lost = once(lease.signal, 'abort');
+    await killed.kill();
+    const server = await start(['--http-listen', '127.0.0.1:0']);
+    expect(server.logs.find(({ event }) => event === 'grants_paused')).to.include({ endsInMs: LONG_MS * 1.01 + 5 });
+    await lost;
+    const refusal = await client.tryAcquire('b').catch((error: Error) => error.message);
+    expect(refusal).to.include('grants are paused');
+    expect((await fetch(`${server.httpUrl}/readyz`)).status).to.equal(200);
+    expect(await (await fetch(server.metricsUrl ?? '')).text()).to.match(/^holdfast_store_available(\{.*\})? 0$/m);
+    expect((await runHoldfast(['doctor'], { server: server.address })).stdout).to.include('grants are paused');
+    expect((await server.stop()).code).to.equal(0);
+    await expectRefusedByReleases();
+  });
+
+  it('keeps idempotency records over SIGKILL, and grants again after the pause (S2, S7)', async () => {
+    const killed = await start([DEFER]);
+    const client = await newClient();
+    const options = { ttlMs: SHORT_MS, waitMs: 60_000 };
+    expect(await client.once('payment', options, () => 'first')).to.include({ replayed: false });
+    const { token } = await client.acquire('a', options);
+    await killed.kill();
+    const server = await start([DEFER]);
+    expect((await client.acquire('a', options)).token > token).to.equal(true);
+    await server.logged(({ event }) => event === 'grants_resumed');
+    expect(await client.once('payment', options, () => 'second')).to.deep.equal({ result: 'first', replayed: true });
+    expect(await (await fetch(server.metricsUrl ?? '')).text()).to.match(/^holdfast_store_available(\{.*\})? 1$/m);
+  });
+
+  for (const release of RELEASES) {
+    it(`takes leases over from ${release.version} and back through clean stops`, async () => {
+      const old = await start([], release.startServer);
+      const client = await newClient();
+      const before = await client.acquire('before', { ttlMs: LONG_MS });
+      await old.stop();
+      const deferring = await start([DEFER]);
+      const during = await client.acquire('during', { ttlMs: LONG_MS, waitMs: 60_000 });
+      await deferring.stop();
+      await start([], release.startServer);
+      const other = await newClient();
+      for (const name of ['before', 'during']) expect(await other.tryAcquire(name)).to.equal(undefined);
+      expect((await client.acquire('after', { waitMs: 60_000 })).token > during.token).to.equal(true);
+      for (const lease of [before, during]) expect(await lease.release()).to.deep.equal({ outcome: 'released' });
+    });
+  }
+
+  it('is refused by released servers after SIGKILL, until the pause is over', async () => {
+    const killed = await start([DEFER]);
+    const lease = await (await newClient()).acquire('a', { ttlMs: SHORT_MS });
+    const { token } = lease;
+    await lease.release();
+    await killed.kill();
+    await expectRefusedByReleases();
+    const recovering = await start([DEFER]);
+    await recovering.logged(({ event }) => event === 'grants_resumed');
+    await recovering.stop();
+    await start([], RELEASES[0].startServer);
+    expect((await (await newClient()).acquire('a')).token > token).to.equal(true);
+  });
+});
