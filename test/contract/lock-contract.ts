@@ -47,9 +47,8 @@ export function describeLocks(open: () => Promise<TwoCallers>): void {
         expect(await answered(caller.release('a', 'k1'))).to.equal('released');
       }
       expect(await answered(here.acquire('a', 'k1'))).to.equal('LEASE_LOST');
-      // The other server may not know this key yet. It releases any second grant once it learns of the first.
-      await answered(there.acquire('a', 'k1'));
-      const next = await answered(there.acquire('a', 'k2', { waitMs: 5_000 }));
+      expect(await answered(there.acquire('a', 'k1'))).to.equal('LEASE_LOST');
+      const next = await answered(there.acquire('a', 'k2'));
       expect(BigInt(next) > BigInt(token)).to.equal(true);
       expect(await answered(here.extend('a', 'k2'))).to.equal(next);
     });
@@ -65,6 +64,16 @@ export function describeLocks(open: () => Promise<TwoCallers>): void {
     });
 
     for (const [what, wanted] of Object.entries<Wanted>({ lock: 'a', 'shared lock': ['a', SHARED], permit: PERMIT })) {
+      it(`never grant a ${what} to a key that the other server has just released (S4)`, async () => {
+        const { here, there, answered } = two;
+        await answered(here.acquire(wanted, 'k1'));
+        expect(await answered(here.release(wanted, 'k1'))).to.equal('released');
+        expect(await answered(there.acquire(wanted, 'k1'))).to.equal('LEASE_LOST');
+        expect(await answered(there.release(wanted, 'k2'))).to.equal('released');
+        expect(await answered(here.acquire(wanted, 'k2'))).to.equal('LEASE_LOST');
+        expect(await answered(there.acquire('a', 'k3', { waitMs: 5_000 }))).to.match(TOKEN);
+      });
+
       it(`grant one ${what} when both servers receive the request concurrently`, async () => {
         const { here, there, answered } = two;
         const [first, second] = await answered(

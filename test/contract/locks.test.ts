@@ -60,7 +60,7 @@ function twoCallers(stores: readonly [LeaseStore, LeaseStore], cleanUp: () => Pr
   const random = systemRandom();
   const [here, there] = stores.map((store) => {
     const ports = { store, clock, random, telemetry: new RecordedTelemetry() };
-    return new UnaryLockCaller(new ServerCore({ ...SETTINGS, serverId: randomUUID() }, ports), clock, random);
+    return new UnaryLockCaller(new ServerCore({ ...SETTINGS, serverId: randomUUID() }, ports), clock);
   }) as [UnaryLockCaller, UnaryLockCaller];
   return {
     here,

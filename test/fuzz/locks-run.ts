@@ -64,7 +64,7 @@ class LocksRun {
       () => undefined,
     );
     const authorizer = new Authorizer(() => undefined);
-    const handlers = lockHandlers({ core, clock, random, authorizer, maxStreamsPerConnection: 4 });
+    const handlers = lockHandlers({ core, clock, authorizer, maxStreamsPerConnection: 4 });
     const { watch: _, ...unaryMethods } = LockServiceService;
     [, this.#service] = grpcService(unaryMethods, handlers, {
       admitted: { addCall: () => () => undefined },

@@ -1,3 +1,4 @@
+import { RETIRED_MS } from '../../server/src/core/store-port.js';
 import type { Reporter } from './types.js';
 
 /** A key that a Redis node still has after all leases have expired. */
@@ -5,7 +6,7 @@ export interface KeyLeft {
   readonly node: string;
   readonly key: string;
   /** `own` is the node's fixed set of permanent bookkeeping keys. */
-  readonly kind: 'lock' | 'ballot' | 'own' | 'other';
+  readonly kind: 'lock' | 'ballot' | 'retired' | 'own' | 'other';
   /** `undefined`: no expiry. */
   readonly expiresInMs: number | undefined;
 }
@@ -29,10 +30,11 @@ export function findLeftoverKeys(keys: readonly KeyLeft[], { names, ballotMs }: 
   const ballots = new Map<string, number>();
   for (const { node, key, kind, expiresInMs } of keys) {
     if (kind === 'own') continue;
+    const longestMs = kind === 'retired' ? Math.max(RETIRED_MS, ballotMs) : ballotMs;
     if (kind === 'ballot') ballots.set(node, (ballots.get(node) ?? 0) + 1);
     if (kind === 'lock') problems.push(`${node} still has the lock ${key}`);
     if (expiresInMs === undefined) problems.push(`${node} keeps ${key} for ever`);
-    else if (kind !== 'lock' && expiresInMs > ballotMs) problems.push(`${node} keeps ${key} too long`);
+    else if (kind !== 'lock' && expiresInMs > longestMs) problems.push(`${node} keeps ${key} too long`);
   }
   for (const [node, count] of ballots) {
     if (count > names) problems.push(`${node} keeps ${count} ballots of ${names} names`);

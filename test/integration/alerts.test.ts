@@ -7,7 +7,16 @@ import { EventLoopMonitor, processReadings } from '../../server/src/telemetry/pr
 import { ROOT } from '../support/project-root.js';
 import { requireTools } from '../support/tools.js';
 
-const SIZES = { sessionsAttached: 0, sessionsDetached: 0, leases: 0, longHeld: 0, waiters: 0, resources: 0, timers: 0 };
+const SIZES = {
+  sessionsAttached: 0,
+  sessionsDetached: 0,
+  leases: 0,
+  longHeld: 0,
+  unaryLocks: 0,
+  waiters: 0,
+  resources: 0,
+  timers: 0,
+};
 
 /** This metric keeps its name until the next major version. */
 const EXCEPTED = /^holdfast_event_loop_delay_seconds non-summary metrics should not have "quantile" label\n/gm;

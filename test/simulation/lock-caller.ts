@@ -1,10 +1,8 @@
-import type { ServerFrame } from '../../server/src/core/frames.js';
 import { EXCLUSIVE, type LockKind, permitOf, SHARED } from '../../server/src/core/model/lock-kind.js';
-import type { SessionId } from '../../server/src/core/names.js';
 import type { ServerCoreApi } from '../../server/src/core/session-api.js';
+import type { HeldLock, UnaryLock as Lock, Outcome, StillWaiting } from '../../server/src/core/unary/unary-lock.js';
 import { ANONYMOUS_CALLER } from '../../server/src/handlers/caller.js';
-import { type Lock, lockOf } from '../../server/src/handlers/locks/lock-key.js';
-import { type HeldLock, type Outcome, UnaryLocks } from '../../server/src/handlers/locks/unary-locks.js';
+import { lockOf } from '../../server/src/handlers/locks/lock-key.js';
 import type { Grant, History, Operation } from '../history/history.js';
 import type { Reachable } from './connection.js';
 import type { SimNetwork } from './network.js';
@@ -17,20 +15,31 @@ export interface CallerWorkload {
   readonly resources: readonly string[];
   readonly minTtlMs: number;
   readonly maxTtlMs: number;
-  /** The fractions of read locks and of permits. Default: neither. */
-  readonly calls?: { readonly shared: number; readonly permits: number } | undefined;
+  readonly calls?:
+    | {
+        /** The fractions of read locks, of permits and of locks on two names. Default: none. */
+        readonly shared: number;
+        readonly permits: number;
+        readonly several?: number;
+        /** The store loses no data in this run, so a confirmed release is final. */
+        readonly checksReleases?: boolean;
+      }
+    | undefined;
 }
 
 /** The loss rate of requests and of responses. */
 const LOST = 0.05;
+/** The fraction of `Acquire` calls that a proxy repeats at any server, and how late at most. */
+const DUPLICATED = 0.3;
+const LONGEST_DELAY_MS = 1_500;
+/** The fraction of waits that a caller gives up before it has an answer. */
+const ABANDONED = 0.1;
 /** The range of call deadlines. */
 const LISTENING_MS = { least: 30, most: 1_500 };
 const MAX_WAIT_MS = 2_000;
 const MAX_PAUSE_MS = 100;
 /** A caller gives up after this many inconclusive calls. */
 const MOST_CALLS = 12;
-/** How much later than its deadline a call may be granted: a timer and the end of a turn. */
-const GRANT_SLACK_MS = 1;
 /** Disables the checker's wait limit, because callers retry. */
 const ENDLESS_MS = 1e9;
 
@@ -40,100 +49,19 @@ type Answer =
   | { readonly reason: string }
   | undefined;
 
-/** The server side of `LockService`. Also checks that servers respect call deadlines. */
-export class UnaryHandlers {
-  readonly #handlers = new WeakMap<ServerCoreApi, UnaryLocks>();
-  /** The latest call deadline of each lock key, by the server's clock. */
-  readonly #listeningUntilMs = new WeakMap<ServerCoreApi, Map<SessionId, number>>();
-
-  constructor(
-    private readonly random: SeededRandom,
-    private readonly history: History,
-  ) {}
-
-  acquire(
-    { core, process }: Reachable,
-    lock: Lock,
-    terms: { readonly clientName: string; readonly ttlMs: number; readonly waitMs: number },
-    withinMs: number,
-  ): Promise<Outcome<HeldLock>> | undefined {
-    if (core === undefined) return undefined;
-    const locks = this.#handlerFor(core, process);
-    const listening = this.#listeningUntilMs.get(core);
-    const untilMs = process.nowMs() + withinMs;
-    listening?.set(lock.sessionId, Math.max(untilMs, listening.get(lock.sessionId) ?? 0));
-    return locks.acquire(lock, { ...terms, identity: '' }, { withinMs, onGone: () => undefined });
-  }
-
-  extend(
-    { core, process }: Reachable,
-    lock: Lock,
-    terms: { readonly clientName: string; readonly ttlMs: number },
-  ): Promise<Outcome<HeldLock>> | undefined {
-    return core && this.#handlerFor(core, process).extend(lock, { ...terms, identity: '' });
-  }
-
-  release({ core, process }: Reachable, lock: Lock): Promise<'released' | 'unknown'> | undefined {
-    return core && this.#handlerFor(core, process).release(lock);
-  }
-
-  #handlerFor(core: ServerCoreApi, process: SimProcess): UnaryLocks {
-    const known = this.#handlers.get(core);
-    if (known !== undefined) return known;
-    const listening = new Map<SessionId, number>();
-    this.#listeningUntilMs.set(core, listening);
-    const locks = new UnaryLocks(this.#watched(core, process, listening), process, this.random);
-    this.#handlers.set(core, locks);
-    return locks;
-  }
-
-  /** Wraps a core to report grants made after the call's deadline. */
-  #watched(core: ServerCoreApi, process: SimProcess, listening: ReadonlyMap<SessionId, number>): ServerCoreApi {
-    return new Proxy(core, {
-      get: (_, name) => {
-        if (name !== 'connect') {
-          const member: unknown = Reflect.get(core, name, core);
-          return typeof member === 'function' ? member.bind(core) : member;
-        }
-        return (port: Parameters<ServerCoreApi['connect']>[0]) => {
-          let id: SessionId | undefined;
-          const handler = core.connect({
-            listensUntilMs: port.listensUntilMs,
-            send: (frame: ServerFrame) => {
-              const untilMs = id === undefined ? undefined : listening.get(id);
-              if (frame.kind === 'granted' && untilMs !== undefined && process.nowMs() > untilMs + GRANT_SLACK_MS) {
-                const lateMs = process.nowMs() - untilMs;
-                this.history.violated('S5', `${process.name} granted a lock ${lateMs} ms after its caller's deadline`);
-              }
-              port.send(frame);
-            },
-            end: (failure) => port.end(failure),
-          });
-          return {
-            receive: (frames, receivedAtMs) => {
-              for (const frame of frames) if (frame.kind === 'open') id = frame.sessionId as SessionId;
-              handler.receive(frames, receivedAtMs);
-            },
-            drain: (remainingMs) => handler.drain(remainingMs),
-            closed: () => handler.closed(),
-          } satisfies ReturnType<ServerCoreApi['connect']>;
-        };
-      },
-    });
-  }
-}
-
 /** A client that uses only unary `LockService` calls, each to a random server, and retries failures. */
 export class LockCaller {
   #locks = 0;
   #isBusy = true;
+  #duplicates = 0;
   #stopped = false;
+  /** The locks whose release a server has confirmed. */
+  readonly #released = new WeakSet<Lock>();
 
   constructor(
     readonly process: SimProcess,
     private readonly network: SimNetwork,
     private readonly servers: readonly Reachable[],
-    private readonly handlers: UnaryHandlers,
     private readonly random: SeededRandom,
     private readonly history: History,
     private readonly base: CallerWorkload,
@@ -145,7 +73,7 @@ export class LockCaller {
 
   /** Whether the caller is still working. */
   get isBusy(): boolean {
-    return this.#isBusy;
+    return this.#isBusy || this.#duplicates > 0;
   }
 
   /** Stops after the current lock. */
@@ -164,7 +92,16 @@ export class LockCaller {
   async #haveLock(resource: string): Promise<void> {
     const { history, process, random } = this;
     this.#locks += 1;
-    const lock = lockOf(ANONYMOUS_CALLER, 'default', [resource], `${process.name} ${this.#locks}`, this.#use());
+    const use = this.#use();
+    const several = use.kind === 'permit' ? 0 : (this.base.calls?.several ?? 0);
+    const second = several > 0 && random.chance(several) ? random.pick(this.base.resources) : resource;
+    const lock = lockOf(
+      ANONYMOUS_CALLER,
+      'default',
+      [...new Set([resource, second])],
+      `${process.name} ${this.#locks}`,
+      use,
+    );
     const terms = {
       clientName: process.name,
       ttlMs: Math.round(random.between(this.base.minTtlMs, this.base.maxTtlMs)),
@@ -172,11 +109,25 @@ export class LockCaller {
     };
     const operation = history.invoked(process, resource, ENDLESS_MS);
     const lease = await this.#acquire(lock, terms, operation);
-    if (lease === undefined) return;
-    await this.#keep(lock, terms, lease.grant.resource ?? resource, lease);
-    history.over(lease.grant, 'releases');
+    if (lease !== undefined) {
+      await this.#keep(lock, terms, lease.grant.resource ?? resource, lease);
+      history.over(lease.grant, 'releases');
+    }
     // Sometimes leave the lock to expire.
-    if (random.chance(0.9)) await this.#call((server) => this.handlers.release(server, lock), this.#listeningMs());
+    if (random.chance(0.9))
+      await this.#call(({ core }) => core && this.#release(core, lock, lease), this.#listeningMs());
+  }
+
+  /** Checks that a confirmed release has removed the lease from the store. */
+  async #release(core: ServerCoreApi, lock: Lock, lease: CallerLease | undefined): Promise<void> {
+    if ((await core.unary.release(lock)) !== 'released' || !this.base.calls?.checksReleases) return;
+    this.#released.add(lock);
+    for (const answer of await core.inspection.holders(lock.resources)) {
+      const holders = answer.kind === 'known' ? answer.holders : [];
+      if (holders.some(({ details, token }) => details?.sessionId === lock.id && token === lease?.grant.token)) {
+        this.history.violated('S4', `${this.process.name} released ${lock.names}, but the store still has its lease`);
+      }
+    }
   }
 
   /** Picks a lock mode. Draws no random number unless configured, so that other seeds are unaffected. */
@@ -190,7 +141,12 @@ export class LockCaller {
   /** Retries the same Acquire until it is answered or the attempts run out. */
   async #acquire(lock: Lock, terms: Terms, operation: Operation): Promise<CallerLease | undefined> {
     const { history } = this;
-    for (let calls = 0; calls < MOST_CALLS; calls += 1) {
+    const isAbandoned = this.random.chance(ABANDONED);
+    if (isAbandoned) {
+      void this.#ask(lock, terms);
+      await this.#pause(MAX_PAUSE_MS);
+    }
+    for (let calls = 0; calls < MOST_CALLS && !isAbandoned; calls += 1) {
       const sentMs = this.process.nowMs();
       const answer = await this.#ask(lock, terms);
       if (answer !== undefined && 'token' in answer) {
@@ -220,7 +176,7 @@ export class LockCaller {
       const stood = this.stands(resource, lease.grant.token);
       const answer = isRepeated
         ? await this.#ask(lock, terms)
-        : await this.#asked('Extend', (server) => this.handlers.extend(server, lock, terms), this.#listeningMs());
+        : await this.#asked('Extend', lock, (core) => core.unary.extend(lock, terms), this.#listeningMs());
       if (answer === undefined) continue;
       const isValid = lease.grant.remainingMs() > 0;
       if ('reason' in answer) {
@@ -248,29 +204,41 @@ export class LockCaller {
 
   #ask(lock: Lock, terms: Terms): Promise<Answer> {
     const listeningMs = this.#listeningMs();
-    return this.#asked(
-      'Acquire',
-      (server) => this.handlers.acquire(server, lock, terms, 0.9 * listeningMs),
-      listeningMs,
-    );
+    const call = { withinMs: 0.9 * listeningMs, onGone: () => undefined };
+    const ask = () => this.#asked('Acquire', lock, (core) => core.unary.acquire(lock, terms, call), listeningMs);
+    if (this.random.chance(DUPLICATED)) {
+      this.#duplicates += 1;
+      void this.#pause(LONGEST_DELAY_MS * this.random.unit() ** 3)
+        .then(ask)
+        .then(() => {
+          this.#duplicates -= 1;
+        });
+    }
+    return ask();
   }
 
   /** Makes a call that may return a lock. Like `LockService`, counts validity from the call's arrival. */
   #asked(
     what: string,
-    ask: (server: Reachable) => Promise<Outcome<HeldLock>> | undefined,
+    lock: Lock,
+    ask: (core: ServerCoreApi) => Promise<Outcome<HeldLock | StillWaiting>>,
     listeningMs: number,
   ): Promise<Answer> {
+    const { name } = this.process;
     return this.#call<Exclude<Answer, undefined>>((server) => {
+      const { core } = server;
       const receivedAtMs = server.process.nowMs();
-      this.#note(server, `is asked by ${this.process.name} to ${what} ${this.#locks}`);
-      return ask(server)?.then((outcome) => {
-        const said = 'failure' in outcome ? outcome.failure.reason : outcome.token;
-        this.#note(server, `answers ${this.process.name} to ${what} ${this.#locks}: ${said}`);
-        if ('failure' in outcome) return { reason: outcome.failure.reason };
+      const wasReleased = this.#released.has(lock);
+      this.#note(server, `is asked by ${name} to ${what} ${lock.id}`);
+      if (core === undefined) return undefined;
+      return ask(core).then((outcome) => {
+        const said = 'failure' in outcome ? outcome.failure.reason : 'token' in outcome ? outcome.token : 'ASK_AGAIN';
+        this.#note(server, `answers ${name} to ${what} ${lock.id}: ${said}`);
+        if (!('token' in outcome)) return { reason: String(said) };
+        if (wasReleased)
+          this.history.violated('S4', `${name} was granted ${lock.names} again after it had released it`);
         const sooner = outcome.fromMs - receivedAtMs;
-        const drift = server.core?.settings.clockRateDrift ?? 0;
-        const exact = outcome.durationMs + (sooner > 0 ? sooner * (1 - drift) : sooner);
+        const exact = outcome.durationMs + (sooner > 0 ? sooner * (1 - core.settings.clockRateDrift) : sooner);
         return { token: outcome.token, slot: outcome.slot, validMs: Math.max(0, Math.floor(exact)) };
       });
     }, listeningMs);

@@ -17,7 +17,7 @@ export interface Scenario {
   readonly faultWeights: Readonly<Record<string, number>>;
   readonly minTtlMs: number;
   readonly maxTtlMs: number;
-  /** The mix of read locks and permits for unary callers. */
+  /** The workload of unary callers. */
   readonly calls?: CallerWorkload['calls'];
   /** How long servers remember a session without a stream. */
   readonly graceMs: number;

@@ -10,7 +10,7 @@ import { ClockFaults, MAX_RELATIVE_DRIFT } from './faults/clock-faults.js';
 import { Nemesis } from './faults/nemesis.js';
 import { type FaultTargets, MAX_LOCK_LIFE_TTLS, ProcessFaults } from './faults/process-faults.js';
 import { StreamFaults } from './faults/stream-faults.js';
-import { LockCaller, UnaryHandlers } from './lock-caller.js';
+import { LockCaller } from './lock-caller.js';
 import { NameWatcher } from './name-watcher.js';
 import { SimNetwork } from './network.js';
 import { type Outcome, outcomeOf } from './outcome.js';
@@ -267,13 +267,12 @@ class Simulation<Rule extends string, C extends Scenario> {
   #newCallers(): readonly LockCaller[] {
     const { scenario, history } = this;
     const random = new SeededRandom(this.#seed ^ CALLERS_SEED);
-    if (!random.chance(WITH_CALLERS)) return [];
-    const handlers = new UnaryHandlers(random.fork(), history);
+    if (!random.chance(WITH_CALLERS) && !scenario.calls?.checksReleases) return [];
     const stands = (name: string, token: bigint): boolean => this.#deployment.stands?.(name, token) === true;
     return Array.from({ length: Math.ceil(random.between(0, MOST_CALLERS)) }, (_, index) => {
       const process = this.#newProcess(`caller-${index + 1}`);
       const { servers } = this.#deployment;
-      return new LockCaller(process, this.#network, servers, handlers, random.fork(), history, scenario, stands);
+      return new LockCaller(process, this.#network, servers, random.fork(), history, scenario, stands);
     });
   }
 

@@ -120,7 +120,10 @@ export function mostRequests(clients: readonly Workload[], resources: readonly s
 }
 
 /** Returns the maximum number of lock keys, including semaphore slots. */
-export function mostLocks(clients: readonly Workload[], resources: readonly string[]): number {
+export function mostLocks(
+  clients: readonly Pick<Workload, 'permits' | 'resources'>[],
+  resources: readonly string[],
+): number {
   const inPermits = new Set(clients.flatMap((work) => ((work.permits ?? 0) > 0 ? work.resources : [])));
   return resources.length + PERMITS * inPermits.size;
 }

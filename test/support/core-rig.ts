@@ -27,6 +27,7 @@ export const SETTINGS: CoreSettings = {
   minValidityShare: 0.1,
   minValidityMs: 50,
   maxSessions: 100,
+  maxUnaryLocks: 100,
   maxWaitersPerResource: 2_000,
   maxHeartbeatIntervalMs: 10_000,
 };

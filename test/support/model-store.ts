@@ -25,6 +25,7 @@ import type {
   Nomination,
   ReleaseAnswer,
   ReleaseEntry,
+  Retirement,
   SlotQuery,
   SlotsAnswer,
   StoreCapabilities,
@@ -33,6 +34,7 @@ import type {
   StoreListener,
   StoreNodes,
 } from '../../server/src/core/ports.js';
+import { RETIRED_MS } from '../../server/src/core/store-port.js';
 import { type ModelServer, ModelServers } from './model-servers.js';
 
 interface Kept extends Omit<StoredLease, 'remainingMs'> {
@@ -44,6 +46,8 @@ interface Kept extends Omit<StoredLease, 'remainingMs'> {
 interface ModelTable {
   readonly kept: Map<ResourceKey, Kept>;
   readonly servers: ModelServers;
+  /** When each retired lock key is forgotten. */
+  readonly retired: Map<string, number>;
   lastToken: bigint;
   isShared: boolean;
 }
@@ -89,7 +93,13 @@ export class ModelStore implements LeaseStore, ModelServer {
   ) {
     this.#table =
       beside === undefined
-        ? { kept: new Map(), servers: new ModelServers(() => clock.nowMs()), lastToken: 0n, isShared: false }
+        ? {
+            kept: new Map(),
+            retired: new Map(),
+            servers: new ModelServers(() => clock.nowMs()),
+            lastToken: 0n,
+            isShared: false,
+          }
         : beside.#table;
     this.servers.join(this);
   }
@@ -181,6 +191,7 @@ export class ModelStore implements LeaseStore, ModelServer {
       answered,
       requests.map((entry): HandOffAnswer => {
         if (this.unavailable) return { kind: 'unavailable', message: 'switched off' };
+        this.#retire(entry);
         const kept = this.#kept.get(entry.resource);
         if (kept?.hash !== entry.from.hash || kept.token !== entry.from.token) return { kind: 'lost' };
         const previous = this.#live(entry.resource) === undefined ? 'gone' : 'released';
@@ -195,6 +206,8 @@ export class ModelStore implements LeaseStore, ModelServer {
       answered,
       requests.map((entry): AdoptAnswer => {
         if (this.unavailable) return { kind: 'unknown', message: 'switched off' };
+        const isRetired = (this.#table.retired.get(entry.grantee.sessionId) ?? 0) > this.clock.nowMs();
+        if (entry.unlessRetired && isRetired) return { kind: 'lost', isRetired };
         const all = entry.claims.map((claim) => this.#live(recordOf(claim, entry.token)));
         const own = all.filter(
           (kept) => kept !== undefined && entry.presented.includes(kept.hash) && entry.token === kept.token,
@@ -216,6 +229,7 @@ export class ModelStore implements LeaseStore, ModelServer {
       answered,
       requests.map((entry): ReleaseAnswer => {
         if (this.unavailable) return 'unknown';
+        this.#retire(entry);
         const meant = this.#records(entry.resource).find(
           ([, { hash, token }]) => entry.hashes.includes(hash) && (entry.token ?? token) === token,
         );
@@ -266,6 +280,10 @@ export class ModelStore implements LeaseStore, ModelServer {
 
   close(): Promise<void> {
     return Promise.resolve();
+  }
+
+  #retire({ retires }: Retirement): void {
+    if (retires !== undefined) this.#table.retired.set(retires, this.clock.nowMs() + RETIRED_MS);
   }
 
   #leasesFrom(start: string): readonly StoredLease[] {

@@ -1,13 +1,14 @@
 import { EXCLUSIVE, type LockKind } from '../../server/src/core/model/lock-kind.js';
-import type { Clock, Random } from '../../server/src/core/ports.js';
+import type { Clock } from '../../server/src/core/ports.js';
 import type { ServerCore } from '../../server/src/core/server-core.js';
+import type { HeldLock, Outcome, StillWaiting, UnaryLock } from '../../server/src/core/unary/unary-lock.js';
 import { callerNamed } from '../../server/src/handlers/caller.js';
-import { type Lock, lockOf } from '../../server/src/handlers/locks/lock-key.js';
-import { type HeldLock, type Outcome, UnaryLocks } from '../../server/src/handlers/locks/unary-locks.js';
+import { lockOf } from '../../server/src/handlers/locks/lock-key.js';
 
 export interface UnaryCallOptions {
   readonly ttlMs?: number;
   readonly waitMs?: number;
+  readonly waitedMs?: number;
   readonly holdLeastMs?: number;
   readonly maxHoldMs?: number;
   /** The call deadline. */
@@ -26,48 +27,53 @@ export class UnaryLockCaller {
   lastValidMs = 0;
   /** Message of the last refusal. */
   lastMessage = '';
-  readonly #caller: UnaryLocks;
+  /** Whether the last granted lock was revoked. */
+  lastWasRevoked = false;
+  /** Queue position of the last wait that continued. */
+  lastPosition = 0;
 
   constructor(
     readonly core: ServerCore,
-    private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
-    random: Pick<Random, 'unit'>,
+    private readonly clock: Pick<Clock, 'nowMs'>,
     private readonly identity = '',
-  ) {
-    this.#caller = new UnaryLocks(core, clock, random);
-  }
+  ) {}
 
   acquire(
     wanted: Wanted,
     key: string,
     { waitMs = 0, withinMs = 60_000, ...times }: UnaryCallOptions = {},
   ): Promise<string> {
-    const terms = { clientName: `client ${key}`, identity: this.identity, waitMs, ...times };
+    const terms = { clientName: `client ${key}`, waitMs, ...times };
     const listening = { withinMs, onGone: () => undefined };
-    return this.#describe(this.#caller.acquire(this.#lock(wanted, key), terms, listening));
+    return this.#describe(this.core.unary.acquire(this.#lock(wanted, key), terms, listening));
   }
 
   extend(wanted: Wanted, key: string, ttlMs?: number): Promise<string> {
-    const terms = { clientName: `client ${key}`, identity: this.identity, ttlMs };
-    return this.#describe(this.#caller.extend(this.#lock(wanted, key), terms));
+    const terms = { clientName: `client ${key}`, ttlMs };
+    return this.#describe(this.core.unary.extend(this.#lock(wanted, key), terms));
   }
 
   release(wanted: Wanted, key: string): Promise<string> {
-    return this.#caller.release(this.#lock(wanted, key));
+    return this.core.unary.release(this.#lock(wanted, key));
   }
 
-  #lock(wanted: Wanted, key: string): Lock {
+  #lock(wanted: Wanted, key: string): UnaryLock {
     const [name, use] = typeof wanted === 'string' ? [wanted, EXCLUSIVE] : wanted;
     return lockOf(callerNamed(this.identity), 'default', [name], key, use);
   }
 
-  async #describe(answer: Promise<Outcome<HeldLock>>): Promise<string> {
+  async #describe(answer: Promise<Outcome<HeldLock | StillWaiting>>): Promise<string> {
     const calledAtMs = this.clock.nowMs();
     const outcome = await answer;
     if ('failure' in outcome) {
       this.lastMessage = outcome.failure.message;
       return outcome.failure.reason;
     }
+    if ('position' in outcome) {
+      this.lastPosition = outcome.position;
+      return 'ASK_AGAIN';
+    }
+    this.lastWasRevoked = outcome.isRevoked;
     this.lastValidMs = outcome.fromMs + outcome.durationMs - calledAtMs;
     return outcome.slot === undefined ? String(outcome.token) : `${outcome.token} ${outcome.slot}`;
   }

@@ -9,7 +9,7 @@ describe('The error for a configurable limit', function () {
 
   it('names its flag', async () => {
     const limits = ['--max-sessions', '3', '--max-requests-per-session', '1', '--max-waiters-per-resource', '1'];
-    const server = await startServer({ args: ['--http-listen', '127.0.0.1:0', ...limits] });
+    const server = await startServer({ args: ['--http-listen', '127.0.0.1:0', '--max-unary-locks', '1', ...limits] });
     try {
       await using holder = await connect(server.address);
       await using waiter = await connect(server.address);
@@ -23,7 +23,9 @@ describe('The error for a configurable limit', function () {
         return String(refusal).includes('too many') ? refusal : undefined;
       });
       expect(full).to.include('--max-waiters-per-resource');
-      expect(await locks.tryAcquire('c').catch(String)).to.include('--max-sessions');
+      expect(await connect(server.address).catch(String)).to.include('--max-sessions');
+      await locks.acquire('c');
+      expect(await locks.tryAcquire('d').catch(String)).to.include('--max-unary-locks');
     } finally {
       await server.stop();
     }

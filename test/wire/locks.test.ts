@@ -82,7 +82,8 @@ describe('Unary locks', () => {
     const later = caller.call('Acquire', { ...waiting, key: second });
     await until('both wait', () => core.sizes().waiters === 2);
     const sooner = caller.call('Acquire', { ...waiting, key: first });
-    await until('it is back', () => core.sizes().sessionsAttached === 2);
+    const queue = () => core.explain(resourceKey('default', 'queue')).waiters;
+    await until('both listen', () => queue().every(({ passedOver }) => !passedOver));
     await caller.call('Release', { names, key: holder });
     expect(Number((await sooner)['token'])).to.be.greaterThan(0);
 
@@ -135,7 +136,7 @@ describe('Unary locks', () => {
     const lock = { ...blocker, key: randomUUID(), wait_ms: 60_000 };
     await caller.call('Acquire', blocker);
     const first = { ...lock, client_name: 'host-1', ttl_ms: 1_000 };
-    expect(await caller.call('Acquire', first)).to.include({ reason: 'ASK_AGAIN' });
+    expect((await caller.call('Acquire', first, 300)).code).to.be.oneOf(NOT_YET);
     await caller.call('Release', blocker);
     expect(await caller.call('Acquire', { ...lock, client_name: '10.0.0.2:80' })).to.have.property('token');
     expect(await caller.call('Acquire', first)).to.include({ code: 'INVALID_ARGUMENT' });
@@ -149,8 +150,41 @@ describe('Unary locks', () => {
     expect(late.code).to.be.oneOf(NOT_YET);
     await caller.call('Release', { names, key: holder });
     expect(core.sizes().leases).to.equal(0);
-    const next = await caller.call('Acquire', { names, key: randomUUID() });
+    const next = await caller.call('Acquire', { names, key: randomUUID(), wait_ms: 5_000 });
     expect(Number(next['token'])).to.be.greaterThan(0);
+  });
+
+  it('report a wait that continues as a success, only to callers that ask for it', async () => {
+    const names = ['busy'];
+    await caller.call('Acquire', { names, key: randomUUID() });
+    const wait = (more: object) => caller.call('Acquire', { names, key: randomUUID(), wait_ms: 60_000, ...more });
+    const plain = wait({});
+    await until('one waits', () => core.sizes().waiters === 1);
+    const opted = wait({ report_waiting: true });
+    await until('both wait', () => core.sizes().waiters === 2);
+    core.drain(30_000);
+    expect(await plain).to.include({ code: 'UNAVAILABLE', reason: 'ASK_AGAIN' });
+    expect(await opted).to.eql({ waiting: { position: 2 } });
+  });
+
+  it('are extended and released in batches, with an answer for each', async () => {
+    const [kept, revoked, freed, unknown] = ['a', 'b', 'c', 'd'].map((name) => ({ names: [name], key: randomUUID() }));
+    for (const lock of [kept, revoked, freed]) await caller.call('Acquire', { ...lock });
+    core.revocations.revoke(resourceKey('default', 'b'), false);
+    const answer = await caller.call('BatchLocks', {
+      extensions: [kept, revoked, unknown],
+      releases: [freed, { key: 'x' }],
+    });
+    expect(answer).to.have.nested.property('extensions[0].response').that.has.all.keys('valid_ms');
+    expect(answer).to.nested.include({
+      'extensions[1].response.revoke_requested': true,
+      'extensions[2].error.reason': 'LEASE_LOST',
+      'releases[0].response.outcome': 'OUTCOME_RELEASED',
+      'releases[1].error.reason': 'FIELD_INVALID',
+    });
+    expect(core.sizes().leases).to.equal(2);
+    const tooMany = await caller.call('BatchLocks', { extensions: Array.from({ length: 501 }, () => kept) });
+    expect(tooMany.message).to.match(/^batch too large/);
   });
 
   it('support semaphores and shared locks, and return the slot', async () => {

@@ -1,7 +1,7 @@
 import { ProtocolError, UnavailableError } from '../errors.js';
 import { type Holder, toHolder, type WireHolder } from '../holders.js';
 import { errorFromUnaryFailure } from '../session/failures.js';
-import type { AcquireFields, CallLimits, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
+import type { AcquireFields, CallLimits, Extension, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
 import { type ErrorDetail, readDetails } from './error-details.js';
 
 /** The part of `fetch` that the client uses. */
@@ -31,27 +31,44 @@ interface Body {
   readonly validMs?: string;
   readonly slot?: number;
   readonly leaseId?: string;
+  readonly revokeRequested?: boolean;
+  readonly waiting?: object;
   readonly outcome?: string;
   readonly holders?: readonly WireHolder[];
   readonly message?: string;
   readonly details?: readonly ErrorDetail[];
 }
 
+/** How long a server that refused the fields of 0.4.0 is taken to be old. */
+const OLD_SERVER_MS = 60_000;
+
 /** Calls `LockService` at one server by the Connect protocol. @internal */
 export class HttpLockServer implements LockServer {
+  /** Until then, requests omit the fields that this server, or one behind this address, has refused. */
+  #isOldUntilMs = Number.NEGATIVE_INFINITY;
+
   constructor(
     private readonly baseUrl: string,
     private readonly settings: HttpSettings,
   ) {}
 
-  async acquire(request: AcquireFields, limits: CallLimits): Promise<Grant> {
-    const { leaseId = '', slot = 0, token = '', validMs = '0' } = await this.#call('Acquire', request, limits);
+  async acquire({ waitedMs, ...request }: AcquireFields, limits: CallLimits): Promise<Grant | undefined> {
+    const { runtime } = this.settings;
+    const usesNewFields = request.waitMs > 0 && runtime.nowMs() >= this.#isOldUntilMs;
+    const fields = usesNewFields ? { ...request, waitedMs, reportWaiting: true } : request;
+    const body = await this.#call('Acquire', fields, limits, (status, message) => {
+      if (!usesNewFields || status !== 400 || !/waitedMs|reportWaiting/.test(message)) return false;
+      this.#isOldUntilMs = runtime.nowMs() + OLD_SERVER_MS;
+      return true;
+    });
+    if (body.waiting !== undefined) return undefined;
+    const { leaseId = '', slot = 0, token = '' } = body;
     if (!/^\d+$/.test(token)) throw new ProtocolError(`not a Holdfast server: ${this.baseUrl} sent no fencing token`);
-    return { leaseId, slot, token: BigInt(token), validMs: Number(validMs) || 0 };
+    return { leaseId, slot, token: BigInt(token), ...extensionOf(body) };
   }
 
-  async extend(request: LockFields, limits: CallLimits): Promise<number> {
-    return Number((await this.#call('Extend', request, limits)).validMs) || 0;
+  async extend(request: LockFields, limits: CallLimits): Promise<Extension> {
+    return extensionOf(await this.#call('Extend', request, limits));
   }
 
   async release(request: LockFields, limits: CallLimits): Promise<boolean> {
@@ -62,7 +79,13 @@ export class HttpLockServer implements LockServer {
     return ((await this.#call('GetHolders', request, limits)).holders ?? []).map(toHolder);
   }
 
-  async #call(method: string, request: object, limits: CallLimits): Promise<Body> {
+  /** An error for which `shouldRepeat` holds is returned as a wait that continues. */
+  async #call(
+    method: string,
+    request: object,
+    limits: CallLimits,
+    shouldRepeat?: (status: number, message: string) => boolean,
+  ): Promise<Body> {
     const nonce = this.settings.runtime.newKey();
     const { status, text } = await this.#post(method, request, nonce, limits);
     const body = parseBody(text);
@@ -71,6 +94,7 @@ export class HttpLockServer implements LockServer {
       throw new UnavailableError(`replayed response: ${this.baseUrl} answered another request; turn off caching`);
     }
     if (status === 200 && body !== undefined) return body;
+    if (shouldRepeat?.(status, body?.message ?? '')) return { waiting: {} };
     const details = readDetails(body?.details ?? []);
     // Only the server's own answer says anything about the lock. A proxy may send any status during a deployment.
     if (details === undefined) {
@@ -137,6 +161,10 @@ async function fetchUncached(
     if (!/'cache' field .* not implemented/.test(String(error))) throw error;
     return await fetch(url, init);
   }
+}
+
+function extensionOf({ revokeRequested, validMs }: Body): Extension {
+  return { validMs: Number(validMs) || 0, revokeRequested: revokeRequested === true };
 }
 
 function parseBody(text: string): Body | undefined {

@@ -11,7 +11,7 @@ import {
 } from '@holdfast/protocol';
 import { UnavailableError } from '../errors.js';
 import { errorFromEnd, errorFromUnaryFailure } from '../session/failures.js';
-import type { AcquireFields, CallLimits, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
+import type { AcquireFields, CallLimits, Extension, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
 import { ConnectionCredentials } from './access.js';
 import type { Destination } from './admin-client.js';
 import { grpcTarget, targetOptions } from './grpc-target.js';
@@ -30,23 +30,26 @@ export class GrpcLockServer implements LockServer {
     private readonly clock: Pick<Runtime, 'wallMs'>,
   ) {}
 
-  async acquire(fields: AcquireFields, limits: CallLimits): Promise<Grant> {
+  async acquire(fields: AcquireFields, limits: CallLimits): Promise<Grant | undefined> {
     const request = AcquireRequest.create({
       ...fields,
       ...wireLock(fields),
       ttlMs: BigInt(fields.ttlMs),
       waitMs: BigInt(fields.waitMs),
+      waitedMs: BigInt(fields.waitedMs),
+      reportWaiting: true,
       maxHoldMs: BigInt(fields.maxHoldMs),
       holdLeastMs: BigInt(fields.holdLeastMs),
     });
     const response = await this.#call<AcquireResponse>(limits, (client, ...rest) => client.acquire(request, ...rest));
-    return { ...response, leaseId: response.leaseId ?? '', validMs: Number(response.validMs) };
+    const { leaseId = '', revokeRequested = false, slot, token, validMs, waiting } = response;
+    return waiting ? undefined : { leaseId, revokeRequested, slot, token, validMs: Number(validMs) };
   }
 
-  async extend(fields: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<number> {
+  async extend(fields: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<Extension> {
     const request = ExtendRequest.create({ ...wireLock(fields), ttlMs: BigInt(fields.ttlMs) });
-    const { validMs } = await this.#call<ExtendResponse>(limits, (client, ...rest) => client.extend(request, ...rest));
-    return Number(validMs);
+    const response = await this.#call<ExtendResponse>(limits, (client, ...rest) => client.extend(request, ...rest));
+    return { validMs: Number(response.validMs), revokeRequested: response.revokeRequested === true };
   }
 
   async release(fields: LockFields, limits: CallLimits): Promise<boolean> {

@@ -1,5 +1,6 @@
 import { HoldfastError } from '../errors.js';
 import { checkOptions, type OptionKeys } from '../option-keys.js';
+import { errorFromUnaryFailure } from '../session/failures.js';
 import { checkInteger, checkName, checkSignal, checkTtl, MAX_VALUE_BYTES, MAX_WAIT_MS } from '../validation.js';
 import { checkCompatible, checkMode, checkWanted, type Wanted } from '../wanted.js';
 import { type HandleHost, LockHandle, releaseLock } from './lock-handle.js';
@@ -38,6 +39,15 @@ const LOCK_OPTIONS: OptionKeys<LockOptions> = {
   mode: true,
   value: true,
 };
+const STILL_WAITING = {
+  reason: 'ASK_AGAIN',
+  message: 'still waiting for the lock',
+  statusCode: 14,
+  field: undefined,
+  value: undefined,
+  limit: undefined,
+  retryAfterMs: 0,
+};
 const DEFAULT_WAIT_MS = 30_000;
 /** The most that `--max-name-bytes` allows. The server applies its own limit. */
 export const LONGEST_NAME_BYTES = 1_024;
@@ -49,7 +59,8 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
   const lock = { namespace: host.namespace, key: runtime.newKey(), ...targetOf(name, settings) };
   if (settings.ttlMs !== undefined) checkTtl(settings.ttlMs, undefined);
   const { ttlMs = 0, waitMs = DEFAULT_WAIT_MS, holdLeastMs = 0, maxHoldMs, value } = settings;
-  const untilMs = runtime.nowMs() + checkInteger('waitMs', waitMs, 0, MAX_WAIT_MS);
+  const startMs = runtime.nowMs();
+  const untilMs = startMs + checkInteger('waitMs', waitMs, 0, MAX_WAIT_MS);
   const terms = {
     ...lock,
     ttlMs,
@@ -62,21 +73,24 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
   // A call that no server refused may have been granted, or may still be queued.
   let unrefusedCalls = 0;
   try {
-    const { result, sentAt } = await servers.call(plan, (server, limits) => {
-      const request = { ...terms, waitMs: Math.max(0, Math.ceil(untilMs - runtime.nowMs())) };
+    const { result, sentAt } = await servers.call(plan, async (server, limits) => {
+      const nowMs = runtime.nowMs();
+      const times = { waitMs: Math.max(0, Math.ceil(untilMs - nowMs)), waitedMs: Math.floor(nowMs - startMs) };
       unrefusedCalls += 1;
-      return server.acquire(request, limits).catch((error: unknown) => {
+      const grant = await server.acquire({ ...terms, ...times }, limits).catch((error: unknown) => {
         if (isRefusal(error)) unrefusedCalls -= 1;
         throw error;
       });
+      if (grant === undefined) throw errorFromUnaryFailure(STILL_WAITING);
+      return grant;
     });
-    const { leaseId, slot, token, validMs } = result;
+    const { leaseId, slot, token } = result;
     // Only a 0.2.0 server sends no lease id.
     if (leaseId === '' && (terms.holdLeastMs > 0 || terms.maxHoldMs > 0)) {
       throw new HoldfastError('REFUSED', 'server too old: it ignores a minimum or maximum hold; upgrade it', false);
     }
     const state = { lock, leaseId, token: String(token), ttlMs, ...(lock.permit && { slot }) };
-    const handle = new LockHandle(state, host, { sentAt, validMs });
+    const handle = new LockHandle(state, host, { sentAt, ...result });
     handle.assertHeld();
     return handle;
   } catch (error) {

@@ -5,7 +5,7 @@ import type { Timer } from '../session/ports.js';
 import type { SentAt } from '../session/send-times.js';
 import { internalConstructorError, invalid } from '../validation.js';
 import { formatHandle, type HandleState, namesOf } from './handle-text.js';
-import type { LockServer, Runtime } from './ports.js';
+import type { Extension, LockServer, Runtime } from './ports.js';
 import { ServerRotation } from './server-rotation.js';
 
 /** What the handles of one client share. @internal */
@@ -37,14 +37,15 @@ export class LockHandle implements AsyncDisposable {
   #end: LeaseLostError | undefined;
   #isHandedOff = false;
   #isWatched = false;
+  #revokeRequested = false;
   #timer: Timer | undefined;
 
   /** Handles come from `LockClient.acquire` and `LockClient.restore`. @internal */
-  constructor(state: HandleState, host: HandleHost, grant?: { readonly sentAt: SentAt; readonly validMs: number }) {
+  constructor(state: HandleState, host: HandleHost, grant?: Extension & { readonly sentAt: SentAt }) {
     if (!(host?.servers instanceof ServerRotation)) throw internalConstructorError('LockHandle', 'locks.acquire(name)');
     this.#state = state;
     this.#host = host;
-    if (grant !== undefined) this.#confirm(grant.sentAt, grant.validMs);
+    if (grant !== undefined) this.#confirm(grant.sentAt, grant);
   }
 
   /** The resource name, or all names separated by commas. */
@@ -82,6 +83,11 @@ export class LockHandle implements AsyncDisposable {
     if (this.#isWatched) this.remainingMs();
     else this.#watchDeadline();
     return this.#lost.signal;
+  }
+
+  /** Whether `extend` has learned that an operator revoked the lock. It then ends with its current validity. */
+  get revokeRequested(): boolean {
+    return this.#revokeRequested;
   }
 
   /** Returns the remaining validity in milliseconds: 0 if the lock has ended, or was restored and not yet extended. */
@@ -186,7 +192,8 @@ export class LockHandle implements AsyncDisposable {
     return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.remainingMs()) };
   }
 
-  #confirm(sentAt: SentAt, validMs: number): void {
+  #confirm(sentAt: SentAt, { revokeRequested, validMs }: Extension): void {
+    this.#revokeRequested ||= revokeRequested;
     // An answer that arrives after the deadline must not revive a handle whose work may have been aborted.
     this.remainingMs();
     const durationMs = validMs - Math.min(MAX_MARGIN_MS, validMs * MARGIN_SHARE);

@@ -13,15 +13,21 @@ export interface LockFields {
 export interface AcquireFields extends LockFields {
   readonly ttlMs: number;
   readonly waitMs: number;
+  /** The time since the first call for this lock. */
+  readonly waitedMs: number;
   readonly maxHoldMs: number;
   readonly holdLeastMs: number;
   readonly clientName: string;
   readonly value: string;
 }
 
-export interface Grant {
-  readonly token: bigint;
+export interface Extension {
   readonly validMs: number;
+  readonly revokeRequested: boolean;
+}
+
+export interface Grant extends Extension {
+  readonly token: bigint;
   readonly slot: number;
   readonly leaseId: string;
 }
@@ -34,9 +40,9 @@ export interface CallLimits {
 
 /** The lock methods of one server. They do not retry, and reject with a `HoldfastError`. */
 export interface LockServer {
-  acquire(request: AcquireFields, limits: CallLimits): Promise<Grant>;
-  /** Resolves with the validity in milliseconds. */
-  extend(request: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<number>;
+  /** Resolves with `undefined` if the wait continues. */
+  acquire(request: AcquireFields, limits: CallLimits): Promise<Grant | undefined>;
+  extend(request: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<Extension>;
   /** Resolves with whether the store confirmed the release. */
   release(request: LockFields, limits: CallLimits): Promise<boolean>;
 }

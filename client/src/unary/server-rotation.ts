@@ -40,7 +40,7 @@ export class ServerRotation<Server> {
         const error = transientOrThrow(cause, signal);
         const leftMs = untilMs - runtime.nowMs();
         if (error.reason === 'ASK_AGAIN' && leftMs > -callMs) {
-          // The wait continues at the same server, which keeps its place in the queue.
+          // The wait continues. A server before 0.4.0 keeps its place only if the next call goes there too.
           await runtime.sleep(sentAt.monotonicMs + FIRST_PAUSE_MS - runtime.nowMs(), signal);
           continue;
         }

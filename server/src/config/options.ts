@@ -220,6 +220,11 @@ export const OPTIONS = {
   maxConnections: option(wholeNumber(1, 1_000_000), '20000', 'Maximum concurrent connections per listener.'),
   maxStreamsPerConnection: option(wholeNumber(1, 100_000), '2000', 'Maximum concurrent streams per connection.'),
   maxSessions: option(wholeNumber(1, 1_000_000), '10000', 'Maximum concurrent sessions.'),
+  maxUnaryLocks: option(
+    wholeNumber(1, 10_000_000),
+    '200000',
+    'Maximum unary locks that wait at this server or were granted by it.',
+  ),
   maxRequestsPerSession: option(
     wholeNumber(1, 1_000_000),
     '20000',

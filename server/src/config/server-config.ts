@@ -168,6 +168,7 @@ export function serverConfig(values: OptionValues): ServerConfig {
       minValidityShare: values.minValidityShare,
       minValidityMs: values.minValidity,
       maxSessions: values.maxSessions,
+      maxUnaryLocks: values.maxUnaryLocks,
       maxWaitersPerResource: values.maxWaitersPerResource,
       maxHeartbeatIntervalMs: values.maxHeartbeatInterval,
     },

@@ -3,6 +3,7 @@ import type { Failure } from './failure.js';
 import type { LeaseRequest, Resource, ResourceTable, Session } from './model/lease-request.js';
 import { Quotas } from './model/quotas.js';
 import { ResourceIndex } from './model/resource.js';
+import type { Deadlines } from './model/validity.js';
 import { resourceParts, type SessionId } from './names.js';
 import { PeerChannel } from './peers/peer-channel.js';
 import type { AcquireOutcome, Clock, CorePorts, Telemetry } from './ports.js';
@@ -69,7 +70,6 @@ export class CoreContext {
     this.timers.cancel(session.grace);
     this.sessions.delete(session.id);
     this.ports.store.sessions?.ended(session.id);
-    if (session.isUnary) return;
     session.quota.sessions -= 1;
     const cause = closing === undefined ? 'grace_over' : 'closed';
     this.telemetry.event({ kind: 'session_ended', sessionId: session.id, cause });
@@ -82,8 +82,17 @@ export class CoreContext {
     request.transitionTo('ended');
   }
 
-  /** Reports a lease, once, when it has been held for longer than `longHeldMs`. Called at each extension. */
-  reportIfLongHeld(request: LeaseRequest): void {
+  /** Records that the store has extended a held lease. */
+  recordRenewal(request: LeaseRequest, deadlines: Deadlines, calledAtMs: number): void {
+    request.raiseDeadlines(deadlines);
+    request.renewedAtMs = Math.max(request.renewedAtMs, calledAtMs);
+    request.owner.track(request);
+    this.#reportIfLongHeld(request);
+    this.timers.set(request.deadline, request.deadlines.serverMs);
+  }
+
+  /** Reports a lease, once, when it has been held for longer than `longHeldMs`. */
+  #reportIfLongHeld(request: LeaseRequest): void {
     const { longHeldMs, longHeldExcept } = this.settings;
     const { heldSinceMs, isLongHeld, lease } = request;
     if (longHeldMs === undefined || isLongHeld || heldSinceMs === undefined || lease === undefined) return;
@@ -92,7 +101,7 @@ export class CoreContext {
     if (longHeldExcept?.some((prefix) => resourceParts(request.resource.key).name.startsWith(prefix))) return;
     request.isLongHeld = true;
     this.longHeld += 1;
-    const { clientName, id: sessionId, identity } = request.session;
+    const { clientName, id: sessionId, identity } = request.owner;
     const { leaseId } = lease;
     this.telemetry.event({
       ...{ kind: 'lease_long_held', sessionId, clientName, identity },
@@ -105,7 +114,7 @@ export class CoreContext {
     request.span?.end(outcome);
     request.span = undefined;
     // A waiter that moved is counted by its new server.
-    const hasMoved = outcome === 'wait_expired' && request.session.attachment === undefined && request.hasMoved;
+    const hasMoved = outcome === 'wait_expired' && request.owner.recipient === undefined && request.hasMoved;
     this.telemetry.acquireEnded(hasMoved ? 'cancelled' : outcome, this.nowMs() - request.arrivedAtMs);
   }
 

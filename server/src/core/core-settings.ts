@@ -23,6 +23,8 @@ export interface CoreSettings {
   /** Watches merge the changes within this time. Default: 20. */
   readonly watchCoalesceMs?: number;
   readonly maxSessions: number;
+  /** The limit on unary locks that wait at this server or were granted by it. */
+  readonly maxUnaryLocks: number;
   readonly maxWaitersPerResource: number;
   /** Greatest heartbeat interval; the actual one is at most a sixth of the session's shortest TTL. */
   readonly maxHeartbeatIntervalMs: number;

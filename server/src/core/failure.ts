@@ -56,6 +56,18 @@ export interface Failure {
   readonly retryAfterMs?: number;
 }
 
+/** The lock key has a record in the store that another server wrote. The next search for the key finds it. */
+export const KEY_IN_USE: Failure = {
+  reason: 'ASK_AGAIN',
+  message: 'another server is handling this lock key; retry the same request',
+  retryAfterMs: 0,
+};
+
+export const KEY_RETIRED: Failure = {
+  reason: 'LEASE_LOST',
+  message: 'lock key already released; generate a new key for each lock',
+};
+
 const CODES: Readonly<Record<FailureReason, FailureCode>> = {
   MESSAGE_UNDECODABLE: 'INVALID_ARGUMENT',
   TOO_MANY_FRAMES: 'INVALID_ARGUMENT',

@@ -31,8 +31,6 @@ export interface OpenFrame {
   /** Empty means `default`. */
   readonly namespace: string;
   readonly resume: boolean;
-  /** The session represents one unary lock, and has a stream only during a call. */
-  readonly unary?: true;
 }
 
 export interface ResumeFrame {
@@ -98,10 +96,12 @@ export interface AcquireRequest {
   readonly hash: Hash;
   readonly earlierHashes: readonly Hash[];
   /**
-   * For a unary lock: the stable hash that an existing lease is adopted under, so that every server finds it. On a
-   * shared store no attempt uses this hash, because a failed attempt deletes the records under its own hash.
+   * For a unary lock on a shared store: the hash to which a grant must be moved before it is delivered. No attempt uses
+   * this hash, because a failed attempt deletes the records under its own.
    */
-  readonly stableHash?: Hash;
+  readonly stableHash?: Hash | undefined;
+  /** How long the request has already waited, at another server or in earlier calls. */
+  readonly waitedMs?: number | undefined;
   readonly manualExtension: boolean;
   /** The parent leases: leases of the same session that the client holds while it waits for this one. */
   readonly under?: readonly LeaseId[];
@@ -153,6 +153,17 @@ export type DeniedReason = 'held' | 'wait_expired' | 'cancelled';
 export type ReleasedOutcome = 'released' | 'expired' | 'unknown';
 export type LostReason = 'expired' | 'displaced' | 'revoked';
 
+/** Why a request was not granted. */
+export interface Denial {
+  readonly reason: DeniedReason;
+  readonly holder: Holder | undefined;
+  readonly position: number;
+  /** The suspected deadlock cycle, beginning with this request's wait. */
+  readonly suspectedDeadlock?: readonly CircularWait[];
+  /** Why the store could not grant, if that is why the wait expired. */
+  readonly storeProblem?: string;
+}
+
 export type ResumedLease =
   | { readonly requestId: RequestId; readonly outcome: 'held'; readonly validity: Validity }
   | { readonly requestId: RequestId; readonly outcome: 'lost' | 'unknown' | 'released' };
@@ -190,17 +201,7 @@ export type ServerFrame =
   | { readonly kind: 'held_list_requested'; readonly id: number }
   | { readonly kind: 'queued'; readonly id: number; readonly position: number; readonly holder: Holder | undefined }
   | GrantedFrame
-  | {
-      readonly kind: 'denied';
-      readonly id: number;
-      readonly reason: DeniedReason;
-      readonly holder: Holder | undefined;
-      readonly position: number;
-      /** The suspected deadlock cycle, beginning with this request's wait. */
-      readonly suspectedDeadlock?: readonly CircularWait[];
-      /** Why the store could not grant, if that is why the wait expired. */
-      readonly storeProblem?: string;
-    }
+  | ({ readonly kind: 'denied'; readonly id: number } & Denial)
   | { readonly kind: 'released'; readonly id: number; readonly outcome: ReleasedOutcome }
   | {
       readonly kind: 'lost';

@@ -26,6 +26,8 @@ export type StoreOperation = 'acquire' | 'extend' | 'hand_off' | 'adopt' | 'rele
 export interface CoreSizes {
   readonly sessionsAttached: number;
   readonly sessionsDetached: number;
+  /** Unary locks that wait at this server or were granted by it. */
+  readonly unaryLocks: number;
   readonly leases: number;
   /** The number of leases held for longer than `longHeldMs`. */
   readonly longHeld: number;

@@ -1,6 +1,7 @@
 import { RequestFactory } from './acquire/request-factory.js';
 import { Scheduler } from './acquire/scheduler.js';
 import { CoreContext } from './core-context.js';
+import { Adoptions } from './leases/adoptions.js';
 import { Extensions } from './leases/extensions.js';
 import { LeaseEnds } from './leases/lease-ends.js';
 import { firstLease, leaseFinder } from './leases/listing.js';
@@ -9,6 +10,7 @@ import { type OldestLeases, oldestLeases } from './leases/oldest-leases.js';
 import { Revocations } from './leases/revocations.js';
 import type { LeaseRequest } from './model/lease-request.js';
 import type { Quotas } from './model/quotas.js';
+import { isPending } from './model/request-state.js';
 import type { ResourceKey } from './names.js';
 import type { PeerChannel } from './peers/peer-channel.js';
 import type { CorePorts, CoreSizes, LeaseInspection } from './ports.js';
@@ -32,7 +34,7 @@ import { Sessions } from './sessions/sessions.js';
 import { draining } from './sessions/stream-failures.js';
 import { type CoreParts, CoreStreamHandler } from './sessions/stream-handler.js';
 import { StoreNotifications } from './store-notifications.js';
-import { UnaryLeases } from './unary/unary-leases.js';
+import { UnaryLocks } from './unary/unary-locks.js';
 import { Watches } from './watching/watches.js';
 
 /**
@@ -48,7 +50,7 @@ export class ServerCore implements ServerCoreApi {
   /** Per-identity usage and limits at this server. */
   readonly quotas: Quotas;
   readonly revocations: Revocations;
-  readonly unary: UnaryLeases;
+  readonly unary: UnaryLocks;
   readonly watches: Watches;
   readonly peers: PeerChannel;
 
@@ -61,15 +63,16 @@ export class ServerCore implements ServerCoreApi {
     const scheduler = new Scheduler(ctx, waiting, (holder, from) => leaseEnds.onDisplaced(holder, from));
     const leaseEnds = new LeaseEnds(ctx, scheduler);
     const requests = new RequestFactory(ctx, {
-      requestDue: (request) => requestDue(request, scheduler, leaseEnds),
+      requestDue: (request) => requestDue(request, scheduler, leaseEnds, this.unary),
       retryDue: (resource) => scheduler.retry(resource),
       positionsDue: (resource) => waiting.sendPositions(resource),
     });
     const revocations = new Revocations(ctx, leaseEnds, scheduler.minimumHold);
-    const resumption = new Resumption(ctx, scheduler, leaseEnds, requests, revocations);
+    const adoptions = new Adoptions(ctx, scheduler, leaseEnds, revocations);
+    const resumption = new Resumption(ctx, scheduler, leaseEnds, requests, adoptions, revocations);
     const extensions = new Extensions(ctx, leaseEnds, resumption);
     const sessions = new Sessions(ctx, leaseEnds, scheduler);
-    this.unary = new UnaryLeases(ctx, leaseEnds, scheduler.minimumHold);
+    this.unary = new UnaryLocks(ctx, { requests, scheduler, waiting, leaseEnds, adoptions });
     this.watches = new Watches(ctx);
     if (ports.store.capabilities.severalServers) {
       releaseAbandonedPermits(ctx, leaseEnds);
@@ -91,6 +94,7 @@ export class ServerCore implements ServerCoreApi {
   drain(remainingMs: number): void {
     this.#ctx.draining = true;
     for (const stream of this.#streams) stream.drain(Math.ceil(remainingMs));
+    this.unary.drain();
   }
 
   openStreams(): number {
@@ -117,11 +121,12 @@ export class ServerCore implements ServerCoreApi {
   }
 
   leaseOn(key: ResourceKey): ListedLease | undefined {
-    return firstLease(this.#ctx.resources.get(key), this.#ctx.nowMs());
+    const resource = this.#ctx.resources.get(key);
+    return resource?.holder?.stableHash === undefined ? firstLease(resource, this.#ctx.nowMs()) : undefined;
   }
 
   listSessions(after: string, limit: number): SessionPage {
-    return listSessions(this.#ctx, after, limit);
+    return listSessions(this.#ctx, this.unary.owners.values(), after, limit);
   }
 
   explain(key: ResourceKey): Explanation {
@@ -146,13 +151,11 @@ export class ServerCore implements ServerCoreApi {
 
   permissionsChanged(): void {
     const { requests, scheduler } = this.#parts;
-    for (const session of [...this.#ctx.sessions.values()]) {
-      for (const request of session.requests.values()) {
-        const keys = request.places.map(({ resource }) => resource.key);
-        const isPending = request.state === 'waiting' || request.state === 'attempting';
-        const failure = isPending ? requests.checkPermission(session, keys, request.value) : undefined;
-        if (failure !== undefined) scheduler.forbid(request, failure);
-      }
+    const ofSessions = [...this.#ctx.sessions.values()].flatMap((session) => session.requests.values());
+    for (const request of [...ofSessions, ...Array.from(this.unary.owners.values(), (owner) => owner.request)]) {
+      const keys = request.places.map(({ resource }) => resource.key);
+      const failure = isPending(request) ? requests.checkPermission(request.owner, keys, request.value) : undefined;
+      if (failure !== undefined) scheduler.forbid(request, failure);
     }
   }
 
@@ -163,6 +166,7 @@ export class ServerCore implements ServerCoreApi {
     return {
       sessionsAttached: attached,
       sessionsDetached: this.#ctx.sessions.size - attached,
+      unaryLocks: this.unary.owners.size,
       leases: counts.held,
       longHeld: this.#ctx.longHeld,
       waiters: counts.waiters,
@@ -178,13 +182,14 @@ export class ServerCore implements ServerCoreApi {
 }
 
 /** Handles a request's timer, whose meaning depends on the request's state. */
-function requestDue(request: LeaseRequest, scheduler: Scheduler, leaseEnds: LeaseEnds): void {
+function requestDue(request: LeaseRequest, scheduler: Scheduler, leaseEnds: LeaseEnds, unary: UnaryLocks): void {
   switch (request.state) {
     case 'waiting':
       scheduler.expireWait(request);
       return;
     case 'held':
-      leaseEnds.lapse(request);
+      if (request.stableHash === undefined) leaseEnds.lapse(request);
+      else unary.onDeadline(request);
       return;
     case 'lapsed':
       scheduler.minimumHold.outlive(request);

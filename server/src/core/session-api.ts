@@ -11,7 +11,7 @@ import type { QueuePage } from './queues/queue-listing.js';
 import type { RecentProblems } from './recent-problems.js';
 import type { SessionPage } from './sessions/session-listing.js';
 import type { StreamHandler, StreamPort } from './stream-port.js';
-import type { UnaryLeasesApi } from './unary/unary-lease.js';
+import type { UnaryLocksApi } from './unary/unary-locks.js';
 import type { WatchesApi } from './watching/watches.js';
 
 export type { CoreSettings, ListedLease, StreamHandler, StreamPort };
@@ -46,7 +46,7 @@ export interface ServerCoreApi {
   readonly peers: PeerChannel;
   /** Returns what this server knows about each of the given leases. */
   describeLeases(leases: readonly LeaseReference[]): readonly LeaseDescription[];
-  /** The lease that a client of this server has on a resource. */
+  /** The lease that a client of this server has on a resource, unless only the store can tell whether it still does. */
   leaseOn(resource: ResourceKey): ListedLease | undefined;
   /** Sessions known here, in the order of their ids, beginning after `after`. */
   listSessions(after: string, limit: number): SessionPage;
@@ -62,7 +62,7 @@ export interface ServerCoreApi {
   /** Revokes leases for an operator. */
   readonly revocations: Pick<Revocations, 'revoke' | 'revokeOnly' | 'announce' | 'release'>;
   /** Unary locks, whose holders have a lock key instead of a session. */
-  readonly unary: UnaryLeasesApi;
+  readonly unary: UnaryLocksApi;
   /** Reports changes of the holders of watched resources. */
   readonly watches: WatchesApi;
   /** Re-evaluates `mayAcquire` and fails the waiters that have lost their permission. Existing leases stay. */

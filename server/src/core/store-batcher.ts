@@ -107,10 +107,12 @@ export class StoreBatcher {
       this.extend({ resource: resource.key, hash, token, ttlMs }, done);
       return;
     }
-    let left = places.length;
+    const parts = places.map(({ key, resource: each }) => ({ key, each }));
+    if (request.ownerKey !== undefined) parts.push({ key: request.ownerKey, each: resource });
+    let left = parts.length;
     let combined: ExtendAnswer = 'renewed';
     let lost: Resource | undefined;
-    for (const { key, resource: each } of places) {
+    for (const { key, each } of parts) {
       const entry = { resource: key, hash, token, ttlMs };
       this.extend(use === SHARED ? { ...entry, mode: 'shared' } : entry, (answer, calledAtMs) => {
         left -= 1;

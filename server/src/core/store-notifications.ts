@@ -24,9 +24,9 @@ export class StoreNotifications implements StoreListener {
   wanted(key: ResourceKey): void {
     const holder = this.ctx.resources.at(key)?.holderAt(key);
     if (holder?.state !== 'held') return;
-    const { hash, session, value } = holder;
+    const { hash, owner, value } = holder;
     const { token } = holder.heldLease();
-    this.ctx.store.introduce({ resource: key, hash, token, clientName: session.clientName, value });
+    this.ctx.store.introduce({ resource: key, hash, token, clientName: owner.clientName, value });
   }
 
   onMessage(text: string): void {

@@ -84,7 +84,19 @@ export interface ExtendEntry {
 /** `unknown` neither extends nor ends the lease. */
 export type ExtendAnswer = 'renewed' | 'lost' | 'unknown';
 
-export interface HandOffEntry {
+/** How long a store remembers a retired lock key. No caller still waits for a call that was delayed longer. */
+export const RETIRED_MS = 120_000;
+
+/** The part of an entry that ends the lease of a unary lock. */
+export interface Retirement {
+  /**
+   * The id of a lock key that was released. A shared store remembers it for `RETIRED_MS`, atomically with the entry and
+   * whether or not it finds the lease. Set it on the lease's first claim.
+   */
+  readonly retires?: SessionId | undefined;
+}
+
+export interface HandOffEntry extends Retirement {
   readonly resource: ResourceKey;
   readonly from: { readonly hash: Hash; readonly token: bigint };
   readonly to: Grantee;
@@ -111,14 +123,17 @@ export interface AdoptEntry {
   readonly token: bigint;
   /** The new holder data. The token stays; the expiry is raised as by an extension and never shortened. */
   readonly grantee: Grantee;
+  /** Refuses the adoption if `grantee.sessionId` is retired. */
+  readonly unlessRetired?: boolean;
 }
 
 export type AdoptAnswer =
   | { readonly kind: 'adopted'; readonly token: bigint }
-  | { readonly kind: 'lost' }
+  /** With `isRetired`, records of the lease may remain under any of its hashes, and the caller releases them. */
+  | { readonly kind: 'lost'; readonly isRetired?: true }
   | { readonly kind: 'unknown'; readonly message: string };
 
-export interface ReleaseEntry {
+export interface ReleaseEntry extends Retirement {
   readonly resource: ResourceKey;
   /** Set for a shared lock. */
   readonly mode?: 'shared';

@@ -3,10 +3,6 @@ import type { ClientFrame, ServerFrame } from './frames.js';
 
 /** The sending side of a client's stream. Implemented by the RPC layer and by the simulator. */
 export interface StreamPort {
-  /**
-   * The deadline of a single call, by this server's monotonic clock: after a stall its stream may not have ended yet.
-   */
-  readonly listensUntilMs?: number | undefined;
   /** Queues a frame; frames of one turn leave in one message. */
   send(frame: ServerFrame): void;
   /** Ends the stream after what was sent: with OK, or with an error status. No call to `closed` follows. */

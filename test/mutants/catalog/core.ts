@@ -145,8 +145,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/queues/wait-queues.ts',
-        original: 'return waitMs === 0 || !attachment.isSilent(nowMs);',
-        replacement: 'return waitMs === 0 || nowMs >= 0;',
+        original: "(presence === 'silent' && waitMs === 0)",
+        replacement: "presence === 'silent'",
       },
     ],
     test: 'skips a waiter that is silent for three intervals, until its next heartbeat',
@@ -279,7 +279,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/queues/wait-queues.ts',
-        original: "(state === 'held' && session.attachment === undefined)",
+        original: "(state === 'held' && owner.recipient === undefined)",
         replacement: 'false',
       },
     ],
@@ -288,7 +288,13 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     id: 'several-one-answer',
     title: 'a requeued request gets one answer',
-    edits: [{ file: 'server/src/core/acquire/scheduler.ts', original: 'if (!isAnswered) return;', replacement: '' }],
+    edits: [
+      {
+        file: 'server/src/core/model/session.ts',
+        original: 'if (this.requests.get(id) === request && this.#hasListed(id)) ',
+        replacement: '',
+      },
+    ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
   },
   {
@@ -341,7 +347,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/deadlocks/wait-graph.ts',
-        original: 'if (isUnder(origin, leaseId, session.identity, edges)) {',
+        original: 'if (isUnder(origin, leaseId, owner.identity, edges)) {',
         replacement: 'if (false) {',
       },
     ],
@@ -366,7 +372,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/deadlocks/wait-graph.ts',
-        original: "({ session, state }) => state === 'held' && this.isCurrent(session)",
+        original: "({ owner, state }) => state === 'held' && this.isCurrent(owner)",
         replacement: '({ lease }) => lease !== undefined',
       },
     ],
@@ -457,11 +463,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/acquire/scheduler.ts',
-        original: '    if (!isAnswered) return;',
-        replacement: lines(
-          "    session.send({ kind: 'denied', id: request.id, reason, holder, position: 0 });",
-          '    if (!isAnswered) return;',
-        ),
+        original: "request.owner.notify(request, { kind: 'denied', ...details,",
+        replacement: "for (const _ of [1, 2]) request.owner.notify(request, { kind: 'denied', ...details,",
       },
     ],
     tests: ['test/fuzz/fuzz.test.ts'],
@@ -523,17 +526,11 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     test: 'finds no violation in sessions',
   },
   {
-    id: 'key-overtaken-grant',
-    title: 'a late grant that its holder already received elsewhere is not treated as new',
-    edits: [
-      {
-        file: 'server/src/core/acquire/attempts.ts',
-        original: 'if (!session.isUnary) return false;',
-        replacement: 'if (token >= 0n) return false;',
-      },
-    ],
-    tests: ['test/unit/server/handlers/locks/unary-locks-random.test.ts'],
-    unseen: 'needs a caller that uses its lock at a server whose own attempt is still unanswered',
+    id: 'key-stays-released',
+    title: 'the store refuses to confirm a grant for a released key',
+    edits: [{ file: 'server/src/core/acquire/attempts.ts', original: 'unlessRetired: true', replacement: '' }],
+    tests: ['test/simulation/unary.test.ts'],
+    unseen: 'only the scenarios for unary calls delay an Acquire past its Release',
   },
   {
     id: 'key-found-grant-stays',
@@ -541,8 +538,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/acquire/attempts.ts',
-        original: 'if (request.session.isUnary) this.#outcomes.inconclusive(request);',
-        replacement: 'if (false) this.#outcomes.inconclusive(request);',
+        original: 'request.owner.rules.isSoleServer ? request.allHashes() : [hash]',
+        replacement: '[hash, request.stableHash ?? hash]',
       },
     ],
     tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],

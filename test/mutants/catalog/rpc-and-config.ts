@@ -73,8 +73,8 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     title: 'permissions are checked when a client resumes',
     edits: [
       {
-        file: 'server/src/core/sessions/resumption.ts',
-        original: 'this.#requests.checkPermission(session, keys, entry.request.value) ??',
+        file: 'server/src/core/acquire/request-factory.ts',
+        original: 'this.checkPermission(owner, keys, request.value) ??',
         replacement: '',
       },
     ],

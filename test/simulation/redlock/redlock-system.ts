@@ -5,6 +5,7 @@ import { findLeaks } from '../../history/leaks.js';
 import { findLeftoverKeys, type KeyLeft } from '../../history/leftover-keys.js';
 import type { Hold } from '../../history/types.js';
 import { SETTINGS } from '../../support/core-rig.js';
+import { RETIRED_PREFIX } from '../../support/redlock/model-operations.js';
 import { ModelRedis } from '../../support/redlock/model-redis.js';
 import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '../../support/redlock/script-context.js';
 import { countsOf, type Deployment, type DeploymentParts, type FaultKind, type Problem } from '../deployment.js';
@@ -59,7 +60,9 @@ function keysOf({ id, keys }: ModelRedis): readonly KeyLeft[] {
 
 function kindOf(key: string): KeyLeft['kind'] {
   if (OWN_KEYS.has(key)) return 'own';
-  if (key.startsWith(BALLOT_PREFIX)) return 'ballot';
+  // Each unary permit locks a name of its own, so those ballots are not counted. They must still expire.
+  if (key.startsWith(BALLOT_PREFIX)) return key.includes(' of ') ? 'other' : 'ballot';
+  if (key.startsWith(RETIRED_PREFIX)) return 'retired';
   return key.startsWith('\u0000') ? 'other' : 'lock';
 }
 
@@ -184,7 +187,10 @@ class RedlockDeployment implements Deployment {
   leftovers(): readonly Problem[] {
     const { scenario } = this.parts;
     const keys = this.#redises.flatMap(keysOf);
-    const names = mostLocks(scenario.clients, scenario.resources);
+    const names = mostLocks(
+      [...scenario.clients, { ...scenario.calls, resources: scenario.resources }],
+      scenario.resources,
+    );
     return [
       ...findLeaks(this.servers.flatMap(countsOf)).map((what) => ({ guarantee: 'L4/I7', what })),
       ...findLeftoverKeys(keys, { names, ballotMs: scenario.ballotMs }).map((what) => ({

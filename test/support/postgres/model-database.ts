@@ -15,6 +15,7 @@ import type {
   ReleaseEntry,
   StoredLease,
 } from '../../../server/src/core/ports.js';
+import { RETIRED_MS } from '../../../server/src/core/store-port.js';
 import { claimed } from '../../../server/src/store/postgres/operations/claimed-resources.js';
 
 /** Minimum retry delay after a denial. */
@@ -56,7 +57,11 @@ const FREE: Row = {
 };
 
 /** A rule that a control run leaves out. */
-export type DatabaseRule = 'pause after a failover' | 'check the holder' | 'flush before granting';
+export type DatabaseRule =
+  | 'pause after a failover'
+  | 'check the holder'
+  | 'flush before granting'
+  | 'refuse a retired key';
 
 /**
  * Models the PostgreSQL store's rows and SQL functions, with one transaction per entry. A conformance test compares it
@@ -65,6 +70,8 @@ export type DatabaseRule = 'pause after a failover' | 'check the holder' | 'flus
 export class ModelDatabase {
   readonly #rows = new Map<ResourceKey, Row>();
   readonly #wants = new Map<ResourceKey, Map<string, number>>();
+  /** When each retired lock key is forgotten. The table is unlogged. */
+  readonly #retired = new Map<string, number>();
   readonly #changes: Change[] = [];
   /** Number of changes flushed to disk. */
   #flushed = 0;
@@ -218,7 +225,8 @@ export class ModelDatabase {
     return 'renewed';
   }
 
-  handOff(server: string, { resource, from, to }: HandOffEntry): HandOffAnswer {
+  handOff(server: string, { resource, from, retires, to }: HandOffEntry): HandOffAnswer {
+    this.#retire(retires);
     const pause = this.#pause();
     if (pause !== undefined) return pause;
     const row = this.#row(resource);
@@ -234,7 +242,20 @@ export class ModelDatabase {
     return { kind: 'granted', token, previous, wanted };
   }
 
+  /** The database reports a retired key, but adopts its lease all the same. */
   adopt(entry: AdoptEntry): AdoptAnswer {
+    const answer = this.#adopt(entry);
+    const isRetired = (this.#retired.get(entry.grantee.sessionId) ?? 0) > this.nowMs();
+    return entry.unlessRetired && isRetired && !this.#isWithout('refuse a retired key')
+      ? { kind: 'lost', isRetired }
+      : answer;
+  }
+
+  #retire(id: string | undefined): void {
+    if (id !== undefined) this.#retired.set(id, this.nowMs() + RETIRED_MS);
+  }
+
+  #adopt(entry: AdoptEntry): AdoptAnswer {
     const { grantee, presented, token } = entry;
     const proofs = [...presented, grantee.hash];
     if (entry.claims[0]?.mode === 'shared') {
@@ -255,7 +276,8 @@ export class ModelDatabase {
 
   /** Releases a lease, durably only after a later flush. `wanted` reports a waiter at another server. */
   release(server: string, entry: ReleaseEntry): { readonly answer: ReleaseAnswer; readonly wanted: boolean } {
-    const { resource, hashes, token, waits } = entry;
+    const { resource, hashes, retires, token, waits } = entry;
+    this.#retire(retires);
     const row = this.#row(resource);
     if (entry.mode === 'shared') return this.#unshare(server, entry, row);
     const isThere = row.hash !== undefined && hashes.includes(row.hash) && (token === undefined || row.token === token);
@@ -280,11 +302,13 @@ export class ModelDatabase {
 
   /** Discards unflushed changes. */
   crash(): void {
+    this.#retired.clear();
     this.#undo(this.#flushed);
   }
 
   /** Fails over to a standby that lacks the last `lagMs` of changes. */
   failOver(lagMs: number, longestTtlMs: number): void {
+    this.#retired.clear();
     const fromMs = this.nowMs() - lagMs;
     const first = this.#changes.findIndex(({ atMs }) => atMs > fromMs);
     if (first >= 0) this.#undo(first);

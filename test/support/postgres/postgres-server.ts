@@ -208,7 +208,9 @@ export class TestDatabase {
   /** Deletes all leases and any grant pause. */
   async clear(): Promise<void> {
     const resumed = `update holdfast.state set identity = holdfast.identity(), resumes_at = '-infinity', longest_ms = 0`;
-    await this.client.query(`truncate holdfast.leases, holdfast.shares, holdfast.floors, holdfast.wants; ${resumed}`);
+    await this.client.query(
+      `truncate holdfast.leases, holdfast.shares, holdfast.floors, holdfast.wants, holdfast.released_keys; ${resumed}`,
+    );
   }
 
   async stop(): Promise<void> {

@@ -1,3 +1,4 @@
+import { RETIRED_MS } from '../../../server/src/core/store-port.js';
 import {
   type AcquireVote,
   type BatchOperation,
@@ -261,8 +262,20 @@ function isAt(ctx: ScriptContext, lock: string, value: LockValue): boolean {
   return there === value || (isShared(there) && findReader(sharersIn(there, nowUs(ctx)), [value]) !== undefined);
 }
 
+export const RETIRED_PREFIX = '\0retired ';
+
+function retiredKey(lock: string, id: string): string {
+  return `${RETIRED_PREFIX}${lock} ${id}`;
+}
+
+function retire(ctx: ScriptContext, { key, retires }: NodeHandOffEntry | NodeReleaseEntry): void {
+  if (retires !== undefined && !ctx.outOfMemory) ctx.keys.set(retiredKey(key, retires), '1', RETIRED_MS);
+}
+
 function handOff(ctx: ScriptContext, entry: NodeHandOffEntry): HandOffVote {
   const { key } = entry;
+  if (entry.retires !== undefined && ctx.outOfMemory) return outOfMemory();
+  retire(ctx, entry);
   const there = textAt(ctx, key);
   if (there !== undefined && !entry.from.some((value) => value === there)) return { kind: 'held' };
   const token = tokenOf(entry.value);
@@ -315,6 +328,7 @@ function extend(ctx: ScriptContext, entry: NodeExtendEntry): ExtendVote {
 }
 
 function adoptAll(ctx: ScriptContext, entry: NodeAdoptEntry): ExtendVote {
+  if (entry.keyId && ctx.keys.has(retiredKey(entry.key, entry.keyId))) return { kind: 'lost', isRetired: true };
   const keys = keysOf(entry);
   if (keys.length === 1) return adopt(ctx, entry);
   for (const key of keys) {
@@ -346,6 +360,7 @@ function isStored(ctx: ScriptContext, value: LockValue, there: string | undefine
 
 function release(ctx: ScriptContext, entry: NodeReleaseEntry): ReleaseVote {
   const { key } = entry;
+  retire(ctx, entry);
   const there = textAt(ctx, key);
   const anyone = ctx.without.has('owner of a release');
   const isMine = (value: LockValue): boolean =>

@@ -131,6 +131,7 @@ export class ScriptedCore implements ServerCoreApi {
       minValidityShare: 0.1,
       minValidityMs: 50,
       maxSessions: 100,
+      maxUnaryLocks: 100,
       maxWaitersPerResource: 100,
       maxHeartbeatIntervalMs: 10_000,
     };
@@ -221,7 +222,16 @@ export class ScriptedCore implements ServerCoreApi {
   }
 
   sizes(): ReturnType<ServerCoreApi['sizes']> {
-    return { sessionsAttached: 0, sessionsDetached: 0, leases: 0, waiters: 0, resources: 0, timers: 0, longHeld: 0 };
+    return {
+      sessionsAttached: 0,
+      sessionsDetached: 0,
+      leases: 0,
+      waiters: 0,
+      resources: 0,
+      timers: 0,
+      longHeld: 0,
+      unaryLocks: 0,
+    };
   }
 
   /** The most recent stream. */

@@ -51,7 +51,21 @@ export interface AcquireRequest {
    * Minimum hold: the names stay taken for this many milliseconds after the grant, even if released earlier. At most
    * the server's maximum TTL. Not allowed with `shared_names`.
    */
-  holdLeastMs?: bigint | undefined;
+  holdLeastMs?:
+    | bigint
+    | undefined;
+  /**
+   * Asks for a successful response with `waiting` instead of ASK_AGAIN. Servers before 0.4.0 ignore this field and
+   * `waited_ms` over gRPC, and refuse both in JSON: repeat the call without them.
+   */
+  reportWaiting?:
+    | boolean
+    | undefined;
+  /**
+   * The time since the first call for this lock was sent. Keeps the caller's place in the queue at any replica and
+   * across restarts. With it, reduce `wait_ms` to the time that is left.
+   */
+  waitedMs?: bigint | undefined;
 }
 
 /** A semaphore permit. A semaphore is independent of a lock with the same name. */
@@ -67,7 +81,7 @@ export interface NamedPermit {
   resizable?: boolean | undefined;
 }
 
-/** The caller has the lock. */
+/** The caller has the lock, unless it set `report_waiting` and `waiting` is present. */
 export interface AcquireResponse {
   /**
    * The fencing token. Pass it to the protected resource. It exceeds all earlier tokens for these names or, for a
@@ -82,7 +96,21 @@ export interface AcquireResponse {
    * The id of the lease, as `IdempotencyService` requires it. Empty from a 0.2.0 server, which also ignores
    * `max_hold_ms` and `hold_least_ms`.
    */
-  leaseId?: string | undefined;
+  leaseId?:
+    | string
+    | undefined;
+  /** As in `ExtendResponse`, for a repeated call. */
+  revokeRequested?:
+    | boolean
+    | undefined;
+  /** The caller does not have the lock, and no other field is set. Repeat the call at once. */
+  waiting?: StillWaiting | undefined;
+}
+
+/** A wait that continues. */
+export interface StillWaiting {
+  /** The position in the queue, starting at 1; 0 if unknown. */
+  position: number;
 }
 
 /** Identifies the lock to extend. */
@@ -105,6 +133,8 @@ export interface ExtendRequest {
 export interface ExtendResponse {
   /** The lock is valid for this many milliseconds from the moment this call was *sent*. */
   validMs: bigint;
+  /** An operator has revoked the lock. It was not extended, and `valid_ms` is what is left: finish the work and release. */
+  revokeRequested?: boolean | undefined;
 }
 
 /** Identifies the lock to release. */
@@ -136,6 +166,50 @@ export enum ReleaseResponse_Outcome {
   /** OUTCOME_UNKNOWN - The store did not confirm the release. Retry, or let the lock expire. */
   OUTCOME_UNKNOWN = 2,
   UNRECOGNIZED = -1,
+}
+
+/** At most 500 entries in all, within the server's message size limit. They are served concurrently. */
+export interface BatchLocksRequest {
+  /** The locks to extend. */
+  extensions: ExtendRequest[];
+  /** The locks to release. */
+  releases: ReleaseRequest[];
+}
+
+/** One result for each entry, in the order of the request. */
+export interface BatchLocksResponse {
+  /** The results of `BatchLocksRequest.extensions`. */
+  extensions: ExtendResult[];
+  /** The results of `BatchLocksRequest.releases`. */
+  releases: ReleaseResult[];
+}
+
+/** What `Extend` would have answered. Exactly one field is set. */
+export interface ExtendResult {
+  /** The caller still has the lock. */
+  response?:
+    | ExtendResponse
+    | undefined;
+  /** The lock was not extended. */
+  error?: EntryError | undefined;
+}
+
+/** What `Release` would have answered. Exactly one field is set. */
+export interface ReleaseResult {
+  /** Whether the release is confirmed. */
+  response?:
+    | ReleaseResponse
+    | undefined;
+  /** The entry is invalid. */
+  error?: EntryError | undefined;
+}
+
+/** The failure of one entry of a batch. */
+export interface EntryError {
+  /** As in `google.rpc.ErrorInfo.reason`, such as `LEASE_LOST` or `STORE_UNAVAILABLE`. */
+  reason: string;
+  /** The cause, for people. */
+  message: string;
 }
 
 /** Asks who holds a name. */
@@ -324,6 +398,8 @@ function createBaseAcquireRequest(): AcquireRequest {
     permit: undefined,
     maxHoldMs: undefined,
     holdLeastMs: undefined,
+    reportWaiting: undefined,
+    waitedMs: undefined,
   };
 }
 
@@ -373,6 +449,15 @@ export const AcquireRequest: MessageFns<AcquireRequest> = {
         throw new globalThis.Error("value provided for field message.holdLeastMs of type uint64 too large");
       }
       writer.uint32(88).uint64(message.holdLeastMs);
+    }
+    if (message.reportWaiting !== undefined) {
+      writer.uint32(96).bool(message.reportWaiting);
+    }
+    if (message.waitedMs !== undefined) {
+      if (BigInt.asUintN(64, message.waitedMs) !== message.waitedMs) {
+        throw new globalThis.Error("value provided for field message.waitedMs of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.waitedMs);
     }
     return writer;
   },
@@ -478,6 +563,22 @@ export const AcquireRequest: MessageFns<AcquireRequest> = {
             message.holdLeastMs = reader.uint64() as bigint;
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.reportWaiting = reader.bool();
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.waitedMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -511,6 +612,10 @@ export const AcquireRequest: MessageFns<AcquireRequest> = {
       : undefined;
     message.holdLeastMs = (object.holdLeastMs !== undefined && object.holdLeastMs !== null)
       ? BigInt(object.holdLeastMs)
+      : undefined;
+    message.reportWaiting = object.reportWaiting ?? undefined;
+    message.waitedMs = (object.waitedMs !== undefined && object.waitedMs !== null)
+      ? BigInt(object.waitedMs)
       : undefined;
     return message;
   },
@@ -596,7 +701,7 @@ export const NamedPermit: MessageFns<NamedPermit> = {
 };
 
 function createBaseAcquireResponse(): AcquireResponse {
-  return { token: 0n, validMs: 0n, slot: 0, leaseId: undefined };
+  return { token: 0n, validMs: 0n, slot: 0, leaseId: undefined, revokeRequested: undefined, waiting: undefined };
 }
 
 export const AcquireResponse: MessageFns<AcquireResponse> = {
@@ -618,6 +723,12 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
     }
     if (message.leaseId !== undefined) {
       writer.uint32(34).string(message.leaseId);
+    }
+    if (message.revokeRequested !== undefined) {
+      writer.uint32(40).bool(message.revokeRequested);
+    }
+    if (message.waiting !== undefined) {
+      StillWaiting.encode(message.waiting, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -667,6 +778,22 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
             message.leaseId = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.revokeRequested = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.waiting = StillWaiting.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -688,6 +815,65 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
     message.validMs = (object.validMs !== undefined && object.validMs !== null) ? BigInt(object.validMs) : 0n;
     message.slot = object.slot ?? 0;
     message.leaseId = object.leaseId ?? undefined;
+    message.revokeRequested = object.revokeRequested ?? undefined;
+    message.waiting = (object.waiting !== undefined && object.waiting !== null)
+      ? StillWaiting.fromPartial(object.waiting)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStillWaiting(): StillWaiting {
+  return { position: 0 };
+}
+
+export const StillWaiting: MessageFns<StillWaiting> = {
+  encode(message: StillWaiting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.position !== 0) {
+      writer.uint32(8).uint32(message.position);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StillWaiting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStillWaiting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.position = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StillWaiting>): StillWaiting {
+    return StillWaiting.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StillWaiting>): StillWaiting {
+    const message = createBaseStillWaiting();
+    message.position = object.position ?? 0;
     return message;
   },
 };
@@ -813,7 +999,7 @@ export const ExtendRequest: MessageFns<ExtendRequest> = {
 };
 
 function createBaseExtendResponse(): ExtendResponse {
-  return { validMs: 0n };
+  return { validMs: 0n, revokeRequested: undefined };
 }
 
 export const ExtendResponse: MessageFns<ExtendResponse> = {
@@ -823,6 +1009,9 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
         throw new globalThis.Error("value provided for field message.validMs of type uint64 too large");
       }
       writer.uint32(8).uint64(message.validMs);
+    }
+    if (message.revokeRequested !== undefined) {
+      writer.uint32(16).bool(message.revokeRequested);
     }
     return writer;
   },
@@ -848,6 +1037,14 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
             message.validMs = reader.uint64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revokeRequested = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -866,6 +1063,7 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
   fromPartial(object: DeepPartial<ExtendResponse>): ExtendResponse {
     const message = createBaseExtendResponse();
     message.validMs = (object.validMs !== undefined && object.validMs !== null) ? BigInt(object.validMs) : 0n;
+    message.revokeRequested = object.revokeRequested ?? undefined;
     return message;
   },
 };
@@ -1026,6 +1224,349 @@ export const ReleaseResponse: MessageFns<ReleaseResponse> = {
   fromPartial(object: DeepPartial<ReleaseResponse>): ReleaseResponse {
     const message = createBaseReleaseResponse();
     message.outcome = object.outcome ?? 0;
+    return message;
+  },
+};
+
+function createBaseBatchLocksRequest(): BatchLocksRequest {
+  return { extensions: [], releases: [] };
+}
+
+export const BatchLocksRequest: MessageFns<BatchLocksRequest> = {
+  encode(message: BatchLocksRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.extensions) {
+      ExtendRequest.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.releases) {
+      ReleaseRequest.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BatchLocksRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBatchLocksRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.extensions.push(ExtendRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.releases.push(ReleaseRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BatchLocksRequest>): BatchLocksRequest {
+    return BatchLocksRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BatchLocksRequest>): BatchLocksRequest {
+    const message = createBaseBatchLocksRequest();
+    message.extensions = object.extensions?.map((e) => ExtendRequest.fromPartial(e)) || [];
+    message.releases = object.releases?.map((e) => ReleaseRequest.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBatchLocksResponse(): BatchLocksResponse {
+  return { extensions: [], releases: [] };
+}
+
+export const BatchLocksResponse: MessageFns<BatchLocksResponse> = {
+  encode(message: BatchLocksResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.extensions) {
+      ExtendResult.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.releases) {
+      ReleaseResult.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BatchLocksResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBatchLocksResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.extensions.push(ExtendResult.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.releases.push(ReleaseResult.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BatchLocksResponse>): BatchLocksResponse {
+    return BatchLocksResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BatchLocksResponse>): BatchLocksResponse {
+    const message = createBaseBatchLocksResponse();
+    message.extensions = object.extensions?.map((e) => ExtendResult.fromPartial(e)) || [];
+    message.releases = object.releases?.map((e) => ReleaseResult.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseExtendResult(): ExtendResult {
+  return { response: undefined, error: undefined };
+}
+
+export const ExtendResult: MessageFns<ExtendResult> = {
+  encode(message: ExtendResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.response !== undefined) {
+      ExtendResponse.encode(message.response, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      EntryError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExtendResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExtendResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.response = ExtendResponse.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = EntryError.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ExtendResult>): ExtendResult {
+    return ExtendResult.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExtendResult>): ExtendResult {
+    const message = createBaseExtendResult();
+    message.response = (object.response !== undefined && object.response !== null)
+      ? ExtendResponse.fromPartial(object.response)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? EntryError.fromPartial(object.error)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseReleaseResult(): ReleaseResult {
+  return { response: undefined, error: undefined };
+}
+
+export const ReleaseResult: MessageFns<ReleaseResult> = {
+  encode(message: ReleaseResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.response !== undefined) {
+      ReleaseResponse.encode(message.response, writer.uint32(10).fork()).join();
+    }
+    if (message.error !== undefined) {
+      EntryError.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.response = ReleaseResponse.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = EntryError.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseResult>): ReleaseResult {
+    return ReleaseResult.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseResult>): ReleaseResult {
+    const message = createBaseReleaseResult();
+    message.response = (object.response !== undefined && object.response !== null)
+      ? ReleaseResponse.fromPartial(object.response)
+      : undefined;
+    message.error = (object.error !== undefined && object.error !== null)
+      ? EntryError.fromPartial(object.error)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseEntryError(): EntryError {
+  return { reason: "", message: "" };
+}
+
+export const EntryError: MessageFns<EntryError> = {
+  encode(message: EntryError, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.reason !== "") {
+      writer.uint32(10).string(message.reason);
+    }
+    if (message.message !== "") {
+      writer.uint32(18).string(message.message);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EntryError {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEntryError();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EntryError>): EntryError {
+    return EntryError.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EntryError>): EntryError {
+    const message = createBaseEntryError();
+    message.reason = object.reason ?? "";
+    message.message = object.message ?? "";
     return message;
   },
 };
@@ -2072,10 +2613,11 @@ export const LockServiceService = {
   /**
    * Acquires a lock. If the key already holds it, extends it on its original terms. Fails with
    * - ABORTED (HELD) if another client holds the lock after `wait_ms`; the message names the holder;
-   * - UNAVAILABLE (ASK_AGAIN) if the wait continues: repeat the call at once to keep its place at this server;
+   * - UNAVAILABLE (ASK_AGAIN) if the wait continues and `report_waiting` is not set: repeat the call at once;
    * - INVALID_ARGUMENT (FIELD_INVALID) if the key holds the lock under another explicit `client_name`;
    * - FAILED_PRECONDITION (LEASE_LOST) if the key has been released.
-   * Nothing is granted after the deadline of the call.
+   * One call waits until shortly before its deadline, and for at most 55 s. It ends sooner on a crowded connection and
+   * when the server stops. Nothing is granted after the deadline.
    */
   acquire: {
     path: "/holdfast.v1.LockService/Acquire" as const,
@@ -2100,8 +2642,8 @@ export const LockServiceService = {
     responseDeserialize: (value: Buffer): ExtendResponse => ExtendResponse.decode(value),
   },
   /**
-   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused; a grant by
-   * a replica that has not yet heard of the release is undone. Exempt from the rate limit.
+   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
+   * replica. Exempt from the rate limit.
    */
   release: {
     path: "/holdfast.v1.LockService/Release" as const,
@@ -2111,6 +2653,19 @@ export const LockServiceService = {
     requestDeserialize: (value: Buffer): ReleaseRequest => ReleaseRequest.decode(value),
     responseSerialize: (value: ReleaseResponse): Buffer => Buffer.from(ReleaseResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReleaseResponse => ReleaseResponse.decode(value),
+  },
+  /**
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
+   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   */
+  batchLocks: {
+    path: "/holdfast.v1.LockService/BatchLocks" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: BatchLocksRequest): Buffer => Buffer.from(BatchLocksRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): BatchLocksRequest => BatchLocksRequest.decode(value),
+    responseSerialize: (value: BatchLocksResponse): Buffer => Buffer.from(BatchLocksResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): BatchLocksResponse => BatchLocksResponse.decode(value),
   },
   /**
    * Reads the holders of a name from the store. The answer can be outdated when it arrives, so it is no substitute for
@@ -2145,10 +2700,11 @@ export interface LockServiceServer extends UntypedServiceImplementation {
   /**
    * Acquires a lock. If the key already holds it, extends it on its original terms. Fails with
    * - ABORTED (HELD) if another client holds the lock after `wait_ms`; the message names the holder;
-   * - UNAVAILABLE (ASK_AGAIN) if the wait continues: repeat the call at once to keep its place at this server;
+   * - UNAVAILABLE (ASK_AGAIN) if the wait continues and `report_waiting` is not set: repeat the call at once;
    * - INVALID_ARGUMENT (FIELD_INVALID) if the key holds the lock under another explicit `client_name`;
    * - FAILED_PRECONDITION (LEASE_LOST) if the key has been released.
-   * Nothing is granted after the deadline of the call.
+   * One call waits until shortly before its deadline, and for at most 55 s. It ends sooner on a crowded connection and
+   * when the server stops. Nothing is granted after the deadline.
    */
   acquire: handleUnaryCall<AcquireRequest, AcquireResponse>;
   /**
@@ -2157,10 +2713,15 @@ export interface LockServiceServer extends UntypedServiceImplementation {
    */
   extend: handleUnaryCall<ExtendRequest, ExtendResponse>;
   /**
-   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused; a grant by
-   * a replica that has not yet heard of the release is undone. Exempt from the rate limit.
+   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
+   * replica. Exempt from the rate limit.
    */
   release: handleUnaryCall<ReleaseRequest, ReleaseResponse>;
+  /**
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
+   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   */
+  batchLocks: handleUnaryCall<BatchLocksRequest, BatchLocksResponse>;
   /**
    * Reads the holders of a name from the store. The answer can be outdated when it arrives, so it is no substitute for
    * holding the lock. Fails with UNAVAILABLE if the store cannot be read. Needs the `inspect` permission.
@@ -2178,10 +2739,11 @@ export interface LockServiceClient extends Client {
   /**
    * Acquires a lock. If the key already holds it, extends it on its original terms. Fails with
    * - ABORTED (HELD) if another client holds the lock after `wait_ms`; the message names the holder;
-   * - UNAVAILABLE (ASK_AGAIN) if the wait continues: repeat the call at once to keep its place at this server;
+   * - UNAVAILABLE (ASK_AGAIN) if the wait continues and `report_waiting` is not set: repeat the call at once;
    * - INVALID_ARGUMENT (FIELD_INVALID) if the key holds the lock under another explicit `client_name`;
    * - FAILED_PRECONDITION (LEASE_LOST) if the key has been released.
-   * Nothing is granted after the deadline of the call.
+   * One call waits until shortly before its deadline, and for at most 55 s. It ends sooner on a crowded connection and
+   * when the server stops. Nothing is granted after the deadline.
    */
   acquire(
     request: AcquireRequest,
@@ -2218,8 +2780,8 @@ export interface LockServiceClient extends Client {
     callback: (error: ServiceError | null, response: ExtendResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused; a grant by
-   * a replica that has not yet heard of the release is undone. Exempt from the rate limit.
+   * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
+   * replica. Exempt from the rate limit.
    */
   release(
     request: ReleaseRequest,
@@ -2235,6 +2797,25 @@ export interface LockServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReleaseResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
+   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   */
+  batchLocks(
+    request: BatchLocksRequest,
+    callback: (error: ServiceError | null, response: BatchLocksResponse) => void,
+  ): ClientUnaryCall;
+  batchLocks(
+    request: BatchLocksRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: BatchLocksResponse) => void,
+  ): ClientUnaryCall;
+  batchLocks(
+    request: BatchLocksRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: BatchLocksResponse) => void,
   ): ClientUnaryCall;
   /**
    * Reads the holders of a name from the store. The answer can be outdated when it arrives, so it is no substitute for

@@ -2,20 +2,20 @@ import type { CoreContext } from '../core-context.js';
 import { invariant } from '../invariant.js';
 import { Bypass } from '../model/bypass.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
-import { SHARED } from '../model/lock-kind.js';
-import type { Attachment } from '../model/session.js';
+import { EXCLUSIVE } from '../model/lock-kind.js';
+import type { Recipient } from '../model/owner.js';
 import type { Anchor } from '../model/validity.js';
-import type { Hash } from '../names.js';
+import type { Hash, LeaseId, SessionId } from '../names.js';
 import type { AcquireAnswer, AdoptAnswer, HandOffAnswer, ReleaseAnswer } from '../ports.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import { Grants } from './grants.js';
 
 const NONE: readonly Hash[] = [];
 
-/** One store attempt for a request, with the stream and the anchor that were current when it began. */
+/** One store attempt for a request, with the recipient and the anchor that were current when it began. */
 interface Attempt {
   readonly request: LeaseRequest;
-  readonly attachment: Attachment;
+  readonly recipient: Recipient;
   readonly anchor: Anchor;
   /** The hash under which a resulting grant is stored. */
   readonly hash: Hash;
@@ -27,8 +27,10 @@ export interface AttemptOutcomes {
   granted(request: LeaseRequest): void;
   /** Another lease holds the resource; retry after `retryAfterMs`. */
   refused(request: LeaseRequest, resource: Resource, retryAfterMs: number, isShared: boolean): void;
-  /** The unary caller's lock key already has a lease through another server, or is about to get one. */
+  /** The store has a record of the request's lock key that another server wrote. */
   keyInUse(request: LeaseRequest): void;
+  /** The request's lock key was released, so its grant was undone. */
+  keyRetired(request: LeaseRequest): void;
   /** The store failed or did not answer. */
   unavailable(request: LeaseRequest, message: string): void;
   /** The store granted a resource that had a local holder, so that holder has lost it. */
@@ -68,18 +70,16 @@ export class Attempts {
         grantee: request.grantee(),
         // The store would mistake a record under these hashes with another slot for a leftover.
         earlierHashes: request.ownerKey === undefined ? request.earlierHashes : NONE,
-        preservesEarlier: request.session.isUnary,
+        preservesEarlier: !request.owner.rules.isSoleServer,
         waits: request.waitMs > 0 || request.places.some(({ resource }) => resource.waiters.size > 1),
       },
       (answer, calledAtMs) => {
         answered?.(answer.kind);
-        const isOvertaken = answer.kind === 'granted' && isAlreadyDelivered(request, answer.token);
         for (const { resource } of request.places) {
-          if (answer.kind === 'granted' && !isOvertaken) this.#supersede(resource, request);
+          if (answer.kind === 'granted') this.#supersede(resource, request);
           resource.endCall(request);
         }
-        if (isOvertaken) this.#releaseUndelivered(request, answer.token, [attempt.hash]);
-        else this.#onAcquireAnswer(attempt, answer, calledAtMs);
+        this.#onAcquireAnswer(attempt, answer, calledAtMs);
       },
     );
   }
@@ -91,6 +91,7 @@ export class Attempts {
   handOff(
     holder: LeaseRequest,
     { key }: Place,
+    retires: SessionId | undefined,
     successor: LeaseRequest,
     vacate: () => void,
     done: (answer: ReleaseAnswer) => void,
@@ -100,7 +101,7 @@ export class Attempts {
     successor.takeSlot(holder.slot);
     const from = { hash: holder.hash, token: holder.heldLease().token };
     const answered = successor.span?.asks(successor.hash);
-    this.#ctx.store.handOff({ resource: key, from, to: successor.grantee() }, (answer, calledAtMs) => {
+    this.#ctx.store.handOff({ resource: key, from, to: successor.grantee(), retires }, (answer, calledAtMs) => {
       answered?.(answer.kind);
       vacate();
       this.#onHandOffAnswer(attempt, answer, calledAtMs);
@@ -120,7 +121,7 @@ export class Attempts {
           this.#outcomes.displaced(holder, resource);
           break;
         case 'adopting':
-          holder.adoptWhenGranted = true;
+          holder.defer({ isOutdated: true });
           break;
         case 'releasing':
           break;
@@ -138,10 +139,10 @@ export class Attempts {
   }
 
   #begin(request: LeaseRequest): Attempt | undefined {
-    const { attachment } = request.session;
-    if (attachment === undefined) return undefined;
+    const { recipient } = request.owner;
+    if (recipient === undefined) return undefined;
     request.transitionTo('attempting');
-    return { request, attachment, anchor: attachment.anchor, hash: request.hash };
+    return { request, recipient, anchor: recipient.anchor, hash: request.hash };
   }
 
   #onAcquireAnswer(attempt: Attempt, answer: AcquireAnswer, calledAtMs: number): void {
@@ -152,9 +153,9 @@ export class Attempts {
         return;
       case 'mine':
         this.#ctx.recordStoreStatus(undefined);
-        // Adopting a unary lock here would overwrite its holder's metadata before the handler has checked it.
-        if (attempt.request.session.isUnary) this.#outcomes.keyInUse(attempt.request);
-        else this.#adopt(attempt.request, answer.token);
+        // An adoption would overwrite the terms of a lease that another server has delivered.
+        if (attempt.request.owner.rules.isSoleServer) this.#adopt(attempt, answer.token);
+        else this.#outcomes.keyInUse(attempt.request);
         return;
       case 'held': {
         this.#ctx.recordStoreStatus(undefined);
@@ -166,6 +167,7 @@ export class Attempts {
         const learnedAtMs = this.#ctx.nowMs();
         const { resource } = attempt.request.places.find(({ key }) => key === answer.resource) ?? attempt.request;
         resource.storedHolder = holder && { holder, learnedAtMs };
+        this.#dropReplacedHolder(resource, holder?.leaseId);
         this.#outcomes.refused(attempt.request, resource, answer.retryAfterMs, answer.isShared === true);
         return;
       }
@@ -173,6 +175,13 @@ export class Attempts {
         this.#outcomes.unavailable(attempt.request, answer.message);
         return;
     }
+  }
+
+  /** Drops the record of a unary lock that was released at another server, so that no refusal names its holder. */
+  #dropReplacedHolder(resource: Resource, storedLeaseId: LeaseId | undefined): void {
+    const { holder } = resource;
+    if (holder?.state !== 'held' || holder.use !== EXCLUSIVE || holder.owner.rules.isSoleServer) return;
+    if (storedLeaseId && storedLeaseId !== holder.leaseId) this.#outcomes.displaced(holder, resource);
   }
 
   #onHandOffAnswer(attempt: Attempt, answer: HandOffAnswer, calledAtMs: number): void {
@@ -196,43 +205,37 @@ export class Attempts {
     resource.bypass?.handedOff(wanted);
   }
 
-  /** Handles a grant from the store. If the session resumed meanwhile, adopts it under the new secret first. */
+  /** Handles a grant from the store. Adopts it first if it is not stored under the hash that the client relies on. */
   #onGranted(attempt: Attempt, token: bigint, calledAtMs: number): void {
     const { request } = attempt;
+    const { isCancelled, isOutdated } = request.deferred;
     for (const { resource } of request.places) resource.recordToken(token, request);
-    if (request.adoptWhenGranted && !request.isCancelled) {
-      this.#adopt(request, token);
-      return;
-    }
-    this.#deliverOrDiscard(attempt, token, calledAtMs, false);
+    if ((isOutdated || request.stableHash !== undefined) && !isCancelled) this.#adopt(attempt, token);
+    else this.#deliverOrDiscard(attempt, token, calledAtMs);
   }
 
-  /** Delivers a grant or discards it. `isFound`: it was granted earlier, under an older secret. */
-  #deliverOrDiscard(attempt: Attempt, token: bigint, calledAtMs: number, isFound: boolean): void {
+  #deliverOrDiscard(attempt: Attempt, token: bigint, calledAtMs: number): void {
     const { request } = attempt;
-    const timing = this.#grants.deliverableValidity(request, attempt.attachment, attempt.anchor, calledAtMs);
-    if (request.isCancelled || timing === undefined) {
-      if (isFound) this.#discardFound(request, token, attempt.attachment);
-      else {
-        // A unary lock that another server has adopted is stored under one of the other hashes, and must stay.
-        const hashes = request.session.isUnary ? [attempt.hash] : request.allHashes();
-        this.#releaseUndelivered(request, token, hashes, attempt.attachment);
-      }
+    const timing = this.#grants.deliverableValidity(request, attempt.recipient, attempt.anchor, calledAtMs);
+    if (request.deferred.isCancelled || timing === undefined) {
+      this.#discard(attempt, token, () => {
+        if (request.owner.recipient === attempt.recipient) this.#outcomes.tooLate(request);
+        else this.#outcomes.inconclusive(request);
+      });
       return;
     }
+    if (request.stableHash !== undefined) request.moveTo(request.stableHash);
     this.#waiting.leave(request);
-    this.#grants.deliver(request, token, attempt.attachment, timing, calledAtMs);
+    this.#grants.deliver(request, token, timing, calledAtMs);
     this.#outcomes.granted(request);
   }
 
-  /** Releases an earlier grant that cannot be delivered, unless a unary caller may have got it from another server. */
-  #discardFound(request: LeaseRequest, token: bigint, attachment?: Attachment): void {
-    if (request.session.isUnary) this.#outcomes.inconclusive(request);
-    else this.#releaseUndelivered(request, token, request.allHashes(), attachment);
+  /** Releases what this server may release of a grant that it never delivered. */
+  #discard({ hash, request }: Attempt, token: bigint, done: () => void): void {
+    this.#release(request, token, request.owner.rules.isSoleServer ? request.allHashes() : [hash], done);
   }
 
-  /** Releases a grant that was never sent to a client. */
-  #releaseUndelivered(request: LeaseRequest, token: bigint, hashes: readonly Hash[], attachment?: Attachment): void {
+  #release(request: LeaseRequest, token: bigint, hashes: readonly Hash[], done: () => void): void {
     const { ownerKey } = request;
     if (ownerKey !== undefined) this.#ctx.store.release({ resource: ownerKey, hashes, token }, () => undefined);
     let left = request.places.length;
@@ -242,70 +245,56 @@ export class Attempts {
       this.#ctx.store.release(place.releaseEntry(hashes, token), () => {
         resource.endCall(request);
         left -= 1;
-        if (left > 0) return;
-        const isConnected = attachment !== undefined && request.session.attachment === attachment;
-        if (isConnected) this.#outcomes.tooLate(request);
-        else this.#outcomes.inconclusive(request);
+        if (left === 0) done();
       });
     }
   }
 
-  /** Moves a grant from an older secret to the current one, then delivers it. */
-  #adopt(request: LeaseRequest, token: bigint): void {
+  /** Moves a grant to the hash that the client relies on, then delivers it. */
+  #adopt(granted: Attempt, token: bigint): void {
+    const { request } = granted;
     const attempt = this.#begin(request);
-    if (attempt === undefined) {
-      this.#discardFound(request, token);
+    if (attempt === undefined || this.#ctx.nowMs() > (attempt.recipient.listensUntilMs ?? Infinity)) {
+      this.#discard(granted, token, () => this.#outcomes.inconclusive(request));
       return;
     }
-    request.adoptWhenGranted = false;
+    request.clearDeferred('isOutdated');
     for (const { resource } of request.places) resource.beginCall(request);
-    const grantee = { ...request.grantee(), hash: request.stableHash ?? request.hash };
-    this.#ctx.store.adopt(
-      { claims: request.claims(), presented: request.allHashes(), token, grantee },
-      (answer, calledAtMs) => {
-        for (const { resource } of request.places) {
-          // Two requests may have presented the same secret. The store has now decided for this one.
-          if (answer.kind === 'adopted') {
-            for (const other of resource.conflictingHolders(request, token)) {
-              const isOwn = request.session.isUnary && other.session === request.session;
-              if (!isOwn) this.#outcomes.displaced(other, resource);
-            }
-          }
-          resource.endCall(request);
+    const { stableHash } = request;
+    const grantee = { ...request.grantee(), hash: stableHash ?? request.hash };
+    const entry = { claims: request.claims(), presented: request.allHashes(), token, grantee };
+    this.#ctx.store.adopt(stableHash ? { ...entry, unlessRetired: true } : entry, (answer, calledAtMs) => {
+      for (const { resource } of request.places) {
+        // Two requests may have presented the same secret. The store has now decided for this one.
+        if (answer.kind === 'adopted') {
+          for (const other of resource.conflictingHolders(request, token)) this.#outcomes.displaced(other, resource);
         }
-        this.#onAdoptAnswer(attempt, answer, calledAtMs);
-      },
-    );
+        resource.endCall(request);
+      }
+      this.#onAdoptAnswer(attempt, token, answer, calledAtMs);
+    });
   }
 
-  #onAdoptAnswer(attempt: Attempt, answer: AdoptAnswer, calledAtMs: number): void {
+  #onAdoptAnswer(attempt: Attempt, token: bigint, answer: AdoptAnswer, calledAtMs: number): void {
+    const { request } = attempt;
     switch (answer.kind) {
       case 'adopted':
-        for (const { resource } of attempt.request.places) resource.recordAdoptedToken(answer.token, attempt.request);
-        if (attempt.request.adoptWhenGranted && !attempt.request.isCancelled)
-          this.#adopt(attempt.request, answer.token);
-        else this.#deliverOrDiscard(attempt, answer.token, calledAtMs, true);
+        for (const { resource } of request.places) resource.recordAdoptedToken(token, request);
+        if (request.deferred.isOutdated && !request.deferred.isCancelled) this.#adopt(attempt, token);
+        else this.#deliverOrDiscard(attempt, token, calledAtMs);
         return;
       case 'lost':
-        this.#outcomes.inconclusive(attempt.request);
+        if (answer.isRetired)
+          this.#release(request, token, request.allHashes(), () => this.#outcomes.keyRetired(request));
+        // Part of the grant may remain, such as the slot of a permit whose owner record was overwritten.
+        else if (request.stableHash) this.#discard(attempt, token, () => this.#outcomes.inconclusive(request));
+        else this.#outcomes.inconclusive(request);
         return;
       case 'unknown':
-        this.#outcomes.unavailable(attempt.request, answer.message);
+        this.#outcomes.unavailable(request, answer.message);
         return;
     }
   }
-}
-
-/**
- * Whether a unary caller got this grant from another server and used it here before the attempt was answered. The
- * attempt may then release only the records under its own hash.
- */
-function isAlreadyDelivered({ places, session, slot, use }: LeaseRequest, token: bigint): boolean {
-  if (!session.isUnary) return false;
-  return places.some(({ resource }) =>
-    // Readers' tokens arrive in any order.
-    use === SHARED ? resource.readersWith(token).length > 0 : !resource.isNew(token, slot),
-  );
 }
 
 /** Derives the old holder's release result from the answer to a hand-off. */

@@ -1,8 +1,7 @@
 import type { CoreContext } from '../core-context.js';
-import type { GrantedFrame } from '../frames.js';
 import { invariant } from '../invariant.js';
 import { type LeaseRequest, toLoggedLease } from '../model/lease-request.js';
-import type { Attachment } from '../model/session.js';
+import type { Recipient } from '../model/owner.js';
 import { type Anchor, anchoredValidity, type GrantTiming, minimumValidity, storeExpiry } from '../model/validity.js';
 
 /** Turns a grant from the store into a lease and sends it to the client. */
@@ -10,32 +9,32 @@ export class Grants {
   constructor(private readonly ctx: CoreContext) {}
 
   /**
-   * Returns the validity to send with a grant, or `undefined` if the anchor's stream has ended or too little validity
-   * is left.
+   * Returns the validity to send with a grant, or `undefined` if the anchor's recipient is gone or too little
+   * validity is left.
    */
   deliverableValidity(
     request: LeaseRequest,
-    attachment: Attachment,
+    recipient: Recipient,
     anchor: Anchor,
     calledAtMs: number,
   ): GrantTiming | undefined {
-    if (request.session.attachment !== attachment) return undefined;
+    if (request.owner.recipient !== recipient) return undefined;
     const nowMs = this.ctx.nowMs();
-    if (nowMs > (attachment.port.listensUntilMs ?? nowMs)) return undefined;
+    if (nowMs > (recipient.listensUntilMs ?? nowMs)) return undefined;
     const timing = anchoredValidity(this.ctx.settings, anchor, calledAtMs, request.durationFrom(calledAtMs));
     const leftMs = timing.deadlines.clientMs - nowMs;
     return leftMs >= minimumValidity(this.ctx.settings, request.durationFrom(calledAtMs)) ? timing : undefined;
   }
 
-  /** Makes the request the holder and sends `Granted`. */
-  deliver(request: LeaseRequest, token: bigint, attachment: Attachment, timing: GrantTiming, calledAtMs: number): void {
+  /** Makes the request the holder and tells its owner. */
+  deliver(request: LeaseRequest, token: bigint, timing: GrantTiming, calledAtMs: number): void {
     this.ctx.acquireAnswered(request, 'granted');
     this.hold(request, token, calledAtMs);
     if (this.ctx.settings.logsLeases === true) {
-      const { clientName, identity } = request.session;
+      const { clientName, identity } = request.owner;
       this.ctx.telemetry.event({ kind: 'lease_granted', clientName, identity, ...toLoggedLease(request, token) });
     }
-    this.push(request, attachment, timing);
+    this.push(request, timing);
   }
 
   /** Records the request as the holder until t0 + TTL, whether or not the client has received the grant. */
@@ -70,30 +69,14 @@ export class Grants {
   }
 
   /** Publishes the holder's value to other servers, for stores that keep only hashes. */
-  #introduce({ hash, places, session, value }: LeaseRequest, token: bigint): void {
-    const { clientName } = session;
+  #introduce({ hash, owner, places, value }: LeaseRequest, token: bigint): void {
+    const { clientName } = owner;
     for (const { key } of places) this.ctx.store.introduce({ resource: key, hash, token, clientName, value });
   }
 
-  /** Sends `Granted` for a lease that `hold` has recorded. */
-  push(request: LeaseRequest, attachment: Attachment, { validity, deadlines }: GrantTiming): void {
-    const { settings } = this.ctx;
-    const { leaseId, token } = request.heldLease();
-    request.raiseDeadlines(deadlines);
-    const push = attachment.held.nextPush();
-    attachment.held.gained(push, request.id, leaseId);
-    attachment.sentIntervalMs = request.session.heartbeatIntervalMs(settings);
-    const { slot } = request;
-    const granted: GrantedFrame = {
-      kind: 'granted',
-      id: request.id,
-      leaseId,
-      tokens: request.places.map(() => token),
-      validity,
-      ttlMs: request.ttlMs,
-      heartbeatIntervalMs: attachment.sentIntervalMs,
-      push,
-    };
-    attachment.port.send(slot === undefined ? granted : { ...granted, slot });
+  /** Tells the owner of a lease that `hold` has recorded. */
+  push(request: LeaseRequest, timing: GrantTiming): void {
+    request.raiseDeadlines(timing.deadlines);
+    request.owner.notify(request, { kind: 'granted', timing });
   }
 }

@@ -7,7 +7,7 @@ import type { LeaseStore } from '../store-port.js';
 /** The protocol version this server speaks. */
 export const PROTOCOL_VERSION = 1;
 /** Longest wait: a day. */
-const MAX_WAIT_MS = 86_400_000;
+export const MAX_WAIT_MS = 86_400_000;
 /** The size limit of client names and namespaces. */
 export const MAX_LABEL_BYTES = 256;
 /** The size limit of a holder's value. Together with the longest names, it fits into one peer message. */

@@ -1,7 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import type { Failure } from '../failure.js';
 import type { AcquireRequest } from '../frames.js';
-import { LeaseRequest, type Resource, type Session } from '../model/lease-request.js';
+import { LeaseRequest, type Owner, type Resource, type Session } from '../model/lease-request.js';
 import { ResourceState } from '../model/resource.js';
 import {
   type LeaseId,
@@ -22,6 +22,8 @@ export interface DeadlineHandlers {
   positionsDue(resource: Resource): void;
 }
 
+export type Admission = LeaseRequest | { readonly failure: Failure };
+
 /** Checks whether a request is admissible, creates it and its resources, and adds them to the tables. */
 export class RequestFactory {
   readonly #ctx: CoreContext;
@@ -39,8 +41,27 @@ export class RequestFactory {
     return checkUse(request, this.#ctx.ports.store);
   }
 
+  /** Creates a valid request if its permissions and all limits allow that. `ownLimit` is the owner's own refusal. */
+  admit(owner: Owner, id: RequestId, request: AcquireRequest, ownLimit: Failure | undefined): Admission {
+    const keys = this.resourceKeys(owner, request);
+    const failure =
+      this.checkPermission(owner, keys, request.value) ??
+      this.#checkSemaphoreLimit(keys, request) ??
+      ownLimit ??
+      this.#checkQueueLimit(keys) ??
+      (owner.quota.isLimited ? owner.quota.checkAcquire(request) : undefined);
+    return failure === undefined ? this.create(owner, id, request, keys) : { failure };
+  }
+
+  /** Admits a request, and adds it to its session. */
+  admitToSession(session: Session, id: RequestId, request: AcquireRequest): Admission {
+    const admitted = this.admit(session, id, request, this.checkSessionLimit(session));
+    if (!('failure' in admitted)) session.requests.set(id, admitted);
+    return admitted;
+  }
+
   /** Returns a failure if the request's semaphore limit differs from that of the local holders or waiters. */
-  checkSemaphoreLimit(
+  #checkSemaphoreLimit(
     keys: readonly ResourceKey[],
     { names: [name = ''], permit }: AcquireRequest,
   ): Failure | undefined {
@@ -53,11 +74,11 @@ export class RequestFactory {
     return other === undefined || other.use.of === permit.of ? undefined : limitMismatch(name, permit.of, other.use.of);
   }
 
-  /** Returns a failure if the session's identity may not acquire one of the resources. */
-  checkPermission(session: Session, keys: readonly ResourceKey[], value: string | undefined): Failure | undefined {
+  /** Returns a failure if the owner's identity may not acquire one of the resources. */
+  checkPermission(owner: Owner, keys: readonly ResourceKey[], value: string | undefined): Failure | undefined {
     const { mayAcquire } = this.#ctx.ports;
     if (mayAcquire === undefined) return undefined;
-    const { id: sessionId, clientName, identity } = session;
+    const { id: sessionId, clientName, identity } = owner;
     for (const resource of keys) {
       if (mayAcquire(identity, resource, value)) continue;
       this.#ctx.telemetry.event({ kind: 'acquire_refused', sessionId, clientName, identity, resource });
@@ -74,7 +95,7 @@ export class RequestFactory {
   }
 
   /** Returns a failure if the queue of one of the resources is full. */
-  checkQueueLimit(keys: readonly ResourceKey[]): Failure | undefined {
+  #checkQueueLimit(keys: readonly ResourceKey[]): Failure | undefined {
     const limit = this.#ctx.settings.maxWaitersPerResource;
     if (this.#ctx.resources.counts.waiters < limit) return undefined;
     for (const key of keys) {
@@ -85,24 +106,24 @@ export class RequestFactory {
   }
 
   /** Returns the request's resource keys, sorted so that all requests lock in the same order. */
-  resourceKeys({ namespace }: Session, { names, permit }: AcquireRequest): readonly ResourceKey[] {
+  resourceKeys({ namespace }: Owner, { names, permit }: AcquireRequest): readonly ResourceKey[] {
     const keys = names.map((name) => resourceKey(namespace, name));
     if (permit !== undefined) return keys.map(permitsKey);
     return keys.length > 1 ? keys.sort() : keys;
   }
 
-  /** Creates a request that has passed the checks. Pass `keys` to avoid computing them again. */
+  /** Creates a request without any check, as for a lease that the store already has. */
   create(
-    session: Session,
+    owner: Owner,
     id: RequestId,
     request: AcquireRequest,
-    keys: readonly ResourceKey[] = this.resourceKeys(session, request),
+    keys: readonly ResourceKey[] = this.resourceKeys(owner, request),
   ): LeaseRequest {
     const { settings, clock, ports, telemetry } = this.#ctx;
     const maxHoldMs = Math.min(request.maxHoldMs ?? Infinity, settings.maxHoldMs ?? Infinity);
     const bounded = maxHoldMs === Infinity ? request : { ...request, maxHoldMs };
     const created = new LeaseRequest(
-      session,
+      owner,
       id,
       keys.map((key) => this.#getOrCreateResource(key)),
       request.ttlMs ?? settings.limits.defaultTtlMs,
@@ -113,8 +134,7 @@ export class RequestFactory {
       this.#handlers.requestDue,
     );
     created.span = telemetry.acquireStarted(created.resource.key, request.trace);
-    session.requests.set(id, created);
-    session.quota.leases += 1;
+    owner.quota.leases += 1;
     return created;
   }
 

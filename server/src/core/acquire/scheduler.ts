@@ -1,10 +1,11 @@
 import { type CoreContext, storeUnavailable } from '../core-context.js';
 import { Deadlocks } from '../deadlocks/deadlocks.js';
-import type { Failure } from '../failure.js';
+import { type Failure, KEY_IN_USE, KEY_RETIRED } from '../failure.js';
 import type { DeniedReason } from '../frames.js';
 import { MinimumHold } from '../leases/minimum-hold.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
-import { type ResourceKey, slotOf } from '../names.js';
+import { isPending } from '../model/request-state.js';
+import { type ResourceKey, type SessionId, slotOf } from '../names.js';
 import { LockPolicies } from '../policies/lock-policies.js';
 import type { ReleaseAnswer } from '../ports.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
@@ -49,7 +50,8 @@ export class Scheduler {
       granted: (request) => this.#onGranted(request),
       refused: (request, resource, retryAfterMs, isShared) =>
         this.#policies.of(request).onRefused(request, { resource, retryAfterMs, isShared }),
-      keyInUse: (request) => this.#onKeyInUse(request),
+      keyInUse: (request) => this.#abandon(request, KEY_IN_USE),
+      keyRetired: (request) => this.#abandon(request, KEY_RETIRED),
       unavailable: (request, message) => this.#onStoreUnavailable(request, message),
       displaced,
       tooLate: (request) => this.#onLateGrant(request),
@@ -65,13 +67,13 @@ export class Scheduler {
       return;
     }
     const policy = this.#policies.of(request);
+    for (const { resource } of request.places) this.#waiting.prepareFor(request, resource);
     const taken =
       request.waitMs === 0 ? request.places.find(({ resource }) => policy.isTaken(resource, request)) : undefined;
     if (taken !== undefined) {
       this.#rejectTry(request, taken.resource);
       return;
     }
-    request.transitionTo('waiting');
     this.#waiting.enter(request);
     if (request.isNested) this.deadlocks.track(request);
     policy.onEnqueued?.(request);
@@ -152,6 +154,13 @@ export class Scheduler {
     for (const { resource } of request.places) this.#ctx.timers.set(resource.positionTimer, this.#ctx.nowMs());
   }
 
+  /** Moves a waiter forward in its queues, on learning that it has waited since an earlier time. */
+  backdate(request: LeaseRequest, sinceMs: number): void {
+    if (!isPending(request) || sinceMs >= request.queuedSinceMs) return;
+    this.#waiting.backdate(request, sinceMs);
+    this.pumpAll(request);
+  }
+
   /** Moves a request that was nominated before a server restart ahead of those that only reconnected sooner. */
   restorePlace(request: LeaseRequest, token: bigint): void {
     if (request.state !== 'waiting') return;
@@ -181,13 +190,13 @@ export class Scheduler {
   /** Cancels a request that has no answer yet. */
   cancel(request: LeaseRequest): void {
     if (request.state === 'waiting') this.deny(request, 'cancelled');
-    else if (request.state === 'attempting') request.isCancelled = true;
+    else if (request.state === 'attempting') request.defer({ isCancelled: true });
   }
 
   /** Fails a waiting request that is no longer allowed. */
   forbid(request: LeaseRequest, failure: Failure): void {
     if (request.state === 'waiting') this.#fail(request, failure);
-    else request.refusal = failure;
+    else if (request.state === 'attempting') request.defer({ refusal: failure });
   }
 
   /** Cancels many requests, then pumps each affected resource once. */
@@ -206,7 +215,7 @@ export class Scheduler {
   deny(request: LeaseRequest, reason: DeniedReason, taken?: Resource): void {
     this.#endDenied(request, reason, taken);
     this.pumpAll(request);
-    this.#ctx.settleSession(request.session);
+    request.owner.settle();
   }
 
   /**
@@ -219,12 +228,12 @@ export class Scheduler {
       this.#keepForMinimumHold(holder, keptMs, done);
       return;
     }
-    const { places } = holder;
+    const { ownerKey, places } = holder;
     // Choose all successors first, so that single-resource waiters do not overtake a multi-resource one.
     const successors = this.#successorsOf(holder);
     holder.transitionTo('releasing');
     this.#ctx.timers.cancel(holder.deadline);
-    let left = places.length;
+    let left = places.length + (ownerKey === undefined ? 0 : 1);
     let combined: ReleaseAnswer = 'released';
     const oneDone = (answer: ReleaseAnswer): void => {
       left -= 1;
@@ -233,9 +242,15 @@ export class Scheduler {
       done(combined);
       for (const { resource } of places) this.pump(resource);
     };
+    let retires = holder.retiresKey ? holder.owner.id : undefined;
+    if (ownerKey !== undefined) {
+      const { token } = holder.heldLease();
+      this.#ctx.store.release({ resource: ownerKey, hashes: holder.allHashes(), token, retires }, oneDone);
+      retires = undefined;
+    }
     let index = 0;
     for (const place of places) {
-      this.#freeOne(holder, place, successors[index], oneDone);
+      this.#freeOne(holder, place, index === 0 ? retires : undefined, successors[index], oneDone);
       index += 1;
     }
   }
@@ -269,6 +284,7 @@ export class Scheduler {
   #freeOne(
     holder: LeaseRequest,
     place: Place,
+    retires: SessionId | undefined,
     successor: LeaseRequest | undefined,
     done: (answer: ReleaseAnswer) => void,
   ): void {
@@ -280,14 +296,17 @@ export class Scheduler {
     const canPass = !mustYield && holder.revokedUntilMs === undefined;
     if (successor !== undefined && canPass && this.#canHandOff(holder, successor)) {
       const vacate = (): void => this.#vacate(holder, resource);
-      if (this.#attempts.handOff(holder, place, successor, vacate, done)) return;
+      if (this.#attempts.handOff(holder, place, retires, successor, vacate, done)) return;
     }
     const entry = place.releaseEntry(holder.allHashes(), holder.heldLease().token);
-    this.#ctx.store.release(mustYield ? { ...entry, waits: true } : entry, (answer) => {
-      this.#vacate(holder, resource);
-      if (mustYield) resource.bypass?.startYielding();
-      done(answer);
-    });
+    this.#ctx.store.release(
+      mustYield || retires ? { ...entry, retires, ...(mustYield && { waits: true }) } : entry,
+      (answer) => {
+        this.#vacate(holder, resource);
+        if (mustYield) resource.bypass?.startYielding();
+        done(answer);
+      },
+    );
   }
 
   #vacate(holder: LeaseRequest, resource: Resource): void {
@@ -297,9 +316,10 @@ export class Scheduler {
     this.#ctx.timers.cancel(resource.retry);
   }
 
-  /** A unary request always needs a release first. */
   #canHandOff(holder: LeaseRequest, successor: LeaseRequest): boolean {
-    return !successor.session.isUnary && this.#policies.of(successor).acceptsHandOffFrom(holder);
+    // The hand-off would keep the nominees behind this successor as candidates for the last holder.
+    if (!successor.owner.rules.writesAhead && successor.resource.nominated > 0) return false;
+    return successor.ownerKey === undefined && this.#policies.of(successor).acceptsHandOffFrom(holder);
   }
 
   #attempt(request: LeaseRequest): void {
@@ -310,24 +330,21 @@ export class Scheduler {
   /** Finishes a granted request and serves the waiters behind it. */
   #onGranted(request: LeaseRequest): void {
     this.#onDequeued(request);
+    for (const { resource } of request.places) if (resource.waiters.size > 0) this.#waiting.delayPoll(resource);
     this.pumpAll(request);
   }
 
   #endDenied(request: LeaseRequest, reason: DeniedReason, taken?: Resource): void {
-    const { session } = request;
     const held = taken ?? request.places.find(({ resource }) => resource.holder !== undefined)?.resource;
     const holder = (held ?? request.resource).describeHolder(this.#ctx.nowMs());
     const suspectedDeadlock = reason === 'wait_expired' ? this.deadlocks.suspicions.explanationOf(request) : undefined;
     const storeProblem = reason === 'wait_expired' ? request.resource.storeProblem : undefined;
-    // If a resume has replaced the request, the replacement gets the answer.
-    const isAnswered = session.requests.get(request.id) === request && session.canNotify(request.id);
+    const details = { reason, holder, position: request.sentPosition, ...(storeProblem && { storeProblem }) };
+    request.owner.notify(request, { kind: 'denied', ...details, ...(suspectedDeadlock && { suspectedDeadlock }) });
     this.#waiting.leave(request);
     this.#onDequeued(request);
     this.#ctx.endRequest(request);
     this.#ctx.acquireAnswered(request, reason);
-    if (!isAnswered) return;
-    const details = { reason, holder, position: request.sentPosition, ...(storeProblem && { storeProblem }) };
-    session.send({ kind: 'denied', id: request.id, ...details, ...(suspectedDeadlock && { suspectedDeadlock }) });
   }
 
   /** Answers a non-waiting request that cannot have the resource now. */
@@ -363,7 +380,7 @@ export class Scheduler {
   /** Handles a store failure: fails a non-waiting request, and retries a waiting one later. */
   #onStoreUnavailable(request: LeaseRequest, message: string): void {
     this.#ctx.recordStoreStatus(message);
-    if (request.waitMs === 0 && !request.isCancelled) {
+    if (request.waitMs === 0 && !request.deferred.isCancelled) {
       this.#fail(request, storeUnavailable(message));
       return;
     }
@@ -381,20 +398,20 @@ export class Scheduler {
   }
 
   #fail(request: LeaseRequest, failure: Failure): void {
-    const { session } = request;
     this.#waiting.leave(request);
     this.#onDequeued(request);
     this.#ctx.endRequest(request);
     this.#ctx.acquireAnswered(request, 'failed');
-    this.#ctx.fail(session, request.id, failure);
+    this.#ctx.telemetry.failed(failure.reason);
+    request.owner.notify(request, { kind: 'failed', failure });
     this.pumpAll(request);
-    this.#ctx.settleSession(session);
+    request.owner.settle();
   }
 
   /** Returns a refused request to its queue, unless it does not wait or is the victim of a deadlock. */
   #waitOrDeny(request: LeaseRequest, resource: Resource): void {
     const deadlock = request.isNested ? this.deadlocks.deferredFailure(request) : undefined;
-    if ((request.waitMs > 0 && deadlock === undefined) || request.isCancelled) {
+    if ((request.waitMs > 0 && deadlock === undefined) || request.deferred.isCancelled) {
       this.#keepWaiting(request, resource);
       return;
     }
@@ -407,23 +424,17 @@ export class Scheduler {
   /** Gives a refused request another attempt, even if its wait has expired meanwhile. */
   #retryNow(request: LeaseRequest): void {
     this.#waiting.requeue(request);
-    if (request.isCancelled) this.deny(request, 'cancelled');
+    if (request.deferred.isCancelled) this.deny(request, 'cancelled');
     else this.pumpAll(request);
     const isOver = request.waitMs > 0 && this.#ctx.nowMs() >= request.waitUntilMs;
     if (isOver) this.expireWait(request);
   }
 
-  /** Tells a unary caller to repeat its request, which then finds the lease that its key already has. */
-  #onKeyInUse(request: LeaseRequest): void {
-    request.transitionTo('waiting');
-    request.leaveSlot();
-    if (request.isCancelled) this.deny(request, 'cancelled');
-    else
-      this.#fail(request, {
-        reason: 'ASK_AGAIN',
-        message: 'another server is handling this lock key; retry the same request',
-        retryAfterMs: 0,
-      });
+  /** Fails a request whose store call has ended. */
+  #abandon(request: LeaseRequest, failure: Failure): void {
+    this.#waiting.requeue(request);
+    if (request.deferred.isCancelled) this.deny(request, 'cancelled');
+    else this.#fail(request, failure);
   }
 
   /** Requeues a refused request and sends its queue position. */
@@ -449,7 +460,7 @@ export class Scheduler {
 
   /** Handles a grant that arrived with too little validity. A non-waiting request fails instead of retrying forever. */
   #onLateGrant(request: LeaseRequest): void {
-    if (request.waitMs === 0 && !request.isCancelled) {
+    if (request.waitMs === 0 && !request.deferred.isCancelled) {
       this.#fail(
         request,
         storeUnavailable('the grant arrived with too little validity left; retry, or use a longer TTL'),
@@ -460,8 +471,8 @@ export class Scheduler {
   /** Requeues a request after a store call without a grant, unless it was cancelled or its wait has expired. */
   #requeue(request: LeaseRequest): void {
     this.#waiting.requeue(request);
-    if (request.isCancelled) this.deny(request, 'cancelled');
-    else if (request.refusal !== undefined) this.#fail(request, request.refusal);
+    if (request.deferred.isCancelled) this.deny(request, 'cancelled');
+    else if (request.deferred.refusal !== undefined) this.#fail(request, request.deferred.refusal);
     else if (request.waitMs > 0 && this.#ctx.nowMs() >= request.waitUntilMs) this.deny(request, 'wait_expired');
     else this.pumpAll(request);
   }

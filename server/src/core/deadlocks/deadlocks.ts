@@ -258,9 +258,9 @@ function youngest(requests: readonly LeaseId[]): LeaseId {
 
 function describeCycle(cycle: readonly Wait[]): readonly CircularWait[] {
   return cycle.map(({ request, resource, holder }) => ({
-    client: request.session.clientName,
+    client: request.owner.clientName,
     waitsFor: resourceParts(resource.key).name,
-    heldBy: holder.session.clientName,
+    heldBy: holder.owner.clientName,
     leaseId: holder.leaseId,
   }));
 }

@@ -12,16 +12,16 @@ export function localWaits(requests: readonly LeaseRequest[], graph: WaitGraph, 
   const waits = new BoundedList<ReportedWait>();
   const readersAt = new Map<Resource, ReadonlySet<LeaseRequest>>();
   for (const request of requests) {
-    const { leaseId, places, session, use } = request;
+    const { leaseId, owner, places, use } = request;
     const under = enclosingLeases(request, edges);
-    if (under.length === 0 || use.kind === 'permit' || !graph.isCurrent(session)) continue;
+    if (under.length === 0 || use.kind === 'permit' || !graph.isCurrent(owner)) continue;
     const blockedByAny: ResourceKey[] = [];
     const blockedByWriter: ResourceKey[] = [];
     for (const { resource } of places) {
       if (use !== EXCLUSIVE && !readersAt.has(resource)) readersAt.set(resource, readersBeforeWriters(resource, graph));
       (readersAt.get(resource)?.has(request) ? blockedByWriter : blockedByAny).push(resource.key);
     }
-    if (!waits.add([leaseId, session.identity, session.clientName, under, blockedByAny, blockedByWriter])) break;
+    if (!waits.add([leaseId, owner.identity, owner.clientName, under, blockedByAny, blockedByWriter])) break;
   }
   return waits.entries;
 }
@@ -37,8 +37,8 @@ export function localHolds(
   for (const key of new Set(
     waits.flatMap(([, , , , blockedByAny, blockedByWriter]) => [...blockedByAny, ...blockedByWriter]),
   )) {
-    for (const { leaseId, session, use } of graph.holdersOf(resources.get(key))) {
-      if (waitedUnder.has(leaseId)) holds.add([leaseId, session.identity, session.clientName, key, use === EXCLUSIVE]);
+    for (const { leaseId, owner, use } of graph.holdersOf(resources.get(key))) {
+      if (waitedUnder.has(leaseId)) holds.add([leaseId, owner.identity, owner.clientName, key, use === EXCLUSIVE]);
     }
   }
   return holds.entries;

@@ -1,5 +1,5 @@
 import type { CoreContext } from '../core-context.js';
-import type { LeaseRequest, Resource, Session } from '../model/lease-request.js';
+import type { LeaseRequest, Owner, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { LeaseId } from '../names.js';
 
@@ -66,7 +66,7 @@ export class WaitGraph {
     const wants: ResourceWait[] = [];
     for (const [resource, requests] of this.#wants[edges].get(leaseKey(leaseId, identity)) ?? []) {
       for (const request of requests) {
-        if (!this.isCurrent(request.session)) continue;
+        if (!this.isCurrent(request.owner)) continue;
         wants.push({ request, resource });
         break;
       }
@@ -75,15 +75,15 @@ export class WaitGraph {
   }
 
   /** All requests that are made under a lease. */
-  requestsUnder({ leaseId, session }: LeaseRequest, edges: Edges): ReadonlySet<LeaseRequest> {
-    const wanted = this.#wants[edges].get(leaseKey(leaseId, session.identity));
+  requestsUnder({ leaseId, owner }: LeaseRequest, edges: Edges): ReadonlySet<LeaseRequest> {
+    const wanted = this.#wants[edges].get(leaseKey(leaseId, owner.identity));
     return new Set([...(wanted?.values() ?? [])].flatMap((requests) => [...requests]));
   }
 
   /** Returns a lock's local holders. Returns none for a semaphore, because a waiter depends on no particular holder. */
   holdersOf(resource: Resource | undefined): readonly LeaseRequest[] {
     if (resource?.holder === undefined || resource.slots !== undefined) return [];
-    return resource.holders.filter(({ session, state }) => state === 'held' && this.isCurrent(session));
+    return resource.holders.filter(({ owner, state }) => state === 'held' && this.isCurrent(owner));
   }
 
   /** Returns the holders that block a request. Readers block another reader only if a writer is queued ahead of it. */
@@ -96,15 +96,15 @@ export class WaitGraph {
   }
 
   /** Whether a waiter holds back the readers behind it. The queue skips a writer whose client is disconnected. */
-  blocksReaders({ session, use }: LeaseRequest): boolean {
-    return use === EXCLUSIVE && session.attachment?.isSilent(this.ctx.nowMs()) === false && this.isCurrent(session);
+  blocksReaders({ owner, use }: LeaseRequest): boolean {
+    return use === EXCLUSIVE && owner.presence(this.ctx.nowMs()) === 'listening' && this.isCurrent(owner);
   }
 
-  /** Whether this server's view of a session is current: the client is not resuming and cannot have moved. */
-  isCurrent({ attachment }: Session): boolean {
-    if (attachment?.resuming !== undefined) return false;
-    if (!this.ctx.ports.store.capabilities.severalServers) return true;
-    return attachment !== undefined && !attachment.mayHaveMoved(this.ctx.nowMs());
+  /** Whether this server's view of an owner is current: the client is not resuming and cannot have moved. */
+  isCurrent(owner: Owner): boolean {
+    const nowMs = this.ctx.nowMs();
+    if (owner.presence(nowMs) === 'resuming') return false;
+    return !this.ctx.ports.store.capabilities.severalServers || !owner.mayHaveMoved(nowMs);
   }
 
   /** Returns the shortest local cycle that a request is in, or would be in if it waited, starting at that request. */
@@ -120,13 +120,13 @@ export class WaitGraph {
     for (const { resource } of origin.places) follow({ request: origin, resource });
     let visited = 0;
     for (const holder of cameBy.keys()) {
-      const { leaseId, session } = holder;
-      if (isUnder(origin, leaseId, session.identity, edges)) {
+      const { leaseId, owner } = holder;
+      if (isUnder(origin, leaseId, owner.identity, edges)) {
         const path: Wait[] = [];
         for (let step = cameBy.get(holder); step; step = step.under && cameBy.get(step.under)) path.unshift(step.wait);
         return path;
       }
-      const wants = this.waitsUnder(leaseId, session.identity, edges);
+      const wants = this.waitsUnder(leaseId, owner.identity, edges);
       visited += wants.length;
       if (visited > MAX_VISITED) return undefined;
       for (const want of wants) follow(want, holder);
@@ -137,9 +137,7 @@ export class WaitGraph {
   /** Returns the indexes and keys under which a request is stored. */
   #indexEntries(request: LeaseRequest): readonly (readonly [WaitsByLease, string])[] {
     return (['declared', 'guessed'] as const).flatMap((edges) =>
-      enclosingLeases(request, edges).map(
-        (id) => [this.#wants[edges], leaseKey(id, request.session.identity)] as const,
-      ),
+      enclosingLeases(request, edges).map((id) => [this.#wants[edges], leaseKey(id, request.owner.identity)] as const),
     );
   }
 }
@@ -152,7 +150,7 @@ export function enclosingLeases({ under, perhapsUnder }: LeaseRequest, edges: Ed
 
 /** Only the identity that holds a lease can nest requests under it, from the same process or a child process. */
 function isUnder(request: LeaseRequest, leaseId: LeaseId, identity: string, edges: Edges): boolean {
-  return request.session.identity === identity && enclosingLeases(request, edges).includes(leaseId);
+  return request.owner.identity === identity && enclosingLeases(request, edges).includes(leaseId);
 }
 
 /** Keys a lease by id and identity, so that other identities cannot claim to wait under it. */

@@ -169,11 +169,7 @@ export class Extensions {
   #recordRenewal(request: LeaseRequest, anchor: Anchor, calledAtMs: number): number {
     const durationMs = request.durationFrom(calledAtMs);
     const { validity, deadlines } = anchoredValidity(this.ctx.settings, anchor, calledAtMs, durationMs);
-    request.raiseDeadlines(deadlines);
-    request.renewedAtMs = Math.max(request.renewedAtMs, calledAtMs);
-    request.session.renewals.renewed(request);
-    this.ctx.reportIfLongHeld(request);
-    this.ctx.timers.set(request.deadline, request.deadlines.serverMs);
+    this.ctx.recordRenewal(request, deadlines, calledAtMs);
     return validity.durationMs;
   }
 

@@ -10,6 +10,7 @@ import {
   type Session,
   toLoggedLease,
 } from '../model/lease-request.js';
+import { isPending } from '../model/request-state.js';
 import type { Attachment } from '../model/session.js';
 import { type RequestId, sealedHash } from '../names.js';
 import type { LeaseEnd, ReleaseAnswer, ReleaseEntry } from '../ports.js';
@@ -41,7 +42,7 @@ export class LeaseEnds {
         this.scheduler.cancel(request);
         return;
       case 'adopting':
-        request.isCancelled = true;
+        request.defer({ isCancelled: true });
         return;
       case 'held':
       case 'lapsed':
@@ -85,18 +86,18 @@ export class LeaseEnds {
   }
 
   /** Removes a lease that has no record left in the store. Sends no `Lost` frame. */
-  remove(request: LeaseRequest, end: 'expired' | 'displaced'): void {
+  remove(request: LeaseRequest, end: 'expired' | 'displaced' | 'released'): void {
     this.#answer(request, 'expired');
     this.#finish(request, end);
     for (const { resource } of request.places) this.scheduler.onFreed(resource);
-    this.ctx.settleSession(request.session);
+    request.owner.settle();
   }
 
   /** Ends a lease at once for an operator. The client may still rely on it, so only fencing tokens protect the data. */
   revokeNow(request: LeaseRequest): void {
     if (request.state === 'held') this.#notifyLost(request, 'revoked');
     if (request.state !== 'held' && request.state !== 'lapsed') return;
-    request.session.renewals.remove(request);
+    request.transitionTo('lapsed');
     this.scheduler.free(request, (answer) => this.#onFreed(request, 'revoked', answer));
   }
 
@@ -127,20 +128,26 @@ export class LeaseEnds {
   }
 
   /** Releases a stored lease that has no request at this server. */
-  freeStored({ hashes: known, mode, resource, token }: ReleaseEntry, done?: (answer: ReleaseAnswer) => void): void {
+  freeStored(
+    { hashes: known, mode, resource, retires, token }: ReleaseEntry,
+    done?: (answer: ReleaseAnswer) => void,
+  ): void {
     // It may have been revoked meanwhile.
     const hashes = token === undefined ? [...known, ...known.map(sealedHash)] : known;
-    this.ctx.store.release({ resource, hashes, token, ...(mode && { mode }) }, (answer) => {
-      done?.(answer);
-      this.scheduler.onKeyFreed(resource);
-    });
+    this.ctx.store.release(
+      { resource, hashes, token, ...(mode && { mode }), ...(retires && { retires }) },
+      (answer) => {
+        done?.(answer);
+        this.scheduler.onKeyFreed(resource);
+      },
+    );
   }
 
   /** Releases or cancels all requests of a session, except those for which `keep` returns true. */
   releaseAll(session: Session, keep: (request: LeaseRequest) => boolean = () => false): void {
     const all = session.requests.values().filter((request) => !keep(request));
     for (const { id } of all) session.attachment?.held.released(id);
-    const waiting = all.filter(isWaiting);
+    const waiting = all.filter(isPending);
     for (const request of waiting) this.#answer(request, 'released');
     this.scheduler.cancelAll(waiting);
     for (const request of all) this.releaseRequest(request, 'closed');
@@ -160,7 +167,7 @@ export class LeaseEnds {
     if (request.state === 'ended') return;
     this.#answer(request, answer === 'gone' ? 'expired' : answer);
     this.#finish(request, end);
-    this.ctx.settleSession(request.session);
+    request.owner.settle();
   }
 
   #answer(request: LeaseRequest, outcome: ReleasedOutcome): void {
@@ -183,27 +190,18 @@ export class LeaseEnds {
   }
 
   #notifyLost(request: LeaseRequest, reason: LostReason): void {
-    const { session } = request;
+    const { owner } = request;
     const { grantedAtMs, leaseId, token } = request.heldLease();
-    const { attachment } = session;
-    if (attachment !== undefined && session.canNotify(request.id)) {
-      const push = attachment.held.nextPush();
-      attachment.held.lost(push, request.id);
-      session.send({ kind: 'lost', id: 0, requestId: request.id, reason, push });
-    }
+    owner.notify(request, { kind: 'lost', reason });
     if (reason !== 'revoked' && request.hasMoved) return;
     const resource = request.resource.key;
-    const { id: sessionId, clientName, identity } = session;
-    const heardAtMs = attachment?.anchor.receivedAtMs ?? Math.max(request.renewedAtMs, grantedAtMs);
+    const { id: sessionId, clientName, identity } = owner;
+    const heardAtMs = owner.recipient?.anchor.receivedAtMs ?? Math.max(request.renewedAtMs, grantedAtMs);
     const event = {
       ...{ kind: 'lease_lost' as const, sessionId, clientName, identity },
       ...{ leaseId, resource, token, reason, ttlMs: request.ttlMs, silentMs: this.ctx.nowMs() - heardAtMs },
     };
-    this.ctx.recent.lost(event, session.detachedAtMs ?? heardAtMs);
+    this.ctx.recent.lost(event, owner.detachedAtMs ?? heardAtMs);
     this.ctx.telemetry.event(event);
   }
-}
-
-function isWaiting({ state }: LeaseRequest): boolean {
-  return state === 'waiting' || state === 'attempting';
 }

@@ -83,17 +83,17 @@ export function listed(
   { key, waiters }: Pick<Resource, 'key' | 'waiters'>,
   nowMs: number,
 ): ListedLease {
-  const { session, slot, use } = holder;
+  const { owner, slot, use } = holder;
   return {
     ...resourceParts(key),
     use,
     ...(slot !== undefined && { slot }),
     leaseId: lease.leaseId,
     token: lease.token,
-    clientName: session.clientName,
-    identity: session.identity,
-    sessionId: session.id,
-    sessionState: session.attachment === undefined && !session.isUnary ? 'detached' : 'attached',
+    clientName: owner.clientName,
+    identity: owner.identity,
+    sessionId: owner.id,
+    sessionState: owner.detachedAtMs === undefined ? 'attached' : 'detached',
     grantedAtWallMs: lease.grantedAtWallMs,
     ttlMs: holder.ttlMs,
     remainingMs: Math.max(0, Math.floor(holder.deadlines.serverMs - nowMs)),

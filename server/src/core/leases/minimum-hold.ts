@@ -1,5 +1,5 @@
 import type { CoreContext } from '../core-context.js';
-import type { LeaseRequest, Session } from '../model/lease-request.js';
+import type { LeaseRequest, Owner } from '../model/lease-request.js';
 import { type Hash, type LeaseId, type ResourceKey, type SessionId, uuidV7 } from '../names.js';
 import type { AdoptEntry, Grantee, ReleaseAnswer, StoredLease } from '../ports.js';
 import { OrderedMap } from '../structures/cell-map.js';
@@ -25,7 +25,7 @@ interface Retention {
 
 /** A lease that its client released while disconnected. */
 interface ReleasedLease {
-  readonly session: Pick<Session, 'clientName' | 'identity'>;
+  readonly owner: Pick<Owner, 'clientName' | 'identity'>;
   readonly resources: readonly ResourceKey[];
   /** Every hash under which the lease may be stored. */
   readonly hashes: readonly Hash[];
@@ -79,12 +79,12 @@ export class MinimumHold {
 
   /** Like `keep`, for a lease that was released while its client was disconnected and that only the store may know. */
   keepStored(
-    { session, resources, hashes, heldMs }: ReleasedLease,
+    { owner, resources, hashes, heldMs }: ReleasedLease,
     forMs: number,
     done: (answer: ReleaseAnswer) => void,
   ): void {
     const { clock, ports } = this.ctx;
-    const { clientName, identity } = session;
+    const { clientName, identity } = owner;
     const claims = resources.map((resource) => ({ resource, mode: 'exclusive' as const }));
     const grantee = this.#createPlaceholder({ leaseId: uuidV7(clock, ports.random) as LeaseId, clientName }, forMs);
     const { hash, ...known } = grantee;
@@ -168,7 +168,7 @@ export class MinimumHold {
 
 function retentionOf(holder: LeaseRequest): Pick<Retention, 'of' | 'resources'> {
   const { leaseId, token, grantedAtWallMs } = holder.heldLease();
-  const { clientName, identity } = holder.session;
+  const { clientName, identity } = holder.owner;
   return {
     of: { leaseId, token, grantedAtWallMs, clientName, identity, sessionId: NO_SESSION, ttlMs: holder.ttlMs },
     resources: holder.places.map(({ key }) => key),

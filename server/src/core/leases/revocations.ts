@@ -124,10 +124,10 @@ export class Revocations {
 
   #revokeOne(resource: Resource, holder: LeaseRequest, now: boolean): Revoked {
     const { token } = holder.heldLease();
-    const { attachment, clientName } = holder.session;
+    const { clientName, detachedAtMs } = holder.owner;
     this.#revokeHere(resource, holder, now);
     const freeWithinMs = now ? 0 : holder.freeWithinMs(this.ctx.nowMs());
-    return { clientName, token, isNotified: attachment !== undefined, freeWithinMs };
+    return { clientName, token, isNotified: detachedAtMs === undefined, freeWithinMs };
   }
 
   #onNotice(notice: Notice, select: typeof holdersNamedBy): void {
@@ -155,8 +155,8 @@ export class Revocations {
   }
 
   /** Notifies the client if the lease was revoked. */
-  notify({ id, revokedUntilMs, session }: LeaseRequest): void {
-    if (revokedUntilMs !== undefined) session.send({ kind: 'revoke_requested', id: 0, requestId: id });
+  notify(request: LeaseRequest): void {
+    if (request.revokedUntilMs !== undefined) request.owner.notify(request, { kind: 'revoke_requested' });
   }
 
   #revokeHere(resource: Resource, holder: LeaseRequest, now: boolean): void {
@@ -166,9 +166,9 @@ export class Revocations {
     if (isNew && (holder.extending || holder.state === 'adopting')) this.#allowForCallInFlight(holder);
     holder.revokedUntilMs ??= holder.deadlines.serverMs;
     if (isNew || now) {
-      const { leaseId, session } = holder;
+      const { leaseId, owner } = holder;
       this.ctx.telemetry.event({
-        ...{ kind: 'lease_revoked', sessionId: session.id, clientName: session.clientName, identity: session.identity },
+        ...{ kind: 'lease_revoked', sessionId: owner.id, clientName: owner.clientName, identity: owner.identity },
         ...{ leaseId, resource: resource.key, token, now },
       });
     }

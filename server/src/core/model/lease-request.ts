@@ -1,4 +1,3 @@
-import type { Failure } from '../failure.js';
 import type { AcquireRequest, ReleasedOutcome } from '../frames.js';
 import { invariant } from '../invariant.js';
 import { type Hash, type LeaseId, type RequestId, type ResourceKey, sealedHash } from '../names.js';
@@ -6,15 +5,17 @@ import type { AcquireSpan, Claim, Grantee, LoggedLease } from '../ports.js';
 import { Link } from '../structures/linked-list.js';
 import { Deadline } from '../structures/timer-queue.js';
 import { EXCLUSIVE, type LockKind, permitOf, SHARED } from './lock-kind.js';
-import type { RequestState } from './request-state.js';
+import type { OwnerState } from './owner.js';
+import { type Deferred, NOTHING_DEFERRED, type RequestState, TRANSITIONS } from './request-state.js';
 import { type ResourceIndex, ResourceLink, type ResourceState } from './resource.js';
 import type { SessionState } from './session.js';
 import type { Deadlines } from './validity.js';
 
-// Requests, resources and sessions refer to each other. The latter two are generic in the request, and are bound here.
+// Requests, resources and owners refer to each other. The latter two are generic in the request, and are bound here.
 export type Resource = ResourceState<LeaseRequest>;
 export type ResourceTable = ResourceIndex<LeaseRequest>;
 export type Place = ResourceLink<LeaseRequest>;
+export type Owner = OwnerState<LeaseRequest, Resource>;
 export type Session = SessionState<LeaseRequest, Resource>;
 
 /** The data that a request gains when it is granted. */
@@ -38,6 +39,7 @@ export type ReleaseListener = (outcome: ReleasedOutcome) => void;
 /** One acquire request, from its arrival to the end of the resulting lease. */
 export class LeaseRequest {
   #state: RequestState = 'waiting';
+  #deferred = NOTHING_DEFERRED;
   /** One link per resource, in key order. A lease drops the resources that it loses. */
   places: readonly Place[];
 
@@ -46,12 +48,8 @@ export class LeaseRequest {
   earlierHashes: readonly Hash[];
   /** See `AcquireRequest`. */
   readonly stableHash: Hash | undefined;
-  /** The client cancelled during a store call, so a resulting grant is released instead of delivered. */
-  isCancelled = false;
-  /**
-   * The session resumed with a new secret during a store call, so a resulting grant must be adopted before delivery.
-   */
-  adoptWhenGranted = false;
+  /** When the request began to wait, here or elsewhere. Queues are ordered by this time. */
+  queuedSinceMs: number;
   /** The wait timeout, counted from the arrival or from the last resume. */
   waitMs: number;
   waitUntilMs: number;
@@ -94,8 +92,8 @@ export class LeaseRequest {
   revokedUntilMs: number | undefined;
   /** Whether the lease has been reported as long-held. */
   isLongHeld = false;
-  /** Set if its permission was withdrawn during a store request, so that it does not return to the queue. */
-  refusal: Failure | undefined;
+  /** Its lock key was released, so the store call that frees the lease also retires the key. */
+  retiresKey = false;
   extending = false;
   /** The client omitted the lease from its held list, so it is never extended again. */
   abandoned = false;
@@ -108,7 +106,7 @@ export class LeaseRequest {
   readonly renewal = new Link<LeaseRequest>(this);
 
   constructor(
-    readonly session: Session,
+    readonly owner: Owner,
     readonly id: RequestId,
     resources: readonly Resource[],
     readonly ttlMs: number,
@@ -119,6 +117,7 @@ export class LeaseRequest {
       | 'stableHash'
       | 'manualExtension'
       | 'waitMs'
+      | 'waitedMs'
       | 'under'
       | 'perhapsUnder'
       | 'maxHoldMs'
@@ -148,6 +147,7 @@ export class LeaseRequest {
     this.holdLeastMs = request.holdLeastMs ?? 0;
     this.value = request.value;
     this.terms = request.terms;
+    this.queuedSinceMs = arrivedAtMs - (request.waitedMs ?? 0);
     this.waitMs = request.waitMs;
     this.waitUntilMs = arrivedAtMs + request.waitMs;
     this.leaseId = leaseId;
@@ -159,43 +159,43 @@ export class LeaseRequest {
     return this.#state;
   }
 
-  /** Changes the state, and updates the indexes of the session and the resources that depend on it. */
+  /** Changes the state, and updates the indexes of the owner and the resources that depend on it. */
   transitionTo(state: RequestState): void {
-    const { session } = this;
     const previous = this.#state;
+    if (state === previous) return;
+    invariant(
+      TRANSITIONS[previous].includes(state),
+      'S4',
+      () => `request ${this.id} went from ${previous} to ${state}`,
+    );
     this.#state = state;
-    switch (state) {
-      case 'waiting':
-      case 'attempting':
-        return;
-      case 'held':
-        session.renewals.renewed(this);
-        return;
-      case 'lapsed':
-        session.renewals.remove(this);
-        return;
-      case 'adopting':
-      case 'releasing':
-        session.unadopted.delete(this);
-        return;
-      case 'unadopted':
-        for (const { resource } of this.places) {
-          resource.removeHolder(this);
-          resource.addUnadopted(this);
-        }
-        session.unadopted.add(this);
-        // Heartbeats retry the adoption, so their interval must suit this lease's TTL.
-        session.renewals.renewed(this);
-        return;
-      case 'ended':
-        if (previous !== 'ended') session.quota.leases -= 1;
-        if (session.requests.get(this.id) === this) session.requests.delete(this.id);
-        session.unadopted.delete(this);
-        for (const { resource } of this.places) resource.forgetUnadopted(this);
-        if (this.slot !== undefined) this.resource.permits.leave(this.slot, this);
-        session.renewals.remove(this);
-        return;
+    if (state === 'unadopted') {
+      for (const { resource } of this.places) {
+        resource.removeHolder(this);
+        resource.addUnadopted(this);
+      }
+    } else if (state === 'ended') {
+      this.owner.quota.leases -= 1;
+      for (const { resource } of this.places) resource.forgetUnadopted(this);
+      if (this.slot !== undefined) this.resource.permits.leave(this.slot, this);
     }
+    this.owner.track(this);
+  }
+
+  get deferred(): Deferred {
+    return this.#deferred;
+  }
+
+  /** Records what must happen when the store call in flight is answered. */
+  defer(change: Partial<Deferred>): void {
+    const isInFlight = this.#state === 'attempting' || this.#state === 'adopting';
+    invariant(isInFlight, 'S5', () => `request ${this.id} is ${this.#state}, and has no store call to wait for`);
+    this.#deferred = { ...this.#deferred, ...change };
+  }
+
+  /** Forgets one deferred event that has been dealt with. */
+  clearDeferred(event: 'isCancelled' | 'isOutdated'): void {
+    if (this.#deferred[event]) this.#deferred = { ...this.#deferred, [event]: false };
   }
 
   /** Whether the request was removed from every table. A store call for it may still be in flight. */
@@ -203,9 +203,9 @@ export class LeaseRequest {
     return this.state === 'ended';
   }
 
-  /** Whether its session resumed at another server after this server last received or renewed it. */
+  /** Whether its client used another server after this server last received or renewed it. */
   get hasMoved(): boolean {
-    return this.session.movedAtMs >= Math.max(this.arrivedAtMs, this.renewedAtMs);
+    return this.owner.movedAtMs >= Math.max(this.arrivedAtMs, this.renewedAtMs);
   }
 
   /** Whether this is a multi-resource request. */
@@ -263,8 +263,8 @@ export class LeaseRequest {
     return {
       hash: this.hash,
       leaseId: this.leaseId,
-      sessionId: this.session.id,
-      clientName: this.session.clientName,
+      sessionId: this.owner.id,
+      clientName: this.owner.clientName,
       value: this.value,
       terms: this.terms,
       ttlMs: this.heldSinceMs === undefined ? Math.max(ttlMs, this.holdLeastMs) : ttlMs,
@@ -273,9 +273,15 @@ export class LeaseRequest {
 
   /** The grantee for an adoption, which must not outlast a maximum hold or a revocation. */
   adopter(nowMs: number): Grantee {
-    const grantee = this.stableHash === undefined ? this.grantee() : { ...this.grantee(), hash: this.stableHash };
+    const grantee = this.grantee();
     const ttlMs = Math.max(1, Math.ceil(this.durationFrom(nowMs)));
     return { ...grantee, hash: this.revokedUntilMs === undefined ? grantee.hash : sealedHash(grantee.hash), ttlMs };
+  }
+
+  /** Records that the lease is now stored under another of its hashes. */
+  moveTo(hash: Hash): void {
+    this.earlierHashes = [...this.earlierHashes.filter((other) => other !== hash), this.hash];
+    this.hash = hash;
   }
 
   /** Returns every hash under which the lease may be stored. */
@@ -311,6 +317,6 @@ function useOf({ isShared, permit }: Pick<AcquireRequest, 'isShared' | 'permit'>
 }
 
 /** Describes a lease for a log event. */
-export function toLoggedLease({ session, leaseId, places }: LeaseRequest, token: bigint): LoggedLease {
-  return { sessionId: session.id, leaseId, token, resources: places.map(({ resource }) => resource.key) };
+export function toLoggedLease({ owner, leaseId, places }: LeaseRequest, token: bigint): LoggedLease {
+  return { sessionId: owner.id, leaseId, token, resources: places.map(({ resource }) => resource.key) };
 }

@@ -1,10 +1,12 @@
+import type { Failure } from '../failure.js';
+
 /**
  * The life cycle of a request. Only `LeaseRequest.transitionTo` changes the state.
  * - waiting: queued at each of its resources.
  * - attempting: still queued, with a store call in flight that may grant it.
  * - held: granted; the request is now a lease.
  * - lapsed: lost to its client, but the store's record may last a little longer. It can only be released.
- * - adopting: its session has resumed, and the store is being asked to move the lease to the new secret.
+ * - adopting: its client has presented it, and the store is being asked to move the lease to the newest secret.
  * - unadopted: the store could not confirm the adoption, which is retried at every heartbeat.
  * - releasing: the store is being asked to free it.
  * - ended: removed from every table.
@@ -18,3 +20,35 @@ export type RequestState =
   | 'unadopted'
   | 'releasing'
   | 'ended';
+
+/**
+ * The states that may follow each state. Nothing leads from a lost or released lease back to `held` (S4). A lease on
+ * several resources lapses in any state when it loses one of them.
+ */
+export const TRANSITIONS: Readonly<Record<RequestState, readonly RequestState[]>> = {
+  waiting: ['attempting', 'adopting', 'ended'],
+  attempting: ['waiting', 'held', 'ended'],
+  held: ['adopting', 'lapsed', 'releasing', 'ended'],
+  lapsed: ['releasing', 'ended'],
+  adopting: ['held', 'unadopted', 'lapsed', 'ended'],
+  unadopted: ['adopting', 'releasing', 'ended'],
+  releasing: ['lapsed', 'ended'],
+  ended: [],
+};
+
+/** What happened to a request in the state `attempting` or `adopting`. It takes effect when the store has answered. */
+export interface Deferred {
+  /** The client cancelled or released the request, so a resulting lease is released instead of delivered. */
+  readonly isCancelled: boolean;
+  /** The call in flight uses an outdated secret, so its result counts only after another adoption. */
+  readonly isOutdated: boolean;
+  /** The request is no longer allowed, so it fails instead of returning to its queue. */
+  readonly refusal: Failure | undefined;
+}
+
+export const NOTHING_DEFERRED: Deferred = { isCancelled: false, isOutdated: false, refusal: undefined };
+
+/** Whether the request has no answer yet. */
+export function isPending({ state }: { readonly state: RequestState }): boolean {
+  return state === 'waiting' || state === 'attempting';
+}

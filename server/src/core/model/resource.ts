@@ -21,7 +21,7 @@ export interface ResourceUser {
   readonly value: string | undefined;
   readonly lease: { readonly leaseId: LeaseId; readonly token: bigint; readonly grantedAtMs: number } | undefined;
   readonly places: readonly { readonly key: ResourceKey }[];
-  readonly session: { readonly clientName: string; readonly detachedAtMs: number | undefined };
+  readonly owner: { readonly clientName: string; readonly detachedAtMs: number | undefined };
   heldLease(): { readonly leaseId: LeaseId; readonly token: bigint };
   freeWithinMs(nowMs: number): number;
 }
@@ -312,7 +312,7 @@ export class ResourceState<Request extends ResourceUser> {
     const holder = this.holder ?? this.claimant;
     if (holder?.lease !== undefined) {
       const heldMs = Math.max(0, Math.round(nowMs - holder.lease.grantedAtMs));
-      const { clientName, detachedAtMs } = holder.session;
+      const { clientName, detachedAtMs } = holder.owner;
       const described = { leaseId: holder.lease.leaseId, clientName, heldMs, value: holder.value };
       if (detachedAtMs === undefined || holder.state === 'releasing') return described;
       return { ...described, detached: { sinceMs: nowMs - detachedAtMs, freeWithinMs: holder.freeWithinMs(nowMs) } };

@@ -36,22 +36,29 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
 
   /**
    * Chooses a slot that has no user for whom `isThere` holds. Prefers one that is believed free, then the one that has
-   * been worth trying again for longest. Returns `undefined` if there is none.
+   * been worth trying again for longest, then one whose user may have released it at another server. Returns `undefined` if there is none.
    */
   next(of: number, nowMs: number, isThere: (user: Request) => boolean): number | undefined {
     let next: number | undefined;
     let nextUntilMs = Infinity;
+    let occupied: number | undefined;
     for (let step = 0; step < of; step += 1) {
       const slot = (this.firstChoice + step) % of;
       const user = this.#users.get(slot);
       if (user !== undefined && isThere(user)) continue;
       const untilMs = this.#takenUntilMs.get(slot);
-      if (untilMs === undefined) return slot;
-      if (untilMs > nowMs || untilMs >= nextUntilMs) continue;
+      if (untilMs === undefined && user === undefined) return slot;
+      if (untilMs === undefined) occupied ??= slot;
+      if (untilMs === undefined || untilMs > nowMs || untilMs >= nextUntilMs) continue;
       next = slot;
       nextUntilMs = untilMs;
     }
-    return next;
+    return next ?? occupied;
+  }
+
+  /** Makes every slot worth trying. */
+  forgetTaken(): void {
+    this.#takenUntilMs.clear();
   }
 
   /** Returns the next time at which a slot becomes worth trying again, or `Infinity`. */

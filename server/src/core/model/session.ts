@@ -1,15 +1,17 @@
 import { IdTable } from '@holdfast/protocol/internal';
 import type { CoreSettings } from '../core-settings.js';
 import type { Failure } from '../failure.js';
-import type { ServerFrame } from '../frames.js';
-import type { Hash, RequestId, SessionId } from '../names.js';
+import type { GrantedFrame, ServerFrame } from '../frames.js';
+import type { Hash, LeaseId, RequestId, SessionId } from '../names.js';
 import type { StreamPort } from '../stream-port.js';
 import { Deadline } from '../structures/timer-queue.js';
 import { HeldSet } from './held-set.js';
+import { type Notice, type OwnerState, type Presence, SESSION_RULES } from './owner.js';
 import type { Quota } from './quotas.js';
 import { type Renewable, RenewalOrder } from './renewal-order.js';
+import type { RequestState } from './request-state.js';
 import type { UnlistedLeases } from './unlisted-leases.js';
-import type { Anchor } from './validity.js';
+import type { Anchor, GrantTiming } from './validity.js';
 
 /** A client counts as silent after this many heartbeat intervals without a frame. */
 const SILENT_AFTER_INTERVALS = 3;
@@ -58,14 +60,27 @@ export class Attachment {
   }
 }
 
+/** What a session needs to know about its requests. */
+interface SessionRequest<Request> extends Renewable<Request> {
+  readonly id: RequestId;
+  readonly state: RequestState;
+  readonly slot: number | undefined;
+  readonly places: readonly unknown[];
+  heldLease(): { readonly leaseId: LeaseId; readonly token: bigint };
+}
+
+/** What a session needs from its server. */
+export interface SessionHost<Session> {
+  readonly settings: CoreSettings;
+  onGraceOver(session: Session): void;
+  settle(session: Session): void;
+}
+
 /** The server's state for one client. Outlives the client's individual streams. */
-export class SessionState<Request extends Renewable<Request>, Resource> {
+export class SessionState<Request extends SessionRequest<Request>, Resource> implements OwnerState<Request, Resource> {
+  readonly rules = SESSION_RULES;
   attachment: Attachment | undefined;
-  /** When the client disconnected; `undefined` while it is connected. */
   detachedAtMs: number | undefined;
-  /** The session represents one unary lock, so it normally has no stream. */
-  isUnary = false;
-  /** When another server last reported that the session resumed there. Used only for telemetry. */
   movedAtMs = Number.NEGATIVE_INFINITY;
   lastFrameId = 0;
   clientName: string;
@@ -74,7 +89,6 @@ export class SessionState<Request extends Renewable<Request>, Resource> {
   readonly renewals = new RenewalOrder<Request>();
   /** Requests whose adoption the store could not decide. */
   readonly unadopted = new Set<Request>();
-  /** Resources that skipped a waiter of this session. They are pumped at the client's next message. */
   readonly skippedAt = new Set<Resource>();
   /** Ends the grace period during which a disconnected session keeps its queue positions. */
   readonly grace: Deadline<SessionState<Request, Resource>>;
@@ -86,13 +100,89 @@ export class SessionState<Request extends Renewable<Request>, Resource> {
     readonly namespace: string,
     clientName: string,
     readonly secretHash: Hash,
-    /** The authenticated owner; empty if the server does not authenticate callers. */
     readonly identity: string,
     readonly quota: Quota,
-    onGraceOver: (session: SessionState<Request, Resource>) => void,
+    private readonly host: SessionHost<SessionState<Request, Resource>>,
   ) {
     this.clientName = clientName;
-    this.grace = new Deadline<SessionState<Request, Resource>>(this, onGraceOver);
+    this.grace = new Deadline<SessionState<Request, Resource>>(this, host.onGraceOver);
+  }
+
+  get recipient(): Attachment | undefined {
+    return this.attachment;
+  }
+
+  presence(nowMs: number): Presence {
+    const { attachment } = this;
+    if (attachment === undefined) return 'absent';
+    if (attachment.resuming !== undefined) return 'resuming';
+    return attachment.isSilent(nowMs) ? 'silent' : 'listening';
+  }
+
+  mayHaveMoved(nowMs: number): boolean {
+    return this.attachment?.mayHaveMoved(nowMs) ?? true;
+  }
+
+  track(request: Request): void {
+    const { id, state } = request;
+    if (state === 'unadopted') this.unadopted.add(request);
+    else if (this.unadopted.size > 0) this.unadopted.delete(request);
+    // Heartbeats retry an adoption, so their interval must suit that lease's TTL too.
+    if (state === 'held' || state === 'unadopted') this.renewals.renewed(request);
+    else if (state === 'lapsed' || state === 'ended') this.renewals.remove(request);
+    if (state === 'ended' && this.requests.get(id) === request) this.requests.delete(id);
+  }
+
+  notify(request: Request, notice: Notice): void {
+    const { attachment } = this;
+    const { id } = request;
+    if (attachment === undefined) return;
+    switch (notice.kind) {
+      case 'granted':
+        this.#pushGrant(attachment, request, notice.timing);
+        return;
+      case 'denied':
+        // If a resume has replaced the request, the replacement gets the answer.
+        if (this.requests.get(id) === request && this.#hasListed(id)) this.send({ ...notice, id });
+        return;
+      case 'lost': {
+        if (!this.#hasListed(id)) return;
+        const push = attachment.held.nextPush();
+        attachment.held.lost(push, id);
+        this.send({ ...notice, id: 0, requestId: id, push });
+        return;
+      }
+      case 'revoke_requested':
+        this.send({ ...notice, id: 0, requestId: id });
+        return;
+      case 'queued':
+      case 'failed':
+        this.send({ ...notice, id });
+        return;
+    }
+  }
+
+  settle(): void {
+    this.host.settle(this);
+  }
+
+  #pushGrant(attachment: Attachment, request: Request, { validity }: GrantTiming): void {
+    const { leaseId, token } = request.heldLease();
+    const push = attachment.held.nextPush();
+    attachment.held.gained(push, request.id, leaseId);
+    attachment.sentIntervalMs = this.heartbeatIntervalMs(this.host.settings);
+    const { slot } = request;
+    const granted: GrantedFrame = {
+      kind: 'granted',
+      id: request.id,
+      leaseId,
+      tokens: request.places.map(() => token),
+      validity,
+      ttlMs: request.ttlMs,
+      heartbeatIntervalMs: attachment.sentIntervalMs,
+      push,
+    };
+    attachment.port.send(slot === undefined ? granted : { ...granted, slot });
   }
 
   /** Sends a frame, or drops it if there is no stream: the client lists what it still needs when it resumes. */
@@ -104,7 +194,7 @@ export class SessionState<Request extends Renewable<Request>, Resource> {
    * Whether the client may be notified about a request. A resuming client must list the request first, because another
    * server may have granted, extended or released it meanwhile.
    */
-  canNotify(requestId: RequestId): boolean {
+  #hasListed(requestId: RequestId): boolean {
     const listed = this.attachment?.resuming;
     return listed === undefined || listed.has(requestId);
   }

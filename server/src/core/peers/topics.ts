@@ -65,11 +65,14 @@ export const INTENTS_DATABASE: Topic<{ readonly place: string }> = tagged(
 );
 
 /** A unary lock was released. The format names no sender, so a server may receive its own message. */
-export const KEY_RELEASED: Topic<SessionId> = prefixed<SessionId>(
-  'released-key ',
-  (sessionId) => sessionId,
-  (body) => (isUuidV7(body) ? { server: '', message: body as SessionId } : undefined),
-);
+export const KEY_RELEASED: Topic<SessionId> = {
+  ...prefixed<SessionId>(
+    'released-key ',
+    (sessionId) => sessionId,
+    (body) => (isUuidV7(body) ? { server: '', message: body as SessionId } : undefined),
+  ),
+  isThrottled: true,
+};
 
 export interface AbandonedPermit {
   readonly sessionId: SessionId;

@@ -25,7 +25,7 @@ export class ExclusivePolicy implements LockPolicy {
 
   isTaken(resource: Resource): boolean {
     // Multi-resource waiters do not count: they may be waiting for another resource.
-    if (resource.waiters.size > resource.multiResourceWaiters) return true;
+    if (this.waiting.hasRival(resource, ({ isMultiResource }) => !isMultiResource)) return true;
     return resource.retry.index >= 0 || this.waiting.isHeldForNow(resource);
   }
 

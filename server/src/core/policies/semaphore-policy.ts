@@ -30,8 +30,11 @@ export class SemaphorePolicy implements LockPolicy {
 
   isTaken(resource: Resource, request: LeaseRequest): boolean {
     // A waiter with a lower limit cannot use the higher slots, so it does not block this request.
-    const rival = resource.findWaiting(({ use }) => use.of >= request.use.of);
-    return rival !== undefined || !this.isAvailable(resource, request);
+    const hasRival = this.waiting.hasRival(
+      resource,
+      ({ state, use }) => state === 'waiting' && use.of >= request.use.of,
+    );
+    return hasRival || !this.isAvailable(resource, request);
   }
 
   /** Store calls for other slots do not affect the released one. */

@@ -28,7 +28,7 @@ export class SharedPolicy implements LockPolicy {
   isTaken(resource: Resource, request: LeaseRequest): boolean {
     if (!resource.isNonExclusive) return this.exclusive.isTaken(resource);
     // Readers with a store call in flight do not block this request.
-    return resource.findWaiting(() => true) !== undefined || !this.isAvailable(resource, request);
+    return this.waiting.hasRival(resource, ({ state }) => state === 'waiting') || !this.isAvailable(resource, request);
   }
 
   /** Other readers may still hold the resource. */

@@ -41,12 +41,12 @@ export function explain(ctx: CoreContext, key: ResourceKey): Explanation {
   const nowMs = ctx.nowMs();
   const resource = ctx.resources.get(key);
   const holder = resource?.holder;
-  const { attachment, detachedAtMs } = holder?.session ?? {};
+  const { detachedAtMs, recipient } = holder?.owner ?? {};
   return {
     lease: firstLease(resource, nowMs),
     detachedMs: detachedAtMs === undefined ? undefined : nowMs - detachedAtMs,
     freeWithinMs: holder?.freeWithinMs(nowMs),
-    silentMs: attachment === undefined ? undefined : nowMs - attachment.anchor.receivedAtMs,
+    silentMs: recipient === undefined ? undefined : nowMs - recipient.anchor.receivedAtMs,
     revoked: holder?.revokedUntilMs !== undefined,
     waiters: resource === undefined ? [] : firstWaiters(resource, nowMs),
     waiterCount: resource?.waiters.size ?? 0,
@@ -64,17 +64,16 @@ function firstWaiters(resource: Resource, nowMs: number): readonly ExplainedWait
 }
 
 export function explainWaiter(request: LeaseRequest, here: Resource, nowMs: number): ExplainedWaiter {
-  const { session, places } = request;
-  const { attachment } = session;
+  const { owner, places } = request;
   const taken = places.filter(({ resource }) => resource !== here && resource.describeHolder(nowMs) !== undefined);
   return {
-    clientName: session.clientName,
-    identity: session.identity,
-    sessionId: session.id,
-    waitedMs: nowMs - request.arrivedAtMs,
+    clientName: owner.clientName,
+    identity: owner.identity,
+    sessionId: owner.id,
+    waitedMs: nowMs - request.queuedSinceMs,
     waitLeftMs: Math.max(0, request.waitUntilMs - nowMs),
     isShared: request.use === SHARED,
-    passedOver: attachment === undefined || attachment.isSilent(nowMs),
+    passedOver: ['absent', 'silent'].includes(owner.presence(nowMs)),
     alsoWaitsFor: taken.map(({ resource }) => resourceParts(resource.key).name),
   };
 }

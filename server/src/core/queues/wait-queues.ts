@@ -13,6 +13,9 @@ const NOMINATE_BELOW = 8;
 /** Position changes are collected for this long before they are sent. */
 const POSITION_UPDATE_DELAY_MS = 100;
 
+/** While a unary lock that this server granted may still be held, the store is first asked after this time. */
+const FIRST_POLL_MS = 100;
+
 const MATCH_ALL = (): boolean => true;
 
 /** Updates the counters that spare a resource from scanning its queue. */
@@ -23,6 +26,10 @@ function countWaiter({ request: { isMultiResource, use, waitMs }, resource }: Pl
   if (waitMs === 0) resource.tries += change;
 }
 
+function mayWriteAhead({ owner, use }: LeaseRequest): boolean {
+  return owner.rules.writesAhead && use === EXCLUSIVE;
+}
+
 /** Maintains the wait queues: availability, the next waiter, position updates and nominations. Grants nothing. */
 export class WaitQueues {
   /** Multi-resource requests at other servers that have reserved resources. */
@@ -30,21 +37,62 @@ export class WaitQueues {
 
   constructor(private readonly ctx: CoreContext) {}
 
-  /** Puts a request at the end of the queue of each of its resources. */
+  /** Puts a request into the queue of each of its resources, behind those that have waited longer. */
   enter(request: LeaseRequest): void {
     const { places } = request;
-    request.session.quota.waiters += 1;
+    request.owner.quota.waiters += 1;
     this.ctx.resources.counts.waiters += places.length;
     for (const place of places) {
       place.resource.waiters.append(place.inQueue);
       countWaiter(place, 1);
     }
+    if (request.queuedSinceMs < request.arrivedAtMs) this.backdate(request, request.queuedSinceMs);
+  }
+
+  /** Moves a waiter ahead of those that began to wait after `sinceMs`. */
+  backdate(request: LeaseRequest, sinceMs: number): void {
+    request.queuedSinceMs = sinceMs;
+    for (const { inQueue, resource } of request.places) {
+      resource.lastInFlight = undefined;
+      resource.waiters.moveBefore(inQueue, (other) => other.request.queuedSinceMs > sinceMs);
+      this.schedulePositionUpdates(resource);
+    }
+  }
+
+  /**
+   * Decides when the store is asked for a request that arrives. Any server may have released a unary lock, so a request
+   * that does not wait is never denied for what this server remembers about one.
+   */
+  prepareFor({ waitMs }: LeaseRequest, resource: Resource): void {
+    if (!this.ctx.peers.isShared || resource.storeProblem !== undefined) return;
+    if (waitMs > 0) {
+      if (resource.waiters.size === 0) this.delayPoll(resource);
+    } else if (!resource.bypass?.isYielding && !this.hasRival(resource)) {
+      this.ctx.timers.cancel(resource.retry);
+      resource.slots?.forgetTaken();
+    }
+  }
+
+  /** Spares the store a refusal while the local holder is a unary lock. Its release is announced. */
+  delayPoll(resource: Resource): void {
+    const { holder } = resource;
+    if (holder?.stableHash === undefined || holder.state !== 'held' || holder.use !== EXCLUSIVE) return;
+    this.ctx.timers.set(resource.retry, this.ctx.nowMs() + FIRST_POLL_MS);
+  }
+
+  /** Whether a waiter that satisfies the condition keeps a non-waiting request from the resource. */
+  hasRival(resource: Resource, matches: (request: LeaseRequest) => boolean = MATCH_ALL): boolean {
+    const nowMs = this.ctx.nowMs();
+    // A lock key without a call may have been granted and released at other servers.
+    const isRival = ({ request }: Place): boolean =>
+      (request.owner.rules.isSoleServer || request.owner.presence(nowMs) !== 'absent') && matches(request);
+    return resource.waiters.find(isRival) !== undefined;
   }
 
   /** Takes a request out of its queues. */
   leave(request: LeaseRequest): void {
     const [first] = request.places;
-    if (first?.inQueue.list !== undefined) request.session.quota.waiters -= 1;
+    if (first?.inQueue.list !== undefined) request.owner.quota.waiters -= 1;
     for (const place of request.places) {
       const { resource } = place;
       if (place.inQueue.list === undefined) continue;
@@ -66,7 +114,7 @@ export class WaitQueues {
   requeue(request: LeaseRequest): void {
     request.transitionTo('waiting');
     request.leaveSlot();
-    request.adoptWhenGranted = false;
+    request.clearDeferred('isOutdated');
     for (const { resource } of request.places) resource.lastInFlight = undefined;
   }
 
@@ -108,23 +156,35 @@ export class WaitQueues {
 
   /**
    * Returns the first suitable waiter that can receive a grant. Skipped waiters are retried when their client returns.
+   * A waiter that is expected back is not skipped.
    */
   firstEligible(resource: Resource, matches: (request: LeaseRequest) => boolean = MATCH_ALL): LeaseRequest | undefined {
     if (resource.waiters.size === 0) return undefined;
     const nowMs = this.ctx.nowMs();
-    return resource.findWaiting((request) => {
+    const first = resource.findWaiting((request) => {
       const listening = this.isListening(request, nowMs);
-      if (!listening) request.session.skippedAt.add(resource);
-      return listening && !this.reserved?.hasPriorityOver(resource.key, request) && matches(request);
+      if (!listening) request.owner.skippedAt.add(resource);
+      const isPresent = listening || request.owner.presence(nowMs) === 'expected';
+      return isPresent && !this.reserved?.hasPriorityOver(resource.key, request) && matches(request);
     });
+    return first !== undefined && this.isListening(first, nowMs) ? first : undefined;
   }
 
   /** Whether the request's client can receive a grant. */
-  isListening({ session, waitMs }: LeaseRequest, nowMs: number = this.ctx.nowMs()): boolean {
-    const { attachment } = session;
-    if (attachment === undefined || attachment.resuming !== undefined) return false;
+  isListening({ owner, waitMs }: LeaseRequest, nowMs: number = this.ctx.nowMs()): boolean {
+    const presence = owner.presence(nowMs);
     // A non-waiting request has no deadline that would answer it, so it counts even if its client is silent.
-    return waitMs === 0 || !attachment.isSilent(nowMs);
+    return presence === 'listening' || (presence === 'silent' && waitMs === 0);
+  }
+
+  /** Returns a waiter's position, in the longest of its queues. */
+  positionOf(request: LeaseRequest): number {
+    const positions = request.places.map(({ inQueue }) => {
+      let position = 1;
+      for (let link = inQueue.before; link !== undefined; link = link.before) position += 1;
+      return position;
+    });
+    return Math.max(...positions);
   }
 
   /** Lists the non-waiting requests whose clients can receive an answer. */
@@ -166,11 +226,10 @@ export class WaitQueues {
   nominate(resource: Resource): void {
     const { holder } = resource;
     if (resource.waiters.size === resource.multiResourceWaiters) return;
-    if (resource.nominated > NOMINATE_BELOW || holder?.session.isUnary || (holder && holder.use !== EXCLUSIVE)) return;
+    if (resource.nominated > NOMINATE_BELOW || (holder && !mayWriteAhead(holder))) return;
     for (const place of resource.waiters.owners()) {
       const { request } = place;
-      // After a restart, a unary caller could not prove that it was the last holder.
-      if (request.session.isUnary || request.use !== EXCLUSIVE) return;
+      if (!mayWriteAhead(request)) return;
       // Only single-resource requests receive hand-offs.
       if (!place.nominated && request.state === 'waiting' && !request.isMultiResource) {
         place.nominated = true;
@@ -184,14 +243,14 @@ export class WaitQueues {
   #sendPosition({ request, resource }: Place, position: number): void {
     request.sentPosition = position;
     const holder = resource.describeHolder(this.ctx.nowMs());
-    request.session.send({ kind: 'queued', id: request.id, position, holder });
+    request.owner.notify(request, { kind: 'queued', position, holder });
   }
 
   readonly isStillLocal = (user: LeaseRequest): boolean => !this.#mayHaveMoved(user);
 
-  /** A detached client may have extended or released its lease at another server. Only the store knows. */
-  #mayHaveMoved({ state, session }: LeaseRequest): boolean {
+  /** A client without a stream here may have extended or released its lease at another server. Only the store knows. */
+  #mayHaveMoved({ owner, state }: LeaseRequest): boolean {
     if (!this.ctx.ports.store.capabilities.severalServers) return false;
-    return state === 'lapsed' || (state === 'held' && session.attachment === undefined);
+    return state === 'lapsed' || (state === 'held' && owner.recipient === undefined);
   }
 }

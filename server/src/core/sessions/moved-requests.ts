@@ -4,6 +4,7 @@ import type { CoreContext } from '../core-context.js';
 import type { AcquireRequest, ReleasedOutcome, ResumeEntry } from '../frames.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest, Session } from '../model/lease-request.js';
+import { isPending } from '../model/request-state.js';
 import { type ResourceKey, slotKey } from '../names.js';
 import { PERMIT_ABANDONED } from '../peers/topics.js';
 import { MAX_BLIND_RELEASES, OrphanedGrants } from './orphaned-grants.js';
@@ -41,7 +42,7 @@ export class MovedRequests {
     switch (known.state) {
       case 'waiting':
       case 'attempting':
-        this.#leaveQueue(known);
+        this.#leaveQueue(session, known);
         return;
       case 'lapsed':
         this.leaseEnds.remove(known, 'expired');
@@ -68,7 +69,7 @@ export class MovedRequests {
       this.leaseEnds.releaseRequest(known, 'released', answer);
       return;
     }
-    if (known !== undefined) this.#giveUpElsewhere(known);
+    if (known !== undefined) this.#giveUpElsewhere(reply.session, known);
     // Another server may have granted it again, so release the records under all its hashes, whatever their token.
     const hashes = [...request.earlierHashes, request.hash];
     const resources = this.requests.resourceKeys(reply.session, request);
@@ -79,8 +80,11 @@ export class MovedRequests {
     }
     const keptMs = (request.holdLeastMs ?? 0) - (heldMs ?? 0);
     if (heldMs !== undefined && keptMs > 0) {
-      const { session } = reply;
-      this.scheduler.minimumHold.keepStored({ session, resources: records, hashes, heldMs }, keptMs, answer);
+      this.scheduler.minimumHold.keepStored(
+        { owner: reply.session, resources: records, hashes, heldMs },
+        keptMs,
+        answer,
+      );
       return;
     }
     const mode = request.isShared && { mode: 'shared' as const };
@@ -96,14 +100,14 @@ export class MovedRequests {
   }
 
   /** Ends the local request without answering the client, because another server may also have granted it. */
-  #giveUpElsewhere(known: LeaseRequest): void {
-    if (known.state === 'waiting' || known.state === 'attempting') this.#leaveQueue(known);
+  #giveUpElsewhere(session: Session, known: LeaseRequest): void {
+    if (isPending(known)) this.#leaveQueue(session, known);
     else this.leaseEnds.releaseRequest(known, 'released');
   }
 
   /** Cancels a waiter without sending `Denied`, which could contradict what happened at another server. */
-  #leaveQueue(known: LeaseRequest): void {
-    known.session.requests.delete(known.id);
+  #leaveQueue(session: Session, known: LeaseRequest): void {
+    session.requests.delete(known.id);
     this.scheduler.cancel(known);
   }
 

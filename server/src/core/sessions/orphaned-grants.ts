@@ -38,10 +38,10 @@ export class OrphanedGrants {
     private readonly freed: (key: ResourceKey) => void,
   ) {}
 
-  /** Schedules sweeps for a request resumed as open. Skips unary callers, which may have received the grant. */
+  /** Schedules sweeps for a request resumed as open. */
   track(request: LeaseRequest): void {
     const hashes = request.earlierHashes.filter((hash) => hash !== request.hash);
-    if (request.session.isUnary || hashes.length === 0) return;
+    if (hashes.length === 0) return;
     const soonMs = this.ctx.nowMs() + FIRST_PAUSE_MS;
     for (const { resource } of request.places) {
       const sweep = this.#sweepOf(resource.key);

@@ -51,7 +51,7 @@ export class ResumeReply {
     for (const request of this.#kept) {
       // Skip leases that were lost or released while other results were pending. A lost one got its own `Lost` frame,
       // which the client may receive before or after this reply.
-      if (request.hasEnded || request.isCancelled || request.state === 'releasing') continue;
+      if (request.hasEnded || request.deferred.isCancelled || request.state === 'releasing') continue;
       held.gained(push, request.id, request.heldLease().leaseId);
       intervalMs = Math.min(intervalMs, session.heartbeatIntervalMs(this.settings, request.ttlMs));
     }

@@ -1,6 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Session } from '../model/lease-request.js';
 import type { SessionId } from '../names.js';
+import type { KeyOwner } from '../unary/key-owner.js';
 
 /** One session in a listing. Durations in milliseconds. */
 export interface ListedSession {
@@ -23,15 +24,38 @@ export interface SessionPage {
 }
 
 /** A page of the sessions known here, in the order of their ids, beginning after `after`. */
-export function listSessions(ctx: CoreContext, after: string, limit: number): SessionPage {
+export function listSessions(ctx: CoreContext, keys: Iterable<KeyOwner>, after: string, limit: number): SessionPage {
   const nowMs = ctx.nowMs();
-  const ids = [...ctx.sessions.keys()].filter((id) => id > after).sort();
+  const unary = unaryClients(keys);
+  const ids = [...ctx.sessions.keys(), ...unary.keys()].filter((id) => id > after).sort();
   const page = ids.slice(0, limit);
   const sessions = page.flatMap((id) => {
     const session = ctx.sessions.get(id);
-    return session === undefined ? [] : [describeSession(session, nowMs)];
+    return session === undefined ? (unary.get(id) ?? []) : [describeSession(session, nowMs)];
   });
   return { sessions, next: ids.length > limit ? page.at(-1) : undefined };
+}
+
+/** Lists the unary locks of each client as one session, under the id of its oldest lock. */
+function unaryClients(keys: Iterable<KeyOwner>): ReadonlyMap<SessionId, ListedSession> {
+  const clients = new Map<string, ListedSession & { leases: number; waiters: number }>();
+  for (const { clientName, id, identity, namespace, request } of keys) {
+    const name = `${namespace}\0${identity}\0${clientName}`;
+    const client = clients.get(name) ?? {
+      id,
+      clientName,
+      identity,
+      namespace,
+      detachedMs: undefined,
+      silentMs: 0,
+      leases: 0,
+      waiters: 0,
+    };
+    clients.set(name, client);
+    if (request.state === 'held') client.leases += 1;
+    else if (isWaitingHere(request)) client.waiters += 1;
+  }
+  return new Map([...clients.values()].map((client) => [client.id, client]));
 }
 
 /** A waiter that has moved is counted by its new server. */

@@ -56,9 +56,7 @@ export class Sessions {
     const { serverId, limits } = ctx.settings;
     session.send({ kind: 'opened', id: frame.id, serverId, heartbeatIntervalMs: intervalMs, limits });
     const { id: sessionId, clientName, identity } = session;
-    if (!session.isUnary) {
-      ctx.telemetry.event({ kind: 'session_opened', sessionId, clientName, identity, resumed: frame.resume });
-    }
+    ctx.telemetry.event({ kind: 'session_opened', sessionId, clientName, identity, resumed: frame.resume });
     this.#notifyWatchers(session);
     // This must follow the attachment, because a session with neither a stream nor requests is removed.
     if (!frame.resume) this.leaseEnds.releaseUnlisted(session, attachment);
@@ -70,7 +68,7 @@ export class Sessions {
     const { ctx } = this;
     if (session.attachment !== attachment) return;
     session.attachment = undefined;
-    if (!session.isUnary) session.detachedAtMs = ctx.nowMs();
+    session.detachedAtMs = ctx.nowMs();
     session.skippedAt.clear();
     // Non-waiting requests have no timeout, so they would stay queued and block others.
     this.scheduler.cancelAll(
@@ -81,7 +79,7 @@ export class Sessions {
       if (request.state === 'waiting' || request.state === 'attempting') waiters += 1;
     }
     const leases = session.requests.size - waiters;
-    if (!session.isUnary) ctx.telemetry.event({ kind: 'session_detached', sessionId: session.id, leases, waiters });
+    ctx.telemetry.event({ kind: 'session_detached', sessionId: session.id, leases, waiters });
     ctx.timers.set(session.grace, ctx.nowMs() + ctx.settings.limits.graceMs);
     // The client may release its leases at another server, so waiters must now ask the store.
     if (ctx.ports.store.capabilities.severalServers) {
@@ -94,7 +92,7 @@ export class Sessions {
   }
 
   #refuseNew(
-    { id, sessionId, secretHash, formerHashes = [], identity = '', unary }: OpenFrame,
+    { id, sessionId, secretHash, formerHashes = [], identity = '' }: OpenFrame,
     earlier: EarlierSession | undefined,
   ): Failure | undefined {
     if (id < 1) return frameIdNotIncreasing(id, 0);
@@ -103,16 +101,14 @@ export class Sessions {
     const { maxSessions } = this.ctx.settings;
     const count = this.ctx.sessions.size;
     if (count >= maxSessions) return tooMany('sessions', count + 1, maxSessions);
-    // A unary call has already been rate-limited, and its lease is counted later.
-    if (unary) return undefined;
     const quota = this.ctx.quotas.of(identity);
     return quota.refusal('sessions') ?? quota.request();
   }
 
-  /** Notifies watchers that a holder connected or disconnected. Skips unary sessions, which do so on every call. */
-  #notifyWatchers({ isUnary, requests }: Session): void {
+  /** Notifies watchers that a holder connected or disconnected. */
+  #notifyWatchers({ requests }: Session): void {
     const { holderChanged } = this.ctx.resources.counts;
-    if (holderChanged === undefined || isUnary) return;
+    if (holderChanged === undefined) return;
     for (const { lease, places } of requests.values()) {
       if (lease !== undefined) for (const { resource } of places) holderChanged(resource);
     }
@@ -128,11 +124,14 @@ export class Sessions {
       secretHash,
       identity,
       this.ctx.quotas.of(identity),
-      (over) => this.leaseEnds.onGraceExpired(over),
+      {
+        settings: this.ctx.settings,
+        onGraceOver: (over) => this.leaseEnds.onGraceExpired(over),
+        settle: (idle) => this.ctx.settleSession(idle),
+      },
     );
     this.ctx.sessions.set(id, session);
-    session.isUnary = frame.unary === true;
-    if (!session.isUnary) session.quota.sessions += 1;
+    session.quota.sessions += 1;
     this.ctx.ports.store.sessions?.opened(id, frame.secretHash);
     return session;
   }

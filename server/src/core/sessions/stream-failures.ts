@@ -12,6 +12,7 @@ export function draining(): Failure {
 /** The flag that raises each limit that is not fixed. */
 const LIMIT_FLAGS: Readonly<Record<string, string>> = {
   sessions: '--max-sessions',
+  'unary locks': '--max-unary-locks',
   'requests of the session': '--max-requests-per-session',
   'pushes without a Heartbeat': '--max-requests-per-session',
   'resume.entries': '--max-requests-per-session',

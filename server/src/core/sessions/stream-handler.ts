@@ -7,7 +7,6 @@ import type { Extensions } from '../leases/extensions.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
-import type { ResourceKey } from '../names.js';
 import type { StreamHandler, StreamPort } from '../stream-port.js';
 import type { Resumption } from './resumption.js';
 import type { Sessions } from './sessions.js';
@@ -42,7 +41,6 @@ export class CoreStreamHandler implements StreamHandler {
     this.#parts = parts;
     this.#onEnded = onEnded;
     this.#port = {
-      listensUntilMs: port.listensUntilMs,
       send: (frame) => port.send(frame),
       end: (failure) => {
         port.end(failure);
@@ -204,25 +202,9 @@ export class CoreStreamHandler implements StreamHandler {
       ctx.fail(session, frame.id, rateLimited);
       return;
     }
-    const keys = requests.resourceKeys(session, frame.request);
-    const failure = this.#checkAcquire(session, frame, keys);
-    if (failure === undefined) scheduler.enqueue(requests.create(session, frame.id, frame.request, keys));
-    else ctx.fail(session, frame.id, failure);
-  }
-
-  /** Returns a failure if the acquire must be rejected before it is queued. */
-  #checkAcquire(session: Session, frame: AcquireFrame, keys: readonly ResourceKey[]): Failure | undefined {
-    const { ctx, requests } = this.#parts;
-    const failure = requests.check(frame.request);
-    if (failure !== undefined) return failure;
-    const forbidden = requests.checkPermission(session, keys, frame.request.value);
-    if (forbidden !== undefined) return forbidden;
-    if (ctx.draining) return draining();
-    return (
-      requests.checkSemaphoreLimit(keys, frame.request) ??
-      requests.checkSessionLimit(session) ??
-      requests.checkQueueLimit(keys) ??
-      (session.quota.isLimited ? session.quota.checkAcquire(frame.request) : undefined)
-    );
+    const failure = requests.check(frame.request) ?? (ctx.draining ? draining() : undefined);
+    const admitted = failure ? { failure } : requests.admitToSession(session, frame.id, frame.request);
+    if ('failure' in admitted) ctx.fail(session, frame.id, admitted.failure);
+    else scheduler.enqueue(admitted);
   }
 }

@@ -1,27 +1,41 @@
 import type { SessionId } from '../names.js';
+import { RETIRED_MS } from '../store-port.js';
 
-/** How long a released key is remembered. No caller still waits for a call that was delayed longer. */
-const RETENTION_MS = 120_000;
-const MAX_KEYS = 100_000;
+/** A shared store remembers the keys too, so there this table only saves a grant that would be undone. */
+const MAX_KEYS = { shared: 100_000, alone: 1_000_000 };
+const SWEEP_MS = 1_000;
 
 /** Remembers released keys, so that a delayed `Acquire` does not create a lock that has no owner. */
 export class ReleasedKeys {
   /** The expiry of each entry, oldest first. */
   readonly #untilMs = new Map<SessionId, number>();
+  readonly #maxKeys: number;
+  #sweepAtMs = 0;
 
-  constructor(private readonly nowMs: () => number) {}
+  constructor(
+    private readonly nowMs: () => number,
+    storeIsShared: boolean,
+  ) {
+    this.#maxKeys = storeIsShared ? MAX_KEYS.shared : MAX_KEYS.alone;
+  }
 
   add(id: SessionId): void {
     const nowMs = this.nowMs();
     this.#untilMs.delete(id);
-    for (const [oldest, untilMs] of this.#untilMs) {
-      if (untilMs > nowMs && this.#untilMs.size < MAX_KEYS) break;
-      this.#untilMs.delete(oldest);
-    }
-    this.#untilMs.set(id, nowMs + RETENTION_MS);
+    if (nowMs >= this.#sweepAtMs || this.#untilMs.size >= this.#maxKeys) this.#sweep(nowMs);
+    this.#untilMs.set(id, nowMs + RETIRED_MS);
   }
 
   has(id: SessionId): boolean {
     return (this.#untilMs.get(id) ?? 0) > this.nowMs();
+  }
+
+  /** Drops entries in bulk, because finding the oldest entry of a map skips all the deleted ones before it. */
+  #sweep(nowMs: number): void {
+    this.#sweepAtMs = nowMs + SWEEP_MS;
+    for (const [oldest, untilMs] of this.#untilMs) {
+      if (untilMs > nowMs && this.#untilMs.size <= 0.9 * this.#maxKeys) break;
+      this.#untilMs.delete(oldest);
+    }
   }
 }

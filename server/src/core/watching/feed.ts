@@ -3,11 +3,11 @@ import { positionOf } from '../inspection-port.js';
 import { isPermit, permitsKey, type ResourceKey, resourceKey, resourceParts } from '../names.js';
 import type { HolderRecord, HoldersAnswer } from '../ports.js';
 import { isUnreachable } from '../sessions/store-outage.js';
+import { KEYS_PER_READ, type StoreReader, takeFirst } from '../store-reader.js';
 import { Deadline } from '../structures/timer-queue.js';
 import { HolderCache } from './holder-cache.js';
 import { currentReport, leaseKey, type ReportedHolder, type WatchedHolder } from './holder-state.js';
 import type { Selector } from './selectors.js';
-import { KEYS_PER_READ, type StoreReader, takeFirst } from './store-reader.js';
 import { Watch, type WatchListener } from './watch.js';
 
 export const TICK_MS = 1_000;

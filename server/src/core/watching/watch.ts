@@ -1,8 +1,8 @@
 import type { Failure } from '../failure.js';
 import type { ResourceKey } from '../names.js';
 import { tooMany } from '../sessions/stream-failures.js';
+import { takeFirst } from '../store-reader.js';
 import type { HolderState } from './holder-state.js';
-import { takeFirst } from './store-reader.js';
 
 /** A caller that falls this many changes behind has to resynchronise. */
 const MAX_BACKLOG = 100_000;

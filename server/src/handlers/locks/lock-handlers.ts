@@ -1,16 +1,25 @@
-import { type AcquireRequest, type LockServiceService, ReleaseResponse_Outcome } from '@holdfast/protocol';
-import { type BoundedFields, checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
+import {
+  type AcquireRequest,
+  type ExtendRequest,
+  type ExtendResponse,
+  type LockServiceService,
+  type ReleaseRequest,
+  type ReleaseResponse,
+  ReleaseResponse_Outcome,
+} from '@holdfast/protocol';
+import { type BoundedFields, checkName, MAX_LABEL_BYTES, MAX_WAIT_MS } from '../../core/acquire/request-check.js';
 import { EXCLUSIVE, type LockKind, permitOf, SHARED } from '../../core/model/lock-kind.js';
-import type { Clock, Random } from '../../core/ports.js';
+import type { Clock } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
+import { ASK_AGAIN, withUnaryField } from '../../core/unary/lock-failures.js';
+import type { HeldLock, Outcome, UnaryLock } from '../../core/unary/unary-lock.js';
 import type { Authorizer } from '../authorizer.js';
 import { callerNamed } from '../caller.js';
-import { type Handlers, onCallEnd } from '../handler.js';
+import { type Answer, type CallContext, type Handlers, onCallEnd } from '../handler.js';
+import { batch } from './batch.js';
 import { getHolders } from './get-holders.js';
-import { withUnaryField } from './lock-failures.js';
-import { checkKey, type Lock, lockOf } from './lock-key.js';
-import { type HeldLock, type Outcome, UnaryLocks } from './unary-locks.js';
+import { checkKey, lockOf } from './lock-key.js';
 import { WaitingCalls } from './waiting-calls.js';
 
 /** The share of a call's remaining time that is reserved for delivering the response. */
@@ -24,14 +33,12 @@ export type LockHandlers = Omit<Handlers<typeof LockServiceService>, 'watch'>;
 export interface LockParts {
   readonly core: ServerCoreApi;
   readonly clock: Pick<Clock, 'after' | 'nowMs' | 'wallMs'>;
-  readonly random: Pick<Random, 'unit'>;
   readonly authorizer: Authorizer;
   readonly maxStreamsPerConnection: number;
 }
 
 /** Creates the unary handlers of `LockService`. They have state, so all transports of a server must share one set. */
-export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection, random }: LockParts): LockHandlers {
-  const locks = new UnaryLocks(core, clock, random);
+export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection }: LockParts): LockHandlers {
   const waitingCalls = new WaitingCalls(clock, maxStreamsPerConnection);
 
   /** Converts a validity to one that starts when the caller sent its request, allowing for clock drift. */
@@ -41,7 +48,28 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection,
     return BigInt(Math.max(0, Math.floor(exactMs)));
   };
 
+  const extend = async (request: ExtendRequest, context: CallContext): Promise<Answer<ExtendResponse>> => {
+    const receivedAtMs = clock.nowMs();
+    const ttlMs = Number(request.ttlMs) || undefined;
+    const lock = parseLock(core, context.identity, request, { ttlMs });
+    if ('failure' in lock) return lock;
+    const held = await core.unary.extend(lock, { clientName: context.peer, isNamed: false, ttlMs });
+    if ('failure' in held) return held;
+    return { response: { validMs: validMs(held, receivedAtMs), ...(held.isRevoked && { revokeRequested: true }) } };
+  };
+
+  const release = async (request: ReleaseRequest, { identity }: CallContext): Promise<Answer<ReleaseResponse>> => {
+    const lock = parseLock(core, identity, request, {});
+    if ('failure' in lock) return lock;
+    const { OUTCOME_RELEASED, OUTCOME_UNKNOWN } = ReleaseResponse_Outcome;
+    const isReleased = (await core.unary.release(lock)) === 'released';
+    return { response: { outcome: isReleased ? OUTCOME_RELEASED : OUTCOME_UNKNOWN } };
+  };
+
   return {
+    extend,
+    release,
+    batchLocks: batch(extend, release),
     getHolders: getHolders(core, authorizer),
 
     async acquire(request, context) {
@@ -54,33 +82,23 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection,
       // A wait counts as one request, however often the server has the caller repeat it.
       const failure =
         checkName('client_name', clientName, MAX_LABEL_BYTES) ??
-        (locks.isWaiting(lock) ? undefined : authorizer.checkRateLimit(identity));
+        (core.unary.isWaiting(lock) ? undefined : authorizer.checkRateLimit(identity));
       if (failure !== undefined) return { failure };
-      const terms = { ...options, clientName, isNamed: request.clientName !== '', identity };
-      const held = await locks.acquire(lock, terms, {
+      const waitedMs = Math.min(Number(request.waitedMs ?? 0n), MAX_WAIT_MS);
+      const terms = { ...options, clientName, isNamed: request.clientName !== '', waitedMs };
+      const held = await core.unary.acquire(lock, terms, {
         withinMs: Math.max(1, (context.deadlineMs - clock.wallMs()) * (1 - RESPONSE_SHARE)),
         onGone: (listener) => onCallEnd(context, listener),
         ...(options.waitMs > 0 && { offerYield: (yieldCall) => waitingCalls.add(peer, yieldCall) }),
       });
       if ('failure' in held) return held;
-      const { leaseId, slot = 0, token } = held;
-      return { response: { leaseId, slot, token, validMs: validMs(held, receivedAtMs) } };
-    },
-
-    async extend(request, { identity, peer }) {
-      const receivedAtMs = clock.nowMs();
-      const ttlMs = Number(request.ttlMs) || undefined;
-      const lock = parseLock(core, identity, request, { ttlMs });
-      if ('failure' in lock) return lock;
-      const held = await locks.extend(lock, { clientName: peer, isNamed: false, identity, ttlMs });
-      return 'failure' in held ? held : { response: { validMs: validMs(held, receivedAtMs) } };
-    },
-
-    async release(request, { identity }) {
-      const lock = parseLock(core, identity, request, {});
-      if ('failure' in lock) return lock;
-      const { OUTCOME_RELEASED, OUTCOME_UNKNOWN } = ReleaseResponse_Outcome;
-      return { response: { outcome: (await locks.release(lock)) === 'released' ? OUTCOME_RELEASED : OUTCOME_UNKNOWN } };
+      if ('position' in held) {
+        if (!request.reportWaiting) return { failure: ASK_AGAIN };
+        return { response: { token: 0n, validMs: 0n, slot: 0, waiting: { position: held.position } } };
+      }
+      const { isRevoked, leaseId, slot = 0, token } = held;
+      const grant = { leaseId, slot, token, validMs: validMs(held, receivedAtMs) };
+      return { response: isRevoked ? { ...grant, revokeRequested: true } : grant };
     },
   };
 }
@@ -102,7 +120,7 @@ function parseLock(
   identity: string,
   request: LockFields,
   options: Partial<BoundedFields>,
-): Outcome<Lock> {
+): Outcome<UnaryLock> {
   const namespace = request.namespace || DEFAULT_NAMESPACE;
   const target = parseTarget(request);
   if ('failure' in target) return target;

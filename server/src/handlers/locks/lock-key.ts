@@ -1,8 +1,15 @@
 import { hash } from 'node:crypto';
 import type { Failure } from '../../core/failure.js';
 import { EXCLUSIVE, type LockKind, MAX_PERMITS, permitOf, SHARED } from '../../core/model/lock-kind.js';
-import { type Hash, permitOwnerKey, permitsKey, resourceKey, type SessionId } from '../../core/names.js';
-import type { UnaryLease } from '../../core/unary/unary-lease.js';
+import {
+  type Hash,
+  permitOwnerKey,
+  permitsKey,
+  type ResourceKey,
+  resourceKey,
+  type SessionId,
+} from '../../core/names.js';
+import type { UnaryLock } from '../../core/unary/unary-lock.js';
 import type { Caller } from '../caller.js';
 
 const MAX_KEY_BYTES = 256;
@@ -10,7 +17,7 @@ const MAX_KEY_BYTES = 256;
 const MIN_ENTROPY_BITS = 110;
 const MIN_DISTINCT_CHARACTERS = 8;
 const LIMIT = 'text as random as a UUID and made for this lock, such as uuidgen prints';
-/** How many secrets a server can draw from for a store request; see `lockOf`. */
+/** How many secrets a server can draw from for a store request; see docs/internals/unary-locks.md. */
 const PROVISIONAL_SECRETS = 7;
 
 /** Character classes and their sizes, for estimating the entropy of a key. */
@@ -39,59 +46,70 @@ function invalid(what: string, limit: string): Failure {
   return { reason: 'FIELD_INVALID', message: `key ${what}; allowed: ${limit}`, field: 'key', limit };
 }
 
-/** A lock as the core and the store know it. */
-export interface Lock extends UnaryLease {
-  readonly namespace: string;
-  readonly names: readonly string[];
-  readonly sessionHash: Hash;
-  /** The hash of a confirmed lease. */
-  readonly hash: Hash;
-  /** On a shared store, a lease is first granted under one of these. */
-  readonly provisionalHashes: readonly Hash[];
-}
-
-/**
- * Derives from the key the ids and secrets that a session client generates at random. The names are part of the input,
- * so one key can hold locks on different names. The mode affects only the lease secrets, so mixing modes is detected.
- *
- * On a shared store, a server acquires under a provisional secret and then swaps it for the final one. A late abort by
- * one server therefore cannot delete a lease that another server has confirmed (docs/internals/adr/0036).
- */
+/** Derives a lock from its key. */
 export function lockOf(
   caller: Caller,
   namespace: string,
   names: readonly string[],
   key: string,
   use: LockKind = EXCLUSIVE,
-): Lock {
-  const sorted = [...names].sort();
-  const secretHash = (what: string): Hash => {
-    const derived = hash('sha256', JSON.stringify(['holdfast lock', what, namespace, sorted, key]), 'buffer');
-    return caller.hashOf(derived.subarray(0, 16));
-  };
-  const isPermit = use.kind === 'permit';
-  const session = isPermit ? 'permit session' : 'session';
-  const lease = leaseText(use);
-  const confirmedHash = secretHash(lease);
-  const provisionalHashes = Array.from({ length: PROVISIONAL_SECRETS }, (_, index) =>
-    secretHash(`${lease} ${index + 1}`),
-  );
-  const resources = names.map((name) => resourceKey(namespace, name)).sort();
-  const [first] = resources;
-  const permits = isPermit && first !== undefined ? permitsKey(first) : undefined;
-  return {
-    namespace,
-    names,
-    use,
-    sessionId: uuid(Buffer.from(secretHash(`${session} id`), 'hex')),
-    sessionHash: secretHash(session),
-    resources: permits === undefined ? resources : [permits],
-    ownerKey: permits && permitOwnerKey(permits, secretHash('permit owner')),
-    hash: confirmedHash,
-    provisionalHashes,
-    hashes: [confirmedHash, ...provisionalHashes],
-    otherUses: () => otherUses(use).map((other) => ({ use: other, hash: secretHash(leaseText(other)) })),
-  };
+): UnaryLock {
+  const rest = JSON.stringify([namespace, [...names].sort(), key]).slice(1);
+  const derive = (what: string): Hash =>
+    caller.hashOf(hash('sha256', `["holdfast lock","${what}",${rest}`, 'buffer').subarray(0, 16));
+  return new KeyedLock(caller.identity, namespace, names, use, derive);
+}
+
+/**
+ * The ids and hashes that derive from a key. They are stored, so the derivation cannot change. The names are part of
+ * the input, so one key can hold locks on different names. The mode affects only the lease's hashes, so mixing modes is
+ * detected. Hashes are computed on demand, because most calls need only the id.
+ */
+class KeyedLock implements UnaryLock {
+  readonly id: SessionId;
+  readonly resources: readonly ResourceKey[];
+  readonly ownerKey: ResourceKey | undefined;
+  #hash: Hash | undefined;
+  #provisionalHashes: readonly Hash[] | undefined;
+
+  constructor(
+    readonly identity: string,
+    readonly namespace: string,
+    readonly names: readonly string[],
+    readonly use: LockKind,
+    private readonly derive: (what: string) => Hash,
+  ) {
+    const keys = names.map((name) => resourceKey(namespace, name)).sort();
+    this.id = uuid(Buffer.from(derive(`${this.#idText} id`), 'hex'));
+    this.resources = use.kind === 'permit' ? keys.map(permitsKey) : keys;
+    const [first] = this.resources;
+    this.ownerKey = use.kind === 'permit' && first ? permitOwnerKey(first, derive('permit owner')) : undefined;
+  }
+
+  get hash(): Hash {
+    this.#hash ??= this.derive(leaseText(this.use));
+    return this.#hash;
+  }
+
+  get provisionalHashes(): readonly Hash[] {
+    this.#provisionalHashes ??= Array.from({ length: PROVISIONAL_SECRETS }, (_, index) =>
+      this.derive(`${leaseText(this.use)} ${index + 1}`),
+    );
+    return this.#provisionalHashes;
+  }
+
+  get idHash(): Hash {
+    return this.derive(this.#idText);
+  }
+
+  otherUse(hashes: readonly Hash[]): UnaryLock | undefined {
+    const use = otherUses(this.use).find((other) => hashes.includes(this.derive(leaseText(other))));
+    return use && new KeyedLock(this.identity, this.namespace, this.names, use, this.derive);
+  }
+
+  get #idText(): string {
+    return this.use.kind === 'permit' ? 'permit session' : 'session';
+  }
 }
 
 function leaseText({ kind, of }: LockKind): string {

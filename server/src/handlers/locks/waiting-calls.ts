@@ -1,7 +1,5 @@
 import type { Clock, Timer } from '../../core/ports.js';
-
-/** Ends a waiting call with `ASK_AGAIN`. Returns false, and does nothing, if the call is about to get an answer. */
-export type YieldCall = () => boolean;
+import type { YieldCall } from '../../core/unary/unary-lock.js';
 
 const SWEEP_INTERVAL_MS = 100;
 /** The share of a connection's streams that waiting calls may occupy. */

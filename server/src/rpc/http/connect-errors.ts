@@ -20,7 +20,9 @@ export function connectError(failure: Failure): ConnectError {
     value,
     debug: readable[index] ?? {},
   }));
-  if (retryAfterMs > 0) error.metadata.set('retry-after', String(Math.ceil(retryAfterMs / 1_000)));
+  // Without the header, clients such as curl back off, and the waiter loses its turn.
+  if (retryAfterMs > 0 || reason === 'ASK_AGAIN')
+    error.metadata.set('retry-after', String(Math.ceil(retryAfterMs / 1_000)));
   if (code === Code.Unauthenticated) error.metadata.set('www-authenticate', 'Bearer');
   return error;
 }

@@ -62,6 +62,14 @@ export function callForMany(name: string, values: readonly string[], columns: st
   return { ...statement, values };
 }
 
+/** Derives a call with one more parameter from a call to a function. */
+export function variantOf(call: SqlCall, name: string, value: string, change: (text: string) => string): SqlCall {
+  return {
+    ...statementOf(`${call.plan?.replace(/ \w+$/, '')} ${name}`, () => change(call.text)),
+    values: [...call.values, value],
+  };
+}
+
 function invocation(name: string, values: readonly string[]): string {
   return `holdfast.${name}(${values.map((_, index) => `$${index + 1}`).join(', ')})`;
 }

@@ -30,6 +30,7 @@ class Chaos {
       sessionsDetached: 0,
       leases: 0,
       longHeld: 0,
+      unaryLocks: 0,
       waiters: 0,
       resources: 0,
       timers: 0,

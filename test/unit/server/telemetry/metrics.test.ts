@@ -5,7 +5,16 @@ import { METRICS, type MetricName, type Reading } from '../../../../server/src/t
 import { type MetricsEndpoint, serveMetrics } from '../../../../server/src/telemetry/metrics-endpoint.js';
 import { EventLoopMonitor, processReadings } from '../../../../server/src/telemetry/process-metrics.js';
 
-const SIZES = { sessionsAttached: 3, sessionsDetached: 1, leases: 7, longHeld: 1, waiters: 2, resources: 8, timers: 5 };
+const SIZES = {
+  sessionsAttached: 3,
+  sessionsDetached: 1,
+  leases: 7,
+  longHeld: 1,
+  unaryLocks: 4,
+  waiters: 2,
+  resources: 8,
+  timers: 5,
+};
 
 function reading(readings: readonly Reading[], metric: MetricName, label?: string): Reading {
   const found = readings.find(

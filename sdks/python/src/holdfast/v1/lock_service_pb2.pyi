@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AcquireRequest(_message.Message):
-    __slots__ = ["client_name", "hold_least_ms", "key", "max_hold_ms", "names", "namespace", "permit", "shared_names", "ttl_ms", "value", "wait_ms"]
+    __slots__ = ["client_name", "hold_least_ms", "key", "max_hold_ms", "names", "namespace", "permit", "report_waiting", "shared_names", "ttl_ms", "value", "wait_ms", "waited_ms"]
     CLIENT_NAME_FIELD_NUMBER: _ClassVar[int]
     HOLD_LEAST_MS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -15,9 +15,11 @@ class AcquireRequest(_message.Message):
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     PERMIT_FIELD_NUMBER: _ClassVar[int]
+    REPORT_WAITING_FIELD_NUMBER: _ClassVar[int]
     SHARED_NAMES_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    WAITED_MS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     client_name: str
     hold_least_ms: int
@@ -26,23 +28,45 @@ class AcquireRequest(_message.Message):
     names: _containers.RepeatedScalarFieldContainer[str]
     namespace: str
     permit: NamedPermit
+    report_waiting: bool
     shared_names: _containers.RepeatedScalarFieldContainer[str]
     ttl_ms: int
     value: str
     wait_ms: int
-    def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., client_name: _Optional[str] = ..., value: _Optional[str] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ..., max_hold_ms: _Optional[int] = ..., hold_least_ms: _Optional[int] = ...) -> None: ...
+    waited_ms: int
+    def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., client_name: _Optional[str] = ..., value: _Optional[str] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ..., max_hold_ms: _Optional[int] = ..., hold_least_ms: _Optional[int] = ..., report_waiting: bool = ..., waited_ms: _Optional[int] = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
-    __slots__ = ["lease_id", "slot", "token", "valid_ms"]
+    __slots__ = ["lease_id", "revoke_requested", "slot", "token", "valid_ms", "waiting"]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_REQUESTED_FIELD_NUMBER: _ClassVar[int]
     SLOT_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
     lease_id: str
+    revoke_requested: bool
     slot: int
     token: int
     valid_ms: int
-    def __init__(self, token: _Optional[int] = ..., valid_ms: _Optional[int] = ..., slot: _Optional[int] = ..., lease_id: _Optional[str] = ...) -> None: ...
+    waiting: StillWaiting
+    def __init__(self, token: _Optional[int] = ..., valid_ms: _Optional[int] = ..., slot: _Optional[int] = ..., lease_id: _Optional[str] = ..., revoke_requested: bool = ..., waiting: _Optional[_Union[StillWaiting, _Mapping]] = ...) -> None: ...
+
+class BatchLocksRequest(_message.Message):
+    __slots__ = ["extensions", "releases"]
+    EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
+    RELEASES_FIELD_NUMBER: _ClassVar[int]
+    extensions: _containers.RepeatedCompositeFieldContainer[ExtendRequest]
+    releases: _containers.RepeatedCompositeFieldContainer[ReleaseRequest]
+    def __init__(self, extensions: _Optional[_Iterable[_Union[ExtendRequest, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[ReleaseRequest, _Mapping]]] = ...) -> None: ...
+
+class BatchLocksResponse(_message.Message):
+    __slots__ = ["extensions", "releases"]
+    EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
+    RELEASES_FIELD_NUMBER: _ClassVar[int]
+    extensions: _containers.RepeatedCompositeFieldContainer[ExtendResult]
+    releases: _containers.RepeatedCompositeFieldContainer[ReleaseResult]
+    def __init__(self, extensions: _Optional[_Iterable[_Union[ExtendResult, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[ReleaseResult, _Mapping]]] = ...) -> None: ...
 
 class CurrentHolder(_message.Message):
     __slots__ = ["client_name", "lease_id", "remaining_ms", "shared", "slot", "token", "value"]
@@ -62,6 +86,14 @@ class CurrentHolder(_message.Message):
     value: str
     def __init__(self, client_name: _Optional[str] = ..., value: _Optional[str] = ..., lease_id: _Optional[str] = ..., token: _Optional[int] = ..., shared: bool = ..., slot: _Optional[int] = ..., remaining_ms: _Optional[int] = ...) -> None: ...
 
+class EntryError(_message.Message):
+    __slots__ = ["message", "reason"]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    message: str
+    reason: str
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
 class ExtendRequest(_message.Message):
     __slots__ = ["key", "names", "namespace", "permit", "shared_names", "ttl_ms"]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -79,10 +111,20 @@ class ExtendRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ...) -> None: ...
 
 class ExtendResponse(_message.Message):
-    __slots__ = ["valid_ms"]
+    __slots__ = ["revoke_requested", "valid_ms"]
+    REVOKE_REQUESTED_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
+    revoke_requested: bool
     valid_ms: int
-    def __init__(self, valid_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, valid_ms: _Optional[int] = ..., revoke_requested: bool = ...) -> None: ...
+
+class ExtendResult(_message.Message):
+    __slots__ = ["error", "response"]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    RESPONSE_FIELD_NUMBER: _ClassVar[int]
+    error: EntryError
+    response: ExtendResponse
+    def __init__(self, response: _Optional[_Union[ExtendResponse, _Mapping]] = ..., error: _Optional[_Union[EntryError, _Mapping]] = ...) -> None: ...
 
 class GetHoldersRequest(_message.Message):
     __slots__ = ["name", "namespace"]
@@ -173,6 +215,20 @@ class ReleaseResponse(_message.Message):
     OUTCOME_UNSPECIFIED: ReleaseResponse.Outcome
     outcome: ReleaseResponse.Outcome
     def __init__(self, outcome: _Optional[_Union[ReleaseResponse.Outcome, str]] = ...) -> None: ...
+
+class ReleaseResult(_message.Message):
+    __slots__ = ["error", "response"]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    RESPONSE_FIELD_NUMBER: _ClassVar[int]
+    error: EntryError
+    response: ReleaseResponse
+    def __init__(self, response: _Optional[_Union[ReleaseResponse, _Mapping]] = ..., error: _Optional[_Union[EntryError, _Mapping]] = ...) -> None: ...
+
+class StillWaiting(_message.Message):
+    __slots__ = ["position"]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    position: int
+    def __init__(self, position: _Optional[int] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
     __slots__ = ["leases", "lock_only", "name", "name_prefix", "namespace", "progress"]

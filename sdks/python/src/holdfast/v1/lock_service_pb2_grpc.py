@@ -40,6 +40,11 @@ class LockServiceStub(object):
                 request_serializer=holdfast_dot_v1_dot_lock__service__pb2.ReleaseRequest.SerializeToString,
                 response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.ReleaseResponse.FromString,
                 )
+        self.BatchLocks = channel.unary_unary(
+                '/holdfast.v1.LockService/BatchLocks',
+                request_serializer=holdfast_dot_v1_dot_lock__service__pb2.BatchLocksRequest.SerializeToString,
+                response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.BatchLocksResponse.FromString,
+                )
         self.GetHolders = channel.unary_unary(
                 '/holdfast.v1.LockService/GetHolders',
                 request_serializer=holdfast_dot_v1_dot_lock__service__pb2.GetHoldersRequest.SerializeToString,
@@ -69,10 +74,11 @@ class LockServiceServicer(object):
     def Acquire(self, request, context):
         """Acquires a lock. If the key already holds it, extends it on its original terms. Fails with
         - ABORTED (HELD) if another client holds the lock after `wait_ms`; the message names the holder;
-        - UNAVAILABLE (ASK_AGAIN) if the wait continues: repeat the call at once to keep its place at this server;
+        - UNAVAILABLE (ASK_AGAIN) if the wait continues and `report_waiting` is not set: repeat the call at once;
         - INVALID_ARGUMENT (FIELD_INVALID) if the key holds the lock under another explicit `client_name`;
         - FAILED_PRECONDITION (LEASE_LOST) if the key has been released.
-        Nothing is granted after the deadline of the call.
+        One call waits until shortly before its deadline, and for at most 55 s. It ends sooner on a crowded connection and
+        when the server stops. Nothing is granted after the deadline.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -87,8 +93,16 @@ class LockServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Release(self, request, context):
-        """Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused; a grant by
-        a replica that has not yet heard of the release is undone. Exempt from the rate limit.
+        """Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
+        replica. Exempt from the rate limit.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BatchLocks(self, request, context):
+        """Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
+        UNIMPLEMENTED, or HTTP status 404: use single calls there.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -128,6 +142,11 @@ def add_LockServiceServicer_to_server(servicer, server):
                     servicer.Release,
                     request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.ReleaseRequest.FromString,
                     response_serializer=holdfast_dot_v1_dot_lock__service__pb2.ReleaseResponse.SerializeToString,
+            ),
+            'BatchLocks': grpc.unary_unary_rpc_method_handler(
+                    servicer.BatchLocks,
+                    request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.BatchLocksRequest.FromString,
+                    response_serializer=holdfast_dot_v1_dot_lock__service__pb2.BatchLocksResponse.SerializeToString,
             ),
             'GetHolders': grpc.unary_unary_rpc_method_handler(
                     servicer.GetHolders,
@@ -208,6 +227,23 @@ class LockService(object):
         return grpc.experimental.unary_unary(request, target, '/holdfast.v1.LockService/Release',
             holdfast_dot_v1_dot_lock__service__pb2.ReleaseRequest.SerializeToString,
             holdfast_dot_v1_dot_lock__service__pb2.ReleaseResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def BatchLocks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/holdfast.v1.LockService/BatchLocks',
+            holdfast_dot_v1_dot_lock__service__pb2.BatchLocksRequest.SerializeToString,
+            holdfast_dot_v1_dot_lock__service__pb2.BatchLocksResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -4,6 +4,7 @@ import { callOf, plainArray, textArray } from '../sql-call.js';
 import { claimed, resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
+import { unlessRetired } from './retirement.js';
 
 export const adoptOperation = (name: 'adopt' | 'adopt_shared' = 'adopt'): Operation<AdoptEntry, AdoptAnswer> => ({
   resources: claimed,
@@ -18,7 +19,7 @@ export const adoptOperation = (name: 'adopt' | 'adopt_shared' = 'adopt'): Operat
       claims.map(({ request }) => request.grantee),
       caller,
     );
-    return callOf(name, [
+    const call = callOf(name, [
       plainArray(claims.map(({ entry }) => entry)),
       plainArray(claims.map(({ size }) => size)),
       ...resourceColumns(claims.map(({ resource }) => resource)),
@@ -28,9 +29,12 @@ export const adoptOperation = (name: 'adopt' | 'adopt_shared' = 'adopt'): Operat
       hashes,
       ...rest,
     ]);
+    return unlessRetired(requests, call);
   },
-  answer: ([, outcome, token]) =>
-    outcome === 'adopted' ? { kind: 'adopted', token: BigInt(token ?? 0) } : { kind: 'lost' },
+  answer: ([, outcome, token]) => {
+    if (outcome === 'adopted') return { kind: 'adopted', token: BigInt(token ?? 0) };
+    return outcome === 'retired' ? { kind: 'lost', isRetired: true } : { kind: 'lost' };
+  },
   busyPausesMs: LONG_RETRY_MS,
   busy: () => ({ kind: 'unknown', message: 'another server is changing the lease' }),
   failed: (message) => ({ kind: 'unknown', message }),

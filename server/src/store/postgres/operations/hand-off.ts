@@ -4,6 +4,7 @@ import { callOf, plainArray } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
+import { retiring } from './retirement.js';
 
 export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
   resources: ({ resource }) => [resource],
@@ -13,7 +14,7 @@ export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
       requests.map(({ to }) => to),
       caller,
     );
-    return callOf('hand_off', [
+    const call = callOf('hand_off', [
       caller.serverId,
       ...caller.grantParameters(),
       ...resourceColumns(requests.map(({ resource }) => resource)),
@@ -22,6 +23,7 @@ export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
       hashes,
       ...rest,
     ]);
+    return retiring(requests, call);
   },
   answer: ([, outcome, token, wasValid, wanted]) =>
     outcome === 'granted'

@@ -4,6 +4,7 @@ import type { ReleaseAnswer, ReleaseEntry } from '../../../core/ports.js';
 import { callForMany, callOf, compacted, plainArray, textArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
+import { retiring } from './retirement.js';
 
 /** Releases leases. Calls `wanted` for each released resource that has waiters on other servers. */
 export const releaseOperation = (
@@ -15,7 +16,7 @@ export const releaseOperation = (
   call: (requests, { serverId }) => {
     const compact = name === 'release' ? compacted : uncompacted;
     // See `acquireOperation`.
-    return (name === 'release' && requests.length === 1 ? callOf : callForMany)(
+    const call = (name === 'release' && requests.length === 1 ? callOf : callForMany)(
       name,
       [
         serverId,
@@ -30,6 +31,7 @@ export const releaseOperation = (
       'outcome, wanted',
       'outcome desc, wanted desc',
     );
+    return retiring(requests, call);
   },
   answer: ([, outcome, isWanted]) => {
     const answer = outcome === 'released' ? 'released' : 'gone';

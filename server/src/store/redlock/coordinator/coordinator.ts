@@ -162,7 +162,7 @@ export class Coordinator {
       const values = partialAdoptions.takeReleased(key, named);
       for (const hash of request.hashes) tracked.ended(hash);
       const waitingSinceUs = request.waits === true ? this.#waitingSinceUs(key, calledAtMs) : 0;
-      const entry = { key, values, tombstone: token, waitingSinceUs };
+      const entry = { key, values, tombstone: token, waitingSinceUs, retires: request.retires };
       const done = (answer: ReleaseAnswer): void => answered(index, answer);
       const call = new ReleaseCall(voters, actions, entry, maxTtlMs, untilMs, calledAtMs, done);
       call.isReader = request.mode === 'shared';

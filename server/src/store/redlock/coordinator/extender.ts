@@ -78,7 +78,8 @@ export class Extender {
       for (const key of keysOf(locks)) this.ctx.partialAdoptions.expect(key, value, presented, this.ctx.voters.size);
       // A seal names no lease, and keeps the stored metadata.
       const metadata = request.grantee.leaseId === '' ? undefined : encodeMetadata(request.grantee);
-      const entry = { presented, value, metadata, expiryMs: this.ctx.terms.expiryMs(ttlMs), ...locks };
+      const keyId = request.unlessRetired ? request.grantee.sessionId : undefined;
+      const entry = { presented, value, metadata, keyId, expiryMs: this.ctx.terms.expiryMs(ttlMs), ...locks };
       const done = (outcome: ExtensionOutcome): void => {
         if (outcome.kind === 'lost') this.#lost(locks, value, hash);
         answered(index, outcome.kind === 'renewed' ? { kind: 'adopted', token: request.token } : outcome);

@@ -128,7 +128,8 @@ export class Granter {
     const values = [...(this.ctx.partialAdoptions.olderThan(key, old) ?? []), old];
     this.ctx.partialAdoptions.forget(key, old);
     this.ctx.tracked.ended(from.hash);
-    const entry = { key, from: values, value: lockValue(to.hash, newToken), expiryMs, metadata: encodeMetadata(to) };
+    const value = lockValue(to.hash, newToken);
+    const entry = { key, from: values, value, expiryMs, metadata: encodeMetadata(to), retires: request.retires };
     this.ctx.tracked.extended(to.hash, calledAtMs + expiryMs, calledAtMs, entry.metadata);
     const acquireInstead = (above: NodeToken): void => {
       const claims = [{ resource, mode: 'exclusive' as const }];

@@ -189,7 +189,7 @@ for (const servers of [1, 2]) {
   it(`core: a watch at one of ${servers} shows disconnected and unary holders`, async () => {
     const [here = new CoreRig(), there = here] = servers === 1 ? [] : CoreRig.several(servers);
     const ada = await there.client('ada');
-    const caller = new UnaryLockCaller(there.core, there.clock, { unit: () => 0 });
+    const caller = new UnaryLockCaller(there.core, there.clock);
     const viewers = [new RecordingWatcher(here.core, 'r'), new RecordingWatcher(here.core, '', true)];
     ada.acquire('r', { isShared: true });
     ada.acquire('r', PERMIT);

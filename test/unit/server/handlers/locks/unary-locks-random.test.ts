@@ -153,7 +153,7 @@ async function play(seed: number, uses: readonly LockKind[]): Promise<number> {
     store.answerDelayMs = () => random.unit() ** 4 * 400;
     clearsLeftovers(store);
   }
-  const servers = rigs.map(({ core }) => new UnaryLockCaller(core, clock, random));
+  const servers = rigs.map(({ core }) => new UnaryLockCaller(core, clock));
   const beliefs = new Beliefs(clock, seed);
   const callers = Array.from(
     { length: CALLERS },

@@ -27,8 +27,8 @@ describe('UnaryLocks', () => {
     const open = (): void => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      here = new UnaryLockCaller(first.core, clock, { unit: () => 0.1 });
-      there = new UnaryLockCaller(second.core, clock, { unit: () => 0.9 });
+      here = new UnaryLockCaller(first.core, clock);
+      there = new UnaryLockCaller(second.core, clock);
     };
 
     describeLocks(async () => {
@@ -39,7 +39,7 @@ describe('UnaryLocks', () => {
     it('does not guess a lock’s owner while the store cannot be read', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock, { unit: () => 0.5 }));
+      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock));
       if (one === undefined || other === undefined) throw new Error('nobody is there');
       await answered(one.acquire('a', 'k1', { ttlMs: 30_000 }));
       await answered(other.acquire('a', 'k2'));
@@ -55,7 +55,7 @@ describe('UnaryLocks', () => {
     it('finds its own lock while queued behind others, even if both servers drew the same secret (S6)', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock, { unit: () => 0.5 }));
+      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock));
       if (one === undefined || other === undefined) throw new Error('nobody is there');
       first.store.adopt = (_, respond) => respond(0, { kind: 'unknown', message: 'it was not heard' });
       expect(await answered(one.acquire('a', 'k1'))).to.equal('STORE_UNAVAILABLE');
@@ -67,7 +67,7 @@ describe('UnaryLocks', () => {
     it('counts a slow search for an earlier lock against the caller’s deadline', async () => {
       const [first = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const caller = new UnaryLockCaller(first.core, clock, { unit: () => 0.5 });
+      const caller = new UnaryLockCaller(first.core, clock);
       await answered(caller.acquire('a', 'k1'));
       const [stored] = first.store.storedLeases();
       if (stored === undefined) throw new Error('nothing is stored');
@@ -82,7 +82,7 @@ describe('UnaryLocks', () => {
       const [first = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
       const late = { nowMs: () => clock.nowMs(), after: (ms: number, fire: () => void) => clock.after(ms + 300, fire) };
-      const caller = new UnaryLockCaller(first.core, late as VirtualClock, { unit: () => 0.5 });
+      const caller = new UnaryLockCaller(first.core, late as VirtualClock);
       first.store.answerDelayMs = () => 300;
       expect(await answered(caller.acquire('a', 'k1', { waitMs: 5_000, withinMs: 200 }))).to.equal('ASK_AGAIN');
       await clock.advance(1_000);
@@ -92,7 +92,7 @@ describe('UnaryLocks', () => {
     it('finds the only free permit, even if refusals expire faster than the store answers', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock, { unit: () => 0.5 }));
+      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock));
       if (one === undefined || other === undefined) throw new Error('nobody is there');
       const permit = ['a', permitOf(12)] as const;
       for (let taken = 0; taken < 11; taken += 1) await answered(one.acquire(permit, `k${taken}`));
@@ -104,7 +104,7 @@ describe('UnaryLocks', () => {
     it('releases any kind of lock by its key after the granting server is gone', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const [gone, left] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock, { unit: () => 0.5 }));
+      const [gone, left] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock));
       if (gone === undefined || left === undefined) throw new Error('nobody is there');
       await answered(gone.acquire(['a', SHARED], 'k1'));
       await answered(gone.acquire(['a', permitOf(1)], 'k1'));
@@ -115,20 +115,111 @@ describe('UnaryLocks', () => {
       expect(await answered(left.acquire(['a', permitOf(1)], 'k2'))).to.match(/^\d+ 0$/);
     });
 
-    it('delays retries for a revoked permit', async () => {
+    it('reports a revoked permit with its remaining validity at every server, and grants no second one', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock, { unit: () => 0.5 }));
+      const [one, other] = [first, second].map(({ core }) => new UnaryLockCaller(core, clock));
       if (one === undefined || other === undefined) throw new Error('nobody is there');
       const permit = ['a', permitOf(2)] as const;
-      await answered(one.acquire(permit, 'k1'));
+      const granted = await answered(one.acquire(permit, 'k1'));
+      await clock.advance(10_000);
       first.core.revocations.revoke(resource('a'), false);
       await clock.settle();
-      const startedAtMs = clock.nowMs();
-      expect(await answered(other.acquire(permit, 'k1'))).to.equal('ASK_AGAIN');
-      expect(clock.nowMs() - startedAtMs).to.be.at.least(100);
+      for (const caller of [one, other]) {
+        for (const answer of [caller.acquire(permit, 'k1'), caller.extend(permit, 'k1')]) {
+          expect(await answered(answer)).to.equal(granted);
+          expect(caller.lastWasRevoked).to.equal(true);
+          expect(caller.lastValidMs).to.be.within(19_000, 20_000);
+        }
+      }
       await clock.advance(31_000);
       expect(await answered(other.acquire(permit, 'k1'))).to.match(/^\d+ 0$/);
+    });
+
+    describe('that exchange no messages', () => {
+      let rigs: readonly CoreRig[];
+      const KINDS = { lock: 'a', 'shared lock': ['a', SHARED], permit: ['a', permitOf(1)] } as const;
+      beforeEach(() => {
+        rigs = CoreRig.several(2);
+        const [first = new CoreRig(), second = new CoreRig()] = rigs;
+        clock = first.clock;
+        for (const { store } of rigs) store.listener = undefined;
+        here = new UnaryLockCaller(first.core, clock, 'app');
+        there = new UnaryLockCaller(second.core, clock, 'app');
+      });
+
+      for (const [kind, wanted] of Object.entries(KINDS)) {
+        it(`never grants a released ${kind} to its key again (S4)`, async () => {
+          for (const key of ['k1', 'k2']) {
+            await answered(here.acquire(wanted, key));
+            expect(await answered(here.release(wanted, key))).to.equal('released');
+          }
+          await clock.advance(110_000);
+          expect(await answered(there.acquire(wanted, 'k1'))).to.equal('LEASE_LOST');
+          expect([...(rigs[0] as CoreRig).store.storedLeases()]).to.eql([]);
+        });
+
+        it(`refuses no request on account of a ${kind} that the other server released`, async () => {
+          for (const rig of rigs) rig.limitsOf = () => ({ leases: 1 });
+          for (const key of ['k1', 'k2', 'k3']) {
+            expect(await answered(here.acquire(wanted, key))).to.match(/^\d/);
+            expect(await answered(there.release(wanted, key))).to.equal('released');
+          }
+        });
+
+        it(`leaves nothing behind at a server that only extends and releases a ${kind}`, async () => {
+          const granted = await answered(here.acquire(wanted, 'k1'));
+          expect(await answered(there.extend(wanted, 'k1'))).to.equal(granted);
+          expect(there.core.sizes()).to.include({ unaryLocks: 0, resources: 0, leases: 0 });
+        });
+      }
+
+      it('refuses no request on account of a wait that was released at the other server', async () => {
+        await answered(there.acquire('a', 'k1'));
+        await answered(here.acquire('a', 'k2', { waitMs: 30_000, withinMs: 500 }));
+        for (const key of ['k2', 'k1']) await answered(there.release('a', key));
+        await clock.advance(250);
+        expect(await answered(here.acquire('a', 'k3'))).to.match(/^\d+$/);
+      });
+
+      it('reports the loss of a lock only when no server has extended it', async () => {
+        const losses = () =>
+          rigs.flatMap(({ telemetry }) => telemetry.events).filter(({ kind }) => kind === 'lease_lost');
+        await answered(here.acquire('a', 'k1', { ttlMs: 3_000 }));
+        for (let times = 0; times < 10; times += 1) {
+          await clock.advance(1_000);
+          await answered(there.extend('a', 'k1'));
+        }
+        expect(losses()).to.eql([]);
+        await clock.advance(4_000);
+        expect(losses()).to.have.length(1);
+      });
+    });
+
+    it('hands a lock to a waiter whose call is open, without a release in between', async () => {
+      const [rig = new CoreRig()] = CoreRig.several(2);
+      clock = rig.clock;
+      const caller = new UnaryLockCaller(rig.core, clock);
+      await answered(caller.acquire('a', 'k1'));
+      const waiting = caller.acquire('a', 'k2', { waitMs: 5_000 });
+      rig.store.acquire = rig.store.release = () => expect.fail('the lock was not handed off');
+      expect(await answered(caller.release('a', 'k1'))).to.equal('released');
+      expect(await answered(waiting)).to.match(/^\d+$/);
+    });
+
+    it('lists a waiter once, and keeps its timeout, when its calls alternate between the servers', async () => {
+      open();
+      await answered(here.acquire('a', 'k1', { ttlMs: 60_000 }));
+      const startedAtMs = clock.nowMs();
+      let answer = 'ASK_AGAIN';
+      for (let calls = 0; answer === 'ASK_AGAIN'; calls += 1) {
+        const call = (calls % 2 === 0 ? here : there).acquire('a', 'k2', { waitMs: 10_000, withinMs: 3_000 });
+        await clock.advance(100);
+        expect(here.core.sizes().waiters + there.core.sizes().waiters).to.equal(1);
+        answer = await answered(call);
+      }
+      expect(answer).to.equal('HELD');
+      expect(clock.nowMs() - startedAtMs).to.be.within(9_900, 10_300);
     });
 
     it('extends a lock by its stored TTL at a server that has not seen it', async () => {
@@ -152,8 +243,8 @@ describe('UnaryLocks', () => {
     it('treats an extension as lost if its answer arrives after the next holder has extended here', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
-      here = new UnaryLockCaller(first.core, clock, { unit: () => 0.1 });
-      there = new UnaryLockCaller(second.core, clock, { unit: () => 0.9 });
+      here = new UnaryLockCaller(first.core, clock);
+      there = new UnaryLockCaller(second.core, clock);
       await answered(there.acquire('a', 'k1'));
       first.store.answerDelayMs = () => 1_000;
       const late = here.extend('a', 'k1');
@@ -173,8 +264,8 @@ describe('UnaryLocks', () => {
       it(`keeps a lock that the caller got from another server, if a retry here ends ${when} (S1)`, async () => {
         const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
         clock = first.clock;
-        here = new UnaryLockCaller(first.core, clock, { unit: () => 0.1 });
-        there = new UnaryLockCaller(second.core, clock, { unit: () => 0.9 });
+        here = new UnaryLockCaller(first.core, clock);
+        there = new UnaryLockCaller(second.core, clock);
         first.store.answerDelayMs = () => 1_000;
         expect(await answered(here.acquire('a', 'k1', { waitMs: 9_000, withinMs: 100 }))).to.equal('ASK_AGAIN');
         // The retry cannot look the lock up, so it waits for the attempt that is in flight.
@@ -209,11 +300,11 @@ describe('UnaryLocks', () => {
 
     beforeEach(() => {
       rig = new CoreRig();
-      caller = new UnaryLockCaller(rig.core, rig.clock, { unit: () => 0 });
+      caller = new UnaryLockCaller(rig.core, rig.clock);
     });
 
     it('enforces identity limits, and protects locks from other identities that know the key', async () => {
-      const [ann, bob] = ['ann', 'bob'].map((who) => new UnaryLockCaller(rig.core, rig.clock, { unit: () => 0 }, who));
+      const [ann, bob] = ['ann', 'bob'].map((who) => new UnaryLockCaller(rig.core, rig.clock, who));
       if (ann === undefined || bob === undefined) throw new Error('nobody is there');
       rig.mayAcquire = (identity, key) => identity === 'ann' || key !== resource('a');
       rig.limitsOf = () => ({ leases: 1, sessions: 1 });
@@ -242,11 +333,12 @@ describe('UnaryLocks', () => {
     it('bounds each call’s wait, and keeps the queue position across retries', async () => {
       await answered(caller.acquire('a', 'k1', { ttlMs: 60_000 }));
       const startedAtMs = rig.clock.nowMs();
-      expect(await answered(caller.acquire('a', 'k2', { ttlMs: 12_000, waitMs: 30_000 }))).to.equal('ASK_AGAIN');
-      expect(rig.clock.nowMs() - startedAtMs).to.be.within(3_900, 4_100);
-      const later = caller.acquire('a', 'k3', { waitMs: 30_000 });
-      await rig.clock.advance(100);
-      const sooner = caller.acquire('a', 'k2', { ttlMs: 12_000, waitMs: 30_000 });
+      const terms = { waitMs: 600_000, withinMs: Infinity };
+      expect(await answered(caller.acquire('a', 'k2', terms))).to.equal('ASK_AGAIN');
+      expect(rig.clock.nowMs() - startedAtMs).to.be.within(54_900, 55_100);
+      const later = caller.acquire('a', 'k3', { ...terms, withinMs: 5_000 });
+      await rig.clock.advance(1_000);
+      const sooner = caller.acquire('a', 'k2', terms);
       await rig.clock.advance(100);
       await answered(caller.release('a', 'k1'));
       expect(await answered(sooner)).to.match(/^\d+$/);
@@ -258,9 +350,32 @@ describe('UnaryLocks', () => {
       const startedAtMs = rig.clock.nowMs();
       let answer = 'ASK_AGAIN';
       while (answer === 'ASK_AGAIN')
-        answer = await answered(caller.acquire('a', 'k2', { ttlMs: 9_000, waitMs: 10_000 }));
+        answer = await answered(caller.acquire('a', 'k2', { waitMs: 10_000, withinMs: 3_000 }));
       expect(answer).to.equal('HELD');
       expect(rig.clock.nowMs() - startedAtMs).to.be.within(9_900, 10_200);
+    });
+
+    it('gives a full validity after a long wait, counted from the start of the call', async () => {
+      await answered(caller.acquire('a', 'k1', { ttlMs: 60_000 }));
+      const waiting = caller.acquire('a', 'k2', { ttlMs: 3_000, waitMs: 60_000, withinMs: Infinity });
+      await rig.clock.advance(40_000);
+      await answered(caller.release('a', 'k1'));
+      expect(await answered(waiting)).to.match(/^\d+$/);
+      expect(caller.lastValidMs).to.be.within(42_900, 43_100);
+    });
+
+    it('has a limit of its own, which refuses neither extensions nor sessions', async () => {
+      rig = new CoreRig({ maxUnaryLocks: 2, maxSessions: 1 });
+      caller = new UnaryLockCaller(rig.core, rig.clock);
+      const token = await answered(caller.acquire('a', 'k1'));
+      await answered(caller.acquire('b', 'k2'));
+      expect(await answered(caller.acquire('c', 'k3'))).to.equal('LIMIT_REACHED');
+      expect(caller.lastMessage).to.include('--max-unary-locks');
+      expect(rig.core.recent.refusals()).to.have.length(1);
+      expect(rig.core.listSessions('', 10).sessions.map(({ leases }) => leases)).to.deep.equal([1, 1]);
+      expect(await answered(caller.extend('a', 'k1'))).to.equal(token);
+      expect(await answered(caller.acquire('a', 'k1'))).to.equal(token);
+      expect((await rig.client('session')).all('opened')).to.have.length(1);
     });
 
     it('grants nothing to a caller that has gone', async () => {
@@ -288,7 +403,7 @@ describe('UnaryLocks', () => {
     const server = new RestartableServer();
     const restarted = (): UnaryLockCaller => {
       server.crash();
-      return new UnaryLockCaller(server.core, server.clock, { unit: () => 0 });
+      return new UnaryLockCaller(server.core, server.clock);
     };
     const answered = async (answer: Promise<string>): Promise<string> => {
       await server.settle();
@@ -314,7 +429,7 @@ describe('UnaryLocks', () => {
 
   it('finds a lock again after a restart of the embedded store', async () => {
     const server = new RestartableServer();
-    const caller = (): UnaryLockCaller => new UnaryLockCaller(server.core, server.clock, { unit: () => 0 });
+    const caller = (): UnaryLockCaller => new UnaryLockCaller(server.core, server.clock);
     const answered = async (answer: Promise<string>): Promise<string> => {
       await server.settle();
       return await answeredBy(server.clock, answer);
@@ -340,7 +455,7 @@ describe('UnaryLocks', () => {
     const server = new RestartableServer();
     const call = async (send: (locks: UnaryLockCaller) => Promise<string>): Promise<readonly [string, number]> => {
       server.crash();
-      const locks = new UnaryLockCaller(server.core, server.clock, { unit: () => 0 });
+      const locks = new UnaryLockCaller(server.core, server.clock);
       const answer = send(locks);
       await server.settle();
       return [await answeredBy(server.clock, answer), locks.lastValidMs];

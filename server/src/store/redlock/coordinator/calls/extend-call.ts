@@ -1,5 +1,6 @@
 import {
   type ExtendVote,
+  keysOf,
   type NodeAdoptEntry,
   type NodeExtendEntry,
   type NodeToken,
@@ -12,7 +13,7 @@ import { type Actions, QuorumCall } from './quorum-call.js';
 
 export type ExtensionOutcome =
   | { readonly kind: 'renewed' }
-  | { readonly kind: 'lost' }
+  | { readonly kind: 'lost'; readonly isRetired?: true }
   | { readonly kind: 'unknown'; readonly message: string };
 
 interface Missing {
@@ -52,6 +53,7 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
   #missing: readonly Missing[] = NOTHING;
   #gone = 0;
   #hasLost = false;
+  #isRetired = false;
 
   constructor(
     private readonly ports: ExtensionPorts,
@@ -73,6 +75,7 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
     if (vote.kind === 'missing') this.#missing = [...this.#missing, this.#missingCopy(node, vote.ballot, nodeNowUs)];
     if (vote.kind === 'missing' || vote.kind === 'lost') this.#gone += 1;
     if (vote.kind === 'lost') this.#hasLost = true;
+    if (vote.kind === 'lost' && vote.isRetired) this.#isRetired = true;
   }
 
   protected override onLateVote(
@@ -84,21 +87,42 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
     if (vote.kind === 'ok') this.ports.confirmed?.(node);
     if (vote.kind === 'missing' && outcome === 'succeeded')
       this.#repair(this.#missingCopy(node, vote.ballot, nodeNowUs));
-    if (vote.kind === 'lost' && outcome === 'succeeded') this.#complete();
+    if (vote.kind !== 'lost' || outcome !== 'succeeded') return;
+    if (vote.isRetired) this.#deleteRetired(node);
+    else this.#complete();
   }
 
   protected onQuorum(): boolean {
+    if (this.#isRetired) return this.#answerRetired();
     for (const missing of this.#missing) this.#repair(missing);
     this.ports.answered({ kind: 'renewed' });
     if (this.#hasLost) this.#complete();
     return true;
   }
 
+  /** The release reached this node before the grant did, so it has not deleted the grant. */
+  #deleteRetired(node: number): void {
+    const entry: NodeExtendEntry & Partial<NodeAdoptEntry> = this.entry;
+    const values = [entry.value, ...(entry.presented ?? [])];
+    for (const key of keysOf(entry)) {
+      const release = { key, values, tombstone: this.terms.token, waitingSinceUs: 0 };
+      this.actions.cleanUp(node, release, this.calledAtMs + entry.expiryMs);
+    }
+  }
+
   #complete(): void {
     if (this.terms.repairs && !this.terms.lease.over) this.ports.incomplete?.();
   }
 
+  /** One node is enough to prove that the key was released. */
+  #answerRetired(): boolean {
+    this.terms.lease.over = true;
+    this.ports.answered({ kind: 'lost', isRetired: true });
+    return true;
+  }
+
   protected onNoQuorum(allAnswered: boolean): boolean {
+    if (this.#isRetired) return this.#answerRetired();
     // The lease is lost only if no quorum can have it. A node that has not answered may have it.
     if (this.#gone > this.voterSet.size - this.voterSet.quorum) this.ports.answered({ kind: 'lost' });
     else if (allAnswered) this.ports.answered({ kind: 'unknown', message: refusalText(this.voters, this.absences) });

@@ -1,4 +1,5 @@
 import type { Hash } from '../../../../core/names.js';
+import type { Retirement } from '../../../../core/store-port.js';
 import type { ControlCommand, ControlReply } from './control-command.js';
 import type { MembershipStamp, NodeFacts, NodeFault, NodeId, NodeReplyStatus } from './node-state.js';
 
@@ -104,17 +105,19 @@ export interface NodeExtendEntry {
 export type ExtendVote =
   | { readonly kind: 'ok' }
   | { readonly kind: 'missing'; readonly ballot: NodeToken | undefined }
-  | { readonly kind: 'lost' }
+  | { readonly kind: 'lost'; readonly isRetired?: true }
   | EntryFault;
 
 export interface NodeAdoptEntry extends LeaseLocks, WithMetadata {
   /** Any of these is swapped for `value`; `value` itself counts as swapped. */
   readonly presented: readonly LockValue[];
+  /** The id of a lock key. A node on which it is retired changes nothing and answers `lost`. */
+  readonly keyId?: string | undefined;
   readonly value: LockValue;
   readonly expiryMs: number;
 }
 
-export interface NodeHandOffEntry extends WithMetadata {
+export interface NodeHandOffEntry extends WithMetadata, Retirement {
   readonly key: string;
   /** The old holder's values, any of which is swapped for `value`. */
   readonly from: readonly LockValue[];
@@ -131,7 +134,7 @@ export type HandOffVote =
   | EntryFault;
 
 /** Releases a lease, or aborts an acquire attempt. */
-export interface NodeReleaseEntry {
+export interface NodeReleaseEntry extends Retirement {
   readonly key: string;
   readonly values: readonly LockValue[];
   /** If no value matches, the node raises its ballot above this token to reject a delayed acquire. 0 disables that. */

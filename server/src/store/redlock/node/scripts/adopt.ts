@@ -11,6 +11,7 @@ export const adopt: BatchScript<'adopt'> = {
       wholeMs(entry.expiryMs),
       packedValues(entry.presented),
       entry.metadata ?? '',
+      entry.keyId ?? '',
     ),
   decode: extendVote,
 };

@@ -16,8 +16,8 @@ const VOTES: Readonly<Record<string, HandOffVote>> = {
 
 export const handOff: BatchScript<'hand_off'> = {
   name: 'hand_off',
-  encode: ({ key, value, expiryMs, from, metadata = '' }, into) =>
-    void into.push(key, value, wholeMs(expiryMs), tokenDigits(value), packedValues(from), metadata),
+  encode: ({ key, value, expiryMs, from, metadata = '', retires = '' }, into) =>
+    void into.push(key, value, wholeMs(expiryMs), tokenDigits(value), packedValues(from), metadata, retires),
   decode: (letter: string, details: Details) =>
     VOTES[letter] ?? (letter === 'l' ? low(details) : entryFault(letter, details)),
 };

@@ -233,6 +233,8 @@ end
 --#include lib/among
 --#include lib/readers
 
+local KEY_RETIRED = 'r'
+
 local function adoptOne(key, value, px, presented)
   local current = readLock(key)
   if not current then return missing(key) end
@@ -272,9 +274,10 @@ local function updateMetadata(key, value, px, metadata)
   pcall('SET', metadataKey(key, value), metadata, 'PX', math.max(tonumber(px), call('PTTL', key)))
 end
 
-for i = 1, #entries, 5 do
-  local keys, value, px, presented, metadata = unpack(entries, i, i + 4)
-  local vote = (type(keys) == 'table' and adoptAll or adoptOne)(keys, value, px, presented)
+for i = 1, #entries, 6 do
+  local keys, value, px, presented, metadata, keyId = unpack(entries, i, i + 5)
+  local isRetired = keyId ~= '' and call('PTTL', (type(keys) == 'table' and keys[1] or keys) .. RETIRED .. keyId) > 0
+  local vote = isRetired and KEY_RETIRED or (type(keys) == 'table' and adoptAll or adoptOne)(keys, value, px, presented)
   if vote == OK then
     for _, key in ipairs(type(keys) == 'table' and keys or { keys }) do updateMetadata(key, value, px, metadata) end
   end
@@ -444,7 +447,11 @@ local function othersWait(key)
   return anyWaiters and #otherWaiters(key) > 0
 end
 
-local function handOff(key, value, px, token, from, metadata)
+local function handOff(key, value, px, token, from, metadata, retires)
+  if retires ~= '' then
+    local set = pcall('SET', key .. RETIRED .. retires, '1', 'PX', RETIRED_PX)
+    if set.err then return fault(set) end
+  end
   local current = pcall('GET', key)
   if type(current) == 'table' then return fault(current) end
   if current and not among(current, from) then return HELD end
@@ -466,7 +473,7 @@ local function handOff(key, value, px, token, from, metadata)
   return current and SWAPPED or CREATED
 end
 
-for i = 1, #entries, 6 do votes[#votes + 1] = handOff(unpack(entries, i, i + 5)) end
+for i = 1, #entries, 7 do votes[#votes + 1] = handOff(unpack(entries, i, i + 6)) end
 
 --#include lib/record-grant
 --#include lib/batch-reply
@@ -771,14 +778,17 @@ end
 --   values     the value to delete, or an array of them; "hash:" matches any token of that secret
 --   tombstone  a token to refuse from now on if none of the values is found, or 0
 --   since      since when the server waits to take the lock again, or 0
+--   retires    the id of a lock key to refuse from now on, or ''
 --#include lib/batch
 
 local RELEASED, RELEASED_WITH_WAITERS = 'r', 'w'
 -- Defined on first use, as in acquire.lua.
 local slowPath
 
-for i = 1, #entries, 4 do
-  local key, values, tombstone, since = unpack(entries, i, i + 3)
+for i = 1, #entries, 5 do
+  local key, values, tombstone, since, retires = unpack(entries, i, i + 4)
+  -- A node that is out of memory still releases the lock.
+  if retires ~= '' then pcall('SET', key .. RETIRED .. retires, '1', 'PX', RETIRED_PX) end
   local vote
   -- Fast path: the lock has the only given value and no server waits.
   if since == 0 and not anyWaiters and pcall('GETRANGE', key, '0', LAST_VALUE_BYTE) == values
@@ -1001,6 +1011,8 @@ local tonumber, type, sub, find, format = tonumber, type, string.sub, string.fin
 
 -- Suffixes of the keys stored beside a lock key. No resource name contains a NUL.
 local BALLOT, METADATA, HOLDER_NAME, HOLDER_QUERY, WAITERS, PRECEDENCE = '\0b', '\0m', '\0i', '\0q', '\0w', '\0p'
+-- Followed by the id of a unary lock's key that was released.
+local RETIRED = '\0r'
 
 local membership, latestExpiry, lastGrantTime, anyWaiters =
   unpack(call('MGET', MEMBERSHIP_KEY, LATEST_EXPIRY_KEY, LAST_GRANT_KEY, ANY_WAITERS_KEY))

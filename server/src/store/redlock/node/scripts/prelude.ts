@@ -1,3 +1,4 @@
+import { RETIRED_MS } from '../../../../core/store-port.js';
 import { tagEnd } from '../../coordinator/members/cluster-record.js';
 import { REFUSED_IN_SCRIPT } from '../node-fault.js';
 import { nodeKeys } from '../node-keys.js';
@@ -50,6 +51,7 @@ function declarations(constants: ScriptConstants): string {
     SAME_KEY_MODE: constants.sharedKeys,
     WINDOW_US: Math.floor(constants.windowMs * 1_000),
     BALLOT_PX: String(Math.ceil(constants.ballotMs)),
+    RETIRED_PX: String(RETIRED_MS),
     HOLDER_NAME_PX: String(Math.ceil(constants.ballotMs)),
     MEMBERSHIP_PX: String(Math.ceil(constants.stampTtlMs)),
     MEMBERSHIP_KEY: keys.stamp,

@@ -7,8 +7,8 @@ const GONE = Object.freeze({ kind: 'gone' } as const);
 
 export const release: BatchScript<'release'> = {
   name: 'release',
-  encode: ({ key, values, tombstone, waitingSinceUs }, into) =>
-    void into.push(key, packedValues(values), tombstone, waitingSinceUs),
+  encode: ({ key, values, tombstone, waitingSinceUs, retires = '' }, into) =>
+    void into.push(key, packedValues(values), tombstone, waitingSinceUs, retires),
   decode(letter, details) {
     switch (letter) {
       case 'r':

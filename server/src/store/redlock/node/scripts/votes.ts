@@ -34,6 +34,8 @@ export function extendVote(letter: string, details: Details) {
       return { kind: 'missing', ballot: details.numberIfAny() } as const;
     case 'l':
       return LOST;
+    case 'r':
+      return { kind: 'lost', isRetired: true } as const;
     default:
       return entryFault(letter, details);
   }

@@ -5,6 +5,8 @@
 --#include lib/among
 --#include lib/readers
 
+local KEY_RETIRED = 'r'
+
 local function adoptOne(key, value, px, presented)
   local current = readLock(key)
   if not current then return missing(key) end
@@ -44,9 +46,10 @@ local function updateMetadata(key, value, px, metadata)
   pcall('SET', metadataKey(key, value), metadata, 'PX', math.max(tonumber(px), call('PTTL', key)))
 end
 
-for i = 1, #entries, 5 do
-  local keys, value, px, presented, metadata = unpack(entries, i, i + 4)
-  local vote = (type(keys) == 'table' and adoptAll or adoptOne)(keys, value, px, presented)
+for i = 1, #entries, 6 do
+  local keys, value, px, presented, metadata, keyId = unpack(entries, i, i + 5)
+  local isRetired = keyId ~= '' and call('PTTL', (type(keys) == 'table' and keys[1] or keys) .. RETIRED .. keyId) > 0
+  local vote = isRetired and KEY_RETIRED or (type(keys) == 'table' and adoptAll or adoptOne)(keys, value, px, presented)
   if vote == OK then
     for _, key in ipairs(type(keys) == 'table' and keys or { keys }) do updateMetadata(key, value, px, metadata) end
   end

@@ -14,7 +14,11 @@ local function othersWait(key)
   return anyWaiters and #otherWaiters(key) > 0
 end
 
-local function handOff(key, value, px, token, from, metadata)
+local function handOff(key, value, px, token, from, metadata, retires)
+  if retires ~= '' then
+    local set = pcall('SET', key .. RETIRED .. retires, '1', 'PX', RETIRED_PX)
+    if set.err then return fault(set) end
+  end
   local current = pcall('GET', key)
   if type(current) == 'table' then return fault(current) end
   if current and not among(current, from) then return HELD end
@@ -36,7 +40,7 @@ local function handOff(key, value, px, token, from, metadata)
   return current and SWAPPED or CREATED
 end
 
-for i = 1, #entries, 6 do votes[#votes + 1] = handOff(unpack(entries, i, i + 5)) end
+for i = 1, #entries, 7 do votes[#votes + 1] = handOff(unpack(entries, i, i + 6)) end
 
 --#include lib/record-grant
 --#include lib/batch-reply

@@ -7,6 +7,8 @@ local tonumber, type, sub, find, format = tonumber, type, string.sub, string.fin
 
 -- Suffixes of the keys stored beside a lock key. No resource name contains a NUL.
 local BALLOT, METADATA, HOLDER_NAME, HOLDER_QUERY, WAITERS, PRECEDENCE = '\0b', '\0m', '\0i', '\0q', '\0w', '\0p'
+-- Followed by the id of a unary lock's key that was released.
+local RETIRED = '\0r'
 
 local membership, latestExpiry, lastGrantTime, anyWaiters =
   unpack(call('MGET', MEMBERSHIP_KEY, LATEST_EXPIRY_KEY, LAST_GRANT_KEY, ANY_WAITERS_KEY))

@@ -1,23 +1,25 @@
-import type { ResourceKey } from '../names.js';
-import type { Clock, HoldersAnswer, LeaseInspection } from '../ports.js';
+import type { ResourceKey } from './names.js';
+import type { Clock, HoldersAnswer, LeaseInspection } from './ports.js';
 
 export const KEYS_PER_READ = 200;
 
 type OnAnswer = (answer: HoldersAnswer) => void;
 
-/** Batches the reads of all watches and runs one batch at a time, so that they cannot crowd out lease operations. */
+/** Batches reads of holders and runs one batch at a time, so that they cannot crowd out lease operations. */
 export class StoreReader {
   readonly #queued = new Map<ResourceKey, OnAnswer[]>();
   #isBusy = false;
 
   constructor(
-    private readonly inspection: LeaseInspection,
+    private readonly inspection: Pick<LeaseInspection, 'holders'>,
     private readonly clock: Pick<Clock, 'atTurnEnd'>,
   ) {}
 
   /** The answer comes from a read that starts after this call. */
   read(key: ResourceKey, onAnswer: OnAnswer): void {
-    this.#queued.set(key, [...(this.#queued.get(key) ?? []), onAnswer]);
+    const listeners = this.#queued.get(key) ?? [];
+    listeners.push(onAnswer);
+    this.#queued.set(key, listeners);
     this.#schedule();
   }
 

@@ -1,12 +1,8 @@
-import { type Failure, printable } from '../../core/failure.js';
-import type { Holder } from '../../core/frames.js';
-import type { LockKind } from '../../core/model/lock-kind.js';
-import type { Lock } from './lock-key.js';
-
-export const RELEASED: Failure = {
-  reason: 'LEASE_LOST',
-  message: 'lock key already released; generate a new key for each lock',
-};
+import { type Failure, printable } from '../failure.js';
+import type { Holder } from '../frames.js';
+import type { LockKind } from '../model/lock-kind.js';
+import type { HolderTerms } from './holder-terms.js';
+import type { UnaryLock } from './unary-lock.js';
 
 export const LOST: Failure = {
   reason: 'LEASE_LOST',
@@ -19,20 +15,17 @@ export const ASK_AGAIN: Failure = {
   retryAfterMs: 0,
 };
 
-export function unavailable(message: string): Failure {
-  return { reason: 'STORE_UNAVAILABLE', message: `store unavailable: ${message}`, retryAfterMs: 1_000 };
-}
-
-/** Refuses a second client that chose the same key as the holder. */
-export function keyInUse(holderName: string): Failure {
+/** Refuses a second client that chose the same key as the holder: their explicit names differ. */
+export function nameConflict(caller: HolderTerms, holder: HolderTerms | undefined): Failure | undefined {
+  if (!caller.isNamed || !holder?.isNamed || caller.clientName === holder.clientName) return undefined;
   const message =
-    `lock key already in use: client ${printable(holderName)} holds the lock with this key; ` +
+    `lock key already in use: client ${printable(holder.clientName)} holds the lock with this key; ` +
     'generate a random key, such as a UUID, for each lock';
   return { reason: 'FIELD_INVALID', message, field: 'key', limit: 'a key that no other client uses' };
 }
 
 /** Refuses a call that uses a key in another mode, or with another semaphore limit, than earlier calls. */
-export function otherUse({ names, use }: Lock, existing: LockKind): Failure {
+export function otherUse({ names, use }: UnaryLock, existing: LockKind): Failure {
   const [value, limit] = [describeUse(use), describeUse(existing)];
   const message =
     `lock key already in use: this key stands for ${limit} on ${names.map(printable).join(', ')}, ` +
@@ -40,7 +33,7 @@ export function otherUse({ names, use }: Lock, existing: LockKind): Failure {
   return { reason: 'FIELD_INVALID', message, field: fieldOf(use), value, limit };
 }
 
-export function held({ names, use }: Lock, holder: Holder | undefined): Failure {
+export function held({ names, use }: UnaryLock, holder: Holder | undefined): Failure {
   const list = names.map(printable).join(', ');
   const field = fieldOf(use);
   if (use.kind === 'permit') return { reason: 'HELD', message: `all ${use.of} permits for ${list} are taken`, field };

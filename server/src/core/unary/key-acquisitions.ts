@@ -1,0 +1,254 @@
+import type { Scheduler } from '../acquire/scheduler.js';
+import { type CoreContext, storeUnavailable } from '../core-context.js';
+import { type Failure, KEY_IN_USE, KEY_RETIRED } from '../failure.js';
+import type { LeaseEnds } from '../leases/lease-ends.js';
+import { isSameUse } from '../model/lock-kind.js';
+import { isPending } from '../model/request-state.js';
+import type { SessionId } from '../names.js';
+import type { WaitQueues } from '../queues/wait-queues.js';
+import { draining } from '../sessions/stream-failures.js';
+import { Deadline } from '../structures/timer-queue.js';
+import { type CallEnd, KeyCall } from './key-call.js';
+import { heldLock, type KeyExtensions } from './key-extensions.js';
+import type { KeyOwner } from './key-owner.js';
+import type { KeyOwners } from './key-owners.js';
+import { held, LOST, nameConflict, otherUse } from './lock-failures.js';
+import type { OwnGrants } from './own-grants.js';
+import { PausedWaits, type Wait } from './paused-waits.js';
+import type { ReleasedKeys } from './released-keys.js';
+import type { StoredLocks } from './stored-locks.js';
+import {
+  type AcquireTerms,
+  type HeldLock,
+  hashesOf,
+  type Outcome,
+  type StillWaiting,
+  type UnaryLock,
+  type WaitingCall,
+} from './unary-lock.js';
+
+/** Proxies and load balancers usually end a request after 60 s. */
+const LONGEST_CALL_MS = 55_000;
+/** A validity counts from the start of its call, less the drift. A call ends before that takes this share of the TTL. */
+const MAX_DRIFT_SHARE = 0.5;
+/** How long a free resource is kept for a caller that was told to repeat its call. */
+export const EXPECTED_MS = 250;
+/** The pause before a key whose records another server is still changing is tried again. */
+const RETRY_MS = 100;
+
+type Result = Outcome<HeldLock | StillWaiting>;
+
+export interface AcquisitionParts {
+  readonly owners: KeyOwners;
+  readonly stored: StoredLocks;
+  readonly extensions: KeyExtensions;
+  readonly grants: OwnGrants;
+  readonly released: ReleasedKeys;
+  readonly scheduler: Scheduler;
+  readonly waiting: WaitQueues;
+  readonly leaseEnds: LeaseEnds;
+}
+
+/** Serves `Acquire` calls. A key's request stays queued from one call to the next. */
+export class KeyAcquisitions {
+  readonly paused: PausedWaits;
+  readonly #isShared: boolean;
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly parts: AcquisitionParts,
+  ) {
+    this.#isShared = ctx.ports.store.capabilities.severalServers;
+    this.paused = new PausedWaits(ctx, (id, wait, hasCall) => this.#onCallElsewhere(id, wait, hasCall));
+  }
+
+  /** Acquires the lock, or extends it if the key already holds it. */
+  async acquire(lock: UnaryLock, terms: AcquireTerms, call: WaitingCall): Promise<Result> {
+    const { ctx } = this;
+    const { clockRateDrift, limits } = ctx.settings;
+    const driftLimitMs = ((terms.ttlMs ?? limits.defaultTtlMs) * MAX_DRIFT_SHARE) / clockRateDrift;
+    const startMs = ctx.nowMs();
+    const deadlineMs = startMs + Math.min(call.withinMs, LONGEST_CALL_MS, driftLimitMs);
+    const earlier = this.paused.get(lock.id);
+    const wait = {
+      sinceMs: Math.min(earlier?.sinceMs ?? Infinity, startMs - (terms.waitedMs ?? 0)),
+      untilMs: Math.min(earlier?.untilMs ?? Infinity, startMs + terms.waitMs),
+    };
+    if (earlier !== undefined || wait.sinceMs < startMs) this.paused.resume(lock.id, wait);
+    for (let round = 0; ; round += 1) {
+      const result = await this.#try(lock, terms, call, wait, deadlineMs);
+      if (result !== undefined) return result;
+      if (round > 0) await this.#sleepUntil(Math.min(deadlineMs, ctx.nowMs() + RETRY_MS));
+      if (ctx.nowMs() < deadlineMs && (round < 2 || ctx.nowMs() < wait.untilMs)) continue;
+      this.paused.pause(lock.id, wait);
+      return { position: 0 };
+    }
+  }
+
+  /** Returns `undefined` if the key's records changed meanwhile, so that the call has to start over. */
+  async #try(
+    lock: UnaryLock,
+    terms: AcquireTerms,
+    call: WaitingCall,
+    wait: Wait,
+    deadlineMs: number,
+  ): Promise<Result | undefined> {
+    const { extensions, grants, owners, released } = this.parts;
+    if (released.has(lock.id)) return { failure: KEY_RETIRED };
+    const known = owners.get(lock.id);
+    const mayHold = known ? !isPending(known.request) : this.ctx.ports.store.sessions?.earlier(lock.id) !== undefined;
+    if (mayHold) {
+      const extended = await extensions.extend(lock, terms);
+      if (!isLost(extended)) return extended;
+      if (known !== undefined) grants.drop(known);
+      if (released.has(lock.id) || owners.get(lock.id) !== undefined) return undefined;
+    }
+    if (this.ctx.draining) return { failure: draining() };
+    if (this.ctx.nowMs() >= deadlineMs) return undefined;
+    const owner = this.#requestOf(lock, terms, wait);
+    if ('failure' in owner) {
+      if (await grants.dropEnded(lock, owner.failure)) return undefined;
+      // A key that holds its lock through another server needs no admission.
+      return await this.#unlessHeld(lock, terms, owner.failure, owner.failure);
+    }
+    return await this.#resultOf(owner, terms, await this.#listen(owner, call, wait, deadlineMs));
+  }
+
+  /** Returns the key's pending request, or a new one that is not queued yet. */
+  #requestOf(lock: UnaryLock, terms: AcquireTerms, { sinceMs, untilMs }: Wait): Outcome<KeyOwner> {
+    const known = this.parts.owners.get(lock.id);
+    if (known !== undefined) {
+      if (!isSameUse(known.request.use, lock.use)) return { failure: otherUse(lock, known.request.use) };
+      if (nameConflict(terms, known.terms) === undefined) return known;
+      // Another client chose the same key. The caller must not be granted the lock on that client's terms.
+      this.#withdraw(known);
+    }
+    const nowMs = this.ctx.nowMs();
+    const times = { waitMs: Math.max(0, untilMs - nowMs), waitedMs: nowMs - sinceMs };
+    const admitted = this.parts.owners.admit(lock, { ...terms, ...times });
+    if ('failure' in admitted) {
+      this.ctx.telemetry.failed(admitted.failure.reason);
+      this.ctx.recent.failed(admitted.failure);
+    }
+    return admitted;
+  }
+
+  #listen(owner: KeyOwner, call: WaitingCall, wait: Wait, deadlineMs: number): Promise<CallEnd> {
+    const { scheduler, stored } = this.parts;
+    const { lock, request } = owner;
+    const search = this.#isShared ? () => stored.find(lock) : undefined;
+    const open = new KeyCall(this.ctx, owner, call, deadlineMs, search, (end) => this.#onUnanswered(owner, end));
+    if (request.places[0]?.inQueue.list === undefined) scheduler.enqueue(request);
+    else {
+      if (request.waitMs > 0 && wait.untilMs < request.waitUntilMs)
+        scheduler.resumeWait(request, wait.untilMs - this.ctx.nowMs());
+      scheduler.backdate(request, wait.sinceMs);
+      scheduler.pumpAll(request);
+    }
+    if (request.state === 'waiting') open.watch();
+    return open.end;
+  }
+
+  #onUnanswered(owner: KeyOwner, { kind }: CallEnd): void {
+    const { request } = owner;
+    if (owner.calls.size > 0) return;
+    if (request.waitMs === 0 || (kind !== 'paused' && kind !== 'gone')) {
+      this.#withdraw(owner);
+      return;
+    }
+    const { ctx } = this;
+    this.paused.pause(owner.id, { sinceMs: request.queuedSinceMs, untilMs: request.waitUntilMs });
+    const nowMs = ctx.nowMs();
+    owner.expectedUntilMs = kind === 'paused' ? nowMs + EXPECTED_MS : nowMs;
+    owner.absence ??= new Deadline(owner, (absent) => this.#onAbsent(absent));
+    ctx.timers.set(owner.absence, owner.expectedUntilMs);
+  }
+
+  /** Lets the queue pass a caller that has not returned, and drops its request after the grace period. */
+  #onAbsent(owner: KeyOwner): void {
+    const { absence, calls, expectedUntilMs, request } = owner;
+    if (calls.size > 0 || !isPending(request) || absence === undefined) return;
+    const dropAtMs = expectedUntilMs + this.ctx.settings.limits.graceMs;
+    if (this.ctx.nowMs() >= dropAtMs) {
+      this.#withdraw(owner);
+      return;
+    }
+    this.ctx.timers.set(absence, dropAtMs);
+    this.parts.scheduler.pumpAll(request);
+  }
+
+  #onCallElsewhere(id: SessionId, wait: Wait, hasCall: boolean): void {
+    const owner = this.parts.owners.get(id);
+    if (owner === undefined || !isPending(owner.request)) return;
+    const { request } = owner;
+    if (owner.calls.size === 0) {
+      this.#withdraw(owner);
+      return;
+    }
+    // The repeated call was faster than the message about the previous one.
+    this.parts.scheduler.backdate(request, wait.sinceMs);
+    if (hasCall) return;
+    if (request.waitMs > 0 && wait.untilMs < request.waitUntilMs)
+      this.parts.scheduler.resumeWait(request, wait.untilMs - this.ctx.nowMs());
+    this.paused.resume(id, { sinceMs: request.queuedSinceMs, untilMs: request.waitUntilMs });
+  }
+
+  /** Cancels a key's request without retiring the key. */
+  #withdraw(owner: KeyOwner): void {
+    this.parts.owners.forget(owner);
+    for (const call of [...owner.calls]) call.answer({ kind: 'failed', failure: KEY_IN_USE });
+    this.parts.scheduler.cancel(owner.request);
+  }
+
+  async #resultOf({ lock, request }: KeyOwner, terms: AcquireTerms, end: CallEnd): Promise<Result | undefined> {
+    switch (end.kind) {
+      case 'granted':
+        return heldLock(request, end.timing.deadlines.clientMs - end.timing.validity.durationMs, end.timing);
+      case 'found':
+      case 'other': {
+        const extended = await this.parts.extensions.extendStored(lock, terms, end);
+        return isLost(extended) ? undefined : extended;
+      }
+      case 'denied': {
+        if (end.reason === 'cancelled') return { failure: KEY_RETIRED };
+        const failure = end.storeProblem ? storeUnavailable(end.storeProblem) : held(lock, end.holder);
+        return await this.#unlessHeld(lock, terms, failure);
+      }
+      case 'failed':
+        return end.failure === KEY_IN_USE ? await this.#unlessHeld(lock, terms, undefined) : { failure: end.failure };
+      default:
+        return { position: isPending(request) ? this.parts.waiting.positionOf(request) : 0 };
+    }
+  }
+
+  /**
+   * Refuses a call, unless the store shows that its key holds the lock. `ifUnknown` is the answer if the store cannot
+   * tell; by default, that it is unavailable.
+   */
+  async #unlessHeld(
+    lock: UnaryLock,
+    terms: AcquireTerms,
+    failure: Failure | undefined,
+    ifUnknown?: Failure,
+  ): Promise<Result | undefined> {
+    if (!this.#isShared) return failure && { failure };
+    const found = await this.parts.stored.find(lock);
+    if (found.kind === 'unknown' && ifUnknown !== undefined) return { failure: ifUnknown };
+    if (found.kind !== 'none') {
+      const extended = await this.parts.extensions.extendStored(lock, terms, found);
+      if (!isLost(extended)) return extended;
+    } else if (found.orphanToken !== undefined && lock.ownerKey !== undefined) {
+      // The record would keep the key from acquiring another permit.
+      this.parts.leaseEnds.freeStored({ resource: lock.ownerKey, hashes: hashesOf(lock), token: found.orphanToken });
+    }
+    return failure && { failure };
+  }
+
+  #sleepUntil(atMs: number): Promise<void> {
+    return new Promise((resolve) => this.ctx.timers.set(new Deadline(undefined, resolve), atMs));
+  }
+}
+
+function isLost(outcome: Outcome<HeldLock>): boolean {
+  return 'failure' in outcome && outcome.failure === LOST;
+}

@@ -1,0 +1,189 @@
+import { type CoreContext, storeUnavailable } from '../core-context.js';
+import type { Adoptions } from '../leases/adoptions.js';
+import type { LeaseEnds } from '../leases/lease-ends.js';
+import type { LeaseRequest } from '../model/lease-request.js';
+import { isSameUse } from '../model/lock-kind.js';
+import { anchoredValidity, type GrantTiming } from '../model/validity.js';
+import { slotKey } from '../names.js';
+import type { AdoptAnswer, Claim, ExtendAnswer } from '../ports.js';
+import { encodeTerms, type HolderTerms } from './holder-terms.js';
+import type { KeyOwner } from './key-owner.js';
+import type { KeyOwners } from './key-owners.js';
+import { LOST, nameConflict, otherUse } from './lock-failures.js';
+import type { Search, StoredLock, StoredLocks } from './stored-locks.js';
+import { type HeldLock, hashesOf, type Outcome, type UnaryLock } from './unary-lock.js';
+
+const UNCONFIRMED = { failure: storeUnavailable('the lock was not confirmed') };
+const GONE = { failure: LOST };
+
+/** Restarts the TTL of unary locks, on their original terms. */
+export class KeyExtensions {
+  readonly #isShared: boolean;
+  /** Adoptions after a restart of the embedded store, which further calls for the key wait for. */
+  readonly #adopting = new Map<KeyOwner, Promise<Outcome<HeldLock>>>();
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly owners: KeyOwners,
+    private readonly stored: StoredLocks,
+    private readonly adoptions: Adoptions,
+    private readonly leaseEnds: LeaseEnds,
+  ) {
+    this.#isShared = ctx.ports.store.capabilities.severalServers;
+  }
+
+  /** Extends a lock, whichever server granted it. The terms of the `caller` apply only if the store has none. */
+  async extend(lock: UnaryLock, caller: HolderTerms): Promise<Outcome<HeldLock>> {
+    const owner = this.owners.get(lock.id);
+    if (owner?.request.lease !== undefined) {
+      const outcome = await this.#extendOwn(owner, lock, caller);
+      // Another server may have released the lease that this one knows, revoked it, or granted the key a new one.
+      if (outcome !== undefined || !this.#isShared) return outcome ?? GONE;
+    }
+    const found = await this.stored.find(lock);
+    // Another call has restored the lease meanwhile.
+    if (!this.#isShared && this.owners.get(lock.id) !== owner) return await this.extend(lock, caller);
+    return await this.extendStored(lock, caller, found);
+  }
+
+  /** Extends the lease that a search has found. On a shared store, this leaves nothing behind at this server. */
+  async extendStored(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
+    if (found.kind === 'unknown') return { failure: storeUnavailable(found.message) };
+    if (found.kind === 'other') return { failure: otherUse(lock, found.lock.use) };
+    if (found.kind === 'none') return GONE;
+    const conflict = nameConflict(caller, found.terms);
+    if (conflict !== undefined) return { failure: conflict };
+    const known = this.owners.get(lock.id)?.request;
+    if (found.isRevoked || (known?.lease?.token === found.token && known.revokedUntilMs !== undefined)) {
+      return this.#remainderOf(found);
+    }
+    const { limits, maxHoldMs = Infinity } = this.ctx.settings;
+    const terms = found.terms ?? caller;
+    // The stored TTL may be out of range: a maximum hold shortens it, and another server may have other limits.
+    const ttlMs = Math.min(
+      Math.max(terms.ttlMs ?? caller.ttlMs ?? limits.defaultTtlMs, limits.minTtlMs),
+      limits.maxTtlMs,
+    );
+    const durationMs = Math.min(ttlMs, Math.min(terms.maxHoldMs ?? Infinity, maxHoldMs) - found.heldMs);
+    if (durationMs <= 0) return GONE;
+    if (this.#isShared) return await this.#adoptInStore(lock, { ...terms, ttlMs }, found, durationMs);
+    return await this.#restore(lock, { ...terms, ttlMs }, found);
+  }
+
+  /** Extends a lease that this server granted, in one store call. Returns `undefined` if it does not hold any more. */
+  async #extendOwn(owner: KeyOwner, lock: UnaryLock, caller: HolderTerms): Promise<Outcome<HeldLock> | undefined> {
+    const { ctx } = this;
+    const { request } = owner;
+    if (request.state !== 'held' && request.state !== 'adopting') return undefined;
+    const refusal = isSameUse(request.use, lock.use) ? nameConflict(caller, owner.terms) : otherUse(lock, request.use);
+    if (refusal !== undefined) return this.#isShared ? undefined : { failure: refusal };
+    if (request.state === 'adopting') return await this.#adopting.get(owner);
+    if (request.revokedUntilMs !== undefined) {
+      const nowMs = ctx.nowMs();
+      return this.#isShared ? undefined : heldLock(request, nowMs, this.#timing(nowMs, request.durationFrom(nowMs)));
+    }
+    if (request.durationFrom(ctx.nowMs()) === 0) return GONE;
+    request.extending = true;
+    const [answer, calledAtMs] = await new Promise<readonly [ExtendAnswer, number]>((resolve) =>
+      ctx.store.extendAll(request, request.durationFrom(ctx.nowMs()), (...result) => resolve([result[0], result[1]])),
+    );
+    request.extending = false;
+    ctx.recordStoreStatus(answer === 'unknown' ? 'an extension was not confirmed' : undefined);
+    if (answer === 'unknown') return UNCONFIRMED;
+    // A lease that was released or has lapsed meanwhile must not be revived (S4).
+    if (request.state !== 'held') return undefined;
+    if (request.revokedUntilMs !== undefined) return await this.#extendOwn(owner, lock, caller);
+    if (answer === 'lost') return undefined;
+    const timing = this.#timing(calledAtMs, request.durationFrom(calledAtMs));
+    ctx.recordRenewal(request, timing.deadlines, calledAtMs);
+    ctx.telemetry.extended(1);
+    return heldLock(request, calledAtMs, timing);
+  }
+
+  /** An adoption also moves a provisional grant out of reach of the server that made it, which may still undo it. */
+  async #adoptInStore(
+    lock: UnaryLock,
+    terms: HolderTerms,
+    found: StoredLock,
+    durationMs: number,
+  ): Promise<Outcome<HeldLock>> {
+    const { leaseId, slot, token } = found;
+    const { clientName, value } = terms;
+    const ttlMs = Math.ceil(durationMs);
+    const grantee = {
+      hash: lock.hash,
+      leaseId,
+      sessionId: lock.id,
+      clientName,
+      value,
+      terms: encodeTerms(terms),
+      ttlMs,
+    };
+    const entry = { claims: claimsOf(lock, slot), presented: hashesOf(lock), token, grantee, unlessRetired: true };
+    const [answer, calledAtMs] = await new Promise<readonly [AdoptAnswer, number]>((resolve) =>
+      this.ctx.store.adopt(entry, (...result) => resolve(result)),
+    );
+    this.ctx.recordStoreStatus(answer.kind === 'unknown' ? answer.message : undefined);
+    if (answer.kind === 'unknown') return UNCONFIRMED;
+    if (answer.kind === 'adopted') {
+      this.ctx.telemetry.extended(1);
+      const { validity } = this.#timing(calledAtMs, durationMs);
+      return { leaseId, token, slot, fromMs: calledAtMs, durationMs: validity.durationMs, isRevoked: false };
+    }
+    if (answer.isRetired) {
+      for (const { mode, resource } of entry.claims) {
+        this.leaseEnds.freeStored({ resource, hashes: entry.presented, token, ...(mode === 'shared' && { mode }) });
+      }
+      return GONE;
+    }
+    // A revocation may have come between the search and the adoption.
+    const again = await this.stored.find(lock);
+    return again.kind === 'found' && again.token === token && again.isRevoked ? this.#remainderOf(again) : GONE;
+  }
+
+  /** The only server of a store must know every holder, so it gives a lease from before its restart a request again. */
+  async #restore(lock: UnaryLock, terms: HolderTerms, found: StoredLock): Promise<Outcome<HeldLock>> {
+    const owner = this.owners.restore(lock, terms, found.slot);
+    const { request } = owner;
+    this.adoptions.present(request, found);
+    const adopted = new Promise<Outcome<HeldLock>>((resolve) => {
+      const done = ({ kind }: AdoptAnswer, calledAtMs: number): void => {
+        this.#adopting.delete(owner);
+        if (kind === 'lost' && !request.hasEnded) this.leaseEnds.remove(request, 'displaced');
+        if (kind !== 'adopted') {
+          resolve(kind === 'lost' ? GONE : UNCONFIRMED);
+          return;
+        }
+        const timing = this.#timing(calledAtMs, request.durationFrom(calledAtMs));
+        request.raiseDeadlines(timing.deadlines);
+        resolve(request.deferred.isCancelled ? GONE : heldLock(request, calledAtMs, timing));
+      };
+      this.adoptions.adopt(request, done, () => false);
+    });
+    this.#adopting.set(owner, adopted);
+    return await adopted;
+  }
+
+  /** Returns the validity that a revoked lease has left. */
+  #remainderOf({ leaseId, readAtMs, remainingMs, slot, token }: StoredLock): Outcome<HeldLock> {
+    const { clockMarginMs, clockRateDrift } = this.ctx.settings;
+    const leftMs = Math.max(0, (remainingMs - clockMarginMs) / (1 + clockRateDrift));
+    const { durationMs } = this.#timing(readAtMs, leftMs).validity;
+    return durationMs === 0 ? GONE : { leaseId, token, slot, fromMs: readAtMs, durationMs, isRevoked: true };
+  }
+
+  #timing(calledAtMs: number, durationMs: number): GrantTiming {
+    return anchoredValidity(this.ctx.settings, { frameId: 0, receivedAtMs: calledAtMs }, calledAtMs, durationMs);
+  }
+}
+
+/** Describes a request's lease with a validity that counts from `fromMs`. */
+export function heldLock(request: LeaseRequest, fromMs: number, { validity: { durationMs } }: GrantTiming): HeldLock {
+  const { leaseId, token } = request.heldLease();
+  return { leaseId, token, slot: request.slot, fromMs, durationMs, isRevoked: request.revokedUntilMs !== undefined };
+}
+
+function claimsOf({ ownerKey, resources, use: { mode } }: UnaryLock, slot: number | undefined): readonly Claim[] {
+  const keys = slot === undefined ? resources : resources.map((semaphore) => slotKey(semaphore, slot));
+  return [...(ownerKey ? [ownerKey] : []), ...keys].map((resource) => ({ resource, mode }));
+}

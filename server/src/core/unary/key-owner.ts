@@ -1,0 +1,97 @@
+import type { LeaseRequest, Owner, Resource } from '../model/lease-request.js';
+import { KEY_RULES, type Notice, type Presence, type Recipient } from '../model/owner.js';
+import type { Quota } from '../model/quotas.js';
+import type { Anchor } from '../model/validity.js';
+import type { SessionId } from '../names.js';
+import type { Deadline } from '../structures/timer-queue.js';
+import type { HolderTerms } from './holder-terms.js';
+import type { UnaryLock } from './unary-lock.js';
+
+/** An open `Acquire` call. */
+export interface OpenCall {
+  readonly deadlineMs: number;
+  answer(notice: Notice): void;
+  /** Ends the call without an answer. */
+  pause(): void;
+}
+
+/** What a key's owner needs from its server. */
+export interface KeyHost {
+  nowMs(): number;
+  onEnded(owner: KeyOwner): void;
+}
+
+/** The owner of one unary lock, from the arrival of its request at this server to the end of its lease. */
+export class KeyOwner implements Owner, Recipient {
+  readonly rules = KEY_RULES;
+  readonly id: SessionId;
+  readonly namespace: string;
+  readonly clientName: string;
+  readonly identity: string;
+  readonly detachedAtMs = undefined;
+  readonly skippedAt = new Set<Resource>();
+  /** A retry may arrive while an earlier call is open. All calls get the same answer. */
+  readonly calls = new Set<OpenCall>();
+  /** Until then the caller is about to repeat its call. */
+  expectedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Fires when the caller is no longer expected, and again when its request is dropped. */
+  absence: Deadline<KeyOwner> | undefined;
+  /** Set right after construction. */
+  request!: LeaseRequest;
+
+  constructor(
+    readonly lock: UnaryLock,
+    readonly terms: HolderTerms,
+    readonly quota: Quota,
+    private readonly host: KeyHost,
+  ) {
+    this.id = lock.id;
+    this.namespace = lock.namespace;
+    this.identity = lock.identity;
+    this.clientName = terms.clientName;
+  }
+
+  /** A record that the store replaces before its deadline was released at another server, and is no loss. */
+  get movedAtMs(): number {
+    const { deadlines, lease, stableHash } = this.request;
+    const nowMs = this.host.nowMs();
+    return stableHash && lease && nowMs < deadlines.serverMs ? nowMs : Number.NEGATIVE_INFINITY;
+  }
+
+  get recipient(): Recipient | undefined {
+    return this.calls.size === 0 ? undefined : this;
+  }
+
+  /** Each call converts the validity to one that counts from its own arrival. */
+  get anchor(): Anchor {
+    return { frameId: 0, receivedAtMs: this.host.nowMs() };
+  }
+
+  get listensUntilMs(): number {
+    let latestMs = Number.NEGATIVE_INFINITY;
+    for (const { deadlineMs } of this.calls) latestMs = Math.max(latestMs, deadlineMs);
+    return latestMs;
+  }
+
+  presence(nowMs: number): Presence {
+    if (this.calls.size > 0 && nowMs <= this.listensUntilMs) return 'listening';
+    return nowMs < this.expectedUntilMs ? 'expected' : 'absent';
+  }
+
+  mayHaveMoved(): boolean {
+    return this.calls.size === 0;
+  }
+
+  track({ hasEnded }: LeaseRequest): void {
+    if (hasEnded) this.host.onEnded(this);
+  }
+
+  notify(_request: LeaseRequest, notice: Notice): void {
+    if (notice.kind !== 'granted' && notice.kind !== 'denied' && notice.kind !== 'failed') return;
+    for (const call of [...this.calls]) call.answer(notice);
+  }
+
+  settle(): void {
+    // The owner ends with its request.
+  }
+}

@@ -1,0 +1,112 @@
+import type { RequestFactory } from '../acquire/request-factory.js';
+import type { CoreContext } from '../core-context.js';
+import type { Failure } from '../failure.js';
+import type { AcquireRequest } from '../frames.js';
+import type { LeaseRequest } from '../model/lease-request.js';
+import { SHARED } from '../model/lock-kind.js';
+import type { RequestId, SessionId } from '../names.js';
+import { tooMany } from '../sessions/stream-failures.js';
+import { encodeTerms, type HolderTerms } from './holder-terms.js';
+import { type KeyHost, KeyOwner } from './key-owner.js';
+import { type AcquireTerms, hashesOf, type Outcome, type UnaryLock } from './unary-lock.js';
+
+/** A key has only one request. */
+const REQUEST_ID: RequestId = 1;
+
+/** The table of the unary locks that wait at this server or were granted by it. */
+export class KeyOwners implements KeyHost {
+  readonly #byId = new Map<SessionId, KeyOwner>();
+  readonly #isShared: boolean;
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly requests: RequestFactory,
+  ) {
+    this.#isShared = ctx.ports.store.capabilities.severalServers;
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get(id: SessionId): KeyOwner | undefined {
+    return this.#byId.get(id);
+  }
+
+  values(): IterableIterator<KeyOwner> {
+    return this.#byId.values();
+  }
+
+  /** Creates the request of a key that has none, if the limits allow it. */
+  admit(lock: UnaryLock, terms: AcquireTerms): Outcome<KeyOwner> {
+    const owner = this.#newOwner(lock, terms);
+    const admitted = this.requests.admit(owner, REQUEST_ID, this.#requestOf(lock, terms), this.#checkLimit());
+    return 'failure' in admitted ? admitted : this.#add(owner, admitted);
+  }
+
+  /** Creates the request for a lease that the store already has. No limit applies. */
+  restore(lock: UnaryLock, terms: HolderTerms, slot: number | undefined): KeyOwner {
+    const owner = this.#newOwner(lock, terms);
+    return this.#add(
+      owner,
+      this.requests.create(owner, REQUEST_ID, this.#requestOf(lock, { ...terms, waitMs: 0 }, slot)),
+    );
+  }
+
+  /** Lets the key make a new request while a store call for its old one is still in flight. */
+  forget(owner: KeyOwner): void {
+    if (this.#byId.get(owner.id) === owner) this.#byId.delete(owner.id);
+  }
+
+  nowMs(): number {
+    return this.ctx.nowMs();
+  }
+
+  onEnded(owner: KeyOwner): void {
+    this.forget(owner);
+    if (owner.absence !== undefined) this.ctx.timers.cancel(owner.absence);
+    if (!this.#byId.has(owner.id)) this.ctx.ports.store.sessions?.ended(owner.id);
+  }
+
+  #checkLimit(): Failure | undefined {
+    const { maxUnaryLocks } = this.ctx.settings;
+    return this.size < maxUnaryLocks ? undefined : tooMany('unary locks', this.size + 1, maxUnaryLocks);
+  }
+
+  #newOwner(lock: UnaryLock, terms: HolderTerms): KeyOwner {
+    return new KeyOwner(lock, terms, this.ctx.quotas.of(lock.identity), this);
+  }
+
+  #add(owner: KeyOwner, request: LeaseRequest): KeyOwner {
+    owner.request = request;
+    this.#byId.set(owner.id, owner);
+    // The embedded store finds a key's lease by this record after a restart.
+    this.ctx.ports.store.sessions?.opened(owner.id, owner.lock.idHash);
+    return owner;
+  }
+
+  #requestOf(lock: UnaryLock, terms: AcquireTerms, slot?: number): AcquireRequest {
+    const { holdLeastMs, maxHoldMs, ttlMs = this.ctx.settings.limits.defaultTtlMs, value, waitedMs, waitMs } = terms;
+    const { names, use } = lock;
+    const choices = this.#isShared ? lock.provisionalHashes : [];
+    const hash = choices[Math.floor(this.ctx.ports.random.unit() * choices.length)] ?? lock.hash;
+    return {
+      names,
+      ttlMs,
+      waitMs,
+      waitedMs,
+      hash,
+      earlierHashes: this.#isShared ? hashesOf(lock).filter((other) => other !== hash) : [],
+      stableHash: this.#isShared ? lock.hash : undefined,
+      ownerKey: this.#isShared ? lock.ownerKey : undefined,
+      manualExtension: true,
+      trace: undefined,
+      terms: encodeTerms({ ...terms, ttlMs }),
+      ...(value !== undefined && { value }),
+      ...(holdLeastMs !== undefined && { holdLeastMs }),
+      ...(maxHoldMs !== undefined && { maxHoldMs }),
+      ...(use === SHARED && { isShared: true }),
+      ...(use.kind === 'permit' && { permit: { of: use.of, slot, isResizable: use.isResizable === true } }),
+    };
+  }
+}

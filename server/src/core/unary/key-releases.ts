@@ -1,0 +1,116 @@
+import type { CoreContext } from '../core-context.js';
+import type { LeaseEnds } from '../leases/lease-ends.js';
+import type { MinimumHold } from '../leases/minimum-hold.js';
+import { SHARED } from '../model/lock-kind.js';
+import { isPending } from '../model/request-state.js';
+import { type ResourceKey, type SessionId, slotKey } from '../names.js';
+import { KEY_RELEASED } from '../peers/topics.js';
+import type { ReleaseAnswer } from '../ports.js';
+import { Deadline } from '../structures/timer-queue.js';
+import type { KeyOwners } from './key-owners.js';
+import { ReleasedKeys } from './released-keys.js';
+import type { StoredLocks } from './stored-locks.js';
+import { hashesOf, type ReleaseOutcome, type UnaryLock } from './unary-lock.js';
+
+/** Releases of this server's own grants are announced together, because no other server is likely to wait for that. */
+const ANNOUNCE_AFTER_MS = 50;
+
+/** Releases unary locks and retires their keys, so that a delayed `Acquire` cannot create a lock without an owner. */
+export class KeyReleases {
+  readonly released: ReleasedKeys;
+  readonly #isShared: boolean;
+  readonly #unannounced: SessionId[] = [];
+  readonly #announcement = new Deadline(
+    this.#unannounced,
+    (ids) => void this.ctx.peers.send(KEY_RELEASED, ...ids.splice(0)),
+  );
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly owners: KeyOwners,
+    private readonly stored: StoredLocks,
+    private readonly leaseEnds: LeaseEnds,
+    private readonly minimumHold: Pick<MinimumHold, 'keepStored'>,
+  ) {
+    this.#isShared = ctx.ports.store.capabilities.severalServers;
+    this.released = new ReleasedKeys(() => ctx.nowMs(), this.#isShared);
+    ctx.peers.on(KEY_RELEASED, (id) => this.#onReleasedElsewhere(id));
+  }
+
+  /** Releases the lease, or cancels the wait for it, whichever server has it. */
+  async release(lock: UnaryLock): Promise<ReleaseOutcome> {
+    this.released.add(lock.id);
+    const request = this.owners.get(lock.id)?.request;
+    if (request !== undefined) {
+      // Only a store call that finds the lease excludes a concurrent grant, and a minimum hold makes no such call.
+      const retires = this.#isShared && request.state === 'held' && request.holdLeastMs === 0;
+      request.retiresKey ||= retires;
+      const outcome = await new Promise((resolve) => this.leaseEnds.releaseRequest(request, 'released', resolve));
+      if (!this.#isShared) return outcome === 'unknown' ? outcome : 'released';
+      if (retires && outcome === 'released') {
+        if (this.#unannounced.push(lock.id) === 1)
+          this.ctx.timers.set(this.#announcement, this.ctx.nowMs() + ANNOUNCE_AFTER_MS);
+        return 'released';
+      }
+    }
+    let answer = await this.#releaseStored(lock);
+    // The key is retired now, so this finds any grant that was confirmed before.
+    if (answer === 'gone' && this.#isShared) answer = await this.#releaseStored(lock);
+    this.ctx.peers.send(KEY_RELEASED, lock.id);
+    return answer === 'unknown' ? answer : 'released';
+  }
+
+  #onReleasedElsewhere(id: SessionId): void {
+    // The format names no sender, so this may be the echo of a release that is still under way here.
+    if (this.released.has(id)) return;
+    this.released.add(id);
+    const request = this.owners.get(id)?.request;
+    if (request === undefined) return;
+    // Only this server can give up an advisory lock.
+    const isFreed = request.state === 'held' && this.ctx.ports.store.capabilities.resumeAfterRestart;
+    if (isFreed) this.leaseEnds.remove(request, 'released');
+    else if (isPending(request) || request.state === 'held') this.leaseEnds.releaseRequest(request, 'released');
+  }
+
+  /** Releases what only the store knows. Reads it first, because it may have a minimum hold or be in any slot. */
+  async #releaseStored(lock: UnaryLock): Promise<ReleaseAnswer> {
+    const found = await this.stored.find(lock);
+    if (found.kind === 'unknown') return 'unknown';
+    // The key is enough to release a lock, even if the call names the wrong mode or limit.
+    if (found.kind === 'other') return await this.#releaseStored(found.lock);
+    const { heldMs = 0, isRevoked, slot, terms } = found.kind === 'found' ? found : {};
+    const resources = await this.#lockedResources(lock, slot);
+    if (resources === undefined) return 'unknown';
+    const keepMs = isRevoked ? 0 : Math.floor((terms?.holdLeastMs ?? 0) - heldMs);
+    if (terms === undefined || keepMs <= 0) return await this.#free(lock, resources);
+    const owner = { clientName: terms.clientName, identity: lock.identity };
+    const lease = { owner, resources, hashes: hashesOf(lock), heldMs };
+    const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
+    return kept === 'unknown' ? kept : await this.#free(lock, resources);
+  }
+
+  /** Returns the lock keys or slots that the key may hold, or `undefined` if the store cannot tell. */
+  async #lockedResources(lock: UnaryLock, slot: number | undefined): Promise<readonly ResourceKey[] | undefined> {
+    if (lock.use.kind !== 'permit') return lock.resources;
+    if (slot !== undefined) return lock.resources.map((semaphore) => slotKey(semaphore, slot));
+    const slots = await this.stored.slotsOf(lock);
+    return 'message' in slots ? undefined : slots.map(({ resource }) => resource);
+  }
+
+  /** Retires the key, and deletes the records under its hashes with any token. `released`: it held all of them. */
+  async #free(lock: UnaryLock, resources: readonly ResourceKey[]): Promise<ReleaseAnswer> {
+    const release = {
+      hashes: hashesOf(lock),
+      token: undefined,
+      ...(lock.use === SHARED && { mode: 'shared' as const }),
+    };
+    const keys = lock.ownerKey && this.#isShared ? [lock.ownerKey, ...resources] : resources;
+    const free = (resource: ResourceKey, index: number): Promise<ReleaseAnswer> => {
+      const retires = index === 0 && this.#isShared ? lock.id : undefined;
+      return new Promise((resolve) => this.leaseEnds.freeStored({ ...release, resource, retires }, resolve));
+    };
+    const answers = await Promise.all(keys.map(free));
+    if (answers.includes('unknown')) return 'unknown';
+    return answers.includes('gone') || resources.length === 0 ? 'gone' : 'released';
+  }
+}

@@ -1,0 +1,89 @@
+import type { CoreContext } from '../core-context.js';
+import type { Failure } from '../failure.js';
+import type { LeaseEnds } from '../leases/lease-ends.js';
+import type { LeaseRequest } from '../model/lease-request.js';
+import { KeyOwner } from './key-owner.js';
+import type { KeyOwners } from './key-owners.js';
+import type { StoredLocks } from './stored-locks.js';
+import type { UnaryLock } from './unary-lock.js';
+
+/** How many leases one refusal compares with the store. */
+const MAX_CHECKED = 200;
+/** How soon a lease is looked up again if the store could not tell, or is about to expire it. */
+const RECHECK_MS = 250;
+
+/**
+ * Keeps this server's records of the unary locks that it granted in line with a shared store. Other servers extend and
+ * release these locks, so a record serves only for hand-offs, limits and telemetry, and never blocks a name.
+ */
+export class OwnGrants {
+  #isChecking = false;
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly owners: KeyOwners,
+    private readonly stored: StoredLocks,
+    private readonly leaseEnds: LeaseEnds,
+  ) {}
+
+  /** Handles the server deadline of a lease, which another server may have extended. */
+  async onDeadline(request: LeaseRequest): Promise<void> {
+    const { ctx } = this;
+    const { owner } = request;
+    if (!(owner instanceof KeyOwner)) return;
+    const found = await this.stored.find(owner.lock);
+    const nowMs = ctx.nowMs();
+    if (request.state !== 'held' || request.deadline.index >= 0) return;
+    const isStored = found.kind === 'found' && found.token === request.lease?.token;
+    // A lease that was not extended elsewhere is stored until the deadline that this server knows.
+    if (isStored && found.readAtMs + found.remainingMs > request.deadlines.storeMs + RECHECK_MS) {
+      const storeMs = found.readAtMs + found.remainingMs;
+      const serverMs =
+        found.readAtMs + (found.remainingMs - ctx.settings.clockMarginMs) / (1 + ctx.settings.clockRateDrift);
+      ctx.recordRenewal(request, { clientMs: 0, serverMs, storeMs }, nowMs);
+      return;
+    }
+    // It was released at another server, unless the store has had the time to expire it.
+    if (found.kind === 'none' && nowMs < request.deadlines.storeMs) this.leaseEnds.remove(request, 'released');
+    else this.leaseEnds.lapse(request);
+  }
+
+  /** Drops the record of a lease that the key has lost. */
+  drop(owner: KeyOwner): void {
+    const { request } = owner;
+    this.owners.forget(owner);
+    // Only the store knows whether a record under the stable hash is in use again.
+    if (request.stableHash === undefined) this.leaseEnds.releaseRequest(request, 'expired');
+    else if (request.state === 'held' || request.state === 'lapsed') this.leaseEnds.remove(request, 'displaced');
+  }
+
+  /** Drops records that caused a refusal although their leases have ended. Resolves with whether there were any. */
+  async dropEnded(lock: UnaryLock, { field }: Failure): Promise<boolean> {
+    if (!this.ctx.peers.isShared || this.#isChecking) return false;
+    const suspects: KeyOwner[] = [];
+    for (const owner of this.#countedFor(lock, field)) {
+      const isHeld = owner instanceof KeyOwner && owner.request.state === 'held';
+      if (isHeld && suspects.push(owner) === MAX_CHECKED) break;
+    }
+    this.#isChecking = true;
+    const dropped = await Promise.all(
+      suspects.map(async ({ lock: suspect, request }) => {
+        const hasEnded = (await this.stored.find(suspect)).kind === 'none' && request.state === 'held';
+        if (hasEnded) this.leaseEnds.remove(request, 'released');
+        return hasEnded;
+      }),
+    );
+    this.#isChecking = false;
+    return dropped.includes(true);
+  }
+
+  /** Yields the owners that count towards the limit that a failure names. */
+  *#countedFor({ identity, resources: [first] }: UnaryLock, field: string | undefined): Generator<unknown> {
+    if (field === 'acquire.permit.of' && first !== undefined) {
+      for (const { owner } of this.ctx.resources.get(first)?.holders ?? []) yield owner;
+    } else if (field === 'unary locks') yield* this.owners.values();
+    else if (field === 'leases of the identity') {
+      for (const owner of this.owners.values()) if (owner.identity === identity) yield owner;
+    }
+  }
+}

@@ -1,0 +1,130 @@
+import type { CoreContext } from '../core-context.js';
+import type { HolderRecord, HoldersAnswer, UnknownHolders } from '../inspection-port.js';
+import { type Hash, type LeaseId, type ResourceKey, sealedHash, slotOf, uuidV7 } from '../names.js';
+import type { SessionMemory } from '../store-port.js';
+import { StoreReader } from '../store-reader.js';
+import { decodeTerms, type HolderTerms } from './holder-terms.js';
+import { hashesOf, type UnaryLock } from './unary-lock.js';
+
+/** A key's lease as the store has it. */
+export interface StoredLock {
+  readonly kind: 'found';
+  readonly leaseId: LeaseId;
+  readonly token: bigint;
+  readonly heldMs: number;
+  readonly slot: number | undefined;
+  /** `undefined` if the store has no metadata, as for some leases that 0.2.0 granted. */
+  readonly terms: HolderTerms | undefined;
+  readonly isRevoked: boolean;
+  /** When the read began, and the time until the store expires the lease. */
+  readonly readAtMs: number;
+  readonly remainingMs: number;
+}
+
+export type Search =
+  | StoredLock
+  /** With `orphanToken`, the store has the owner record of a permit whose slot is gone. */
+  | { readonly kind: 'none'; readonly orphanToken?: bigint | undefined }
+  /** The key holds the same names in another mode, or with another semaphore limit. */
+  | { readonly kind: 'other'; readonly lock: UnaryLock }
+  | UnknownHolders;
+
+const NONE: Search = { kind: 'none' };
+
+/** Finds the lease of a key in the store. The caller keeps nothing but the key, so the token and terms come from here. */
+export class StoredLocks {
+  readonly #reader: StoreReader;
+
+  constructor(private readonly ctx: CoreContext) {
+    this.#reader = new StoreReader({ holders: (keys) => ctx.ports.store.inspection.holders(keys) }, ctx.clock);
+  }
+
+  /** Finds a lease that has no request at this server. On a shared store, also finds one that has. */
+  async find(lock: UnaryLock): Promise<Search> {
+    const { capabilities, sessions } = this.ctx.ports.store;
+    if (capabilities.severalServers) return await this.#search(lock);
+    return sessions === undefined ? NONE : this.#recovered(sessions, lock);
+  }
+
+  /** Finds the semaphore slots of a key, including those of unfinished grants. */
+  async slotsOf(lock: UnaryLock): Promise<readonly HolderRecord[] | UnknownHolders> {
+    const answer = await this.#read(lock.resources[0] as ResourceKey);
+    return answer.kind === 'unknown' ? answer : answer.holders.filter(isUnder(hashesOf(lock)));
+  }
+
+  #read(key: ResourceKey): Promise<HoldersAnswer> {
+    return new Promise((resolve) => this.#reader.read(key, resolve));
+  }
+
+  async #search(lock: UnaryLock): Promise<Search> {
+    const readAtMs = this.ctx.nowMs();
+    const { ownerKey, resources } = lock;
+    const lists: (readonly HolderRecord[])[] = [];
+    for (const answer of await Promise.all((ownerKey ? [ownerKey] : resources).map((key) => this.#read(key)))) {
+      if (answer.kind === 'unknown') return answer;
+      lists.push(answer.holders);
+    }
+    const [holders = []] = lists;
+    if (holders.length === 0) return NONE;
+    const isOwn = isUnder(hashesOf(lock));
+    const record = holders.find(isOwn);
+    if (record === undefined) {
+      const other = lock.otherUse(holders.flatMap(({ hashes }) => hashes));
+      return other === undefined ? NONE : { kind: 'other', lock: other };
+    }
+    const slots = ownerKey ? await this.slotsOf(lock) : undefined;
+    if (slots !== undefined && 'message' in slots) return slots;
+    const parts = (slots ? [slots] : lists).map((list) =>
+      list.find((each) => each.token === record.token && isOwn(each)),
+    );
+    if (parts.every((part) => part !== undefined)) return this.#describe(parts, readAtMs);
+    return { kind: 'none', orphanToken: ownerKey && record.token };
+  }
+
+  #describe(parts: readonly HolderRecord[], readAtMs: number): StoredLock {
+    const { clock, random } = this.ctx.ports;
+    const { details, slot, token = 0n } = parts[0] as HolderRecord;
+    // A token is the time of its grant in microseconds, unless a clock has stepped back.
+    const grantedAtWallMs = details?.grantedAtWallMs ?? Number(token / 1_000n);
+    return {
+      kind: 'found',
+      leaseId: details?.leaseId || (uuidV7(clock, random) as LeaseId),
+      token,
+      heldMs: Math.max(0, Math.floor(clock.wallMs() - grantedAtWallMs)),
+      slot,
+      terms: details?.clientName ? decodeTerms(details) : undefined,
+      isRevoked: parts.some(({ hashes }) => hashes.some((hash) => hash === sealedHash(hash))),
+      readAtMs,
+      remainingMs: Math.min(...parts.map(({ remainingMs = 0 }) => remainingMs)),
+    };
+  }
+
+  /**
+   * Finds a lease from before the server's restart. The caller presents no token, so the lease counts only if the store
+   * is certain who held each resource.
+   */
+  #recovered(sessions: SessionMemory, lock: UnaryLock): Search {
+    const known = sessions.earlier(lock.id)?.leases ?? [];
+    const leases = known.flatMap(({ resource }) => sessions.onlyUnclaimed(resource) ?? []);
+    const [first] = leases;
+    if (first === undefined) return NONE;
+    if (first.hash !== lock.hash) {
+      const other = lock.otherUse([first.hash]);
+      return other === undefined ? NONE : { kind: 'other', lock: other };
+    }
+    if (leases.length !== lock.resources.length || leases.some(({ token }) => token !== first.token)) return NONE;
+    const { grantedAtWallMs, leaseId, remainingMs, resource, token } = first;
+    return {
+      ...{ kind: 'found', leaseId, token, remainingMs, readAtMs: this.ctx.nowMs(), isRevoked: false },
+      heldMs: Math.max(0, this.ctx.clock.wallMs() - grantedAtWallMs),
+      slot: lock.use.kind === 'permit' ? slotOf(resource) : undefined,
+      terms: decodeTerms(first),
+    };
+  }
+}
+
+/** Returns a test for records under one of these hashes, revoked or not. */
+function isUnder(hashes: readonly Hash[]): (record: HolderRecord) => boolean {
+  const sealed = new Set(hashes.map(sealedHash));
+  return (record) => record.hashes.some((hash) => sealed.has(sealedHash(hash)));
+}

@@ -1,0 +1,74 @@
+import type { BoundedFields } from '../acquire/request-check.js';
+import type { Failure } from '../failure.js';
+import type { AcquireRequest } from '../frames.js';
+import type { LockKind } from '../model/lock-kind.js';
+import type { Hash, LeaseId, ResourceKey, SessionId } from '../names.js';
+import type { HolderTerms } from './holder-terms.js';
+
+/** A lock identified by a caller's key. Every server derives the same fields from the key. */
+export interface UnaryLock {
+  /** Identifies the key without revealing it. Stored and shown as the lease's session id. */
+  readonly id: SessionId;
+  readonly identity: string;
+  readonly namespace: string;
+  readonly names: readonly string[];
+  readonly use: LockKind;
+  /** Sorted resource keys. For a permit, the key of the semaphore. */
+  readonly resources: readonly ResourceKey[];
+  /** Set for a permit; see `permitOwnerKey`. Only a shared store has a record under it. */
+  readonly ownerKey: ResourceKey | undefined;
+  /** The hash of a lease that has been delivered. */
+  readonly hash: Hash;
+  /** On a shared store, a lease is first granted under one of these. */
+  readonly provisionalHashes: readonly Hash[];
+  /** The secret hash that the embedded store records with `id`. */
+  readonly idHash: Hash;
+  /** Finds the lock of the same key, in another mode or with another semaphore limit, that has one of these hashes. */
+  otherUse(hashes: readonly Hash[]): UnaryLock | undefined;
+}
+
+/** Returns every hash under which a lock's lease may be stored, unless it is revoked. */
+export function hashesOf({ hash, provisionalHashes }: UnaryLock): readonly Hash[] {
+  return [hash, ...provisionalHashes];
+}
+
+export type UnaryRequestFields = BoundedFields & Pick<AcquireRequest, 'isShared' | 'permit'>;
+
+export interface AcquireTerms extends HolderTerms {
+  readonly waitMs: number;
+  /** How long the caller says that it has waited in earlier calls. */
+  readonly waitedMs?: number | undefined;
+}
+
+/** Ends a waiting call early. Returns false, and does nothing, if the call is about to get an answer. */
+export type YieldCall = () => boolean;
+
+/** The `Acquire` call on whose behalf a request waits. */
+export interface WaitingCall {
+  /** The time left to answer. */
+  readonly withinMs: number;
+  /** Registers a listener for the cancellation of the call. */
+  onGone(listener: () => void): void;
+  /** Offers to end the wait early, until the returned function is called. */
+  offerYield?(yieldCall: YieldCall): () => void;
+}
+
+/** A lease that is valid for `durationMs` after `fromMs` on this server's monotonic clock. */
+export interface HeldLock {
+  readonly leaseId: LeaseId;
+  readonly token: bigint;
+  readonly slot: number | undefined;
+  readonly fromMs: number;
+  readonly durationMs: number;
+  /** An operator has revoked the lease, so the validity is only what was left. */
+  readonly isRevoked: boolean;
+}
+
+/** The wait continues in the caller's next call. */
+export interface StillWaiting {
+  /** 0 if the request is in no queue at the moment. */
+  readonly position: number;
+}
+
+export type Outcome<Success> = { readonly failure: Failure } | Success;
+export type ReleaseOutcome = 'released' | 'unknown';

@@ -1,0 +1,19 @@
+import type { AdoptEntry, Retirement } from '../../../core/ports.js';
+import { RETIRED_MS } from '../../../core/store-port.js';
+import { plainArray, type SqlCall, variantOf } from '../sql-call.js';
+
+/** Makes a call to one function also retire the lock keys of its requests, in the same transaction. */
+export function retiring(requests: readonly Retirement[], call: SqlCall): SqlCall {
+  const ids = requests.flatMap(({ retires }) => retires ?? []);
+  if (ids.length === 0) return call;
+  const condition = `where (select holdfast.retire_keys($${call.values.length + 1}, ${RETIRED_MS}))`;
+  return variantOf(call, 'retiring', plainArray(ids), (text) => text.replace(/ group by |$/, ` ${condition}$&`));
+}
+
+/** Puts a row with the outcome `retired` before the other rows of each adoption whose lock key is retired. */
+export function unlessRetired(requests: readonly AdoptEntry[], call: SqlCall): SqlCall {
+  const ids = requests.map(({ grantee, unlessRetired }) => (unlessRetired ? grantee.sessionId : undefined));
+  if (ids.every((id) => id === undefined)) return call;
+  const retired = `select entry, 'retired', 0::bigint from holdfast.retired_keys($${call.values.length + 1})`;
+  return variantOf(call, 'checked', plainArray(ids), (text) => `${retired} union all ${text}`);
+}
