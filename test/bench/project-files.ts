@@ -5,9 +5,11 @@ import { dirname, join } from 'node:path';
 export const PROJECT = findProject(import.meta.dirname);
 
 export const SERVER_MAIN = join(PROJECT, 'server/dist/main.js');
+export const CLI_MAIN = join(PROJECT, 'client/dist/cli/main.js');
 export const GENERATOR_MAIN = join(PROJECT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(PROJECT, 'test/bench/results/latest.json');
 export const DOCUMENT = join(PROJECT, 'docs/reference/benchmarks.md');
+export const SIZING = join(PROJECT, 'docs/operations/sizing.md');
 export const CHART = join(PROJECT, 'docs/reference/benchmarks.svg');
 export const FLOOR_MAIN = join(PROJECT, 'test/dist/bench/floor/main.js');
 /** Provides the three programs below. */

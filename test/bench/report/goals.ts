@@ -1,6 +1,7 @@
 import {
   type Contestant,
   EMBEDDED,
+  EMBEDDED_DEFERRING,
   ETCD,
   ETCD_LOCK_SERVICE,
   ETCD_MUTEX,
@@ -22,6 +23,8 @@ type Goal = readonly [row: string, ours: Contestant, ratio: number, baselines: r
 
 const GOALS: readonly Goal[] = [
   ['one-at-a-time', EMBEDDED, 2, [ETCD, ETCD_LOCK_SERVICE]],
+  ['one-at-a-time', EMBEDDED_DEFERRING, 2, [ETCD, ETCD_LOCK_SERVICE]],
+  ['slow-disk', EMBEDDED_DEFERRING, 6, [ETCD]],
   ['one-at-a-time', POSTGRES, 1 / 1.3, [POSTGRES_FLOOR]],
   ['one-at-a-time', REDIS, 1 / 1.3, [REDIS_FLOOR]],
   ...EVERY_STORE.map((store): Goal => ['clients-200', store, 3, [ETCD]]),
@@ -31,14 +34,16 @@ const GOALS: readonly Goal[] = [
   ['transfers', REDIS_REPLICAS, 0.5, [REDIS]],
 ];
 
-/** Formats the goals with their measured ratios. Omits those whose row has no result. */
+/** Formats the goals with their measured ratios. Omits those without a result. */
 export function goalsTable({ rows }: Results): string {
-  const lines = GOALS.filter(([row]) => row in rows).map(([row, ours, goal, baselines]) => {
-    const rateOf = ({ label }: Contestant): number => rows[row]?.figures[label]?.perSecond ?? Number.NaN;
-    const best = baselines.reduce((one, other) => (rateOf(other) > rateOf(one) ? other : one));
-    const ratio = rateOf(ours) / rateOf(best);
-    const verdict = ratio >= goal ? 'met' : 'missed';
-    return [`${row}: ${ours.label}`, best.label, `${goal.toFixed(2)}×`, `${ratio.toFixed(2)}×`, verdict];
-  });
+  const lines = GOALS.filter(([row, { label }]) => rows[row]?.figures[label] !== undefined).map(
+    ([row, ours, goal, baselines]) => {
+      const rateOf = ({ label }: Contestant): number => rows[row]?.figures[label]?.perSecond ?? Number.NaN;
+      const best = baselines.reduce((one, other) => (rateOf(other) > rateOf(one) ? other : one));
+      const ratio = rateOf(ours) / rateOf(best);
+      const verdict = ratio >= goal ? 'met' : 'missed';
+      return [`${row}: ${ours.label}`, best.label, `${goal.toFixed(2)}×`, `${ratio.toFixed(2)}×`, verdict];
+    },
+  );
   return markdownTable(['Rate of', 'Relative to', 'Goal', 'Measured', ''], lines);
 }

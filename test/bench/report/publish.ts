@@ -36,7 +36,7 @@ function resultsText({ setup, rows }: Results): string {
   return [wrapped(`Measured on ${[...runs].join(' and ')}: ${setup}.`), ...sections].join('\n\n');
 }
 
-function wrapped(paragraph: string): string {
+export function wrapped(paragraph: string): string {
   return paragraph
     .replace(new RegExp(`(.{1,${COLUMNS}})(?: +|$)`, 'g'), '$1\n')
     .replace(/ +$/gm, '')
@@ -44,9 +44,9 @@ function wrapped(paragraph: string): string {
 }
 
 /** Replaces the text between a section's markers. Throws if they are missing. */
-function withSection(document: string, name: string, text: string): string {
-  const [opening, closing] = [`<!-- ${name}: written by make bench -->`, `<!-- ${name}: end -->`];
+export function withSection(document: string, name: string, text: string, writer = 'make bench'): string {
+  const [opening, closing] = [`<!-- ${name}: written by ${writer} -->`, `<!-- ${name}: end -->`];
   const [begin, end] = [document.indexOf(opening), document.indexOf(closing)];
-  if (begin < 0 || end < begin) throw new Error(`${DOCUMENT} lacks ${opening} … ${closing}`);
+  if (begin < 0 || end < begin) throw new Error(`the document lacks ${opening} … ${closing}`);
   return `${document.slice(0, begin + opening.length)}\n\n${text}\n\n${document.slice(end)}`;
 }

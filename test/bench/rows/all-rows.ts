@@ -14,6 +14,7 @@ import {
   type Contestant,
   contestant,
   EMBEDDED,
+  EMBEDDED_DEFERRING,
   EMBEDDED_FLOOR,
   EMPTY_STREAM,
   ETCD,
@@ -65,9 +66,17 @@ export const ALL_ROWS: readonly Row[] = [
     description: 'One client acquires and releases one name.',
     load: locks(1, 1),
     contestants: [
-      ...[...EVERY_STORE, ETCD, ETCD_LOCK_SERVICE, ADVISORY_LOCKS, NODE_REDLOCK],
+      ...[EMBEDDED, EMBEDDED_DEFERRING, POSTGRES, REDIS, ETCD, ETCD_LOCK_SERVICE, ADVISORY_LOCKS, NODE_REDLOCK],
       ...[EMPTY_STREAM, EMBEDDED_FLOOR, POSTGRES_FLOOR, REDIS_FLOOR],
     ],
+  }),
+  loadRow({
+    name: 'slow-disk',
+    warmUp: 'long',
+    description: 'One lock at a time, with 1 ms added to every flush, as on a cloud volume.',
+    load: locks(1, 1),
+    flushDelayMs: 1,
+    contestants: [EMBEDDED, EMBEDDED_DEFERRING, ETCD],
   }),
   loadRow({
     name: 'clients-200',

@@ -3,7 +3,7 @@ import type { Load } from '../generator/job.js';
 import type { System } from '../systems/deployment.js';
 import { etcd } from '../systems/etcd.js';
 import { floorOn } from '../systems/floor.js';
-import { embedded, onPostgres, onRedis } from '../systems/holdfast.js';
+import { embedded, embeddedDeferring, onPostgres, onRedis } from '../systems/holdfast.js';
 import { postgres, redisNodes } from '../systems/stores.js';
 
 /** A system and the way it is used. */
@@ -20,6 +20,7 @@ export function contestant(label: string, driver: DriverName, system: System): C
 }
 
 export const EMBEDDED = contestant('Holdfast, embedded', 'holdfast', embedded);
+export const EMBEDDED_DEFERRING = contestant('Holdfast, embedded, --defer-flush', 'holdfast', embeddedDeferring);
 export const POSTGRES = contestant('Holdfast, PostgreSQL', 'holdfast', onPostgres(1));
 export const REDIS = contestant('Holdfast, Redis', 'holdfast', onRedis(1));
 export const EVERY_STORE = [EMBEDDED, POSTGRES, REDIS] as const;

@@ -12,6 +12,8 @@ export interface LoadRowSpec extends Omit<Row, 'measure'> {
   readonly warmUp?: 'none' | 'long';
   /** The delay to add to every link. */
   readonly roundTripMs?: number;
+  /** The delay to add to every flush of a lock server. */
+  readonly flushDelayMs?: number;
 }
 
 /** A contestant that is ready for jobs. */
@@ -33,7 +35,7 @@ async function measure(spec: LoadRowSpec, contestants: readonly Contestant[], se
   try {
     const all: Running[] = [];
     for (const { label, driver, system, load = spec.load } of contestants) {
-      const deployment = new Deployment(spec.roundTripMs);
+      const deployment = new Deployment(spec.roundTripMs, spec.flushDelayMs);
       deployments.push(deployment);
       const job = { target: await system(deployment), load };
       const generator = await GeneratorProcess.start(driver);

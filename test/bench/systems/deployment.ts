@@ -1,5 +1,7 @@
+import { once } from 'node:events';
 import { DELAY_PROXY } from '../project-files.js';
 import { dataDirectory, removeDirectory, spawnServer, stopped } from './children.js';
+import { onSlowDisk } from './slow-disk.js';
 
 /** Starts a system, and returns the target for its driver. */
 export type System = (deployment: Deployment) => Promise<string>;
@@ -10,18 +12,39 @@ export class Deployment {
   readonly servers: number[] = [];
   /** Returns the current process ids of Redis or PostgreSQL. */
   stores: () => readonly number[] = () => [];
+  /** Returns the size of the stored data: on Redis, of one node. */
+  storeBytes: () => Promise<number> = async () => 0;
+  /** Kills the first server with SIGKILL. Returns a function that starts it again. */
+  killFirstServer: () => Promise<() => Promise<unknown>> = () => Promise.reject(new Error('no server was started'));
   readonly #cleanups: (() => unknown)[] = [];
 
-  /** @param roundTripMs The delay to add to every link. */
-  constructor(private readonly roundTripMs = 0) {}
+  /**
+   * @param roundTripMs The delay to add to every link.
+   * @param flushDelayMs The delay to add to every flush of a lock server.
+   */
+  constructor(
+    private readonly roundTripMs = 0,
+    private readonly flushDelayMs = 0,
+  ) {}
 
   /** Starts a lock server, and waits for a line of its output that matches `ready`. */
   startServer(command: string, args: readonly string[], ready: RegExp, env = {}): Promise<RegExpExecArray> {
     const inherited = Object.entries(process.env).filter(([name]) => !/^(HOLDFAST|OTEL|ETCD)_/.test(name));
-    const server = spawnServer(command, args, ready, { ...Object.fromEntries(inherited), ...env });
-    this.servers.push(server.child.pid ?? 0);
-    this.onStop(() => stopped(server.child));
-    return server.ready;
+    const [program = '', ...rest] = [...(this.flushDelayMs > 0 ? onSlowDisk(this.flushDelayMs) : []), command, ...args];
+    const index = this.servers.length;
+    const start = (): Promise<RegExpExecArray> => {
+      const server = spawnServer(program, rest, ready, { ...Object.fromEntries(inherited), ...env });
+      this.servers[index] = server.child.pid ?? 0;
+      this.onStop(() => stopped(server.child));
+      if (index > 0) return server.ready;
+      this.killFirstServer = async () => {
+        server.child.kill('SIGKILL');
+        await once(server.child, 'exit');
+        return start;
+      };
+      return server.ready;
+    };
+    return start();
   }
 
   /** Returns the address by which other processes reach `address`: a delaying proxy, if links have a delay. */

@@ -1,11 +1,10 @@
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { writeFile } from 'node:fs/promises';
+import { stat, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { CertificateAuthority } from '../../support/certificate-authority.js';
-import { times } from '../generator/driver.js';
 import { SERVER_MAIN } from '../project-files.js';
 import { declareNewCluster } from './declare-cluster.js';
 import type { Deployment, System } from './deployment.js';
@@ -31,14 +30,22 @@ async function startHoldfast(deployment: Deployment, flags: readonly string[], e
 }
 
 async function startEmbedded(deployment: Deployment, flags: readonly string[] = [], env = {}): Promise<Listening> {
-  return startHoldfast(deployment, ['--data-dir', await deployment.newDirectory(), ...flags], env);
+  const directory = await deployment.newDirectory();
+  deployment.storeBytes = async () => (await stat(join(directory, 'leases.mdb'))).size;
+  return startHoldfast(deployment, ['--data-dir', directory, ...flags], env);
 }
 
-function startReplicas(deployment: Deployment, count: number, flags: readonly string[]): Promise<string[]> {
-  return times(count, async () => (await startHoldfast(deployment, flags)).grpc);
+/** Starts servers in turn, so that their addresses are in the order of `deployment.servers`. */
+async function startReplicas(deployment: Deployment, count: number, flags: readonly string[]): Promise<string[]> {
+  const addresses: string[] = [];
+  while (addresses.length < count) addresses.push((await startHoldfast(deployment, flags)).grpc);
+  return addresses;
 }
 
 export const embedded: System = async (deployment) => (await startEmbedded(deployment)).grpc;
+
+export const embeddedDeferring: System = async (deployment) =>
+  (await startEmbedded(deployment, ['--defer-flush'])).grpc;
 
 export function onPostgres(replicas: number, ...flags: readonly string[]): System {
   return async (deployment) => {

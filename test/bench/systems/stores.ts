@@ -17,6 +17,8 @@ const POSTGRES_SETTINGS = [
 export const redisNodes: System = async (deployment) => {
   const nodes = await startRedisServers(5);
   deployment.stores = () => nodes.map(({ pid }) => pid);
+  deployment.storeBytes = async () =>
+    Number(/^used_memory:(\d+)/m.exec((await nodes[0]?.client.info('memory')) ?? '')?.[1]);
   deployment.onStop(() => Promise.all(nodes.map((node) => node.stop())));
   return (await Promise.all(nodes.map(({ port }) => deployment.link(`127.0.0.1:${port}`)))).join(',');
 };
@@ -25,6 +27,12 @@ export const redisNodes: System = async (deployment) => {
 export const postgres: System = async (deployment) => {
   const server = await PostgresServer.start({ durable: true, settings: POSTGRES_SETTINGS });
   deployment.stores = () => server.pids;
+  deployment.storeBytes = async () => {
+    const client = await server.client();
+    const { rows } = await client.query('select pg_database_size(current_database()) as bytes');
+    await client.end();
+    return Number(rows[0].bytes);
+  };
   deployment.onStop(() => server.stop());
   return `postgres://postgres@${await deployment.link(`127.0.0.1:${server.port}`)}/postgres`;
 };
