@@ -13,6 +13,9 @@ import {
 import type { Holder } from './holders.js';
 import { readHolders } from './holders-call.js';
 import { warnIgnored, warnOfEvent } from './ignored-argument.js';
+import type { JobHost } from './jobs/host.js';
+import { type PartitionFunction, type PartitionHost, type PartitionOptions, runPartitions } from './jobs/partitions.js';
+import { runScheduled, type TickOptions, type TickOutcome } from './jobs/scheduled.js';
 import { Lease } from './lease.js';
 import { leasesInUse, runWithLease } from './leases-in-use.js';
 import { Listeners } from './listeners.js';
@@ -26,7 +29,7 @@ import { checkOptions, type OptionKeys } from './option-keys.js';
 import { Alarms } from './session/alarms.js';
 import type { SessionOptions } from './session/context.js';
 import { abortMarginMs } from './session/leases.js';
-import type { Clock, SessionPorts } from './session/ports.js';
+import type { Clock, Random, SessionPorts } from './session/ports.js';
 import type { AcquireSink, AcquireSpec, HeldLease, QueueView } from './session/request-state.js';
 import { type ClientState, Session, type StateListener } from './session/session.js';
 import { Timeout } from './session/timeout.js';
@@ -133,6 +136,8 @@ export class Client implements AsyncDisposable {
   readonly serverRecords: ServerRecords | undefined;
   readonly #session: Session;
   readonly #clock: Clock;
+  readonly #random: Random;
+  readonly #closing = new AbortController();
   readonly #options: SessionOptions;
   readonly #listeners = new Listeners<Parameters<StateListener>>();
   readonly #releases: ReleaseBatcher;
@@ -147,6 +152,7 @@ export class Client implements AsyncDisposable {
   ) {
     if (typeof ports?.transport !== 'object') throw internalConstructorError('Client', 'connect(targets, options)');
     this.#clock = ports.clock;
+    this.#random = ports.random;
     this.#releases = new ReleaseBatcher(ports.clock);
     this.serverRecords = records;
     this.#options = options;
@@ -309,6 +315,63 @@ export class Client implements AsyncDisposable {
   }
 
   /**
+   * Runs one tick of a scheduled job on at most one replica, unless the job's previous run is still going:
+   * `await client.runScheduled('report', { everyMs: 60_000 }, (lease) => report(lease.signal))`. Waits for the tick's
+   * time, then runs the function as `using` does, under the lock `name`.
+   *
+   * @throws UnavailableError if no server can decide within `toleranceMs` of the tick.
+   * @throws InvalidArgumentError, LeaseLostError, ClientClosedError; the reason of `signal`; what the function throws.
+   */
+  runScheduled<T>(
+    name: string,
+    options: TickOptions,
+    fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
+  ): Promise<TickOutcome<T>> {
+    return runScheduled(this.#jobHost(), name, options, fn);
+  }
+
+  /**
+   * Joins a group of workers that share partitions evenly, and runs a function for each partition that this worker
+   * owns. `partitions` is a list of names, or a count that stands for `'0'`, `'1'` and so on. The function must return
+   * when `lease.signal` aborts; the partition passes on after that.
+   *
+   * Resolves after `signal` has aborted or `close` was called, once the functions have returned. Survives outages.
+   *
+   * @throws InvalidArgumentError, AccessDeniedError, LimitReachedError, ClientClosedError.
+   */
+  runPartitions(group: string, partitions: number | readonly string[], fn: PartitionFunction): Promise<void>;
+  runPartitions(
+    group: string,
+    partitions: number | readonly string[],
+    options: PartitionOptions,
+    fn: PartitionFunction,
+  ): Promise<void>;
+  runPartitions(
+    group: string,
+    partitions: number | readonly string[],
+    optionsOrFn: PartitionOptions | PartitionFunction,
+    maybeFn?: PartitionFunction,
+  ): Promise<void> {
+    const isShort = typeof optionsOrFn === 'function' && maybeFn === undefined;
+    const [options, fn] = isShort ? [undefined, optionsOrFn] : [optionsOrFn as PartitionOptions, maybeFn];
+    const { namespace } = this.#options;
+    const host: PartitionHost = {
+      ...this.#jobHost(),
+      maxNameBytes: this.#session.limits?.maxNameBytes,
+      watch: (view, value, signal) => {
+        const what = { $case: 'namePrefix', value } as const;
+        return watchFor(view, this.#watchHost(), { namespace, what, signal, resyncTimeoutMs: Infinity });
+      },
+    };
+    return runPartitions(host, group, partitions, options, fn);
+  }
+
+  #jobHost(): JobHost {
+    const engage = (): (() => void) => this.#session.engage();
+    return { client: this, clock: this.#clock, random: this.#random, closing: this.#closing.signal, engage };
+  }
+
+  /**
    * Returns up to 1,000 holders of the lock or semaphore with this name; none if it is free. The answer can be outdated
    * when it arrives, so it is no substitute for holding the lock.
    *
@@ -410,7 +473,9 @@ export class Client implements AsyncDisposable {
   async close(options?: CloseOptions): Promise<void> {
     const finishWithinMs = gracePeriodOf(options);
     for (const moved of this.#watches) moved(new ClientClosedError());
-    await this.#session.close(finishWithinMs);
+    const closed = this.#session.close(finishWithinMs);
+    this.#closing.abort(new ClientClosedError());
+    await closed;
   }
 
   /** Closes the client. */

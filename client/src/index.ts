@@ -47,6 +47,8 @@ export { type FastifyReplyLike, idempotentFastify } from './http/idempotent-fast
 export { type HonoContextLike, idempotentHono } from './http/idempotent-hono.js';
 export type { HttpProblem, IdempotentOptions, OnceRunner } from './http/idempotent-route.js';
 export type { HttpRequest } from './http/request-fingerprint.js';
+export type { PartitionFunction, PartitionOptions } from './jobs/partitions.js';
+export type { ScheduleOptions, TickOptions, TickOutcome } from './jobs/scheduled.js';
 export { Lease, type LeaseJson } from './lease.js';
 export type { NameHolder, NameState, PermitHolder } from './name-watch-state.js';
 export type { AsJson } from './once/as-json.js';

@@ -42,6 +42,18 @@ describe('the examples', function () {
     expect(runs).to.deep.equal([...new Set(runs)]);
   });
 
+  it('share twelve partitions among three workers, and among two after a shutdown', async () => {
+    start('partitions/worker.mjs', 3, {});
+    const share = ({ pid }: ChildProcess): number =>
+      lines.reduce((sum, line) => (numbers(line)[0] === pid ? sum + (line.includes('starts') ? 1 : -1) : sum), 0);
+    const untilShares = (wanted: string): Promise<true> =>
+      eventually(30_000, `shares of ${wanted}`, () => String(copies.map(share)) === wanted || undefined);
+    await untilShares('4,4,4');
+    copies[0]?.kill('SIGTERM');
+    expect(await once(copies[0] as ChildProcess, 'close')).to.deep.equal([0, null]);
+    await untilShares('0,6,6');
+  });
+
   it('elect a new leader with a higher token after a shutdown and after a crash', async () => {
     start('leader/leader.mjs', 3, { TTL_MS: '2000' });
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {

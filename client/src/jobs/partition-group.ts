@@ -1,0 +1,96 @@
+import { createHash } from 'node:crypto';
+import type { WatchResponse } from '@holdfast/protocol';
+import type { WatchedChanges } from '../watch-call.js';
+
+/** The names of a group's locks. docs/internals/jobs.md has the rules, which the other SDKs follow too. @internal */
+export class GroupNames {
+  /** The prefix of all of them. */
+  readonly prefix: string;
+
+  constructor(group: string) {
+    this.prefix = `${group}/partition`;
+  }
+
+  partition(partition: string): string {
+    return `${this.prefix}/${partition}`;
+  }
+
+  worker(id: string): string {
+    return `${this.prefix}-worker/${id}`;
+  }
+}
+
+/** Identifies a set of partitions, whatever their order. @internal */
+export function digestOf(partitions: readonly string[]): string {
+  const sorted = partitions.map((partition) => Buffer.from(partition)).sort(Buffer.compare);
+  return createHash('sha256').update(sorted.join('\n')).digest('hex').slice(0, 16);
+}
+
+/** @internal */
+export interface Worker {
+  readonly id: string;
+  /** The digest of the worker's partitions. */
+  readonly digest: string;
+  readonly token: bigint;
+}
+
+type Holders = Map<string, { readonly value: string; readonly token: bigint }>;
+
+/** The held locks of a group, as a watch last reported them. Yields once for each batch of changes. @internal */
+export class GroupView implements WatchedChanges<GroupView> {
+  #held: Holders = new Map();
+  /** Collects a new call's state, so that a partial one is never used. */
+  #incoming: Holders | undefined;
+  #hasChanged = false;
+
+  constructor(private readonly names: GroupNames) {}
+
+  begin(): void {
+    this.#incoming = new Map();
+  }
+
+  apply({ complete, names }: WatchResponse): void {
+    const held = this.#incoming ?? this.#held;
+    for (const { holder, name, token } of names) {
+      if (holder === undefined) held.delete(name);
+      else held.set(name, { value: holder.value, token });
+    }
+    if (this.#incoming !== undefined && !complete) return;
+    this.#hasChanged ||= this.#incoming !== undefined || names.length > 0;
+    this.#held = held;
+    this.#incoming = undefined;
+  }
+
+  next(): GroupView | undefined {
+    const hasChanged = this.#hasChanged;
+    this.#hasChanged = false;
+    return hasChanged ? this : undefined;
+  }
+
+  /** Returns the workers by token, then by id. */
+  workers(): readonly Worker[] {
+    const prefix = this.names.worker('');
+    const workers: Worker[] = [];
+    for (const [name, { token, value }] of this.#held) {
+      const id = name.slice(prefix.length);
+      if (name.startsWith(prefix) && !id.includes('/')) workers.push({ id, digest: value, token });
+    }
+    return workers.sort((one, other) => Number(one.token - other.token) || (one.id < other.id ? -1 : 1));
+  }
+
+  /** Returns the id of the worker that holds a partition; `undefined` if it is free. */
+  ownerOf(partition: string): string | undefined {
+    return this.#held.get(this.names.partition(partition))?.value;
+  }
+}
+
+/**
+ * Returns how many of `count` partitions are a worker's share. The remainder goes to the first workers, so a join never
+ * raises another worker's share and a departure never lowers one.
+ *
+ * @internal
+ */
+export function shareOf(id: string, workers: readonly Worker[], count: number): number {
+  const rank = workers.findIndex((worker) => worker.id === id);
+  return Math.ceil((count - rank) / workers.length);
+}
