@@ -1,10 +1,12 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
-import { Server as GrpcServer, type handleUnaryCall, ServerCredentials } from '@grpc/grpc-js';
+import { credentials, Server as GrpcServer, type handleUnaryCall, Metadata, ServerCredentials } from '@grpc/grpc-js';
 import { connect } from '@holdfast/client';
+import { AcquireRequest, LockServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { startServer } from '../support/server-process.js';
@@ -59,6 +61,29 @@ describe('traces of holdfast-server', function () {
     const attributes = JSON.stringify(resourceSpans[0].resource.attributes);
     expect(attributes).to.include('"holdfast-server"').and.to.include('"shop,1"');
     expect(JSON.stringify(span.attributes)).to.include('orders/42').and.to.include('granted');
+  });
+
+  it('continue the trace in the headers of a unary call, over HTTP and gRPC', async () => {
+    received.length = 0;
+    const env = { OTEL_EXPORTER_OTLP_ENDPOINT: endpoint };
+    const server = await startServer({ args: ['--http-listen', '127.0.0.1:0'], env });
+    const locks = new LockServiceClient(server.address, credentials.createInsecure());
+    const headers = { traceparent: `00-${traceId}-${parentId}-01`, tracestate: 'vendor=1' };
+    try {
+      await fetch(`${server.httpUrl}/holdfast.v1.LockService/Acquire`, {
+        method: 'POST',
+        headers: { ...headers, 'content-type': 'application/json' },
+        body: JSON.stringify({ names: ['a'], key: randomUUID() }),
+      });
+      const request = AcquireRequest.fromPartial({ names: ['b'], key: randomUUID() });
+      await new Promise((resolve) => locks.acquire(request, Metadata.fromHttp2Headers(headers), resolve));
+    } finally {
+      locks.close();
+      await server.stop();
+    }
+    const spans = received.flatMap(({ body }) => JSON.parse(body).resourceSpans[0].scopeSpans[0].spans);
+    const children = spans.filter(({ parentSpanId }) => parentSpanId === parentId);
+    expect(children.map((span) => [span.traceId, span.traceState])).to.deep.equal(Array(2).fill([traceId, 'vendor=1']));
   });
 
   /** Stops a server that has traced one acquire; returns how it ended and its lines about lost traces. */

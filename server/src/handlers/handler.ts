@@ -15,6 +15,8 @@ export interface CallContext {
   readonly deadlineMs: number;
   /** Aborts when the call is over for any reason: answered, cancelled, timed out or disconnected. */
   readonly signal: AbortSignal;
+  /** Reads a request header or gRPC metadata, by its name in lower case. */
+  header?(name: string): string | undefined;
 }
 
 /** The result of a unary call. A handler returns expected failures; an exception is a bug and becomes `INTERNAL`. */

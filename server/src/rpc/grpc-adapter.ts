@@ -121,6 +121,10 @@ class GrpcCallContext implements CallContext {
     return this.call.getPeer();
   }
 
+  header(name: string): string | undefined {
+    return this.call.metadata.get(name)[0]?.toString();
+  }
+
   get deadlineMs(): number {
     return Number(this.call.getDeadline());
   }

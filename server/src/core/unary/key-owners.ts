@@ -100,7 +100,7 @@ export class KeyOwners implements KeyHost {
       stableHash: this.#isShared ? lock.hash : undefined,
       ownerKey: this.#isShared ? lock.ownerKey : undefined,
       manualExtension: true,
-      trace: undefined,
+      trace: terms.trace,
       terms: encodeTerms({ ...terms, ttlMs }),
       ...(value !== undefined && { value }),
       ...(holdLeastMs !== undefined && { holdLeastMs }),

@@ -38,6 +38,7 @@ export interface AcquireTerms extends HolderTerms {
   readonly waitMs: number;
   /** How long the caller says that it has waited in earlier calls. */
   readonly waitedMs?: number | undefined;
+  readonly trace?: AcquireRequest['trace'];
 }
 
 /** Ends a waiting call early. Returns false, and does nothing, if the call is about to get an answer. */

@@ -13,7 +13,7 @@ import type { Clock } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
 import { ASK_AGAIN, withUnaryField } from '../../core/unary/lock-failures.js';
-import type { HeldLock, Outcome, UnaryLock } from '../../core/unary/unary-lock.js';
+import type { AcquireTerms, HeldLock, Outcome, UnaryLock } from '../../core/unary/unary-lock.js';
 import type { Authorizer } from '../authorizer.js';
 import { callerNamed } from '../caller.js';
 import { type Answer, type CallContext, type Handlers, onCallEnd } from '../handler.js';
@@ -85,7 +85,7 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
         (core.unary.isWaiting(lock) ? undefined : authorizer.checkRateLimit(identity));
       if (failure !== undefined) return { failure };
       const waitedMs = Math.min(Number(request.waitedMs ?? 0n), MAX_WAIT_MS);
-      const terms = { ...options, clientName, isNamed: request.clientName !== '', waitedMs };
+      const terms = { ...options, clientName, isNamed: request.clientName !== '', waitedMs, trace: traceOf(context) };
       const held = await core.unary.acquire(lock, terms, {
         withinMs: Math.max(1, (context.deadlineMs - clock.wallMs()) * (1 - RESPONSE_SHARE)),
         onGone: (listener) => onCallEnd(context, listener),
@@ -101,6 +101,11 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
       return { response: isRevoked ? { ...grant, revokeRequested: true } : grant };
     },
   };
+}
+
+function traceOf(context: CallContext): AcquireTerms['trace'] {
+  const traceparent = context.header?.('traceparent');
+  return traceparent ? { traceparent, tracestate: context.header?.('tracestate') ?? '' } : undefined;
 }
 
 function acquireOptions(request: AcquireRequest): Omit<BoundedFields, 'names'> {

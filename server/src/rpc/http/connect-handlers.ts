@@ -147,6 +147,7 @@ class MethodAdapter {
     // connect-es aborts the signal at the end of every call, including one that `fail` ends.
     if (!signal.aborted) signal.addEventListener('abort', this.parts.admitted.addCall({ endWith: fail }, caller));
     const deadlineMs = this.parts.clock.wallMs() + (context.timeoutMs() ?? Infinity);
-    return { caller, identity: caller.identity.name, peer, deadlineMs, signal };
+    const header = (name: string): string | undefined => context.requestHeader.get(name) ?? undefined;
+    return { caller, identity: caller.identity.name, peer, deadlineMs, signal, header };
   }
 }
