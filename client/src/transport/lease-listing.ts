@@ -110,11 +110,22 @@ async function readPage(
 }
 
 /** Converts a lease from its protocol form. */
-export function listed({ grantedAt, mode, permit, sessionState, value, ...lease }: LeaseInfo): ListedLease {
+export function listed(lease: LeaseInfo): ListedLease {
+  const { grantedAt, mode, permit, sessionState, value } = lease;
   const grantedAtWallMs =
     grantedAt === undefined ? 0 : Number(grantedAt.seconds) * MS_PER_S + grantedAt.nanos / NS_PER_MS;
   return {
-    ...lease,
+    namespace: lease.namespace,
+    name: lease.name,
+    leaseId: lease.leaseId,
+    token: lease.token,
+    clientName: lease.clientName,
+    sessionId: lease.sessionId,
+    ttlMs: lease.ttlMs,
+    remainingMs: lease.remainingMs,
+    waiters: lease.waiters,
+    identity: lease.identity,
+    suspectedDeadlock: lease.suspectedDeadlock,
     sessionState: SESSION_STATES.get(sessionState) ?? 'unclaimed',
     grantedAtWallMs,
     ...(value && { value }),

@@ -34,8 +34,10 @@ export class TextTable<Row> {
 const WIDE =
   /^[\p{Emoji_Presentation}\p{Script=Han}\p{Script=Hangul}\p{Script=Hiragana}\p{Script=Katakana}\uff01-\uff60]/u;
 const WITHOUT_WIDTH = /^[\p{M}\u200d]/u;
+const ASCII = /^[ -~]*$/;
 
 function widthOf(text: string): number {
+  if (ASCII.test(text)) return text.length;
   let width = 0;
   for (const character of text) {
     if (character < '\u0300') width += 1;

@@ -84,10 +84,12 @@ export function listed(
   nowMs: number,
 ): ListedLease {
   const { owner, slot, use } = holder;
+  // A literal that begins with a spread would be several times slower, and listings build one per lease.
+  const { namespace, name } = resourceParts(key);
   return {
-    ...resourceParts(key),
+    namespace,
+    name,
     use,
-    ...(slot !== undefined && { slot }),
     leaseId: lease.leaseId,
     token: lease.token,
     clientName: owner.clientName,
@@ -100,5 +102,6 @@ export function listed(
     waiters: waiters.size,
     suspectedDeadlock: [],
     value: holder.value,
+    ...(slot !== undefined && { slot }),
   };
 }

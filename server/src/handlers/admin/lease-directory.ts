@@ -30,9 +30,10 @@ export class LeaseDirectory {
     private readonly core: Pick<ServerCoreApi, 'describeLeases' | 'inspection' | 'peers'>,
     replicas: Replicas,
   ) {
-    this.#gather = replicas.query('leases', ListLeasesResponse, ListLeasesResponse, ({ leases }) =>
-      ListLeasesResponse.create({ leases: this.#describeLocally(leases) }),
-    );
+    this.#gather = replicas.query('leases', ListLeasesResponse, ListLeasesResponse, ({ leases }) => ({
+      ...ListLeasesResponse.create(),
+      leases: this.#describeLocally(leases),
+    }));
   }
 
   /** Returns the holders of the lock on a name or, if that is free, of the semaphore with that name. */
@@ -67,7 +68,7 @@ export class LeaseDirectory {
     return { leases, unanswered };
   }
 
-  #describeLocally(leases: readonly LeaseInfo[]): Partial<LeaseInfo>[] {
+  #describeLocally(leases: readonly LeaseInfo[]): LeaseInfo[] {
     const references = leases.map(({ namespace, name, permit, token, leaseId }) => {
       const key = resourceKey(namespace, name);
       return {
@@ -76,11 +77,12 @@ export class LeaseDirectory {
         leaseId: leaseId as LeaseId,
       };
     });
-    return this.core.describeLeases(references).map(({ lease, waiters, suspectedDeadlock }) => ({
-      ...(lease && leaseInfo(lease)),
-      waiters,
-      suspectedDeadlock: [...suspectedDeadlock],
-    }));
+    return this.core.describeLeases(references).map(({ lease, waiters, suspectedDeadlock }) => {
+      const info = lease === undefined ? LeaseInfo.create() : leaseInfo(lease);
+      info.waiters = waiters;
+      info.suspectedDeadlock = [...suspectedDeadlock];
+      return info;
+    });
   }
 }
 
@@ -119,8 +121,10 @@ export function redactLease(lease: LeaseInfo, mayInspect: MayInspect): LeaseInfo
 }
 
 function storedLeaseInfo({ resource, mode, slot, token, remainingMs, details }: HolderRecord, state: State): LeaseInfo {
+  const { namespace, name } = resourceParts(resource);
   return LeaseInfo.create({
-    ...resourceParts(resource),
+    namespace,
+    name,
     token: token ?? 0n,
     leaseId: details?.leaseId ?? '',
     clientName: details?.clientName ?? '',
@@ -135,9 +139,19 @@ function storedLeaseInfo({ resource, mode, slot, token, remainingMs, details }: 
   });
 }
 
-export function leaseInfo({ use, slot, ...lease }: ListedLease): LeaseInfo {
-  return LeaseInfo.create({
-    ...lease,
+/** Names each field, because copying by spread would take most of a listing's time. */
+export function leaseInfo(lease: ListedLease): LeaseInfo {
+  const { use, slot, namespace, name, leaseId, token, clientName, identity, sessionId, waiters, value } = lease;
+  return {
+    namespace,
+    name,
+    leaseId,
+    token,
+    clientName,
+    identity,
+    sessionId,
+    waiters,
+    value,
     sessionState: STATES[lease.sessionState],
     grantedAt: timestamp(lease.grantedAtWallMs),
     mode: use && lockMode(use.mode),
@@ -145,7 +159,7 @@ export function leaseInfo({ use, slot, ...lease }: ListedLease): LeaseInfo {
     ttlMs: uint32(lease.ttlMs),
     remainingMs: uint32(lease.remainingMs),
     suspectedDeadlock: [...lease.suspectedDeadlock],
-  });
+  };
 }
 
 function lockMode(mode: HolderRecord['mode']): LockMode {

@@ -104,8 +104,10 @@ export function storedLease(resource: ResourceKey, slot: Slot, nowMs: number): S
   if (slot.kind === 'shared') return undefined;
   const holder = slot.kind === 'held' ? slot.holder : slot.candidates[0];
   if (holder === undefined || slot.expiresAtMs <= nowMs) return undefined;
-  const { coverMs: _, ...lease } = holder;
-  return { ...lease, resource, remainingMs: slot.expiresAtMs - nowMs };
+  const { hash, leaseId, sessionId, clientName, ttlMs, value, terms, token, grantedAtWallMs } = holder;
+  const remainingMs = slot.expiresAtMs - nowMs;
+  const lease = { hash, leaseId, sessionId, clientName, ttlMs, value, token, grantedAtWallMs, resource, remainingMs };
+  return terms === undefined ? lease : { ...lease, terms };
 }
 
 export function recordOf(grantee: Grantee, token: bigint, grantedAtWallMs: number): LeaseRecord {
