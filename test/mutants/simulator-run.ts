@@ -28,6 +28,7 @@ const NOT_SIMULATED: readonly string[] = [
   'server/src/rpc/connections/authenticated-streams.ts',
   'server/src/rpc/http/',
   'server/src/store/embedded/intents/',
+  'server/src/store/embedded/lmdb/',
   'server/src/store/postgres/',
   'server/src/store/redlock/node/',
   'server/src/telemetry/',

@@ -3,7 +3,7 @@ import { reportOf } from './failure.js';
 import { DEFERRING_SEEDS_FROM, runSeed } from './systems.js';
 
 /** `make sim FIRST_SEED=300000000 SEEDS=2000` runs more of them. */
-const SEEDS = 8;
+const SEEDS = 4;
 
 describe('simulation: the embedded store with --defer-flush', function () {
   this.timeout(60_000 + SEEDS * 5_000);

@@ -118,6 +118,20 @@ function scenarioFor(random: SeededRandom): Scenario {
   return { ...scenario, resources: [...scenario.resources, ...SIDE] };
 }
 
+/** Clean stops and crashes in quick succession, under leases that are long and varied enough to outlast both. */
+function restartsFor(random: SeededRandom): Scenario {
+  const base = { resources: names(4), minTtlMs: 300, maxTtlMs: 4_000 };
+  return {
+    ...scenarioFor(random),
+    ...base,
+    profile: 'restarts',
+    resources: [...base.resources, ...SIDE],
+    clients: company(random, base, [3, longHolds], [1, shortHolds], [1, backgroundLoad]),
+    faultWeights: random.pick([{ comeUpBehind: 20 }, { drainServer: 30, comeUpBehind: 4 }]),
+    grants: 1_000,
+  };
+}
+
 /** One server and its disk. */
 class EmbeddedDeployment implements Deployment {
   readonly servers: readonly EmbeddedServer[];
@@ -168,4 +182,13 @@ export function simulateEmbedded(
   sabotage: Sabotage<never> = {},
 ): Promise<Outcome> {
   return runSimulation(EMBEDDED, seed, play, sabotage);
+}
+
+/** Runs one seed on the embedded store, with frequent restarts. */
+export function simulateRestarts(
+  seed: number,
+  play: RunOptions = {},
+  sabotage: Sabotage<never> = {},
+): Promise<Outcome> {
+  return runSimulation({ ...EMBEDDED, scenarioFor: restartsFor }, seed, play, sabotage);
 }

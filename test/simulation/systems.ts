@@ -1,4 +1,4 @@
-import { simulateEmbedded } from './embedded-system.js';
+import { simulateEmbedded, simulateRestarts } from './embedded-system.js';
 import type { Outcome } from './outcome.js';
 import { simulatePostgres } from './postgres-system.js';
 import { simulateRedlock } from './redlock/redlock-system.js';
@@ -31,13 +31,15 @@ const POSTGRES: SimulatedSystem = { name: 'postgres', share: 0, simulate: simula
 export const SHARING_SEEDS_FROM = 200_000_000;
 const SHARING: SimulatedSystem = { name: 'sharing', share: 0, simulate: simulateSharing };
 
-/** The first seed for the embedded store with `--defer-flush`. Every fourth has read-write locks and semaphores. */
+/** The first seed for the embedded store with `--defer-flush`. */
 export const DEFERRING_SEEDS_FROM = 300_000_000;
 const DEFERRING: SimulatedSystem = {
   name: 'deferring',
   share: 0,
-  simulate: (seed, play) =>
-    (seed % 4 === 3 ? simulateSharing : simulateEmbedded)(seed, play, { scenario: { deferringShare: 0.7 } }),
+  simulate: (seed, play) => {
+    const simulate = seed % 2 === 0 ? simulateRestarts : seed % 4 === 1 ? simulateEmbedded : simulateSharing;
+    return simulate(seed, play, { scenario: { deferringShare: 0.7 } });
+  },
 };
 
 /** Decorrelates the choice of system from the rest of the run. */

@@ -127,7 +127,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     {
       tests: ['test/faults/embedded-deleted.test.ts'],
       test: 'is rewritten with its pause before the next grant with --defer-flush (S1)',
-      unseen: 'the simulated disk has no file format',
     },
   ),
 ];

@@ -16,7 +16,8 @@ describe('the embedded store with --defer-flush', () => {
     first = await embedded.granted('first', 'first');
   });
 
-  const unflushed = <T>(answer: Promise<T>): Promise<T | 'pending'> => soFar(answer, embedded.clock);
+  const waits = async (answer: Promise<unknown>): Promise<boolean> =>
+    (await soFar(answer, embedded.clock)) === 'pending';
   const isPaused = async (): Promise<boolean> => {
     const answer = embedded.on.acquire('probe', grantee('probe'));
     await embedded.commit();
@@ -42,7 +43,7 @@ describe('the embedded store with --defer-flush', () => {
 
   it('flushes the limits before the first grant of each start (S1)', async () => {
     await embedded.stop();
-    expect(await unflushed(embedded.on.acquire('a', grantee('a')))).to.equal('pending');
+    expect(await waits(embedded.on.acquire('a', grantee('a')))).to.equal(true);
   });
 
   for (const defersFlush of [true, false]) {
@@ -63,7 +64,7 @@ describe('the embedded store with --defer-flush', () => {
   }
 
   it('flushes a longer TTL before it grants it (S1)', async () => {
-    expect(await unflushed(embedded.on.acquire('a', grantee('a', { ttlMs: 2 * TTL_MS })))).to.equal('pending');
+    expect(await waits(embedded.on.acquire('a', grantee('a', { ttlMs: 2 * TTL_MS })))).to.equal(true);
     await embedded.commit();
     await embedded.on.release('a', 'a');
     embedded.crash();
@@ -71,7 +72,7 @@ describe('the embedded store with --defer-flush', () => {
   });
 
   it('flushes a longer TTL before it extends to it (S1)', async () => {
-    expect(await unflushed(embedded.on.extend('first', 'first', first, 2 * TTL_MS))).to.equal('pending');
+    expect(await waits(embedded.on.extend('first', 'first', first, 2 * TTL_MS))).to.equal(true);
     await embedded.commit();
     embedded.crash();
     await expectPause(2 * TTL_MS);
@@ -110,7 +111,7 @@ describe('the embedded store with --defer-flush', () => {
     await embedded.commit();
     embedded.clock.stepWall(DAY_MS);
     const above = embedded.on.granted('b', grantee('b'));
-    expect(await unflushed(above)).to.equal('pending');
+    expect(await waits(above)).to.equal(true);
     await embedded.commit();
     expect(embedded.disk.lastToken >= (await above)).to.equal(true);
   });
