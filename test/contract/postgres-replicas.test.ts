@@ -72,27 +72,6 @@ describe('several PostgreSQL stores on one database', function () {
     expect(await there.handOff('a', { secret: '2', token }, grantee('3'))).to.include({ wanted: true });
   });
 
-  it('end a yield when every server that waited has had its turn (L2)', async () => {
-    const third = await openStoreOn(database);
-    stores = [...stores, third];
-    const elsewhere = new StoreOperations(() => third);
-    const endsYield: boolean[] = [];
-    stores[0]?.listen({ released: (_key, ends) => void endsYield.push(ends) });
-    await eventually(PATIENCE_MS, 'hints', () => stores[0]?.messagingFault === undefined || undefined);
-    await here.granted('a', grantee('1'));
-    for (const other of [there, elsewhere]) await other.batch.acquire([waitingEntry('a', 'waiter')]);
-    // The waits must outlast a slow machine.
-    await database.client.query(`update holdfast.wants set until = 'infinity'`);
-    await here.batch.release([{ ...releaseEntry('a', '1'), waits: true }]);
-    await database.client.query(`update holdfast.wants set until = 'infinity'`);
-    for (const [turn, other] of [there, there, elsewhere].entries()) {
-      await other.granted('a', grantee(`turn ${turn}`));
-      await other.release('a', `turn ${turn}`);
-      await eventually(PATIENCE_MS, 'a hint', () => endsYield.length > turn || undefined);
-    }
-    expect(endsYield).to.deep.equal([false, false, true]);
-  });
-
   it('are notified only of remote releases that they wait for (L1)', async () => {
     const heard: string[] = [];
     const [, listening] = stores;

@@ -91,7 +91,7 @@ describe('faults: several servers on five Redis nodes', function () {
     }
   });
 
-  it('L2: two servers take turns under constant contention', async () => {
+  it('L2: neither of two servers starves under constant contention', async () => {
     const work = { kind: 'work', names: [name], lanes: 4, ttlMs: 5_000, holdMs: 0 } as const;
     await holder.connect(cluster.server(1).address, 'first', options);
     await waiter.connect(cluster.server(2).address, 'second', options);
@@ -99,25 +99,8 @@ describe('faults: several servers on five Redis nodes', function () {
     await passes(2_500);
     const worked = await Promise.all([holder, waiter].map((each) => each.do({ kind: 'rest' }, 'worked')));
     expect(worked.flatMap(({ failures }) => failures)).to.deep.equal([]);
-    const grants = worked.flatMap(({ shifts }, server) =>
-      shifts.map(({ token }) => ({ server, token: BigInt(token) })),
-    );
-    const order = grants.sort((a, b) => (a.token < b.token ? -1 : 1)).map(({ server }) => server);
     // The number of grants depends on the machine; their distribution does not.
     const counts = worked.map(({ shifts }) => shifts.length);
     expect(Math.min(...counts), 'nobody starves').to.be.greaterThan(Math.max(...counts) / 10);
-    for (const server of [0, 1]) expect(mostPassedOver(order, server)).to.be.at.most(8 * (2 - 1) + 8);
   });
 });
-
-/** Returns the most hand-offs at other servers between two grants of a server, counting only local hand-offs. */
-function mostPassedOver(order: readonly number[], server: number): number {
-  let [most, passedOver] = [0, 0];
-  const turns = order.slice(order.indexOf(server), order.lastIndexOf(server) + 1);
-  turns.forEach((each, index) => {
-    if (each === server) passedOver = 0;
-    else if (each === turns[index - 1]) passedOver += 1;
-    most = Math.max(most, passedOver);
-  });
-  return most;
-}

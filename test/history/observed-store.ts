@@ -45,6 +45,8 @@ export interface StoreObserver {
   answered(resource: ResourceKey, result: StoreResult): void;
   /** An answer to an operation that `called` does not report. */
   noted(resource: ResourceKey, result: StoreResult): void;
+  /** A message from a server arrived. */
+  heard?(payload: string): void;
 }
 
 /** Wraps a store and reports the core's calls and their answers to an observer. */
@@ -143,7 +145,15 @@ export class ObservedStore implements LeaseStore {
   }
 
   listen(listener: StoreListener): void {
-    this.store.listen(listener);
+    this.store.listen({
+      released: (resource, endsYield) => listener.released(resource, endsYield),
+      wanted: (resource) => listener.wanted(resource),
+      lost: (resource, token) => listener.lost(resource, token),
+      onMessage: (payload) => {
+        this.listening.heard?.(payload);
+        listener.onMessage(payload);
+      },
+    });
   }
 
   introduce(introductions: readonly Introduction[]): void {

@@ -1,5 +1,7 @@
 import { type ResourceKey, resourceKey, type SessionId } from '../../server/src/core/names.js';
+import { PeerChannel } from '../../server/src/core/peers/peer-channel.js';
 import type { LeaseStore } from '../../server/src/core/ports.js';
+import { QUEUE } from '../../server/src/core/queues/queue-announcer.js';
 import { ObservedStore, type StoreResult } from './observed-store.js';
 import type { QueueObserver, WatchedServer } from './queue-observer.js';
 
@@ -7,7 +9,7 @@ import type { QueueObserver, WatchedServer } from './queue-observer.js';
 const LONGEST_PAUSE_MS = 200 / 0.95;
 /** Extra backoff after the store was unavailable. */
 const UNAVAILABLE_BACKOFF_MS = 300;
-/** How long another server's reservation lasts if its cancellation is lost. */
+/** How long another server's announcement lasts if its cancellation is lost. */
 const RESERVED_MS = 350;
 /** Margin on a TTL, which the server measures by its own clock. */
 const LONGER = 1.1;
@@ -22,6 +24,8 @@ interface Known {
   refusedUntilMs: number;
   /** Resources that have had readers are not checked. */
   isShared: boolean;
+  /** Since when the waiters that other servers have announced have waited, and until when that counts. */
+  announced: { readonly sinceMs: number; readonly untilMs: number }[];
   /** The holder at this server. */
   holder: { readonly sessionId: SessionId; readonly token: bigint; untilMs: number } | undefined;
 }
@@ -39,7 +43,7 @@ export interface PollingCheckerPorts {
 
 /**
  * Checks L1: while a connected client waits for a resource without a local holder, the server keeps polling the store.
- * With several servers, a disconnected holder does not count, because it may have released elsewhere.
+ * A server that has heard of an older waiter leaves that to its server. With several servers, a disconnected holder does not count, because it may have released elsewhere.
  *
  * The store's answers do not matter, so this holds under every fault that leaves the server running.
  */
@@ -58,7 +62,16 @@ export class PollingChecker {
   begins(server: string, store: LeaseStore): LeaseStore {
     const life: ServerRun = { hasPeers: store.capabilities.severalServers, known: new Map() };
     this.#lives.set(server, life);
+    const peers = new PeerChannel('', { nowMs: () => 0, atTurnEnd: () => undefined }, undefined);
+    peers.on(QUEUE, ([key, , , , [first]], sender) => {
+      if (first === undefined || sender === server) return;
+      const known = this.#known(life, key);
+      const nowMs = this.ports.nowMs();
+      const current = known.announced.filter(({ untilMs }) => untilMs > nowMs - LONGEST_PAUSE_MS);
+      known.announced = [...current, { sinceMs: nowMs - first[0] * LONGER, untilMs: nowMs + RESERVED_MS * LONGER }];
+    });
     return new ObservedStore(store, {
+      heard: (payload) => peers.receive(payload),
       called: (resource, isShared) => {
         const known = this.#known(life, resource);
         known.calls += 1;
@@ -105,7 +118,8 @@ export class PollingChecker {
       // The holder may have connected and left since the last poll. The pause starts when it leaves.
       else if (known.holder !== undefined)
         this.#hasReason(known, -this.queues.disconnectedForMs(server, known.holder.sessionId));
-      const idleMs = nowMs - Math.max(known.reasonMs, known.refusedUntilMs, sinceMs);
+      const older = known.announced.filter((other) => other.sinceMs < sinceMs).map(({ untilMs }) => untilMs);
+      const idleMs = nowMs - Math.max(known.reasonMs, known.refusedUntilMs, sinceMs, ...older);
       if (idleMs <= LONGEST_PAUSE_MS) continue;
       const what = `${server.name} has not asked for ${resource} for ${idleMs.toFixed()} ms`;
       this.ports.violated('L1', `${what}, despite a connected waiter and no local holder`, resource);
@@ -127,6 +141,7 @@ export class PollingChecker {
     if (found !== undefined) return found;
     const fresh: Known = {
       calls: 0,
+      announced: [],
       refusedUntilMs: 0,
       isShared: false,
       reasonMs: this.ports.nowMs(),

@@ -8,13 +8,20 @@ interface Waiter {
   stayed: boolean;
 }
 
+/** How much later than a waiter a request may arrive and still overtake it (L2). */
+export function slackMs(waitedMs: number): number {
+  return 100 + 0.02 * waitedMs;
+}
+
 /**
  * Checks I8: each server grants a resource in FIFO order, and skips only waiters whose client has been disconnected.
- * There is no order between servers, so do not report requests that moved from another server.
+ * While messages arrive, the same holds across servers within the slack of L2. Do not report requests that have moved.
  */
 export class QueueOrder {
   /** The number of grants checked. */
   checked = 0;
+  /** Since when messages between servers have been prompt. */
+  calmFromMs = Number.POSITIVE_INFINITY;
   readonly #queues = new Map<string, Map<string, Waiter>>();
 
   constructor(private readonly reporter: Reporter) {}
@@ -38,7 +45,23 @@ export class QueueOrder {
       this.reporter.report('L2/I8', what, waiter.sinceMs, resource);
       break;
     }
+    this.#checkOtherServers(resource, queue.get(who) as Waiter);
     queue.delete(who);
+  }
+
+  #checkOtherServers(resource: string, served: Waiter): void {
+    // A multi-resource request may be overtaken in its open phases.
+    if (this.reporter.nowMs < this.calmFromMs || resource.includes('+')) return;
+    for (const [key, queue] of this.#queues) {
+      if (key.slice(key.indexOf(' ') + 1) !== resource) continue;
+      for (const { sinceMs, stayed, who } of queue.values()) {
+        if (!stayed || sinceMs < this.calmFromMs || served.sinceMs - sinceMs <= slackMs(this.reporter.nowMs - sinceMs))
+          continue;
+        const what = `${served.who} got ${resource} before ${who}, who had come ${(served.sinceMs - sinceMs).toFixed()} ms earlier`;
+        this.reporter.report('L2/I8', what, sinceMs, resource);
+        return;
+      }
+    }
   }
 
   /** Lists each resource's oldest waiter that has stayed connected. */

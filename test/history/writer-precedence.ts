@@ -1,3 +1,4 @@
+import { slackMs } from './queue-order.js';
 import { type Hold, microseconds, type Reporter } from './types.js';
 
 /** A waiting writer whose client has stayed connected. */
@@ -5,9 +6,6 @@ export interface WaitingWriter {
   readonly resource: string;
   readonly sinceMs: number;
 }
-
-/** The time allowed for other servers to learn of a waiting writer. */
-const ANNOUNCEMENT_MS = 250;
 
 /** Checks I13: readers do not starve a writer. No server lets a later reader join those that the writer waits for. */
 export class WriterPrecedence {
@@ -31,7 +29,7 @@ export class WriterPrecedence {
       if (writer.resource !== resource) continue;
       this.checked += 1;
       const lateMs = invokedAtMs - writer.sinceMs;
-      if (sharedSinceMs > writer.sinceMs || lateMs <= ANNOUNCEMENT_MS) continue;
+      if (sharedSinceMs > writer.sinceMs || lateMs <= slackMs(this.reporter.nowMs - writer.sinceMs)) continue;
       const what = `${client.name} shares ${resource}, and asked ${microseconds(lateMs)} after a waiting writer`;
       this.reporter.report('L2/I13', what, writer.sinceMs, resource);
     }

@@ -5,6 +5,7 @@ import { RecordedTelemetry } from '../support/core-rig.js';
 import type { ModelDatabase } from '../support/postgres/model-database.js';
 import { type DatabaseLink, ModelPostgresStore } from '../support/postgres/model-postgres-store.js';
 import type { SimServer } from './deployment.js';
+import type { ActiveFaults } from './faults/active-faults.js';
 import type { SimNetwork } from './network.js';
 import type { SeededRandom } from './seeded-random.js';
 import type { SimProcess } from './sim-process.js';
@@ -16,11 +17,12 @@ const USUAL_MS = { least: 0.1, most: 2 };
 const DEADLINE_MS = 300;
 /** A call that reaches the database later than this has no effect. */
 const LATE_MS = 100;
-/** The loss rate of peer messages. */
+/** The loss rate of peer messages, until the last fault. */
 const LOST_HINTS = 0.1;
 
 export interface PostgresServerParts {
   readonly world: World;
+  readonly activeFaults: ActiveFaults;
   readonly process: SimProcess;
   readonly random: SeededRandom;
   readonly core: CoreSettings;
@@ -94,7 +96,8 @@ export class PostgresServer implements SimServer {
       announce: (notify) => {
         for (const other of neighbours()) {
           const store = other.#store;
-          if (other === this || store === undefined || random.chance(LOST_HINTS)) continue;
+          if (other === this || store === undefined || (random.chance(LOST_HINTS) && !this.parts.activeFaults.over))
+            continue;
           other.process.schedule(later(), undefined, () => store.listener !== undefined && notify(store.listener));
         }
       },

@@ -68,7 +68,7 @@ class PostgresDeployment implements Deployment {
     private readonly parts: DeploymentParts,
     without: readonly DatabaseRule[],
   ) {
-    const { polling, scenario, newProcess, random, world } = parts;
+    const { activeFaults, polling, scenario, newProcess, random, world } = parts;
     const { minTtlMs, maxTtlMs, graceMs } = scenario;
     const maxRequestsPerSession = mostRequests(scenario.clients, scenario.resources);
     const own = { minTtlMs, maxTtlMs, defaultTtlMs: maxTtlMs, graceMs, maxRequestsPerSession };
@@ -78,7 +78,16 @@ class PostgresDeployment implements Deployment {
     this.servers = Array.from({ length: scenario.servers }, (_, index) => {
       const process = newProcess(`server-${index + 1}`);
       const neighbours = (): readonly PostgresServer[] => this.servers;
-      return new PostgresServer({ polling, core, database, neighbours, process, random: random.fork(), world });
+      return new PostgresServer({
+        activeFaults,
+        polling,
+        core,
+        database,
+        neighbours,
+        process,
+        random: random.fork(),
+        world,
+      });
     });
     this.recoveryMs = 2 * maxTtlMs + RECOVERY_MS;
   }

@@ -207,6 +207,7 @@ class Simulation<Rule extends string, C extends Scenario> {
     // A silent connection takes a while to time out, and its peer messages are lost until then.
     if (this.#calmFromMs < Number.POSITIVE_INFINITY && this.#deployment.healthProblems().length > 0)
       this.#calmFromMs = Math.max(this.#calmFromMs, this.world.nowMs + CALM_AFTER_MS);
+    this.history.queues.calmFromMs = this.#calmFromMs;
     this.world.at(this.world.nowMs + POLL_INTERVAL_MS, () => this.#poll());
   }
 

@@ -59,7 +59,7 @@ export function resumeEntrySizeBound(entry: ResumeEntry): number {
   return field(
     2 +
       acquire +
-      (entry.heldMs === undefined ? 1 : 2) * NUMBER_BYTES +
+      ((entry.heldMs ?? entry.waitedMs) === undefined ? 1 : 2) * NUMBER_BYTES +
       text(entry.leaseId) +
       field(NUMBER_BYTES * entry.tokens.length),
   );

@@ -70,6 +70,7 @@ export class Resumption {
           acquire: this.acquisitions.request(stage.acquisition, secrets),
           leaseId: '',
           tokens: [],
+          waitedMs: BigInt(Math.floor(nowMs - stage.acquisition.waitEndsMs + stage.acquisition.waitMs)),
         };
       case 'held': {
         const { leaseId, tokens, ttlMs } = stage.lease;

@@ -7,7 +7,7 @@ export const MAX_MESSAGE_BYTES = 4_000;
 export interface StoreListener {
   /**
    * Another server released the resource, so waiters may retry at once. With `endsYield` they may even if this server
-   * has just yielded it: the store knows that they cannot overtake a server that has waited longer.
+   * has just yielded it, because no other library can be waiting for its turn.
    */
   released(resource: ResourceKey, endsYield?: boolean): void;
   /** Another server was refused the resource and asks who holds it; answer with `introduce`. */

@@ -28,6 +28,7 @@ import type {
   StreamPort,
 } from './session-api.js';
 import { releaseAbandonedPermits } from './sessions/abandoned-permits.js';
+import { passOnWaits } from './sessions/moved-waits.js';
 import { Resumption } from './sessions/resumption.js';
 import { listSessions, type SessionPage } from './sessions/session-listing.js';
 import { Sessions } from './sessions/sessions.js';
@@ -76,6 +77,7 @@ export class ServerCore implements ServerCoreApi {
     this.watches = new Watches(ctx);
     if (ports.store.capabilities.severalServers) {
       releaseAbandonedPermits(ctx, leaseEnds);
+      passOnWaits(ctx, scheduler);
       ports.store.listen(new StoreNotifications(ctx, scheduler, leaseEnds));
     }
     this.#ctx = ctx;

@@ -49,6 +49,11 @@ export interface AcquireEntry {
   readonly preservesEarlier?: boolean;
   /** Requests at this server wait for the resource; the store makes that visible to other servers. */
   readonly waits: boolean;
+  /**
+   * For a store that keeps a released lock for the longest waiter: how many milliseconds the request has waited, or
+   * that no server has an older one. By default, the time since this server's first refusal counts.
+   */
+  readonly rank?: number | 'next' | undefined;
 }
 
 export type AcquireAnswer =

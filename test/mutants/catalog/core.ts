@@ -22,8 +22,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'readers wait for a writer at another server',
     edits: [
       {
-        file: 'server/src/core/policies/shared-policy.ts',
-        original: 'this.writers.hasPriorityOver(resource.key, request)',
+        file: 'server/src/core/queues/service-order.ts',
+        original: 'this.#isBehindWriter(resource, request)',
         replacement: 'false',
       },
     ],
@@ -31,11 +31,22 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     firstSeed: 1_010,
   },
   {
+    id: 'service-order',
+    title: 'a waiter is not overtaken at another server',
+    edits: [
+      {
+        file: 'server/src/core/queues/service-order.ts',
+        original: 'const SLACK_MS = 50;',
+        replacement: 'const SLACK_MS = 5_000;',
+      },
+    ],
+    tests: ['test/simulation/order.test.ts'],
+    test: 'serves waiters in order across servers once messages are prompt, on PostgreSQL (L2)',
+  },
+  {
     id: 'earlier-readers',
     title: 'readers do not wait for a writer at another server that came later',
-    edits: [
-      { file: 'server/src/core/queues/precedence.ts', original: 'sinceMs < request.arrivedAtMs', replacement: 'true' },
-    ],
+    edits: [{ file: 'server/src/core/queues/precedence.ts', original: 'first.sinceMs < sinceMs', replacement: 'true' }],
     test: 'do not wait for writers that came later, and wait for them in turn (L1)',
     unseen: 'simulated waits time out before a checker reports the stall',
   },
@@ -44,8 +55,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'reservations of a multi-resource request apply at all servers',
     edits: [
       {
-        file: 'server/src/core/policies/multi-resource-policy.ts',
-        original: 'if (this.#sharesStore) waiting.reserved = this.#reservations.elsewhere;',
+        file: 'server/src/core/queues/service-order.ts',
+        original: '.follow(RESOURCE_RESERVED)',
         replacement: '',
       },
     ],

@@ -28,7 +28,7 @@ describe('history checker: read locks and watches', () => {
     reads('a', 1n);
     nowMs = 100;
     waiting = [{ resource: 'r', sinceMs: 100 }];
-    nowMs = 300;
+    nowMs = 200;
     reads('b', 2n);
     expect(history.violations, 'before servers can have heard of it').to.deep.equal([]);
     nowMs = 400;

@@ -123,7 +123,14 @@ export interface ResumeEntry {
    * Time since the grant, by the client's monotonic clock; counts towards `max_hold_ms` and `hold_least_ms`. Set with
    * CLAIM_HELD, and with CLAIM_GIVEN_UP if the request was granted.
    */
-  heldMs?: bigint | undefined;
+  heldMs?:
+    | bigint
+    | undefined;
+  /**
+   * CLAIM_OPEN: time since the request was first made, by the client's monotonic clock. Keeps its queue position at
+   * any server. Servers before 0.4.0 ignore it.
+   */
+  waitedMs?: bigint | undefined;
 }
 
 /** The entry's state at the client. */
@@ -685,7 +692,15 @@ export const Resume: MessageFns<Resume> = {
 };
 
 function createBaseResumeEntry(): ResumeEntry {
-  return { claim: 0, acquire: undefined, requestId: 0n, leaseId: "", tokens: [], heldMs: undefined };
+  return {
+    claim: 0,
+    acquire: undefined,
+    requestId: 0n,
+    leaseId: "",
+    tokens: [],
+    heldMs: undefined,
+    waitedMs: undefined,
+  };
 }
 
 export const ResumeEntry: MessageFns<ResumeEntry> = {
@@ -720,6 +735,12 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
         throw new globalThis.Error("value provided for field message.heldMs of type int64 too large");
       }
       writer.uint32(48).int64(message.heldMs);
+    }
+    if (message.waitedMs !== undefined) {
+      if (BigInt.asIntN(64, message.waitedMs) !== message.waitedMs) {
+        throw new globalThis.Error("value provided for field message.waitedMs of type int64 too large");
+      }
+      writer.uint32(56).int64(message.waitedMs);
     }
     return writer;
   },
@@ -795,6 +816,14 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
             message.heldMs = reader.int64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.waitedMs = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -820,6 +849,9 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
     message.leaseId = object.leaseId ?? "";
     message.tokens = object.tokens?.map((e) => BigInt(e)) || [];
     message.heldMs = (object.heldMs !== undefined && object.heldMs !== null) ? BigInt(object.heldMs) : undefined;
+    message.waitedMs = (object.waitedMs !== undefined && object.waitedMs !== null)
+      ? BigInt(object.waitedMs)
+      : undefined;
     return message;
   },
 };

@@ -6,7 +6,7 @@ import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { Recipient } from '../model/owner.js';
 import type { Anchor } from '../model/validity.js';
 import type { Hash, LeaseId, SessionId } from '../names.js';
-import type { AcquireAnswer, AdoptAnswer, HandOffAnswer, ReleaseAnswer } from '../ports.js';
+import type { AcquireAnswer, AcquireEntry, AdoptAnswer, HandOffAnswer, ReleaseAnswer } from '../ports.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import { Grants } from './grants.js';
 
@@ -26,7 +26,7 @@ export interface AttemptOutcomes {
   /** The request was granted, and the grant was sent to the client. */
   granted(request: LeaseRequest): void;
   /** Another lease holds the resource; retry after `retryAfterMs`. */
-  refused(request: LeaseRequest, resource: Resource, retryAfterMs: number, isShared: boolean): void;
+  refused(request: LeaseRequest, resource: Resource, retryAfterMs: number): void;
   /** The store has a record of the request's lock key that another server wrote. */
   keyInUse(request: LeaseRequest): void;
   /** The request's lock key was released, so its grant was undone. */
@@ -72,6 +72,7 @@ export class Attempts {
         earlierHashes: request.ownerKey === undefined ? request.earlierHashes : NONE,
         preservesEarlier: !request.owner.rules.isSoleServer,
         waits: request.waitMs > 0 || request.places.some(({ resource }) => resource.waiters.size > 1),
+        rank: this.#rankOf(request),
       },
       (answer, calledAtMs) => {
         answered?.(answer.kind);
@@ -110,6 +111,12 @@ export class Attempts {
     return true;
   }
 
+  #rankOf({ isMultiResource, permitsRefused, queuedSinceMs, resource, use }: LeaseRequest): AcquireEntry['rank'] {
+    if (use.kind !== 'permit') return isMultiResource ? undefined : this.#ctx.nowMs() - queuedSinceMs;
+    // A server stays registered for the slots that it did not get. The first attempt leaves older servers their turn.
+    return permitsRefused > 0 && this.#waiting.order.isContended(resource.key) ? 'next' : undefined;
+  }
+
   /** Removes the local holders that conflict with a new grant. Their store calls in flight still complete. */
   #supersede(resource: Resource, request: LeaseRequest): void {
     if (resource.holder === undefined) return;
@@ -142,6 +149,7 @@ export class Attempts {
     const { recipient } = request.owner;
     if (recipient === undefined) return undefined;
     request.transitionTo('attempting');
+    request.attemptedAtMs = this.#ctx.nowMs();
     return { request, recipient, anchor: recipient.anchor, hash: request.hash };
   }
 
@@ -167,8 +175,9 @@ export class Attempts {
         const learnedAtMs = this.#ctx.nowMs();
         const { resource } = attempt.request.places.find(({ key }) => key === answer.resource) ?? attempt.request;
         resource.storedHolder = holder && { holder, learnedAtMs };
+        resource.hasStoredReaders = answer.isShared === true;
         this.#dropReplacedHolder(resource, holder?.leaseId);
-        this.#outcomes.refused(attempt.request, resource, answer.retryAfterMs, answer.isShared === true);
+        this.#outcomes.refused(attempt.request, resource, answer.retryAfterMs);
         return;
       }
       case 'unavailable':
@@ -200,7 +209,8 @@ export class Attempts {
     }
   }
 
-  #noteBypass(resource: Resource, wanted: boolean): void {
+  #noteBypass(resource: Resource, isWanted: boolean): void {
+    const wanted = isWanted && !this.#waiting.order.isContended(resource.key);
     if (wanted) resource.bypass ??= new Bypass(this.#ctx.clock);
     resource.bypass?.handedOff(wanted);
   }

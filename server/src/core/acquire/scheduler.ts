@@ -40,6 +40,7 @@ export class Scheduler {
       onStoreUnavailable: (request, message) => this.#onStoreUnavailable(request, message),
       forbid: (request, failure) => this.forbid(request, failure),
     });
+    waiting.order.onLifted = (resource) => this.#onOrderChanged(resource);
     this.deadlocks = new Deadlocks(
       ctx,
       (request, failure) => this.#fail(request, failure),
@@ -48,8 +49,8 @@ export class Scheduler {
     this.minimumHold = new MinimumHold(ctx, (key) => this.onKeyFreed(key));
     this.#attempts = new Attempts(ctx, waiting, {
       granted: (request) => this.#onGranted(request),
-      refused: (request, resource, retryAfterMs, isShared) =>
-        this.#policies.of(request).onRefused(request, { resource, retryAfterMs, isShared }),
+      refused: (request, resource, retryAfterMs) =>
+        this.#policies.of(request).onRefused(request, { resource, retryAfterMs }),
       keyInUse: (request) => this.#abandon(request, KEY_IN_USE),
       keyRetired: (request) => this.#abandon(request, KEY_RETIRED),
       unavailable: (request, message) => this.#onStoreUnavailable(request, message),
@@ -76,7 +77,6 @@ export class Scheduler {
     }
     this.#waiting.enter(request);
     if (request.isNested) this.deadlocks.track(request);
-    policy.onEnqueued?.(request);
     if (request.waitMs > 0) this.#ctx.timers.set(request.deadline, request.waitUntilMs);
     if (this.#isUncontended(request)) this.#attempt(request);
     else this.pumpAll(request);
@@ -88,12 +88,15 @@ export class Scheduler {
   #isUncontended(request: LeaseRequest): boolean {
     for (const { resource } of request.places) {
       if (resource.waiters.size > 1 || !this.#policies.of(request).isAvailable(resource, request)) return false;
+      if (this.#waiting.order.isContended(resource.key) || this.#waiting.order.holdsBack(resource, request))
+        return false;
     }
     return this.#waiting.isListening(request);
   }
 
   /** Asks the store on behalf of the next eligible waiters, unless the resource is known to be busy. */
   pump(resource: Resource): void {
+    this.#waiting.order.onChanged(resource);
     if (resource.waiters.size === 0 && resource.bypass === undefined) {
       this.#ctx.dropIfUnused(resource);
       return;
@@ -116,6 +119,16 @@ export class Scheduler {
   /** Pumps every resource of a request. */
   pumpAll({ places }: LeaseRequest): void {
     for (const { resource } of places) this.pump(resource);
+  }
+
+  #onOrderChanged(resource: Resource): void {
+    const { bypass, key, storeProblem, waiters } = resource;
+    if (bypass?.isYielding && this.#waiting.order.isContended(key)) {
+      bypass.stopYielding();
+      if (storeProblem === undefined) this.#ctx.timers.cancel(resource.retry);
+    }
+    if (waiters.size > 0) this.#waiting.schedulePositionUpdates(resource);
+    this.pump(resource);
   }
 
   /** Ends the back-off and asks the store again. */
@@ -260,9 +273,11 @@ export class Scheduler {
     const isWanted = holder.state !== 'unadopted' && holder.places.some(({ resource }) => resource.waiters.size > 0);
     if (!isWanted) return NO_REQUESTS;
     const policy = this.#policies.of(holder);
-    return holder.places.map(({ resource }) =>
-      policy.canChooseSuccessor(resource, holder) ? this.#policies.nextWaiter(resource, undefined, holder) : undefined,
-    );
+    return holder.places.map(({ resource }) => {
+      if (!policy.canChooseSuccessor(resource, holder)) return undefined;
+      const next = this.#policies.nextWaiter(resource, undefined, holder);
+      return next === undefined || this.#waiting.order.holdsBack(resource, next) ? undefined : next;
+    });
   }
 
   /** Keeps a released lease's resources taken until its minimum hold ends. */
@@ -289,7 +304,8 @@ export class Scheduler {
     done: (answer: ReleaseAnswer) => void,
   ): void {
     const { resource } = place;
-    const mustYield = successor !== undefined && resource.bypass?.mustYield === true;
+    const mustYield =
+      successor !== undefined && resource.bypass?.mustYield === true && !this.#waiting.order.isContended(resource.key);
     resource.forgetUnadopted(holder);
     resource.beginCall(holder);
     // A revoked lease may be stored under either of two hashes, and a hand-off names only one.
@@ -361,7 +377,8 @@ export class Scheduler {
     if (resource.tries === 0) return;
     for (const request of this.#waiting.tries(resource)) {
       const isDecided = request.places.every((place) => place.resource.callsInFlight === 0);
-      if (isDecided && request.state === 'waiting') this.#rejectTry(request, resource);
+      if (!isDecided || request.state !== 'waiting' || this.#waiting.order.isUndecided(request)) continue;
+      this.#rejectTry(request, resource);
     }
   }
 

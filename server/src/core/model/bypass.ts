@@ -8,8 +8,9 @@ const MAX_BYPASS_MS = 250;
 const YIELD_MS = 200;
 
 /**
- * Keeps a resource fair between servers (L2). Local hand-offs are cheap but bypass the waiters at other servers, so
- * after too many of them, or too long, this server releases the resource and yields.
+ * Takes turns with competitors that announce no ages: servers before 0.4.0, servers whose messages are lost, other
+ * Redlock libraries, and multi-resource requests. After too many local hand-offs, or too long, this server releases the
+ * resource and yields.
  */
 export class Bypass {
   #consecutive = 0;

@@ -50,6 +50,8 @@ export class LeaseRequest {
   readonly stableHash: Hash | undefined;
   /** When the request began to wait, here or elsewhere. Queues are ordered by this time. */
   queuedSinceMs: number;
+  /** When its latest attempt was sent to the store. */
+  attemptedAtMs = 0;
   /** The wait timeout, counted from the arrival or from the last resume. */
   waitMs: number;
   waitUntilMs: number;

@@ -96,6 +96,8 @@ export class ResourceState<Request extends ResourceUser> {
   freedMeanwhile = false;
   /** The holder that the store named in its last refusal. */
   storedHolder: { readonly holder: StoredHolder; readonly learnedAtMs: number } | undefined;
+  /** Whether the store's last refusal was for readers. */
+  hasStoredReaders = false;
   /** Fires when the back-off after a refusal ends. */
   readonly retry: Deadline<ResourceState<Request>>;
   /** Fires when changed queue positions are due to be sent. */
@@ -104,7 +106,7 @@ export class ResourceState<Request extends ResourceUser> {
   refusals = 0;
   /** The store's last error; `undefined` once it answers again. */
   storeProblem: string | undefined;
-  /** Created when a hand-off first bypasses another server's waiter. */
+  /** Created when a hand-off first bypasses a waiter that its server does not announce. */
   bypass: Bypass | undefined;
   /** How many waiters are nominated to the store. */
   nominated = 0;

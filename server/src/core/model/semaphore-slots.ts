@@ -35,17 +35,17 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
   }
 
   /**
-   * Chooses a slot that has no user for whom `isThere` holds. Prefers one that is believed free, then the one that has
+   * Chooses a slot from `lowest` on that has no user for whom `isThere` holds. Prefers one that is believed free, then the one that has
    * been worth trying again for longest, then one whose user may have released it at another server. Returns `undefined` if there is none.
    */
-  next(of: number, nowMs: number, isThere: (user: Request) => boolean): number | undefined {
+  next(of: number, nowMs: number, isThere: (user: Request) => boolean, lowest = 0): number | undefined {
     let next: number | undefined;
     let nextUntilMs = Infinity;
     let occupied: number | undefined;
     for (let step = 0; step < of; step += 1) {
       const slot = (this.firstChoice + step) % of;
       const user = this.#users.get(slot);
-      if (user !== undefined && isThere(user)) continue;
+      if (slot < lowest || (user !== undefined && isThere(user))) continue;
       const untilMs = this.#takenUntilMs.get(slot);
       if (untilMs === undefined && user === undefined) return slot;
       if (untilMs === undefined) occupied ??= slot;

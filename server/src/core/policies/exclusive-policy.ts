@@ -4,7 +4,6 @@ import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
-import type { WaitingWriters } from './waiting-writers.js';
 
 /** Exclusive (write) locks: one holder at a time, served in FIFO order and handed directly to the next waiter. */
 export class ExclusivePolicy implements LockPolicy {
@@ -13,7 +12,6 @@ export class ExclusivePolicy implements LockPolicy {
   constructor(
     private readonly ctx: CoreContext,
     private readonly waiting: WaitQueues,
-    private readonly writers: WaitingWriters,
     private readonly scheduler: SchedulerActions,
   ) {
     this.#sharesStore = ctx.ports.store.capabilities.severalServers;
@@ -37,21 +35,8 @@ export class ExclusivePolicy implements LockPolicy {
     return holder.use === EXCLUSIVE;
   }
 
-  onEnqueued(request: LeaseRequest): void {
-    if (this.#sharesStore) this.writers.onEnqueued(request);
-  }
-
-  onRefused(request: LeaseRequest, refusal: Refusal): void {
-    if (refusal.isShared) this.writers.onRefused(request, refusal.resource);
-    this.backOff(request, refusal);
-  }
-
-  onDequeued(request: LeaseRequest): void {
-    if (this.#sharesStore) this.writers.onWriterDequeued(request);
-  }
-
   /** Schedules the next attempt. With several servers a release hint may be lost, so the retry comes before expiry. */
-  backOff(request: LeaseRequest, { resource, retryAfterMs }: Refusal): void {
+  onRefused(request: LeaseRequest, { resource, retryAfterMs }: Refusal): void {
     resource.storeProblem = undefined;
     resource.refusals += 1;
     const maxMs = this.#sharesStore ? backOffMs(resource.refusals, this.ctx.ports.random.unit()) : Infinity;

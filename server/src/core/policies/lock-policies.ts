@@ -6,7 +6,6 @@ import type { LockPolicy, SchedulerActions } from './lock-policy.js';
 import { MultiResourcePolicy } from './multi-resource-policy.js';
 import { SemaphorePolicy } from './semaphore-policy.js';
 import { SharedPolicy } from './shared-policy.js';
-import { WaitingWriters } from './waiting-writers.js';
 
 /** Selects the policy for a request or a queue, so that the scheduler does not have to know the kinds of lock. */
 export class LockPolicies {
@@ -21,12 +20,8 @@ export class LockPolicies {
     private readonly scheduler: SchedulerActions,
   ) {
     this.#multiResource = new MultiResourcePolicy(ctx, waiting, (request) => this.#perResource(request), scheduler);
-    const writers = new WaitingWriters(ctx, {
-      isListening: (request) => waiting.isListening(request),
-      onLifted: (key) => scheduler.pumpKey(key),
-    });
-    this.#exclusive = new ExclusivePolicy(ctx, waiting, writers, scheduler);
-    this.#shared = new SharedPolicy(ctx, waiting, writers, this.#exclusive, scheduler);
+    this.#exclusive = new ExclusivePolicy(ctx, waiting, scheduler);
+    this.#shared = new SharedPolicy(waiting, this.#exclusive, scheduler);
     this.#semaphore = new SemaphorePolicy(ctx, waiting, scheduler);
   }
 
@@ -67,6 +62,7 @@ export class LockPolicies {
     while (this.waiting.mayBeIdle(resource)) {
       const next = this.nextWaiter(resource, skipped);
       if (next === undefined || !this.of(next).isAvailable(resource, next)) return;
+      if (this.waiting.order.holdsBack(resource, next)) return;
       if (!next.isMultiResource) this.scheduler.attempt(next);
       else if (!this.#multiResource.serve(next)) {
         skipped ??= new Set();

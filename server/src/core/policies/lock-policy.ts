@@ -7,13 +7,11 @@ export interface Refusal {
   /** The resource that was taken. */
   readonly resource: Resource;
   readonly retryAfterMs: number;
-  /** Whether readers hold the resource. */
-  readonly isShared: boolean;
 }
 
 /** The scheduling rules of one kind of lock. A policy never changes a request's state or answers a client. */
 export interface LockPolicy {
-  /** Whether the request may be sent to the store now: no conflicting holder, call, back-off or remote waiter. */
+  /** Whether the request may be sent to the store now: no conflicting holder, call, back-off or reservation. */
   isAvailable(resource: Resource, request: LeaseRequest): boolean;
   /** Whether a non-waiting request is denied on arrival, without asking the store. */
   isTaken(resource: Resource, request: LeaseRequest): boolean;
@@ -21,8 +19,6 @@ export interface LockPolicy {
   canChooseSuccessor(resource: Resource, holder: LeaseRequest): boolean;
   /** Whether a request of this kind can take over from the holder in one store call, without a release first. */
   acceptsHandOffFrom(holder: LeaseRequest): boolean;
-  /** Called when the request has entered its queues. */
-  onEnqueued?(request: LeaseRequest): void;
   /** Called just before the request is sent to the store. */
   beforeAttempt?(request: LeaseRequest): void;
   /** Decides when to try again, and returns the request to the scheduler through one of the `SchedulerActions`. */

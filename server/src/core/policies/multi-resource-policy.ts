@@ -26,11 +26,10 @@ export class MultiResourcePolicy implements LockPolicy {
   ) {
     this.#sharesStore = ctx.ports.store.capabilities.severalServers;
     this.#reservations = new Reservations(ctx, waiting, this, scheduler);
-    if (this.#sharesStore) waiting.reserved = this.#reservations.elsewhere;
   }
 
   isAvailable(resource: Resource, request: LeaseRequest): boolean {
-    return this.perResource(request).isAvailable(resource, request);
+    return this.perResource(request).isAvailable(resource, request) && !this.waiting.order.holdsBack(resource, request);
   }
 
   isTaken(resource: Resource, request: LeaseRequest): boolean {

@@ -1,10 +1,9 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
-import { RESOURCE_RESERVED } from '../peers/topics.js';
-import { Precedence } from '../queues/precedence.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { LockPolicy, SchedulerActions } from './lock-policy.js';
+import { ReservationAnnouncer } from './reservation-announcer.js';
 
 const NO_REQUESTS: ReadonlySet<LeaseRequest> = new Set();
 
@@ -42,22 +41,19 @@ export function phaseAt(elapsedMs: number): { readonly isReserved: boolean; read
  */
 export class Reservations {
   readonly #reservations = new Map<LeaseRequest, Reservation>();
-  /** Exchanges reservations with other servers. */
-  readonly elsewhere: Precedence;
+  readonly #announcer: ReservationAnnouncer;
 
   constructor(
     private readonly ctx: CoreContext,
     private readonly waiting: WaitQueues,
     private readonly policy: Pick<LockPolicy, 'isAvailable'>,
-    private readonly scheduler: Pick<SchedulerActions, 'pumpAll' | 'pumpKey'>,
+    private readonly scheduler: Pick<SchedulerActions, 'pumpAll'>,
   ) {
-    this.elsewhere = new Precedence(ctx, {
-      isListening: (request) => waiting.isListening(request),
-      onLifted: (key) => scheduler.pumpKey(key),
-      topic: RESOURCE_RESERVED,
-      hasPriority: (request, resource) =>
-        this.#isReserving(request) && this.#reserverBefore(request, resource) === undefined,
-    });
+    this.#announcer = new ReservationAnnouncer(
+      ctx,
+      (request, resource) => this.#isReserving(request) && this.#reserverBefore(request, resource) === undefined,
+      (request) => waiting.isListening(request),
+    );
   }
 
   /**
@@ -102,7 +98,7 @@ export class Reservations {
     if (reservation === undefined) return;
     this.ctx.timers.cancel(reservation.phaseTimer);
     this.#reservations.delete(request);
-    for (const { resource } of request.places) this.elsewhere.refresh(resource);
+    for (const { resource } of request.places) this.#announcer.refresh(resource);
   }
 
   /** Whether the request's other resources are available and not reserved for an earlier request. */
@@ -147,8 +143,8 @@ export class Reservations {
     const nowMs = this.ctx.nowMs();
     this.ctx.timers.set(reservation.phaseTimer, nowMs + phaseAt(nowMs - reservation.sinceMs).leftMs);
     for (const { resource } of request.places) {
-      if (this.#isReserving(request)) this.elsewhere.begin(resource);
-      else this.elsewhere.refresh(resource);
+      if (this.#isReserving(request)) this.#announcer.begin(resource);
+      else this.#announcer.refresh(resource);
     }
     this.scheduler.pumpAll(request);
   }

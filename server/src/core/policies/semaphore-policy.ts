@@ -47,7 +47,9 @@ export class SemaphorePolicy implements LockPolicy {
   }
 
   beforeAttempt(request: LeaseRequest): void {
-    request.takeSlot(this.#findFreeSlot(request.resource, request.use.of));
+    request.takeSlot(
+      this.#findFreeSlot(request.resource, request.use.of, this.waiting.order.lowestSlot(request.resource, request)),
+    );
   }
 
   /** Asks the store which slots are free, then tries one of them or backs off. */
@@ -79,7 +81,14 @@ export class SemaphorePolicy implements LockPolicy {
     const limits = [...resource.permits.waitersByLimit.keys()].filter((limit) =>
       slot === undefined ? this.#hasSlotFor(resource, limit) : slot < limit,
     );
-    return limits.length === 0 ? undefined : this.waiting.firstEligible(resource, ({ use }) => limits.includes(use.of));
+    if (limits.length === 0) return undefined;
+    // Either it may use the slot, or all waiters behind it are held back as well.
+    const largest = Math.max(...limits);
+    const next = this.waiting.firstEligible(resource, (request) => {
+      const { of } = request.use;
+      return limits.includes(of) && (of === largest || this.#mayUse(request, slot));
+    });
+    return next !== undefined && this.#mayUse(next, slot) ? next : undefined;
   }
 
   /** Schedules a retry for the waiters that found every slot taken at `servedAtMs`. */
@@ -90,13 +99,19 @@ export class SemaphorePolicy implements LockPolicy {
     if (retryAtMs < Infinity) this.ctx.timers.set(resource.retry, retryAtMs);
   }
 
+  /** Whether the slot, or else any free one, is of no use to the older waiters at other servers. */
+  #mayUse(request: LeaseRequest, slot: number | undefined): boolean {
+    const lowest = this.waiting.order.lowestSlot(request.resource, request);
+    return lowest === 0 || (slot ?? this.#findFreeSlot(request.resource, request.use.of, lowest) ?? -1) >= lowest;
+  }
+
   #hasSlotFor(resource: Resource, limit: number): boolean {
     const { bypass, permits, retry, storeProblem } = resource;
     const backsOff = retry.index >= 0 && (storeProblem !== undefined || limit <= permits.exhaustedLimit);
     return !backsOff && !bypass?.isYielding && this.#findFreeSlot(resource, limit) !== undefined;
   }
 
-  #findFreeSlot(resource: Resource, limit: number): number | undefined {
-    return resource.permits.next(limit, this.ctx.nowMs(), this.waiting.isStillLocal);
+  #findFreeSlot(resource: Resource, limit: number, lowest = 0): number | undefined {
+    return resource.permits.next(limit, this.ctx.nowMs(), this.waiting.isStillLocal, lowest);
   }
 }

@@ -1,27 +1,18 @@
-import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import type { ExclusivePolicy } from './exclusive-policy.js';
 import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
-import type { WaitingWriters } from './waiting-writers.js';
 
 /** Shared (read) locks: any number of readers hold together, but a reader does not overtake an earlier writer. */
 export class SharedPolicy implements LockPolicy {
-  readonly #sharesStore: boolean;
-
   constructor(
-    ctx: CoreContext,
     private readonly waiting: WaitQueues,
-    private readonly writers: WaitingWriters,
-    private readonly exclusive: Pick<ExclusivePolicy, 'backOff' | 'isTaken'>,
+    private readonly exclusive: Pick<ExclusivePolicy, 'onRefused' | 'isTaken'>,
     private readonly scheduler: SchedulerActions,
-  ) {
-    this.#sharesStore = ctx.ports.store.capabilities.severalServers;
-  }
+  ) {}
 
   isAvailable(resource: Resource, request: LeaseRequest): boolean {
     if (this.waiting.isHeldBack(resource, request)) return false;
-    if (this.#sharesStore && this.writers.hasPriorityOver(resource.key, request)) return false;
     return this.waiting.isVacant(resource) || resource.isNonExclusive;
   }
 
@@ -41,21 +32,21 @@ export class SharedPolicy implements LockPolicy {
   }
 
   onRefused(request: LeaseRequest, refusal: Refusal): void {
-    this.exclusive.backOff(request, refusal);
+    this.exclusive.onRefused(request, refusal);
   }
 
   onDequeued(request: LeaseRequest): void {
-    if (this.#sharesStore) this.writers.onReaderDequeued(request);
+    this.waiting.order.forget(request);
   }
 
   /** Lets a reader pass the writers at other servers, because one of them depends on it. */
   exempt(reader: LeaseRequest): void {
-    if (this.writers.exempt(reader)) this.scheduler.pumpAll(reader);
+    if (this.waiting.order.exempt(reader)) this.scheduler.pumpAll(reader);
   }
 
   /** Serves exempt readers out of order, past the readers that are held back. */
   serveExemptReaders(resource: Resource): void {
-    for (const reader of this.writers.exemptReaders(resource)) {
+    for (const reader of this.waiting.order.exemptReaders(resource)) {
       const isFree = reader.places.every((place) => this.isAvailable(place.resource, reader));
       if (isFree && this.waiting.isListening(reader)) this.scheduler.attempt(reader);
     }

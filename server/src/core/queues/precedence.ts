@@ -1,130 +1,139 @@
 import type { CoreContext } from '../core-context.js';
-import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import type { ResourceKey } from '../names.js';
 import type { Topic } from '../peers/topic.js';
 import type { PriorityWaiter } from '../peers/topics.js';
 import { Deadline } from '../structures/timer-queue.js';
 
-/** The oldest priority waiter at another server. */
-interface RemoteWaiter {
-  /** Its arrival on this server's clock; never earlier than the true time. */
-  sinceMs: number;
-  arrival?: number | undefined;
-  readonly lapse: Deadline<string>;
+/** How often announcements are repeated. */
+export const ANNOUNCE_EVERY_MS = 150;
+/** The announcements of a server end when it has sent none for this long. */
+export const SILENCE_MS = 350;
+
+export interface AnnouncedWaiter {
+  readonly waitedMs: number;
+  /** The start of the wait on the sender's clock, which identifies the waiter. */
+  readonly arrival?: number | undefined;
+  /** See `claimOf`. */
+  readonly claim: number;
+  /** The position in the sender's queue. */
+  readonly position: number;
 }
 
-/** How often an announcement is repeated, and how long it stays valid. */
-const ANNOUNCE_EVERY_MS = 150;
-const VALID_MS = 350;
+export interface RemoteWaiter extends AnnouncedWaiter {
+  /** The start of the wait on this server's clock; never earlier than the true time. */
+  readonly sinceMs: number;
+}
 
-/** Defines which waiters are announced, and what happens when an announcement ends. */
-export interface PrecedenceRules {
-  readonly topic: Topic<PriorityWaiter>;
-  /** Whether later requests at other servers must wait for this one. */
-  readonly hasPriority: (request: LeaseRequest, resource: Resource) => boolean;
-  readonly isListening: (request: LeaseRequest) => boolean;
-  /** Called when local requests may no longer be held back. */
-  readonly onLifted: (key: ResourceKey) => void;
+interface RemoteQueue {
+  /** Oldest first. */
+  waiters: readonly RemoteWaiter[];
+  sequence: number;
+  validUntilMs: number;
+  readonly lapse: Deadline<ResourceKey>;
 }
 
 /**
- * Orders waiters across servers where per-server queues would starve them. A server announces how long its waiter has
- * waited, and the others hold back requests that arrived later. Earlier requests proceed; otherwise two servers could
- * block each other. Announcements are hints and expire by themselves.
+ * The waiters that other servers have announced, with their ages. A server holds back its requests that arrived later.
+ * An age is never overestimated, so two servers cannot block each other. Announcements are hints and expire.
  */
 export class Precedence {
-  /** The resources that this server announces, each with its repeat timer. */
-  readonly #announced = new Map<Resource, Deadline<Resource>>();
-  /** Remote waiters by resource and server. */
-  readonly #awaited = new Map<ResourceKey, Map<string, RemoteWaiter>>();
+  /** By resource and server. */
+  readonly #queues = new Map<ResourceKey, Map<string, RemoteQueue>>();
+  readonly #heardAtMs = new Map<string, number>();
 
+  /** `onChanged` is called after every announcement, and when one expires. */
   constructor(
     private readonly ctx: CoreContext,
-    private readonly rules: PrecedenceRules,
-  ) {
-    ctx.peers.on(rules.topic, ({ arrival, key, waits, waitedMs }, server) => {
-      if (waits) this.#await(key, server, waitedMs, arrival);
+    private readonly onChanged: (key: ResourceKey) => void,
+  ) {}
+
+  /** Follows a topic that announces one waiter per resource and server. */
+  follow(topic: Topic<PriorityWaiter>): this {
+    this.ctx.peers.on(topic, ({ arrival, key, waits, waitedMs }, server) => {
+      if (waits) this.update(key, server, [{ waitedMs, arrival, claim: 0, position: 1 }], SILENCE_MS, 0);
       else this.#end(key, server);
     });
+    return this;
   }
 
-  /** Whether a waiter at another server goes before this request. */
-  hasPriorityOver(key: ResourceKey, request: LeaseRequest): boolean {
-    const waiters = this.#awaited.size === 0 ? undefined : this.#awaited.get(key);
-    if (waiters === undefined) return false;
-    return [...waiters.values()].some(({ sinceMs }) => sinceMs < request.arrivedAtMs) && !this.mayPass(key, request);
-  }
-
-  /** Whether another server has announced a waiter for the resource. */
-  protected isAwaited(key: ResourceKey): boolean {
-    return this.#awaited.has(key);
-  }
-
-  /** Whether the remote waiter may itself be waiting for this request, so that holding it back could deadlock. */
-  protected mayPass(_key: ResourceKey, { under }: LeaseRequest): boolean {
-    return under.length > 0;
-  }
-
-  #await(key: ResourceKey, server: string, waitedMs: number, arrival: number | undefined): void {
+  /** Replaces a server's waiters for a resource, unless a later announcement has arrived first. */
+  update(
+    key: ResourceKey,
+    server: string,
+    waiters: readonly AnnouncedWaiter[],
+    validMs: number,
+    sequence: number,
+  ): void {
     const nowMs = this.ctx.nowMs();
-    const sinceMs = nowMs - waitedMs * (1 - this.ctx.settings.clockRateDrift);
-    const waiters = this.#awaited.get(key) ?? new Map<string, RemoteWaiter>();
-    const waiter: RemoteWaiter = waiters.get(server) ?? {
-      sinceMs,
-      lapse: new Deadline(server, () => this.#end(key, server)),
-    };
-    this.#awaited.set(key, waiters.set(server, waiter));
-    this.ctx.timers.set(waiter.lapse, nowMs + VALID_MS);
-    const mayBeAnother = sinceMs > waiter.sinceMs;
-    // The allowance for drift grows with the wait. Accepting it for the same waiter would let later requests leak past.
-    if (mayBeAnother && arrival !== undefined && arrival === waiter.arrival) return;
-    waiter.arrival = arrival;
-    waiter.sinceMs = sinceMs;
-    if (mayBeAnother) this.rules.onLifted(key);
+    const queues = this.#queues.get(key) ?? new Map<string, RemoteQueue>();
+    const known = queues.get(server);
+    if (known !== undefined && sequence < known.sequence) return;
+    // The allowance for drift grows with the wait, so the first estimate for a waiter is usually the best.
+    const estimates = new Map(known?.waiters.map(({ arrival, sinceMs }) => [arrival, sinceMs]));
+    estimates.delete(undefined);
+    const remote = waiters.map(({ arrival, claim, position, waitedMs }) => {
+      const sinceMs = nowMs - waitedMs * (1 - this.ctx.settings.clockRateDrift);
+      return { arrival, claim, position, waitedMs, sinceMs: Math.min(sinceMs, estimates.get(arrival) ?? sinceMs) };
+    });
+    const lapse = known?.lapse ?? new Deadline(key, () => this.#onLapse(key, server));
+    queues.set(server, { waiters: remote, sequence, validUntilMs: nowMs + validMs, lapse });
+    this.#queues.set(key, queues);
+    this.#heardAtMs.set(server, nowMs);
+    this.ctx.timers.set(lapse, nowMs + (remote.length === 0 ? validMs : SILENCE_MS));
+    this.onChanged(key);
+  }
+
+  /** Whether another server has a valid announcement for the resource, even one without waiters. */
+  isAnnounced(key: ResourceKey): boolean {
+    return this.#queues.size > 0 && this.#queues.has(key);
+  }
+
+  /** Whether a waiter that satisfies the condition has waited since before this time. */
+  hasOlder(key: ResourceKey, sinceMs: number, matches?: (waiter: RemoteWaiter) => boolean): boolean {
+    if (this.#queues.size === 0) return false;
+    for (const { waiters } of this.#queues.get(key)?.values() ?? []) {
+      const first = matches === undefined ? waiters[0] : waiters.find(matches);
+      if (first !== undefined && first.sinceMs < sinceMs) return true;
+    }
+    return false;
+  }
+
+  /** Returns the largest claim among the waiters since before this time, or 0. */
+  largestOlderClaim(key: ResourceKey, sinceMs: number): number {
+    let largest = 0;
+    for (const { waiters } of this.#queues.get(key)?.values() ?? []) {
+      for (const waiter of waiters) if (waiter.sinceMs < sinceMs) largest = Math.max(largest, waiter.claim);
+    }
+    return largest;
+  }
+
+  /** Counts the waiters since before this time. Long queues are announced as samples, so it may be slightly too low. */
+  countOlder(key: ResourceKey, sinceMs: number): number {
+    let count = 0;
+    for (const { waiters } of this.#queues.get(key)?.values() ?? []) {
+      count += waiters.findLast((waiter) => waiter.sinceMs < sinceMs)?.position ?? 0;
+    }
+    return count;
+  }
+
+  #onLapse(key: ResourceKey, server: string): void {
+    const queue = this.#queues.get(key)?.get(server);
+    const silentAtMs = (this.#heardAtMs.get(server) ?? Number.NEGATIVE_INFINITY) + SILENCE_MS;
+    const endMs = Math.min(queue?.validUntilMs ?? 0, silentAtMs);
+    if (queue !== undefined && endMs > this.ctx.nowMs()) this.ctx.timers.set(queue.lapse, endMs);
+    else this.#end(key, server);
   }
 
   #end(key: ResourceKey, server: string): void {
-    const waiters = this.#awaited.get(key);
-    const waiter = waiters?.get(server);
-    if (waiters === undefined || waiter === undefined) return;
-    this.ctx.timers.cancel(waiter.lapse);
-    waiters.delete(server);
-    if (waiters.size === 0) this.#awaited.delete(key);
-    this.rules.onLifted(key);
-  }
-
-  /** Starts announcing the resource's first priority waiter, for as long as there is one. */
-  begin(resource: Resource): void {
-    if (!this.ctx.peers.isShared || this.#announced.has(resource)) return;
-    this.#announced.set(resource, new Deadline<Resource>(resource, (announced) => this.refresh(announced)));
-    this.refresh(resource);
-  }
-
-  /** Repeats or ends the announcement for a resource, if there is one. */
-  refresh(resource: Resource): void {
-    const timer = this.#announced.size === 0 ? undefined : this.#announced.get(resource);
-    if (timer === undefined) return;
-    const { hasPriority, isListening } = this.rules;
-    if (resource.waiters.find(({ request }) => hasPriority(request, resource)) === undefined) {
-      this.cease(resource);
-      return;
-    }
-    // A waiter whose client is disconnected is skipped here, so it must not block other servers.
-    const first = resource.waiters.find(({ request }) => hasPriority(request, resource) && isListening(request));
-    if (first !== undefined) {
-      const arrival = first.request.arrivedAtMs;
-      const waitedMs = Math.floor(this.ctx.nowMs() - arrival);
-      this.ctx.peers.send(this.rules.topic, { key: resource.key, waits: true, waitedMs, arrival });
-    }
-    this.ctx.timers.set(timer, this.ctx.nowMs() + ANNOUNCE_EVERY_MS);
-  }
-
-  /** Announces that the resource has no priority waiter here any more. */
-  cease(resource: Resource): void {
-    const timer = this.#announced.size === 0 ? undefined : this.#announced.get(resource);
-    if (timer === undefined) return;
-    this.ctx.timers.cancel(timer);
-    this.#announced.delete(resource);
-    this.ctx.peers.send(this.rules.topic, { key: resource.key, waits: false, waitedMs: 0 });
+    const queues = this.#queues.get(key);
+    const queue = queues?.get(server);
+    if (queues === undefined || queue === undefined) return;
+    this.ctx.timers.cancel(queue.lapse);
+    queues.delete(server);
+    if (queues.size === 0) this.#queues.delete(key);
+    const isSilent = (this.#heardAtMs.get(server) ?? 0) + SILENCE_MS <= this.ctx.nowMs();
+    if (this.#queues.size === 0) this.#heardAtMs.clear();
+    else if (isSilent) this.#heardAtMs.delete(server);
+    this.onChanged(key);
   }
 }

@@ -1,7 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
-import type { Precedence } from './precedence.js';
+import { ServiceOrder } from './service-order.js';
 
 /**
  * How many waiters are nominated: enough for their commit to finish before their turn. More would be wasteful, because
@@ -32,10 +32,12 @@ function mayWriteAhead({ owner, use }: LeaseRequest): boolean {
 
 /** Maintains the wait queues: availability, the next waiter, position updates and nominations. Grants nothing. */
 export class WaitQueues {
-  /** Multi-resource requests at other servers that have reserved resources. */
-  reserved: Pick<Precedence, 'hasPriorityOver'> | undefined;
+  /** The order between this server's waiters and those of others. */
+  readonly order: ServiceOrder;
 
-  constructor(private readonly ctx: CoreContext) {}
+  constructor(private readonly ctx: CoreContext) {
+    this.order = new ServiceOrder(ctx);
+  }
 
   /** Puts a request into the queue of each of its resources, behind those that have waited longer. */
   enter(request: LeaseRequest): void {
@@ -138,10 +140,10 @@ export class WaitQueues {
     return this.isHeld(resource) && resource.holder?.state !== 'releasing';
   }
 
-  /** Whether a back-off, or a waiter or reservation at another server, keeps the request from trying a lock now. */
+  /** Whether a back-off, a yield or a reservation at another server keeps the request from trying a lock now. */
   isHeldBack(resource: Resource, request: LeaseRequest): boolean {
     if (resource.retry.index >= 0 || resource.bypass?.isYielding === true) return true;
-    return this.reserved?.hasPriorityOver(resource.key, request) === true;
+    return this.order.isReserved(resource.key, request);
   }
 
   /** Whether the resource has neither a local holder nor a store call in flight. */
@@ -165,7 +167,7 @@ export class WaitQueues {
       const listening = this.isListening(request, nowMs);
       if (!listening) request.owner.skippedAt.add(resource);
       const isPresent = listening || request.owner.presence(nowMs) === 'expected';
-      return isPresent && !this.reserved?.hasPriorityOver(resource.key, request) && matches(request);
+      return isPresent && !this.order.isReserved(resource.key, request) && matches(request);
     });
     return first !== undefined && this.isListening(first, nowMs) ? first : undefined;
   }
@@ -177,10 +179,10 @@ export class WaitQueues {
     return presence === 'listening' || (presence === 'silent' && waitMs === 0);
   }
 
-  /** Returns a waiter's position, in the longest of its queues. */
+  /** Returns a waiter's position among the waiters of all servers, in the longest of its queues. */
   positionOf(request: LeaseRequest): number {
-    const positions = request.places.map(({ inQueue }) => {
-      let position = 1;
+    const positions = request.places.map(({ inQueue, resource }) => {
+      let position = 1 + this.order.countAhead(resource, request);
       for (let link = inQueue.before; link !== undefined; link = link.before) position += 1;
       return position;
     });
@@ -210,10 +212,11 @@ export class WaitQueues {
 
   /** Sends their position to the waiters that have moved far enough. */
   sendPositions(resource: Resource): void {
-    let position = 0;
+    let local = 0;
     for (const place of resource.waiters.owners()) {
       const { request } = place;
-      position += 1;
+      local += 1;
+      const position = local + this.order.countAhead(resource, request);
       place.position = position;
       const overall = request.isMultiResource ? Math.max(...request.places.map((each) => each.position)) : position;
       const sent = request.sentPosition;

@@ -2,7 +2,7 @@ import type { Scheduler } from '../acquire/scheduler.js';
 import { type CoreContext, storeUnavailable } from '../core-context.js';
 import { type Failure, KEY_IN_USE, KEY_RETIRED } from '../failure.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
-import { isSameUse } from '../model/lock-kind.js';
+import { EXCLUSIVE, isSameUse } from '../model/lock-kind.js';
 import { isPending } from '../model/request-state.js';
 import type { SessionId } from '../names.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
@@ -16,7 +16,7 @@ import { held, LOST, nameConflict, otherUse } from './lock-failures.js';
 import type { OwnGrants } from './own-grants.js';
 import { PausedWaits, type Wait } from './paused-waits.js';
 import type { ReleasedKeys } from './released-keys.js';
-import type { StoredLocks } from './stored-locks.js';
+import type { Search, StoredLocks } from './stored-locks.js';
 import {
   type AcquireTerms,
   type HeldLock,
@@ -136,7 +136,15 @@ export class KeyAcquisitions {
   #listen(owner: KeyOwner, call: WaitingCall, wait: Wait, deadlineMs: number): Promise<CallEnd> {
     const { scheduler, stored } = this.parts;
     const { lock, request } = owner;
-    const search = this.#isShared ? () => stored.find(lock) : undefined;
+    const calledAtMs = this.ctx.nowMs();
+    // The key cannot have held a lock that this server has granted to another since the call began.
+    const wasPassedOn = (): boolean => {
+      const { holder } = request.resource;
+      return holder?.use === EXCLUSIVE && holder !== request && (holder.lease?.grantedAtMs ?? 0) > calledAtMs;
+    };
+    const search = this.#isShared
+      ? async (): Promise<Search> => (wasPassedOn() ? { kind: 'none' } : await stored.find(lock))
+      : undefined;
     const open = new KeyCall(this.ctx, owner, call, deadlineMs, search, (end) => this.#onUnanswered(owner, end));
     if (request.places[0]?.inQueue.list === undefined) scheduler.enqueue(request);
     else {

@@ -3,7 +3,7 @@ import { canGrant } from '../../core/grant-problem.js';
 import type { NodeLock, StoreBlocker, StoreNodes } from '../../core/node-port.js';
 
 const UNEXPLAINED =
-  'no lasting obstacle was found: a grant is under way, or servers are taking turns; if this stays, run holdfast doctor';
+  'no lasting obstacle was found: a grant is under way, or it is kept for an older waiter that is about to return; if this stays, run holdfast doctor';
 
 /** What is known about a resource that nobody holds. */
 export interface FreeResource {

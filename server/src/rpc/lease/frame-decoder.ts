@@ -250,7 +250,7 @@ function resumeEntry(wire: WireResumeEntry, caller: Caller): ResumeEntry {
         heldMs: Math.max(0, Number(wire.heldMs ?? 0n)),
       };
     case WireClaim.CLAIM_OPEN:
-      return { claim: 'open', requestId, request };
+      return { claim: 'open', requestId, request: { ...request, waitedMs: Math.max(0, Number(wire.waitedMs ?? 0n)) } };
     case WireClaim.CLAIM_GIVEN_UP:
       return {
         claim: 'given_up',

@@ -31,7 +31,7 @@ export interface NotificationsOptions {
   readonly ask: (call: SqlCall) => Promise<unknown>;
   /** Ties the connection to the current primary. */
   readonly admit: (connection: Connection) => Promise<void>;
-  readonly onReleased: (resource: ResourceKey, serverId: string) => void;
+  readonly onReleased: (resource: ResourceKey) => void;
   readonly onMessage: (message: string) => void;
 }
 
@@ -112,7 +112,7 @@ export class Notifications {
     }
     for (const entry of entries) {
       if (entry.startsWith(BEFORE_MESSAGE)) this.options.onMessage(entry.slice(BEFORE_MESSAGE.length));
-      else this.options.onReleased(entry.replace(AFTER_NAMESPACE, '\u0000') as ResourceKey, serverId);
+      else this.options.onReleased(entry.replace(AFTER_NAMESPACE, '\u0000') as ResourceKey);
     }
   }
 

@@ -49,7 +49,6 @@ import { OperationQueue, type OperationQueuePorts } from './operations/operation
 import { releaseOperation } from './operations/release.js';
 import { ResourceSequencer } from './operations/resource-sequencer.js';
 import { Purger } from './purger.js';
-import { YieldedLocks } from './yielded-locks.js';
 
 const CLOSED = 'the store is closed';
 /** How long this server's waiter registrations may remain in `holdfast.wants`. */
@@ -112,7 +111,6 @@ export class PostgresStore implements LeaseStore {
   readonly #dispatcher: Dispatcher;
   readonly #heartbeat: DatabaseHeartbeat;
   readonly #purger: Purger;
-  readonly #yielded: YieldedLocks;
   readonly #release: OperationQueue<ReleaseEntry, ReleaseAnswer>;
   readonly #handOff: OperationQueue<HandOffEntry, HandOffAnswer>;
   readonly #adopt: OperationQueue<AdoptEntry, AdoptAnswer>;
@@ -180,7 +178,6 @@ export class PostgresStore implements LeaseStore {
     );
     this.#heartbeat.start((call) => this.#dispatcher.ask(call));
     this.#purger = new Purger(clock, (call) => this.#dispatcher.ask(call));
-    this.#yielded = new YieldedLocks(options.serverId, clock, (call) => this.#dispatcher.ask(call));
     this.nodes = new DatabaseNode({
       database: this.#dispatcher.database,
       heartbeat: this.#heartbeat,
@@ -227,12 +224,7 @@ export class PostgresStore implements LeaseStore {
   }
 
   release(requests: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
-    for (const { resource, waits } of requests) {
-      if (!waits) continue;
-      this.#noteWant();
-      // In the advisory scope, a server also releases a row whose advisory lock it could not get, which is no turn.
-      if (this.options.scope === 'row') this.#yielded.add(resource);
-    }
+    if (requests.some(({ waits }) => waits)) this.#noteWant();
     this.#add(requests, answered, ({ mode }) => (mode === 'shared' ? this.#shared.release : this.#release));
   }
 
@@ -255,8 +247,7 @@ export class PostgresStore implements LeaseStore {
       ...{ address: direct ?? address, serverId, deadlineMs, clock, random },
       ask: (call) => this.#dispatcher.ask(call),
       admit: (connection) => this.primaries.admit(connection),
-      onReleased: (resource, server) =>
-        this.#yielded.onReleased(resource, server, (endsYield) => listener.released(resource, endsYield)),
+      onReleased: (resource) => listener.released(resource, true),
       onMessage: (message) => listener.onMessage(message),
     });
   }

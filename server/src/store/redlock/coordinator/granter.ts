@@ -86,7 +86,7 @@ export class Granter {
     const { expiryMs, leftoverUntilMs, grantUntilMs } = this.ctx.terms.of(calledAtMs, request.grantee.ttlMs);
     const terms: AttemptParams = {
       locks,
-      waitingSinceUs: request.waits ? this.ctx.waitTimes.rankOf(locks, medianUs, calledAtMs) : 0,
+      waitingSinceUs: request.waits ? this.ctx.waitTimes.rankOf(locks, request.rank, medianUs, calledAtMs) : 0,
       token: this.#tokens.next(medianUs, first?.above),
       highestBallot: this.#highestBallot(medianUs),
       attempt: (first?.attempt ?? 0) + 1,

@@ -1,3 +1,4 @@
+import type { AcquireEntry } from '../../../core/store-port.js';
 import type { LeaseLocks } from './nodes/redis-node.js';
 
 /** A wait that is not refreshed for this long is abandoned. Exceeds the longest delay between two attempts. */
@@ -6,6 +7,9 @@ const ABANDONED_MS = 1_000;
 const SWEEP_ABOVE = 4_096;
 /** How long a multi-resource request waits before it gets its normal priority. */
 const LOW_PRIORITY_US = 250_000;
+
+/** The age that a request is given if it is known to be next. */
+const NEXT_MS = 3_600_000;
 
 interface WaitTime {
   readonly sinceUs: number;
@@ -40,13 +44,14 @@ export class WaitTimes {
   }
 
   /**
-   * Like `since`, for all keys of a request. The most recent wait counts.
+   * Like `since`, for all keys of a request that states no rank. The most recent wait counts.
    *
    * Nodes reserve a free lock for the longest waiter, but a multi-resource request often cannot use it. Such a request
    * therefore first reports a time after all real ones, and before those of earlier multi-resource attempts. Its
    * server is then notified of releases without blocking later requests.
    */
-  rankOf({ key, others }: LeaseLocks, medianUs: number, nowMs: number): number {
+  rankOf({ key, others }: LeaseLocks, rank: AcquireEntry['rank'], medianUs: number, nowMs: number): number {
+    if (rank !== undefined) return Math.max(1, Math.floor(medianUs - 1_000 * (rank === 'next' ? NEXT_MS : rank)));
     let sinceUs = this.since(key, medianUs, nowMs);
     if (others === undefined) return sinceUs;
     for (const other of others) sinceUs = Math.max(sinceUs, this.since(other, medianUs, nowMs));

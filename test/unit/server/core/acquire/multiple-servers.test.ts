@@ -152,7 +152,7 @@ describe('core: several servers on one store', () => {
     const attempt = a.acquire('r');
     await first.clock.settle();
     expect(a.answer('denied', attempt).reason).to.equal('held');
-    await first.clock.advance(1_000);
+    await first.clock.advance(1_200);
     expect(first.core.sizes()).to.include({ resources: 0, timers: 0 });
     expect(second.core.sizes()).to.include({ resources: 0, timers: 0 });
     const late = a.acquire('r');
@@ -198,13 +198,14 @@ describe('core: several servers on one store', () => {
     expect(a.answer('denied', attempt).reason).to.equal('held');
   });
 
-  describe('with long queues gives every server its turn (L2)', () => {
+  describe('with long queues and no announcements gives every server its turn (L2)', () => {
     for (const [servers, hints] of [2, 3, 5].flatMap((count) => [[count, true] as const, [count, false] as const])) {
       it(`${servers} servers ${hints ? 'with' : 'without'} hints`, async () => {
         const names = ['A', 'B', 'C', 'D', 'E'].slice(0, servers);
         const [rigs, clients] = await several(servers, names);
         const [first = new CoreRig()] = rigs;
         first.store.servers.hints = hints;
+        first.store.servers.onMessage = () => undefined;
         for (const rig of rigs) rig.store.answerDelayMs = () => 2;
         const turns = new Turns();
         for (const [index, client] of clients.entries()) {

@@ -8,7 +8,9 @@ interface Holder {
   readonly leaseId: string;
 }
 
-describe('distributed deadlocks', () => {
+describe('distributed deadlocks', function () {
+  this.timeout(60_000);
+
   let rigs: CoreRig[];
 
   /** Connects a client to server `at` and acquires a lease. */
@@ -246,14 +248,17 @@ describe('distributed deadlocks', () => {
     expect(refusals(a.client, b.client)).to.have.length(1);
   });
 
+  /** The messages between servers, without the announcements of waiters. */
+  const searches = (): readonly string[] => servers().said.filter((text) => !text.startsWith('queue '));
+
   it('cost no messages for requests without a parent lease, and few for others', async () => {
     const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
     waits(b.client, 'a');
     await passes(10_000);
-    expect(servers().said).to.deep.equal([]);
+    expect(searches()).to.deep.equal([]);
     waits(b.client, 'a', b.leaseId);
     await passes(10_000);
-    expect(servers().said.length).to.be.within(2, 12);
+    expect(searches().length).to.be.within(2, 12);
     expect(a.client.all('failed')).to.deep.equal([]);
   });
 

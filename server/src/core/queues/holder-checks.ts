@@ -1,0 +1,75 @@
+import type { CoreContext } from '../core-context.js';
+import type { HoldersAnswer } from '../inspection-port.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { StoreReader } from '../store-reader.js';
+import { Deadline } from '../structures/timer-queue.js';
+
+/** The pause between two reads of a free resource. */
+const REREAD_MS = 25;
+
+interface Check {
+  /** When the last answered read began, and how many holders it found. */
+  readAtMs: number;
+  holders: number;
+  isReading: boolean;
+  readonly reread: Deadline<Resource>;
+}
+
+/**
+ * Reads who holds a resource for requests that wait for another server. They make no attempts, so no refusal tells
+ * them.
+ */
+export class HolderChecks {
+  readonly #checks = new WeakMap<Resource, Check>();
+  readonly #reader: StoreReader;
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly onChecked: (resource: Resource) => void,
+  ) {
+    this.#reader = new StoreReader({ holders: (keys) => ctx.ports.store.inspection.holders(keys) }, ctx.clock);
+  }
+
+  /** Whether a read since the request's arrival found no room for it. Otherwise `onChecked` is called again soon. */
+  isTaken(resource: Resource, { arrivedAtMs, use }: LeaseRequest): boolean {
+    const check = this.#checkOf(resource);
+    if (check.readAtMs < arrivedAtMs) this.read(resource);
+    else if (check.holders >= (use.kind === 'permit' ? use.of : 1)) return true;
+    else if (!check.isReading && check.reread.index < 0)
+      this.ctx.timers.set(check.reread, this.ctx.nowMs() + REREAD_MS);
+    return false;
+  }
+
+  read(resource: Resource): void {
+    const check = this.#checkOf(resource);
+    if (check.isReading) return;
+    check.isReading = true;
+    const readAtMs = this.ctx.nowMs();
+    this.#reader.read(resource.key, (answer) => {
+      check.isReading = false;
+      check.readAtMs = readAtMs;
+      check.holders = answer.kind === 'known' ? answer.holders.length : 0;
+      this.#describe(resource, answer);
+      this.onChecked(resource);
+    });
+  }
+
+  #checkOf(resource: Resource): Check {
+    const check = this.#checks.get(resource) ?? {
+      readAtMs: Number.NEGATIVE_INFINITY,
+      holders: 0,
+      isReading: false,
+      reread: new Deadline(resource, () => this.read(resource)),
+    };
+    this.#checks.set(resource, check);
+    return check;
+  }
+
+  #describe(resource: Resource, answer: HoldersAnswer): void {
+    const details = answer.kind === 'known' ? answer.holders[0]?.details : undefined;
+    if (details === undefined) return;
+    const { clientName, grantedAtWallMs, leaseId, value } = details;
+    const heldMs = grantedAtWallMs && Math.max(0, this.ctx.clock.wallMs() - grantedAtWallMs);
+    resource.storedHolder = { holder: { clientName, heldMs, leaseId, value }, learnedAtMs: this.ctx.nowMs() };
+  }
+}

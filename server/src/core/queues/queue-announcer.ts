@@ -1,0 +1,224 @@
+import type { CoreContext } from '../core-context.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { EXCLUSIVE, type LockKind, SHARED } from '../model/lock-kind.js';
+import type { ResourceKey } from '../names.js';
+import { arrayOf, isNumber, isString, tupleOf } from '../peers/shapes.js';
+import { jsonTopic, type Topic } from '../peers/topic.js';
+import { WRITER_WAITING } from '../peers/topics.js';
+import { Deadline } from '../structures/timer-queue.js';
+import { ANNOUNCE_EVERY_MS, SILENCE_MS } from './precedence.js';
+
+/** A waiter is announced after one to two times this, unless another server is known to want the resource. */
+const YOUNG_MS = 20;
+/** How many resources one round repeats. With more, each is repeated less often. */
+const PER_ROUND = 150;
+/** An empty announcement outlasts the store's note that this server waits, so that nobody yields for that note. */
+const EMPTY_VALID_MS = 1_100;
+/** A server whose store call takes longer than this stops keeping others from the resource. */
+const STUCK_MS = 500;
+/** Each listed position exceeds the previous one by this factor. */
+const SAMPLING = 17 / 16;
+
+export const WRITER = 0;
+export const READER = -1;
+
+/** Encodes what a waiter needs: the whole lock, a share of it, or a slot below its semaphore's limit. */
+export function claimOf(use: LockKind): number {
+  if (use === EXCLUSIVE) return WRITER;
+  return use === SHARED ? READER : use.of;
+}
+
+type Row = readonly [waitedMs: number, claim: number, position: number];
+type Queue = readonly [key: ResourceKey, sequence: number, clockMs: number, validMs: number, waiters: readonly Row[]];
+
+const isRow = tupleOf<Row>(isNumber, isNumber, isNumber);
+
+/** The sender's waiters for a resource: the first of each claim, and a sample of the others. */
+export const QUEUE: Topic<Queue> = {
+  ...jsonTopic('queue', tupleOf<Queue>(isString, isNumber, isNumber, isNumber, arrayOf(isRow))),
+  isThrottled: true,
+};
+
+/** The oldest waiter with a claim. */
+interface Head {
+  readonly claim: number;
+  readonly sinceMs: number;
+}
+
+interface Announcement {
+  heads: readonly Head[];
+  /** Whether servers before 0.4.0 are told of a writer, which they expect while readers hold the lock. */
+  namesWriter: boolean;
+}
+
+export interface AnnouncerRules {
+  /** Whether another server announces the resource. */
+  isContended(key: ResourceKey): boolean;
+  /** Whether the request may be served without waiting for another server. */
+  mayProceed(resource: Resource, request: LeaseRequest): boolean;
+  /** Called for each resource whose announcement is repeated, or made for the first time. */
+  onRound(resource: Resource): void;
+}
+
+/** Tells other servers how long this server's single-resource waiters have waited. */
+export class QueueAnnouncer {
+  /** In the order in which they are repeated. */
+  readonly #announced = new Map<Resource, Announcement>();
+  readonly #changed = new Set<Resource>();
+  readonly #young = new Set<Resource>();
+  readonly #round = new Deadline<QueueAnnouncer>(this, () => this.#repeat());
+  readonly #youngTimer = new Deadline<QueueAnnouncer>(this, () => this.#reviewAll(this.#young));
+  #sequence = 0;
+
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly rules: AnnouncerRules,
+  ) {}
+
+  /** Since when the oldest waiter that other servers know of has waited. */
+  announcedSinceMs(resource: Resource): number {
+    return this.#announced.get(resource)?.heads[0]?.sinceMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Announces the resource's queue at the end of the turn, if other servers need to know. */
+  onChanged(resource: Resource): void {
+    if (resource.waiters.size <= resource.multiResourceWaiters && !this.#announced.has(resource)) return;
+    if (this.#changed.size === 0) this.ctx.clock.atTurnEnd(() => this.#reviewAll(this.#changed));
+    this.#changed.add(resource);
+  }
+
+  #reviewAll(resources: Set<Resource>): void {
+    const all = [...resources];
+    resources.clear();
+    for (const resource of all) this.#review(resource);
+  }
+
+  #review(resource: Resource): void {
+    const known = this.#announced.get(resource);
+    const heads = this.#headsOf(resource);
+    if (known !== undefined) {
+      if (this.#isOutdated(resource, known, heads)) this.#send(resource, known, heads);
+      if (resource.waiters.size === 0) this.#announced.delete(resource);
+      return;
+    }
+    const [first] = heads;
+    // A request with its first store call in flight is not waiting for anybody yet.
+    if (first === undefined || (resource.refusals === 0 && !this.#hasWaiter(resource))) return;
+    const nowMs = this.ctx.nowMs();
+    if (resource.refusals === 0 && nowMs - first.queuedSinceMs < YOUNG_MS && !this.rules.isContended(resource.key)) {
+      this.#young.add(resource);
+      if (this.#youngTimer.index < 0) this.ctx.timers.set(this.#youngTimer, nowMs + YOUNG_MS);
+      return;
+    }
+    const announcement = { heads: [], namesWriter: false };
+    this.#announced.set(resource, announcement);
+    this.#send(resource, announcement, heads);
+    if (this.#round.index < 0) this.ctx.timers.set(this.#round, nowMs + ANNOUNCE_EVERY_MS);
+    this.rules.onRound(resource);
+  }
+
+  #hasWaiter(resource: Resource): boolean {
+    return resource.findWaiting(({ isMultiResource, waitMs }) => waitMs > 0 && !isMultiResource) !== undefined;
+  }
+
+  /** While this server may go on serving its own waiters, others need not hear of each one that leaves. */
+  #isOutdated(
+    resource: Resource,
+    { heads: known, namesWriter }: Announcement,
+    heads: readonly LeaseRequest[],
+  ): boolean {
+    if (heads.length !== known.length) return true;
+    return heads.some((head, index) => {
+      const { claim, sinceMs } = known[index] as Head;
+      if (claim !== claimOf(head.use) || head.queuedSinceMs < sinceMs) return true;
+      if (claim === WRITER && !namesWriter && hasReaders(resource)) return true;
+      if (head.queuedSinceMs === sinceMs) return false;
+      if (heads.length > 1 || claim === READER || !this.rules.mayProceed(resource, head)) return true;
+      // Other servers could hand their permits on meanwhile.
+      return claim !== WRITER && head.queuedSinceMs - sinceMs > YOUNG_MS;
+    });
+  }
+
+  /** Repeats the announcements that were sent longest ago. */
+  #repeat(): void {
+    const due: [Resource, Announcement][] = [];
+    let sent = 0;
+    for (const [resource, announcement] of this.#announced) {
+      const heads = this.#headsOf(resource);
+      if (heads.length > 0 || announcement.heads.length > 0) this.#send(resource, announcement, heads);
+      due.push([resource, announcement]);
+      if (heads.length > 0 && ++sent === PER_ROUND) break;
+    }
+    for (const [resource, announcement] of due) {
+      this.#announced.delete(resource);
+      if (resource.waiters.size > 0) this.#announced.set(resource, announcement);
+    }
+    if (this.#announced.size > 0) this.ctx.timers.set(this.#round, this.ctx.nowMs() + ANNOUNCE_EVERY_MS);
+    for (const [resource] of due) this.rules.onRound(resource);
+  }
+
+  #send(resource: Resource, announcement: Announcement, heads: readonly LeaseRequest[]): void {
+    const { key } = resource;
+    const clockMs = Math.floor(this.ctx.nowMs());
+    const rounds = Math.floor(this.#announced.size / PER_ROUND);
+    const validMs = heads.length === 0 ? EMPTY_VALID_MS : SILENCE_MS + 2 * rounds * ANNOUNCE_EVERY_MS;
+    const rows = heads.length === 0 ? [] : this.#rowsOf(resource, heads, clockMs);
+    this.ctx.peers.send(QUEUE, [key, ++this.#sequence, clockMs, validMs, rows]);
+    announcement.heads = heads.map(({ queuedSinceMs, use }) => ({ claim: claimOf(use), sinceMs: queuedSinceMs }));
+
+    const writer = hasReaders(resource) ? heads.find(({ use }) => use === EXCLUSIVE) : undefined;
+    if (writer !== undefined) {
+      const arrival = writer.queuedSinceMs;
+      this.ctx.peers.send(WRITER_WAITING, { key, waits: true, waitedMs: clockMs - Math.ceil(arrival), arrival });
+    } else if (announcement.namesWriter) this.ctx.peers.send(WRITER_WAITING, { key, waits: false, waitedMs: 0 });
+    announcement.namesWriter = writer !== undefined;
+  }
+
+  #rowsOf({ waiters }: Resource, heads: readonly LeaseRequest[], clockMs: number): readonly Row[] {
+    const rows: Row[] = [];
+    let position = 0;
+    let listed = 0;
+    for (const { request } of waiters.owners()) {
+      position += 1;
+      const isDue = position > listed * SAMPLING || position === waiters.size || heads.includes(request);
+      if (!isDue || !isAnnounced(request, clockMs)) continue;
+      listed = position;
+      rows.push([clockMs - Math.ceil(request.queuedSinceMs), claimOf(request.use), position]);
+    }
+    return rows;
+  }
+
+  /** Returns the first waiter of each claim, oldest first. Returns none if this server could not serve them. */
+  #headsOf(resource: Resource): readonly LeaseRequest[] {
+    const nowMs = this.ctx.nowMs();
+    const { exclusiveWaiters, holder, slots, storeProblem, waiters } = resource;
+    // This server would not notice that a holder which has moved releases the resource.
+    if (storeProblem !== undefined || (holder?.owner.recipient !== undefined && hasMoved(holder))) return [];
+    const claims = slots?.waitersByLimit.size ?? Number(exclusiveWaiters > 0) + Number(exclusiveWaiters < waiters.size);
+    const heads: LeaseRequest[] = [];
+    waiters.find(({ request }) => {
+      const isFirst = isAnnounced(request, nowMs) && !heads.some(({ use }) => claimOf(use) === claimOf(request.use));
+      return isFirst && heads.push(request) === claims;
+    });
+    const isStuck = heads.some(
+      ({ attemptedAtMs, state }) => state === 'attempting' && nowMs - attemptedAtMs > STUCK_MS,
+    );
+    return isStuck ? [] : heads;
+  }
+}
+
+/** A waiter that is skipped here must not block other servers. Multi-resource requests have `Reservations`. */
+function isAnnounced(request: LeaseRequest, nowMs: number): boolean {
+  if (request.waitMs === 0 || request.isMultiResource) return false;
+  const presence = request.owner.presence(nowMs);
+  return presence === 'expected' || (presence === 'listening' && !hasMoved(request));
+}
+
+/** Whether another server has reported the request's session since its last frame here. */
+function hasMoved({ owner: { movedAtMs, recipient, rules } }: LeaseRequest): boolean {
+  return rules.isSoleServer && recipient !== undefined && recipient.anchor.receivedAtMs <= movedAtMs;
+}
+
+function hasReaders({ hasStoredReaders, holder }: Resource): boolean {
+  return holder === undefined ? hasStoredReaders : holder.use === SHARED;
+}

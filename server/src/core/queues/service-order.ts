@@ -1,0 +1,148 @@
+import type { CoreContext } from '../core-context.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { SHARED } from '../model/lock-kind.js';
+import type { ResourceKey } from '../names.js';
+import { RESOURCE_RESERVED, WRITER_WAITING } from '../peers/topics.js';
+import { HolderChecks } from './holder-checks.js';
+import { Precedence, type RemoteWaiter, SILENCE_MS } from './precedence.js';
+import { QUEUE, QueueAnnouncer, WRITER } from './queue-announcer.js';
+
+/**
+ * How much younger than a waiter at another server a request may be, and still be served first. This lets a fast lock
+ * pass between local waiters. The rest of the 100 ms in L2 is left for the delay of messages.
+ */
+const SLACK_MS = 50;
+/** Requests that are closer than this in age all try, and the store decides. */
+const TIE_MS = 5;
+/** How long a non-waiting request waits to see whether an older waiter takes a free resource. */
+const UNDECIDED_MS = SILENCE_MS + 50;
+
+const NONE: readonly LeaseRequest[] = [];
+const isWriter = ({ claim }: RemoteWaiter): boolean => claim === WRITER;
+
+/**
+ * Serves requests by age across all servers (L2). Each server announces its waiters, and holds back the requests that
+ * would overtake another server's. The store alone decides a grant, so lost announcements cost only order.
+ */
+export class ServiceOrder {
+  /** Multi-resource requests at other servers that have reserved resources. */
+  readonly #reserved: Precedence;
+  readonly #waiters: Precedence;
+  /** Servers before 0.4.0 announce only writers that wait for readers. */
+  readonly #writers: Precedence;
+  readonly #announcer: QueueAnnouncer;
+  readonly #checks: HolderChecks;
+  /** Waiting readers that deadlock detection has allowed to pass. */
+  readonly #exempt = new Set<LeaseRequest>();
+  /** Set by the scheduler. Called when requests for the resource may no longer be held back. */
+  onLifted: (resource: Resource) => void = () => undefined;
+
+  constructor(private readonly ctx: CoreContext) {
+    const lift = (key: ResourceKey): void => {
+      const resource = ctx.resources.get(key);
+      if (resource !== undefined) this.onLifted(resource);
+    };
+    this.#reserved = new Precedence(ctx, lift).follow(RESOURCE_RESERVED);
+    this.#writers = new Precedence(ctx, lift).follow(WRITER_WAITING);
+    this.#waiters = new Precedence(ctx, lift);
+    this.#checks = new HolderChecks(ctx, ({ key }) => lift(key));
+    this.#announcer = new QueueAnnouncer(ctx, {
+      isContended: (key) => this.isContended(key),
+      mayProceed: (resource, request) => !this.holdsBack(resource, request),
+      onRound: (resource) => {
+        const first = resource.findWaiting(({ waitMs }) => waitMs > 0);
+        if (first !== undefined && !resource.holder && this.holdsBack(resource, first)) this.#checks.read(resource);
+      },
+    });
+    ctx.peers.on(QUEUE, ([key, sequence, clockMs, validMs, rows], server) => {
+      const waiters = rows.map(([waitedMs, claim, position]) => ({
+        waitedMs,
+        claim,
+        position,
+        arrival: clockMs - waitedMs,
+      }));
+      this.#waiters.update(key, server, waiters, validMs, sequence);
+    });
+  }
+
+  /** Called after any change to the resource's queue or holders. */
+  onChanged(resource: Resource): void {
+    if (this.ctx.peers.isShared) this.#announcer.onChanged(resource);
+  }
+
+  /** Whether another server announces its waiters for the resource, so that no server has to take turns. */
+  isContended(key: ResourceKey): boolean {
+    return this.#waiters.isAnnounced(key);
+  }
+
+  /** Whether a multi-resource request at another server has reserved the resource. It may be waiting for a parent. */
+  isReserved(key: ResourceKey, { queuedSinceMs, under }: LeaseRequest): boolean {
+    return under.length === 0 && this.#reserved.hasOlder(key, queuedSinceMs);
+  }
+
+  /** Whether the request would overtake a waiter at another server. For a permit, in every slot that it can use. */
+  holdsBack(resource: Resource, request: LeaseRequest): boolean {
+    const { key } = resource;
+    const { isMultiResource, queuedSinceMs, under, use } = request;
+    if (use === SHARED) return this.#isBehindWriter(resource, request);
+    if (!this.isContended(key)) return false;
+    if (use.kind === 'permit') return this.lowestSlot(resource, request) >= use.of;
+    // The older waiter may be behind a reservation, and the reserving request may be waiting for this one's parent.
+    if (under.length > 0 && (resource.multiResourceWaiters > 0 || this.#reserved.isAnnounced(key))) return false;
+    if (this.#waiters.hasOlder(key, queuedSinceMs - SLACK_MS)) return true;
+    if (isMultiResource || resource.holder !== undefined) return false;
+    // The slack is only for the server that the others are waiting for. Otherwise they would all try, and one win.
+    return this.#waiters.hasOlder(key, Math.min(queuedSinceMs, this.#announcer.announcedSinceMs(resource)) - TIE_MS);
+  }
+
+  /** Returns the lowest slot of a semaphore that no older waiter at another server can use. */
+  lowestSlot({ key }: Resource, { queuedSinceMs }: LeaseRequest): number {
+    return this.#waiters.largestOlderClaim(key, queuedSinceMs - SLACK_MS);
+  }
+
+  /** Counts the waiters at other servers that are ahead of the request. */
+  countAhead({ key }: Resource, { queuedSinceMs }: LeaseRequest): number {
+    return this.isContended(key) ? this.#waiters.countOlder(key, queuedSinceMs) : 0;
+  }
+
+  /**
+   * Whether a non-waiting request that is held back cannot be denied yet. The older waiter may be gone, so the request
+   * waits briefly unless the store shows the resource as taken.
+   */
+  isUndecided(request: LeaseRequest): boolean {
+    if (!this.ctx.peers.isShared || this.ctx.nowMs() >= request.arrivedAtMs + UNDECIDED_MS) return false;
+    const blocked = request.places.filter(({ resource }) => this.holdsBack(resource, request));
+    return blocked.length > 0 && !blocked.some(({ resource }) => this.#checks.isTaken(resource, request));
+  }
+
+  /** Lets a waiting reader pass remote writers. Returns false if it already could. */
+  exempt(reader: LeaseRequest): boolean {
+    return this.#exempt.size < this.#exempt.add(reader).size;
+  }
+
+  /** Called when a reader is granted or stops waiting. */
+  forget(reader: LeaseRequest): void {
+    this.#exempt.delete(reader);
+  }
+
+  /** Lists the exempt readers ahead of the first local writer. They also pass the readers that are held back. */
+  exemptReaders(resource: Resource): readonly LeaseRequest[] {
+    const { key } = resource;
+    if (this.#exempt.size === 0 || !(this.isContended(key) || this.#writers.isAnnounced(key))) return NONE;
+    const readers: LeaseRequest[] = [];
+    resource.findWaiting((request) => {
+      if (this.#exempt.has(request)) readers.push(request);
+      return request.use !== SHARED && request.waitMs > 0 && !request.isMultiResource;
+    });
+    return readers;
+  }
+
+  /** A reader passes only if the writer depends on it: it is `under` a current reader, directly or through other waits. */
+  #isBehindWriter(resource: Resource, reader: LeaseRequest): boolean {
+    const { key } = resource;
+    const { queuedSinceMs, under } = reader;
+    if (!this.#waiters.hasOlder(key, queuedSinceMs, isWriter) && !this.#writers.hasOlder(key, queuedSinceMs))
+      return false;
+    return !this.#exempt.has(reader) && !under.some((id) => resource.readersWith(id).length > 0);
+  }
+}

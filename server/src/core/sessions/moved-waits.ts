@@ -1,0 +1,31 @@
+import type { Scheduler } from '../acquire/scheduler.js';
+import type { CoreContext } from '../core-context.js';
+import { isPending } from '../model/request-state.js';
+import type { RequestId, SessionId } from '../names.js';
+import { arrayOf, isNumber, isString, tupleOf } from '../peers/shapes.js';
+import { jsonTopic, type Topic } from '../peers/topic.js';
+import { SESSION_MOVED } from '../peers/topics.js';
+
+type Age = readonly [id: RequestId, waitedMs: number];
+type Ages = readonly [session: SessionId, ages: readonly Age[]];
+
+/** How long the requests of a session that has moved had waited at the sender. */
+const SESSION_WAITED: Topic<Ages> = {
+  ...jsonTopic('session-waited', tupleOf<Ages>(isString, arrayOf(tupleOf<Age>(isNumber, isNumber)))),
+  isThrottled: true,
+};
+
+/** Keeps the queue positions of a moving client that does not send the ages of its requests, as those before 0.4.0. */
+export function passOnWaits(ctx: CoreContext, scheduler: Scheduler): void {
+  ctx.peers.on(SESSION_MOVED, ({ session }) => {
+    const waiting = [...(ctx.sessions.get(session)?.requests.values() ?? [])].filter(isPending);
+    const ages = waiting.map(({ id, queuedSinceMs }): Age => [id, Math.floor(ctx.nowMs() - queuedSinceMs)]);
+    if (ages.length > 0) ctx.peers.send(SESSION_WAITED, [session, ages]);
+  });
+  ctx.peers.on(SESSION_WAITED, ([session, ages]) => {
+    for (const [id, waitedMs] of ages) {
+      const request = ctx.sessions.get(session)?.requests.get(id);
+      if (request !== undefined) scheduler.backdate(request, ctx.nowMs() - waitedMs);
+    }
+  });
+}
