@@ -116,6 +116,8 @@ export const LAYERS: readonly Layer[] = [
     layers: ['client/src', 'client/src/errors.ts', 'client/src/session', 'client/src/unary'],
     packages: [],
   },
+  // Only this entry point may load the optional peers.
+  { path: 'client/src/nestjs', layers: ['client/src', 'client/src/errors.ts'], packages: ['node:', '@nestjs/'] },
   { path: 'client/src/trace-context.ts', layers: ['client/src/session'], packages: ['@opentelemetry/api'] },
   {
     path: 'client/src/cli',

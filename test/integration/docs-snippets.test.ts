@@ -1,5 +1,5 @@
 import { writeFileSync } from 'node:fs';
-import { basename, join, relative } from 'node:path';
+import { join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
@@ -64,6 +64,13 @@ describe('examples in the documents', function () {
     process.env['DATABASE_URL'] = database.url;
     process.env['REDIS_URL'] = redis.url;
     folder = new SnippetFolder(server.httpUrl);
+    const compilerOptions = { noEmit: true, composite: false, incremental: false, types: ['node'], rootDir: ROOT };
+    const config = {
+      extends: join(ROOT, 'tsconfig.base.json'),
+      compilerOptions: { ...compilerOptions, experimentalDecorators: true },
+      include: ['*.ts', join(ROOT, 'client/examples/transfer.ts'), join(ROOT, 'examples/nestjs/main.ts')],
+    };
+    writeFileSync(join(folder.path, 'tsconfig.json'), JSON.stringify(config));
   });
   after(async () => {
     folder.remove();
@@ -83,16 +90,12 @@ describe('examples in the documents', function () {
   });
 
   it('in TypeScript have no type errors', async () => {
-    const files = inTypeScript.map((block) => basename(folder.write(block)));
-    const compilerOptions = { noEmit: true, composite: false, incremental: false, types: ['node'], rootDir: ROOT };
-    const whole = join(ROOT, 'client/examples/transfer.ts');
-    const config = { extends: join(ROOT, 'tsconfig.base.json'), compilerOptions, files: [...files, whole] };
-    writeFileSync(join(folder.path, 'tsconfig.json'), JSON.stringify(config));
+    for (const block of inTypeScript) folder.write(block);
     const report = await run(join(ROOT, 'node_modules/.bin/tsc'), '-p', folder.path).then(
       () => '',
       (error: Error) => error.message,
     );
-    const shown = [relative(ROOT, folder.path), 'client/examples'];
+    const shown = [relative(ROOT, folder.path), 'examples/'];
     const errors = report.split('\n').filter((line) => line.includes('error TS'));
     expect(errors.filter((line) => shown.some((place) => line.includes(place)))).to.deep.equal([]);
   });
@@ -102,7 +105,10 @@ describe('examples in the documents', function () {
       const file = block.words.includes('secured')
         ? folder.write(block, secured.address, secured.folder)
         : folder.write(block, server.address);
-      await quietly(() => import(pathToFileURL(file).href));
+      // NestJS needs TypeScript's older decorators, which this process does not compile.
+      const tsx = [join(ROOT, 'node_modules/.bin/tsx'), '--tsconfig', join(folder.path, 'tsconfig.json')];
+      if (block.words.includes('nestjs')) await runNode(...tsx, '--conditions', '@holdfast/source', file);
+      else await quietly(() => import(pathToFileURL(file).href));
     });
   }
 

@@ -12,11 +12,11 @@ describe('the examples', function () {
   let lines: string[];
   let copies: ChildProcess[];
 
-  const start = (example: string, count: number, env: object): void => {
+  const start = (example: string, count: number, env: object, nodeArgs: readonly string[] = []): void => {
     const output: string[] = [];
     lines = output;
     copies = Array.from({ length: count }, () => {
-      const child = spawn(process.execPath, [`examples/${example}`], {
+      const child = spawn(process.execPath, [...nodeArgs, `examples/${example}`], {
         cwd: ROOT,
         env: { ...process.env, ...env, HOLDFAST_SERVER: server.address },
         stdio: ['ignore', 'pipe', 'inherit'],
@@ -40,6 +40,25 @@ describe('the examples', function () {
     await eventually(30_000, 'eight runs', () => lines[7]);
     const runs = lines.map((line) => line.split(' ')[2]);
     expect(runs).to.deep.equal([...new Set(runs)]);
+  });
+
+  it('run each tick of node-cron on one of three replicas', async () => {
+    start('cron/node-cron.mjs', 3, { SCHEDULE: '* * * * * *' });
+    await eventually(30_000, 'three runs', () => lines[2]);
+    const runs = lines.map((line) => line.split(' ')[2]);
+    expect(runs).to.deep.equal([...new Set(runs)]);
+  });
+
+  it('finish a NestJS cron job on SIGTERM, and run the next on the other replica', async () => {
+    const env = { SCHEDULE: '* * * * * *', TSX_TSCONFIG_PATH: 'examples/nestjs/tsconfig.json' };
+    start('nestjs/main.ts', 2, env, ['--import', 'tsx']);
+    const [pid] = numbers(await eventually(50_000, 'a run', () => lines.find((line) => line.includes('starts'))));
+    const first = copies.find((copy) => copy.pid === pid) as ChildProcess;
+    first.kill('SIGTERM');
+    await once(first, 'close');
+    expect(lines.findLast((line) => numbers(line)[0] === pid)).to.equal(`process ${pid} has sent the report`);
+    // Well within the TTL, which a lock that was left behind would have to wait for.
+    await eventually(20_000, 'the next run', () => lines.find((line) => numbers(line)[0] !== pid));
   });
 
   it('share twelve partitions among three workers, and among two after a shutdown', async () => {

@@ -4,7 +4,8 @@ import { checkOptions, type OptionKeys } from '../option-keys.js';
 import { abortReason, checkInteger, checkName, checkSignal, invalid, MAX_WAIT_MS } from '../validation.js';
 import { type JobHost, pause } from './host.js';
 
-const DEFAULT_TOLERANCE_MS = 20_000;
+/** @internal */
+export const DEFAULT_TOLERANCE_MS = 20_000;
 const MIN_TOLERANCE_MS = 500;
 /** Simultaneous requests can split a Redis quorum so that all are refused. A server repeats those that wait. */
 const CLAIM_WAIT_MS = 1_000;

@@ -1,0 +1,54 @@
+import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common';
+import { ModuleRef } from '@nestjs/core';
+import { Client } from '../client.js';
+import { type ConnectOptions, connect } from '../connect.js';
+import { checkInteger, MAX_WAIT_MS } from '../validation.js';
+import { MethodRunner } from './method-runner.js';
+
+const DEFAULT_FINISH_MS = 20_000;
+const OPTIONS = Symbol('HoldfastModuleOptions');
+
+/** The options of `connect`, with its targets. */
+export interface HoldfastModuleOptions extends ConnectOptions {
+  readonly targets: string | readonly string[];
+  /** How long shutdown waits for work that holds a lease, in milliseconds. Default 20,000. */
+  readonly finishWithinMs?: number | undefined;
+}
+
+/** Makes the module's options from other providers, such as a `ConfigService`. */
+export type HoldfastModuleAsyncOptions = Pick<ModuleMetadata, 'imports'> &
+  Pick<FactoryProvider<HoldfastModuleOptions>, 'inject' | 'useFactory'>;
+
+/** Provides one `Client` to the whole application, and closes it gracefully at shutdown. */
+export class HoldfastModule {
+  /** Nest creates the module. */
+  private constructor() {}
+
+  static forRoot(options: HoldfastModuleOptions): DynamicModule {
+    return HoldfastModule.forRootAsync({ useFactory: () => options });
+  }
+
+  static forRootAsync({ imports = [], inject = [], useFactory }: HoldfastModuleAsyncOptions): DynamicModule {
+    return {
+      module: HoldfastModule as unknown as DynamicModule['module'],
+      global: true,
+      imports,
+      providers: [
+        { provide: OPTIONS, inject, useFactory },
+        { provide: Client, inject: [OPTIONS], useFactory: openClient },
+        {
+          provide: MethodRunner,
+          inject: [Client, ModuleRef, OPTIONS],
+          useFactory: (client: Client, modules: ModuleRef, options: HoldfastModuleOptions) =>
+            new MethodRunner(client, modules, options.finishWithinMs ?? DEFAULT_FINISH_MS),
+        },
+      ],
+      exports: [Client, MethodRunner],
+    };
+  }
+}
+
+function openClient({ targets, finishWithinMs, ...options }: HoldfastModuleOptions): Promise<Client> {
+  if (finishWithinMs !== undefined) checkInteger('finishWithinMs', finishWithinMs, 0, MAX_WAIT_MS);
+  return connect(targets, options);
+}

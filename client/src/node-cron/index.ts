@@ -1,0 +1,2 @@
+/** Runs each tick of node-cron's `distributed` tasks on one replica: `cron.setRunCoordinator(runCoordinator(client))`. */
+export { type CronTaskContext, type HoldfastRunCoordinator, runCoordinator } from './run-coordinator.js';

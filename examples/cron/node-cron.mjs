@@ -1,0 +1,16 @@
+/** A node-cron task that runs on one of several replicas. Start any number of copies. */
+import { connect } from '@holdfast/client';
+import { runCoordinator } from '@holdfast/client/node-cron';
+import cron from 'node-cron';
+
+const { HOLDFAST_SERVER = 'localhost:7420', SCHEDULE = '*/5 * * * * *' } = process.env;
+
+const coordinator = runCoordinator(await connect(HOLDFAST_SERVER.split(',')));
+cron.setRunCoordinator(coordinator);
+
+function sendReport(context) {
+  const { token } = coordinator.leaseOf(context);
+  process.stdout.write(`report for ${context.date.toISOString()} by process ${process.pid}, fencing token ${token}\n`);
+}
+
+cron.schedule(SCHEDULE, sendReport, { name: 'report', distributed: true });

@@ -1,0 +1,165 @@
+import { once } from 'node:events';
+import { Client } from '@holdfast/client';
+import { currentLease, HoldfastModule, Locked, Scheduled } from '@holdfast/client/nestjs';
+import { runCoordinator } from '@holdfast/client/node-cron';
+import { type INestApplicationContext, Module, SetMetadata } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
+import { expect } from 'chai';
+import cron from 'node-cron';
+import { eventually } from '../support/deadline.js';
+import { feature } from './support/feature.js';
+
+const EVERY_SECOND = '* * * * * *';
+/** Ticks that are pending when a test closes its clients would be logged. */
+const QUIET = { info: String, warn: String, error: String, debug: String };
+
+feature('node-cron', (deployment) => {
+  afterEach(() => Promise.all([...cron.getTasks().values()].map((task) => task.destroy())));
+
+  async function schedule(name: string, fn: (tick: number, token: bigint) => unknown): Promise<void> {
+    const coordinator = runCoordinator(await deployment.connect());
+    const options = { name, distributed: true, runCoordinator: coordinator, timezone: 'Asia/Kolkata', logger: QUIET };
+    cron.schedule(EVERY_SECOND, (context) => fn(context.date.getTime(), coordinator.leaseOf(context).token), options);
+  }
+
+  it('runs each tick on one of three replicas, under the lock of its task', async () => {
+    const runs: [tick: number, token: bigint, holder: bigint | undefined][] = [];
+    const observer = await deployment.connect();
+    for (let replica = 0; replica < 3; replica += 1) {
+      await schedule('cron:report', async (tick, token) => {
+        const [holder] = await observer.holders('cron:report');
+        runs.push([tick, token, holder?.token]);
+      });
+    }
+    await eventually(30_000, 'three runs', () => runs[2]);
+    expect(new Set(runs.map(([tick]) => tick)).size).to.equal(runs.length);
+    for (const [, token, holder] of runs) expect(holder).to.equal(token);
+  });
+
+  it('keeps ticks from overlapping, and reports a lost lease and a closed client', async () => {
+    const [ada, ben] = [await deployment.connect(), await deployment.connect()];
+    const [adas, bens] = [runCoordinator(ada), runCoordinator(ben)];
+    const nowMs = Date.now();
+    const key = (tick: number): string => `cron/slow:${new Date(nowMs + tick).toISOString()}`;
+    expect([await adas.shouldRun(key(0)), await bens.shouldRun(key(1))]).to.deep.equal([true, false]);
+    await ada.close();
+    expect(await adas.onComplete(key(0)).catch((error: unknown) => error)).to.include({ code: 'LEASE_LOST' });
+    expect(await adas.shouldRun(key(2)).catch((error: unknown) => error)).to.include({ code: 'CLIENT_CLOSED' });
+    expect(await bens.shouldRun(key(3))).to.equal(true);
+  });
+});
+
+feature('NestJS', (deployment) => {
+  const apps: INestApplicationContext[] = [];
+  afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
+
+  type Method = (...args: never[]) => Promise<unknown>;
+
+  /** Starts an application with one service, whose method has these decorators, outermost first. */
+  async function start<Run extends Method>(decorators: MethodDecorator[], run: Run, finishWithinMs = 60_000) {
+    class Service {
+      declare readonly run: Run;
+    }
+    const method = { value: (...args: never[]) => run(...args), writable: true, configurable: true };
+    Object.defineProperty(Service.prototype, 'run', Reflect.decorate(decorators, Service.prototype, 'run', method));
+    class App {}
+    const holdfast = HoldfastModule.forRootAsync({
+      useFactory: () => ({ targets: deployment.address, finishWithinMs }),
+    });
+    Module({ imports: [holdfast, ScheduleModule.forRoot()], providers: [Service] })(App);
+    const app = await NestFactory.createApplicationContext(App, { logger: false, abortOnError: false });
+    apps.push(app);
+    return { app, service: app.get(Service), client: app.get(Client) };
+  }
+
+  it('runs each tick of @Cron and @Interval on one of three replicas, in either order of decorators', async () => {
+    const observer = await deployment.connect();
+    const schedules = {
+      'nest/local': () => Cron(EVERY_SECOND),
+      'nest/zone': () => Cron('* * * * * *', { timeZone: 'Asia/Kolkata', name: 'zone' }),
+      'nest/offset': () => Cron('* * * * * *', { utcOffset: -210 }),
+      'nest/interval': () => Interval(1_000),
+    };
+    const checks = Object.entries(schedules).map(async ([name, schedule]) => {
+      const ticks: string[] = [];
+      const watching = new AbortController();
+      const watched = (async () => {
+        for await (const state of observer.watch({ prefix: `${name}/tick/` }, { signal: watching.signal })) {
+          if (state.holder !== undefined && !ticks.includes(state.name)) ticks.push(state.name);
+        }
+      })().catch(() => undefined);
+      let runs = 0;
+      const run = async (): Promise<number> => (runs += Number(currentLease().name === name));
+      const started = [
+        await start([schedule(), Scheduled(name)], run),
+        await start([Scheduled(name), schedule()], run),
+        await start([schedule(), Scheduled(name)], run),
+      ];
+      await eventually(30_000, `three runs of ${name}`, () => runs >= 3 || undefined);
+      await Promise.all(started.map(({ app }) => app.close()));
+      await eventually(10_000, `a claim for each run of ${name}`, () => ticks.length >= runs || undefined);
+      for (const tick of ticks) expect(tick).to.match(/000$/);
+      watching.abort();
+      await watched;
+    });
+    await Promise.all(checks);
+  });
+
+  it('runs a @Locked method under the lock that its arguments name, and keeps other metadata', async () => {
+    const observer = await deployment.connect();
+    const decorators = [Locked((id: string) => `nest/orders/${id}`), SetMetadata('role', 'admin')];
+    const { service } = await start(decorators, async (id: string) => [
+      currentLease().name,
+      await observer.tryAcquire(`nest/orders/${id}`),
+    ]);
+    expect(await service.run('42')).to.deep.equal(['nest/orders/42', undefined]);
+    expect(Reflect.getMetadata('role', service.run)).to.equal('admin');
+    expect(await observer.tryAcquire('nest/orders/42')).to.include({ state: 'held' });
+    expect(currentLease).to.throw('no current lease');
+  });
+
+  it('does not run a @Scheduled method that has no schedule, or is called outside it', async () => {
+    const run = async (): Promise<string> => 'ran';
+    const unscheduled = await start([Scheduled('nest/unscheduled')], run);
+    expect(String(await unscheduled.service.run().catch((error: unknown) => error))).to.include('schedule missing');
+    const hour = (new Date().getUTCHours() + 12) % 24;
+    const nightly = await start([Cron(`0 ${hour} * * *`, { timeZone: 'UTC' }), Scheduled('nest/nightly')], run);
+    expect(await nightly.service.run()).to.equal(undefined);
+  });
+
+  it('lets running methods finish at shutdown, then closes the client', async () => {
+    const [gate, states] = [new EventTarget(), [] as string[]];
+    const run = async (): Promise<void> => {
+      gate.dispatchEvent(new Event('started'));
+      await once(gate, 'open');
+      states.push(currentLease().state);
+    };
+    for (const decorators of [[Locked('nest/closing')], [Interval(50), Scheduled('nest/closing')]]) {
+      const started = once(gate, 'started');
+      const { app, client, service } = await start(decorators, run);
+      const called = decorators.length === 1 ? service.run() : undefined;
+      await started;
+      const closed = app.close();
+      const observer = await deployment.connect();
+      expect(await observer.holders('nest/closing')).to.have.length(1);
+      gate.dispatchEvent(new Event('open'));
+      await Promise.all([called, closed]);
+      expect([states.splice(0), client.state]).to.deep.equal([['held'], 'closed']);
+      expect(await observer.holders('nest/closing')).to.deep.equal([]);
+    }
+  });
+
+  it('ends the lease of a method that outlasts finishWithinMs', async () => {
+    const gate = new EventTarget();
+    const run = (): Promise<unknown> => {
+      gate.dispatchEvent(new Event('started'));
+      return once(currentLease().signal, 'abort');
+    };
+    const { app, service } = await start([Locked('nest/stuck')], run, 50);
+    const called = service.run().catch((error: unknown) => error);
+    await once(gate, 'started');
+    await app.close();
+    expect(await called).to.include({ code: 'LEASE_LOST', how: 'closed' });
+  });
+});
