@@ -1,10 +1,11 @@
 import { type Client, connect, type Lease, type Wanted } from '@holdfast/client';
+import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { sharedPostgres } from '../support/postgres/postgres-server.js';
 import { RealCluster } from '../support/redlock/real-cluster.js';
-import { RELEASES, V0_2 } from '../support/releases.js';
+import { RELEASES, V0_2, V0_3 } from '../support/releases.js';
 import { canGrant } from '../support/server-cluster.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
@@ -96,7 +97,8 @@ for (const [release, storeName, startStore] of UPGRADES) {
     });
 
     async function start(version: typeof startServer, address = '127.0.0.1:0'): Promise<ServerProcess> {
-      const server = await version({ args: [...store.args, '--listen', address] });
+      const http = release === V0_2 ? [] : ['--http-listen', '127.0.0.1:0'];
+      const server = await version({ args: [...store.args, ...http, '--listen', address] });
       if (servers.add(server).size === 1) await store.initialize?.(server.address);
       await canGrant(server);
       return server;
@@ -149,6 +151,55 @@ for (const [release, storeName, startStore] of UPGRADES) {
       expect([...new Set(outcomes)]).to.deep.equal(['released']);
       for (const wanted of taken) await newClient.acquire(wanted, { waitMs: 5_000 });
     });
+
+    if (release === V0_3) {
+      it('keeps the lock handles of both versions through an upgrade and a rollback (S1, S6)', async () => {
+        const old = await start(release.startServer);
+        const upgraded = await start(startServer);
+        const OldClient = release.fetchClient().LockClient;
+        const clientsAt = ({ httpUrl }: ServerProcess) => [new OldClient(httpUrl), new LockClient(httpUrl)] as const;
+        const clients = [...clientsAt(old), ...clientsAt(upgraded)];
+        const held: { readonly wanted: Wanted; readonly token: bigint; readonly text: string }[] = [];
+        for (const [index, client] of clients.entries()) {
+          const kinds = [
+            [`one/${index}`],
+            [[`a/${index}`, `b/${index}`]],
+            ['read', 'shared'],
+            [{ name: 'pool', of: 4 }],
+          ] as const;
+          for (const [wanted, mode] of kinds) {
+            const handle = await client.acquire(wanted, { ...HOLD, mode });
+            held.push({ wanted, token: handle.token, text: handle.handOff() });
+          }
+        }
+        const expectHeldAt = async (server: ServerProcess): Promise<void> => {
+          for (const client of clientsAt(server)) {
+            for (const { text, token, wanted } of held) {
+              const handle = client.restore(text);
+              await handle.extend();
+              expect(handle.token).to.equal(token);
+              expect(await client.tryAcquire(wanted), JSON.stringify(wanted)).to.equal(undefined);
+            }
+          }
+        };
+        await expectHeldAt(upgraded);
+        await expectHeldAt(old);
+        await stop(old, 'SIGTERM');
+        await expectHeldAt(upgraded);
+        const rolledBack = await start(release.startServer);
+        await expectHeldAt(rolledBack);
+
+        // Each version releases locks that the other granted, and a waiter at the other gets them.
+        for (const [index, { text, wanted }] of held.entries()) {
+          const [here, there] = index % 8 < 4 ? [upgraded, rolledBack] : [rolledBack, upgraded];
+          const next = wanted === 'read' ? undefined : new LockClient(there.httpUrl).acquire(wanted, HOLD);
+          await new LockClient(here.httpUrl).restore(text).release();
+          await next;
+        }
+        await stop(upgraded, 'SIGKILL');
+        await new LockClient(rolledBack.httpUrl).acquire('read', HOLD);
+      });
+    }
 
     it('revokes a named lease at an old server and no other, and is refused by that server', async () => {
       const old = await start(release.startServer);

@@ -27,6 +27,11 @@ class Release {
     return createRequire(import.meta.url)(this.file('client/dist/index.js'));
   }
 
+  /** Loads `@holdfast/client/fetch`, which 0.2.0 does not have. */
+  fetchClient(): typeof import('@holdfast/client/fetch') {
+    return createRequire(import.meta.url)(this.file('client/dist/fetch/index.js'));
+  }
+
   /** Loads `@holdfast/client/postgres`. */
   postgresClient(): typeof import('@holdfast/client/postgres') {
     return createRequire(import.meta.url)(this.file('client/dist/postgres/index.js'));
