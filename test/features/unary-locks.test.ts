@@ -108,7 +108,7 @@ feature('unary locks', (deployment) => {
       await call('Release', waiter);
       return token;
     });
-    // Left alone, a waiting call would occupy its stream for ten seconds.
+    // Left alone, a waiting call would occupy its stream for almost a minute.
     expect(await caller.call('Extend', lock, 8_000)).to.have.property('valid_ms');
     expect(await caller.call('Release', lock, 8_000)).to.deep.equal({ outcome: 'OUTCOME_RELEASED' });
     expect(new Set((await Promise.all(waiters)).filter(Boolean)).size).to.equal(waiters.length);

@@ -64,7 +64,7 @@ export type AcquireAnswer =
   | { readonly kind: 'granted'; readonly token: bigint }
   /**
    * Another lease holds `resource`; retry after `retryAfterMs` at the latest. `isShared`: readers hold it, and more may
-   * join at any server.
+   * join at any server. `isKept`: it is free, but kept for a server that registered an older wait.
    */
   | {
       readonly kind: 'held';
@@ -72,6 +72,7 @@ export type AcquireAnswer =
       readonly holder: StoredHolder | undefined;
       readonly retryAfterMs: number;
       readonly isShared?: boolean;
+      readonly isKept?: true;
     }
   /** All claims were already granted under an earlier secret of this request, so adopt the lease. Nothing changed. */
   | { readonly kind: 'mine'; readonly hash: Hash; readonly token: bigint }

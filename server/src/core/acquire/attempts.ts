@@ -111,10 +111,18 @@ export class Attempts {
     return true;
   }
 
-  #rankOf({ isMultiResource, permitsRefused, queuedSinceMs, resource, use }: LeaseRequest): AcquireEntry['rank'] {
-    if (use.kind !== 'permit') return isMultiResource ? undefined : this.#ctx.nowMs() - queuedSinceMs;
-    // A server stays registered for the slots that it did not get. The first attempt leaves older servers their turn.
-    return permitsRefused > 0 && this.#waiting.order.isContended(resource.key) ? 'next' : undefined;
+  #rankOf({
+    isMultiResource,
+    isNext,
+    permitsRefused,
+    queuedSinceMs,
+    resource,
+    use,
+  }: LeaseRequest): AcquireEntry['rank'] {
+    // A server stays registered for a waiter that has left, and for the slots that it did not get. The announcements know
+    // better, but the first attempt leaves their turn to servers that make none.
+    if ((isNext || permitsRefused > 0) && this.#waiting.order.isContended(resource.key)) return 'next';
+    return isMultiResource || use.kind === 'permit' ? undefined : this.#ctx.nowMs() - queuedSinceMs;
   }
 
   /** Removes the local holders that conflict with a new grant. Their store calls in flight still complete. */
@@ -177,7 +185,10 @@ export class Attempts {
         resource.storedHolder = holder && { holder, learnedAtMs };
         resource.hasStoredReaders = answer.isShared === true;
         this.#dropReplacedHolder(resource, holder?.leaseId);
-        this.#outcomes.refused(attempt.request, resource, answer.retryAfterMs);
+        const { request } = attempt;
+        const mayOverride = answer.isKept === true && !request.isNext && !request.isMultiResource;
+        request.isNext = mayOverride && this.#waiting.order.isContended(resource.key);
+        this.#outcomes.refused(request, resource, request.isNext ? 1 : answer.retryAfterMs);
         return;
       }
       case 'unavailable':

@@ -52,6 +52,8 @@ export class LeaseRequest {
   queuedSinceMs: number;
   /** When its latest attempt was sent to the store. */
   attemptedAtMs = 0;
+  /** Whether its next attempt overrides the store's record of who has waited longest, which can be outdated. */
+  isNext = false;
   /** The wait timeout, counted from the arrival or from the last resume. */
   waitMs: number;
   waitUntilMs: number;

@@ -256,6 +256,8 @@ export class AcquireCall extends QuorumCall<'acquire'> {
         .sort((a, b) => a - b);
       // Retry when enough copies have expired to free a quorum.
       const retryAfterMs = Math.max(1, expiries[held.length - tolerated - 1] ?? 1);
+      if (held.every(({ value }) => value === ''))
+        return { kind: 'held', ...this.#holder(), retryAfterMs, isKept: true };
       return { kind: 'held', ...this.#holder(), retryAfterMs, ...(held.some(isReadLock) && { isShared: true }) };
     }
     if (this.absences.length + this.#nodeFaults.length > tolerated) {

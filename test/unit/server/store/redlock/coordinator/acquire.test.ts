@@ -72,6 +72,20 @@ describe('an acquire on a quorum of nodes', () => {
     expect(await behindSeveral(300)).to.equal('held');
   });
 
+  it('keeps a released lock for the oldest request, unless another is known to be next (L2)', async () => {
+    await begin(3);
+    const [second, third] = [await rig.server('second'), await rig.server('third')];
+    const wait = async (at: RigServer, secret: string, rank: number | 'next') =>
+      (await rig.during(at.on.batch.acquire([{ ...acquireEntry('a', grantee(secret)), waits: true, rank }])))[0];
+    const token = await granted('a', 'h');
+    await wait(third, 'young', 100);
+    await wait(second, 'old', 5_000);
+    await rig.during(server.on.releaseLease('a', 'h', token));
+    await rig.pass(10);
+    expect(await wait(third, 'young', 110)).to.include({ kind: 'held', isKept: true });
+    expect(await wait(third, 'young', 'next')).to.include({ kind: 'granted' });
+  });
+
   it('needs a quorum of accepts: three of five, not two', async () => {
     await begin(5);
     for (const number of [1, 2]) rig.redis(number).stop();
