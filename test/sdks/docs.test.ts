@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { blocksOf, documentPages, pageText } from '../support/markdown-blocks.js';
+import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { ROOT } from '../support/project-root.js';
 import { type SecuredServer, startSecuredServer } from '../support/secured-server.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
@@ -28,6 +29,7 @@ describe('SDK examples in the documents', function () {
   this.timeout(2 * PATIENCE_MS);
   let server: ServerProcess;
   let secured: SecuredServer;
+  let database: TestDatabase;
   let folder: string;
 
   /** Runs a script in a directory, and returns both of its output streams. */
@@ -40,11 +42,12 @@ describe('SDK examples in the documents', function () {
       startServer({ args: ['--http-listen', '127.0.0.1:0'] }),
       startSecuredServer(),
     ]);
+    database = await (await sharedPostgres()).newDatabase();
     const install = blocks.find(({ text }) => text.startsWith('go mod edit'))?.text ?? 'false';
     await shell(folder, `go mod init example; ${install.replace('PATH/TO', '"$1"')}`, ROOT);
   });
   after(async () => {
-    await Promise.all([server.stop(), secured.stop()]);
+    await Promise.all([server.stop(), secured.stop(), database.stop()]);
     rmSync(folder, { recursive: true });
   });
 
@@ -53,6 +56,7 @@ describe('SDK examples in the documents', function () {
     it(`${page}:${line}`, async () => {
       const program = (words.includes('client') ? WITH_CLIENT[language](text) : text)
         .replace('localhost:7420', words.includes('secured') ? secured.address : server.address)
+        .replace('postgres://localhost/shop', database.url)
         .replace('http://localhost:7422', server.httpUrl);
       if (language === 'python') {
         expect(await shell(secured.folder, '"$1" -c "$2"', PYTHON, program))

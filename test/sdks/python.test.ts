@@ -7,8 +7,12 @@ import fc from 'fast-check';
 import { Fingerprint } from '../../client/src/once/fingerprint.js';
 import { storedKey } from '../../client/src/once/key.js';
 import { leaseName } from '../../client/src/once/once.js';
+import { GUARD_SCHEMA } from '../../client/src/postgres/guard-schema.js';
+import { sharedPostgres } from '../support/postgres/postgres-server.js';
+import { ROOT } from '../support/project-root.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 import { run } from '../support/snippets.js';
+import { PythonProgram } from './support/python-program.js';
 import { PATIENCE_MS, PYTHON } from './support/worker.js';
 
 describe('the Python SDK', function () {
@@ -30,20 +34,34 @@ client = holdfast.Client(sys.argv[2])`;
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'holdfast-python-'));
-    server = await startServer();
+    server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
     client = await connect(server.address);
   });
   after(async () => {
+    await PythonProgram.killAll();
     await client.close();
     await server.stop();
     rmSync(folder, { recursive: true });
   });
 
-  it('passes its own tests, with a real server', async () => {
-    const discover = ['-m', 'unittest', 'discover', '-s', 'sdks/python/tests'];
-    const report = await run('sh', '-c', '"$@" 2>&1', '-', 'env', `TEST_SERVER=${server.address}`, PYTHON, ...discover);
-    expect(report).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n$/m);
-    expect(report).not.to.contain('Traceback');
+  /** Runs modules of `sdks/python/tests`. */
+  async function passes(modules: readonly string[], env: Record<string, string>): Promise<void> {
+    const servers = { TEST_SERVER: server.address, TEST_GRPC_SERVER: server.address, TEST_HTTP_SERVER: server.httpUrl };
+    const options = { cwd: join(ROOT, 'sdks/python/tests'), env: { ...process.env, ...servers, ...env } };
+    const report = await new PythonProgram(['-m', 'unittest', ...modules], options).finish();
+    expect(report).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n/m);
+  }
+
+  it('passes all its own tests, with a real server', async () => {
+    const database = await (await sharedPostgres()).newDatabase();
+    await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
+  });
+
+  it('passes the tests of its features over HTTP too', () =>
+    passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl }));
+
+  it('has the guard schema of the TypeScript client', async () => {
+    expect(await python('from holdfast.postgres import GUARD_SCHEMA as result', null)).to.equal(GUARD_SCHEMA);
   });
 
   it('derives the same keys, lease names and fingerprints as the TypeScript client', async () => {

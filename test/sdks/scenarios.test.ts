@@ -1,20 +1,37 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { expect } from 'chai';
-import { Deployment } from '../features/support/deployment.js';
+import { Deployment, type Store } from '../features/support/deployment.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
-import { type Endpoint, type Job, PATIENCE_MS, SDKS, type Sdk, Worker, withEachSdk } from './support/worker.js';
+import { turnsIn } from './support/turns.js';
+import {
+  type Endpoint,
+  type Job,
+  PATIENCE_MS,
+  SDKS,
+  type Sdk,
+  usesHttp,
+  Worker,
+  withEachSdk,
+} from './support/worker.js';
 
 /** In seconds. Short enough to outlast in a test, long enough for a busy machine. */
 const TTL = 5;
 
 describe('every SDK, with three replicas on PostgreSQL,', function () {
+  scenarios.call(this, 'postgres');
+});
+describe('every SDK, with three replicas on Redis,', function () {
+  scenarios.call(this, 'redis');
+});
+
+function scenarios(this: Mocha.Suite, store: Store): void {
   this.timeout(2 * PATIENCE_MS);
-  const deployment = new Deployment('postgres');
+  const deployment = new Deployment(store);
   const proxies: TcpProxy[] = [];
   let folder: string;
   let client: Client;
@@ -42,19 +59,9 @@ describe('every SDK, with three replicas on PostgreSQL,', function () {
 
   async function proxied(sdk: Sdk): Promise<{ proxy: TcpProxy; endpoint: Endpoint }> {
     const { address, httpUrl } = deployment.replica(0);
-    const proxy = await TcpProxy.start(sdk === 'go' ? new URL(httpUrl).host : address);
+    const proxy = await TcpProxy.start(usesHttp(sdk) ? new URL(httpUrl).host : address);
     proxies.push(proxy);
     return { proxy, endpoint: { address: proxy.address, httpUrl: `http://${proxy.address}` } };
-  }
-
-  /** Checks that turns never overlapped and that tokens rose. Returns the client of each turn. */
-  function turnsIn(file: string): readonly string[] {
-    const lines = readFileSync(file, 'utf8').trim().split('\n');
-    const entries = lines.filter((_, index) => index % 2 === 0);
-    expect(lines).to.deep.equal(entries.flatMap((line) => [line, line.replace(/^enter /, 'leave ')]));
-    const tokens = entries.map((line) => BigInt(line.split(' ')[1] ?? ''));
-    expect(tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n))).to.deep.equal([]);
-    return entries.map((line) => line.split(' ')[2] ?? '');
   }
 
   function emptyFile(name: string): string {
@@ -222,4 +229,4 @@ describe('every SDK, with three replicas on PostgreSQL,', function () {
       await waiter.finish();
     }
   });
-});
+}

@@ -1,34 +1,24 @@
 """What is specific to Python. The scenarios that all SDKs share are in test/sdks."""
 
 import asyncio
-import os
-import subprocess
-import sys
+import contextlib
 import threading
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from unittest import mock
+from datetime import timedelta
+from importlib import metadata
 
-import grpc
 import holdfast
-from holdfast import _keeper, _lease
-from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, ReleaseResponse
-
-SERVER = os.environ["TEST_SERVER"]
-RELEASED = ReleaseResponse(outcome=ReleaseResponse.OUTCOME_RELEASED)
-
-
-def clocks(monotonic=0, wall=0):
-    """Shifts the clocks that the SDK reads."""
-    shifted = mock.Mock(monotonic=lambda: time.monotonic() + monotonic, time=lambda: time.time() + wall)
-    return mock.patch.object(_lease, "time", shifted)
+from holdfast._clock import Stopwatch
+from holdfast._lease import LeaseState
+from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
+from support import SERVER, clocks
 
 
 class Validity(unittest.TestCase):
     def start(self, sent=None):
-        state = _lease.LeaseState(["a"])
-        state.start(AcquireResponse(token=1, valid_ms=600_000), sent or _lease.Stopwatch())
+        state = LeaseState(AcquireRequest(names=["a"]))
+        state.start(AcquireResponse(token=1, valid_ms=600_000), sent or Stopwatch())
         return state
 
     def test_ends_early_by_either_clock_and_for_good(self):
@@ -40,13 +30,13 @@ class Validity(unittest.TestCase):
 
     def test_counts_from_sending(self):
         with clocks(wall=-100):
-            sent = _lease.Stopwatch()
+            sent = Stopwatch()
         self.assertTrue(0 < self.start(sent).remaining() < 500)
 
     def test_is_not_restored_by_a_late_extension(self):
         state = self.start()
         with clocks(wall=601):
-            state.renew(600_000, _lease.Stopwatch())
+            state.renew(ExtendResponse(valid_ms=600_000), Stopwatch())
         self.assertEqual(state.remaining(), 0)
 
 
@@ -73,12 +63,22 @@ class Blocking(unittest.TestCase):
             self.assertEqual(repr(lease), "<Lease a>")
         self.assertRaisesRegex(holdfast.LeaseLostError, "was released", lambda: lease.token)
 
-    def test_a_lock_object_is_neither_reusable_nor_a_decorator(self):
-        lock = self.client.lock("a")
-        self.assertFalse(callable(lock))
-        with lock as lease:
-            self.assertRaisesRegex(RuntimeError, "reused", lock.__enter__)
-            lease.check()
+    def test_a_loss_is_logged_with_its_reason(self):
+        for ttl, max_hold in ((60, 1), (2, 3)):
+            with self.assertLogs("holdfast") as logs, self.assertRaisesRegex(holdfast.LeaseLostError, "maximum hold"):
+                with self.client.lock("a", ttl=ttl, max_hold=max_hold) as lease:
+                    lease.wait_lost()
+            self.assertEqual(logs.output, ["WARNING:holdfast:lease lost: a reached its maximum hold"])
+
+    def test_a_lease_has_its_id_and_takes_timedeltas(self):
+        minute = timedelta(minutes=1)
+        with self.client.lock("a", ttl=minute, wait=minute, max_hold=60 * minute) as lease:
+            self.assertEqual([holder.lease_id for holder in self.client.holders("a")], [lease.id])
+            self.assertTrue(30 < lease.remaining < 61)
+            self.assertFalse(lease.wait_lost(timedelta(milliseconds=1)) or lease.revoke_requested)
+
+    def test_the_version_is_that_of_the_package(self):
+        self.assertEqual(holdfast.__version__, metadata.version("holdfast"))
 
     def test_campaign_refuses_an_async_function(self):
         self.assertRaisesRegex(TypeError, "unfinished work", self.client.campaign, "a", lambda _: asyncio.sleep(0))
@@ -91,63 +91,6 @@ class Blocking(unittest.TestCase):
         with holdfast.Client(SERVER) as other:
             self.assertEqual(other.holders("a"), [])
 
-    def scripted(self, **methods):
-        """Connects to a server with these handlers that allows 100 streams per connection, as a load balancer may."""
-        handlers = {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
-        service = grpc.method_handlers_generic_handler("holdfast.v1.LockService", handlers)
-        server = grpc.server(ThreadPoolExecutor(300), [service], options=[("grpc.max_concurrent_streams", 100)])
-        port = server.add_insecure_port("127.0.0.1:0")
-        server.start()
-        self.addCleanup(server.stop, 0)
-        return self.enterContext(holdfast.Client(f"127.0.0.1:{port}"))
-
-    def test_foreign_errors_are_transient(self):
-        for code in (grpc.StatusCode.ABORTED, grpc.StatusCode.FAILED_PRECONDITION):
-            client = self.scripted(Acquire=lambda _, context, code=code: context.abort(code, "proxy"))
-            self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).__enter__)
-
-    def test_a_hold_that_an_old_server_ignores_is_refused_and_released(self):
-        released = threading.Event()
-        client = self.scripted(
-            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=600_000).SerializeToString(),
-            Release=lambda *_: released.set() or RELEASED.SerializeToString(),
-        )
-        self.assertRaisesRegex(holdfast.HoldfastError, "server too old", client.lock("a", hold_least=5).__enter__)
-        self.assertTrue(released.wait(60))
-
-    def test_waiters_beyond_the_stream_limit_block_no_other_call(self):
-        waiting, over = threading.Semaphore(0), threading.Event()
-
-        def acquire(*_):
-            waiting.release()
-            over.wait()
-            return b""
-
-        client = self.scripted(
-            Acquire=acquire, GetHolders=lambda *_: b"", Release=lambda *_: RELEASED.SerializeToString()
-        )
-        self.addCleanup(over.set)
-        with ThreadPoolExecutor(110) as pool, mock.patch.object(_keeper, "CALL_TIMEOUT", 600), client:
-            for index in range(110):
-                pool.submit(client.lock(str(index), wait=600).__enter__)
-            for _ in range(110):
-                self.assertTrue(waiting.acquire(timeout=60))
-            self.assertEqual(client.holders("a"), [])
-
-    def test_a_slow_extension_counts(self):
-        def extend(*_):
-            time.sleep(1.5)  # More than a third of the time that remains.
-            return ExtendResponse(valid_ms=600_000).SerializeToString()
-
-        client = self.scripted(
-            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=6000).SerializeToString(),
-            Extend=extend,
-            Release=lambda *_: RELEASED.SerializeToString(),
-        )
-        with client.lock("a") as lease:
-            while lease.remaining < 6:
-                self.assertFalse(lease.wait_lost(0.05))
-
     def test_a_waiter_behind_a_crowd_gives_up_on_time(self):
         with ThreadPoolExecutor(20) as pool, self.client, self.client.lock("crowd"):
             for _ in range(20):
@@ -159,6 +102,10 @@ class Blocking(unittest.TestCase):
         for create in (
             lambda: holdfast.Client([]),
             lambda: holdfast.Client("https://user:secret@localhost:7420"),
+            lambda: holdfast.Client("http://locks.invalid:7422", token="secret"),
+            lambda: holdfast.Client("http://localhost:7422?secret"),
+            lambda: holdfast.Client("http://localhost:7422", tls=True),
+            lambda: self.client.lock("a", ttl=timedelta(seconds=-1)),
             lambda: holdfast.Client("locks.invalid:7420", token="secret"),
             lambda: holdfast.Client(SERVER, token="a\nsecret"),
             lambda: holdfast.Tls(cert="-----BEGIN secret", key="-----BEGIN secret"),
@@ -170,25 +117,68 @@ class Blocking(unittest.TestCase):
                 create()
             self.assertNotIn("secret", str(raised.exception))
 
-    def test_fork(self):
-        program = """
-import os, sys, holdfast
-def in_child(action):
-    if os.fork() == 0:
-        try: action()
-        except holdfast.HoldfastError as error: print(error, flush=True)
-        os._exit(0)
-    os.wait()
-client = holdfast.Client(sys.argv[1])
-in_child(lambda: print(client.holders("fork"), flush=True))
-with (lock := client.lock("fork")) as lease:
-    in_child(lambda: lease.token)
-    in_child(lambda: (client.close(), lock.__exit__(None, None, None)))
-    in_child(lambda: client.holders("fork"))
-    print(len(client.holders("fork")))
-"""
-        output = subprocess.run([sys.executable, "-c", program, SERVER], capture_output=True, text=True, check=True)
-        self.assertRegex(output.stdout, r"^\[\]\n(lease lost: .* parent .*\n){2}client used after fork.*\n1\n$")
+
+class LockObjects(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(holdfast.Client(SERVER))
+
+    def slots(self):
+        return sorted(holder.slot for holder in self.client.holders("pool"))
+
+    def test_threads_that_share_one_exclude_each_other(self):
+        lock, inside = self.client.lock("a"), threading.Lock()
+
+        @lock
+        def work(number):
+            self.assertTrue(inside.acquire(blocking=False))
+            self.assertEqual(self.client.holders("a")[0].token, token := lock.lease.token)
+            inside.release()
+            return number, token
+
+        with ThreadPoolExecutor(10) as pool:
+            numbers, tokens = zip(*pool.map(work, range(30)), strict=True)
+        self.assertEqual((numbers, len(set(tokens)), work.__name__), (tuple(range(30)), 30, "work"))
+
+    def test_only_the_acquiring_thread_or_the_lease_releases(self):
+        lock = self.client.lock("a")
+        lease = lock.acquire()
+        with ThreadPoolExecutor() as pool:
+            self.assertIsInstance(pool.submit(lock.acquire, wait=0).exception(), holdfast.HeldError)
+            self.assertRegex(str(pool.submit(lock.release).exception()), "lock not held")
+            lease.check()
+            pool.submit(lease.release).result()
+        self.assertRaisesRegex(RuntimeError, "lock not held", lock.release)
+        lock.acquire(wait=0)
+        lock.release()
+        self.assertEqual(self.client.holders("a"), [])
+
+    def test_release_reports_a_loss(self):
+        lock = self.client.lock("a", max_hold=1)
+        lock.acquire().wait_lost()
+        self.assertRaisesRegex(holdfast.LeaseLostError, "maximum hold", lock.release)
+
+    def test_each_block_releases_its_own_lease(self):
+        permit = self.client.semaphore("pool", 3)
+
+        def rows():
+            with permit as lease:
+                yield lease.slot
+
+        first, second = rows(), rows()
+        _, kept = next(first), next(second)
+        with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
+            stacked = stack.enter_context(permit).slot
+            pool.submit(first.close).result()
+            self.assertEqual(self.slots(), sorted([kept, stacked]))
+        self.assertEqual(self.slots(), [kept])
+        second.close()
+
+    def test_work_that_would_run_outside_the_lock_is_refused(self):
+        lock = self.client.lock("a")
+        for function in (asyncio.sleep, lambda: (yield)):
+            self.assertRaisesRegex(TypeError, "invalid function", lock, function)
+        self.assertRaisesRegex(TypeError, "unfinished work", lock(lambda: asyncio.sleep(0)))
+        self.assertRaisesRegex(TypeError, "invalid function", holdfast.AsyncClient(SERVER).lock("a"), print)
 
 
 class Asyncio(unittest.IsolatedAsyncioTestCase):
@@ -224,3 +214,56 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                     self.fail("granted twice")
         async with self.client.lock("b", wait=20) as lease:
             lease.check()
+
+    async def test_tasks_share_a_lock_object(self):
+        lock = self.client.lock("b")
+
+        @lock
+        async def work():
+            await asyncio.sleep(0)
+            return lock.lease.token
+
+        self.assertEqual(len(set(await asyncio.gather(*(work() for _ in range(10))))), 10)
+        await lock.acquire()
+        with self.assertRaisesRegex(RuntimeError, "lock not held"):
+            await asyncio.create_task(lock.release())
+        await lock.release()
+        self.assertEqual(await self.client.holders("b"), [])
+
+    async def assert_lost_in_a_task_group(self, job):
+        with self.assertRaises(ExceptionGroup) as raised:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(job)
+        self.assertIsInstance(raised.exception.exceptions[0], holdfast.LeaseLostError)
+
+    async def test_a_loss_in_an_async_generator_reaches_its_consumer(self):
+        async def rows(after_the_row):
+            async with self.client.lock("b", max_hold=1) as lease:
+                yield lease
+                await after_the_row()
+
+        async def consume(generator):
+            async for lease in generator:
+                await lease.wait_lost()
+                await asyncio.sleep(0.05)
+
+        async def leave_early(generator):
+            async with contextlib.aclosing(generator):
+                await (await anext(generator)).wait_lost()
+
+        await self.assert_lost_in_a_task_group(consume(rows(lambda: asyncio.sleep(0))))
+        await self.assert_lost_in_a_task_group(consume(rows(asyncio.Event().wait)))
+        await self.assert_lost_in_a_task_group(leave_early(rows(self.fail)))
+
+    async def test_a_loss_cancels_the_block_of_a_wrapping_context_manager(self):
+        @contextlib.asynccontextmanager
+        async def locked():
+            async with self.client.lock("b", max_hold=1):
+                yield
+
+        async def job():
+            async with contextlib.AsyncExitStack() as stack:
+                await stack.enter_async_context(locked())
+                await asyncio.Event().wait()
+
+        await self.assert_lost_in_a_task_group(job())

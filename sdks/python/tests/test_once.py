@@ -1,5 +1,4 @@
 import asyncio
-import os
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -8,9 +7,7 @@ from unittest import mock
 
 import holdfast
 from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, OutcomeUnknownError
-from test_locks import clocks
-
-SERVER = os.environ["TEST_SERVER"]
+from support import SERVER, clocks
 
 
 class Once(unittest.TestCase):

@@ -5,8 +5,9 @@ import { createInterface } from 'node:readline';
 import { eventually } from '../../support/deadline.js';
 import { ROOT } from '../../support/project-root.js';
 
-export const SDKS = ['python', 'asyncio', 'go'] as const;
+export const SDKS = ['python', 'python-http', 'asyncio', 'go'] as const;
 export type Sdk = (typeof SDKS)[number];
+export const usesHttp = (sdk: Sdk): boolean => sdk === 'go' || sdk === 'python-http';
 
 /** Generous, for a busy machine. Every wait is for an event. */
 export const PATIENCE_MS = 60_000;
@@ -81,7 +82,7 @@ export class Worker {
     job: Job,
     env: NodeJS.ProcessEnv = {},
   ) {
-    const servers = endpoints.map(({ address, httpUrl }) => (sdk === 'go' ? httpUrl : address));
+    const servers = endpoints.map(({ address, httpUrl }) => (usesHttp(sdk) ? httpUrl : address));
     const argument = JSON.stringify({ sdk, servers, command: 'hold', name: sdk, ttl: 60, wait: 80, ...job });
     const [program, ...args] = sdk === 'go' ? [GO_WORKER] : [PYTHON, join(ROOT, 'test/sdks/workers/worker.py')];
     this.#child = spawn(program as string, [...args, argument], { env: { ...process.env, ...env } });

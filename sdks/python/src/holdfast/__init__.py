@@ -1,6 +1,7 @@
 """Distributed locks, semaphores, leader election and idempotency for the Holdfast lease server."""
 
 from ._client import AsyncClient, Client, Holder
+from ._endpoint import Tls
 from ._errors import (
     FinalError,
     HeldError,
@@ -14,13 +15,20 @@ from ._errors import (
     UnavailableError,
 )
 from ._lease import AsyncLease, Lease
+from ._lock import AsyncLock, Lock
 from ._once import Answer, Attempt, Done, NotDone
-from ._transport import Tls
+from ._schedule import Tick
+from ._watch import AsyncWatch, Watch
+from ._watch_state import NameHolder, NameState
+
+__version__ = "0.4.0"
 
 __all__ = [
     "Answer",
     "AsyncClient",
     "AsyncLease",
+    "AsyncLock",
+    "AsyncWatch",
     "Attempt",
     "Client",
     "Done",
@@ -32,10 +40,15 @@ __all__ = [
     "KeyReusedError",
     "Lease",
     "LeaseLostError",
+    "Lock",
+    "NameHolder",
+    "NameState",
     "NotDone",
     "NothingDoneError",
     "OutcomeUnknownError",
     "ResultMissingError",
+    "Tick",
     "Tls",
     "UnavailableError",
+    "Watch",
 ]

@@ -2,32 +2,44 @@
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import math
 import os
 import socket
+import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Generic, Literal, Self, TypeVar, cast
 
-from ._background import Background
-from ._blocks import AsyncLockBlock, Block, LockBlock
+from ._acquisition import Acquisition
+from ._background import Background, closed_error, when_dropped
+from ._clock import Duration, Stopwatch, milliseconds, time_limit
 from ._encoding import lease_name
-from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, NothingDoneError
-from ._keeper import Keeper
-from ._lease import AsyncLease, Lease, Stopwatch
+from ._endpoint import Tls
+from ._errors import HeldError, InProgressError, LeaseLostError, NothingDoneError
+from ._lease import AsyncLease, BaseLease, Lease, awaitable
+from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
-from ._transport import Tls, Transport
+from ._partition_work import run_in_tasks, run_in_threads
+from ._partitions import PartitionWorker, partitions_of
+from ._schedule import Claim, Reason, Tick
+from ._servers import Servers
+from ._watch import AsyncWatch, Feed, Watch
+from ._watch_state import NameHolder, NameState
 from .v1 import lock_service_pb2 as pb
 
 T = TypeVar("T")
-B = TypeVar("B", bound=Block)
+B = TypeVar("B", bound=BaseLock[Any])
 
 DEFAULT_WAIT = 30.0
+DEFAULT_TOLERANCE = 20.0
 # How long the calls of `once` are retried, which covers a restart or a failover.
 RECORD_RETRIES = 20.0
+RESYNC_TIMEOUT = 30.0
 
 
 @dataclass(frozen=True)
@@ -44,7 +56,7 @@ class Holder:
 
 
 class BaseClient(Generic[B]):
-    _block: Callable[[Background, Keeper], B]
+    _lock_type: type[B]
 
     def __init__(
         self,
@@ -58,23 +70,25 @@ class BaseClient(Generic[B]):
         """Creates a client for one address, or for several servers that share a store. Connects on first use."""
         self._name = name
         self._namespace = namespace
-        self._transport = Transport(servers, tls, token)
-        self._background = Background(self._transport)
+        self._servers = Servers(servers, tls, token)
+        self._backgrounds: dict[int, Background] = {}
+        self._is_closed = False
 
     def lock(
         self,
         names: str | Sequence[str],
         *,
         shared: bool = False,
-        ttl: float | None = None,
-        wait: float = DEFAULT_WAIT,
+        ttl: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         value: str = "",
-        max_hold: float | None = None,
-        hold_least: float | None = None,
+        max_hold: Duration | None = None,
+        hold_least: Duration | None = None,
     ) -> B:
-        """Locks one name, or all of several, for a `with` block. `shared` takes a read lock. Times are in seconds.
+        """Describes a lock on one name, or on all of several. `shared` takes a read lock. Times are in seconds.
 
-        Entering the block raises `HeldError` if the lock is still taken after `wait`.
+        Use the result in `with`, as a decorator, or through `acquire`. Each raises `HeldError` if the lock is still
+        taken after `wait`.
         """
         listed = [names] if isinstance(names, str) else list(names)
         if not listed or not all(isinstance(name, str) for name in listed):
@@ -87,13 +101,13 @@ class BaseClient(Generic[B]):
         limit: int,
         *,
         resizable: bool = False,
-        ttl: float | None = None,
-        wait: float = DEFAULT_WAIT,
+        ttl: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
         value: str = "",
-        max_hold: float | None = None,
-        hold_least: float | None = None,
+        max_hold: Duration | None = None,
+        hold_least: Duration | None = None,
     ) -> B:
-        """Takes one of `limit` permits for a `with` block. The other options are those of `lock`."""
+        """Describes one of `limit` permits. The other options are those of `lock`."""
         permit = {"name": name, "of": limit, "resizable": resizable}
         return self._request({"permit": permit}, ttl, wait, value, max_hold, hold_least)
 
@@ -105,82 +119,197 @@ class BaseClient(Generic[B]):
     def _request(
         self,
         target: dict[str, Any],
-        ttl: float | None,
-        wait: float,
+        ttl: Duration | None,
+        wait: Duration,
         value: str,
-        max_hold: float | None,
-        hold_least: float | None,
+        max_hold: Duration | None,
+        hold_least: Duration | None,
     ) -> B:
-        if not wait >= 0:
-            raise ValueError("invalid wait: give seconds, 0 to try once, or math.inf")
-        terms: dict[str, Any] = {"client_name": self.name, "value": value}
-        for option, seconds in {"ttl": ttl, "max_hold": max_hold, "hold_least": hold_least}.items():
-            if seconds is not None and not 0 < seconds < 2**31:
-                raise ValueError(f"invalid {option}: give a positive number of seconds, or None")
-            terms[f"{option}_ms"] = math.ceil((seconds or 0) * 1000)
-        keeper = Keeper(self._transport, {**target, "namespace": self._namespace}, terms, wait)
-        return self._block(self._background, keeper)
+        request = pb.AcquireRequest(
+            **target,
+            namespace=self._namespace,
+            value=value,
+            ttl_ms=milliseconds("ttl", ttl),
+            max_hold_ms=milliseconds("max_hold", max_hold),
+            hold_least_ms=milliseconds("hold_least", hold_least),
+        )
+        return self._lock_type(self._submit, request, time_limit("wait", wait))
 
-    def _call(self, request: Any, response_type: type[T], retry_for: float) -> Future[T]:
-        async def call() -> T:
-            since = Stopwatch()
-            try:
-                return await self._transport.call(
-                    lambda: request, response_type, persist=lambda: since.elapsed < retry_for
-                )
-            except asyncio.CancelledError:
-                raise HoldfastError("client closed: the call was abandoned") from None
+    def _submit(self, acquisition: Acquisition) -> None:
+        # A lock object can be created before a fork, and the default name has the process id.
+        acquisition.request.client_name = self.name
+        self._background().acquire(acquisition, self)
 
-        return self._background.submit(call)
+    def _background(self) -> Background:
+        """Starts with the first call in each process. A forked child shares no thread or socket with its parent."""
+        pid = os.getpid()
+        if pid not in self._backgrounds:
+            if self._is_closed:
+                raise closed_error()
+            background = Background(self._servers)
+            if self._backgrounds.setdefault(pid, background) is background:
+                for ancestor in self._backgrounds.keys() - {pid}:
+                    del self._backgrounds[ancestor]
+                when_dropped(self, background.drop)
+                background.start()
+        return self._backgrounds[pid]
+
+    def _close(self, grace: Duration) -> Future[None] | None:
+        limit = time_limit("grace", grace)
+        self._is_closed = True
+        background = self._backgrounds.get(os.getpid())
+        return background.close(limit) if background else None
+
+    def _call(self, request: Any, retry_for: float) -> Future[Any]:
+        since = Stopwatch()
+        return (
+            self._background()
+            .submit(lambda transport: transport.call(lambda: request, persist=lambda: since.elapsed < retry_for))
+            .outcome
+        )
 
     def _get_holders(self, name: str) -> Future[pb.GetHoldersResponse]:
-        return self._call(pb.GetHoldersRequest(namespace=self._namespace, name=name), pb.GetHoldersResponse, 0)
+        return self._call(pb.GetHoldersRequest(namespace=self._namespace, name=name), 0)
+
+    def _feed(self, name: str | None, prefix: str | None, resync_timeout: Duration, *, lock_only: bool) -> Feed:
+        if (name is None) == (prefix is None):
+            raise ValueError("invalid watch: give either a name or a prefix")
+        what: dict[str, Any] = {"name": name} if prefix is None else {"name_prefix": prefix}
+        request = pb.WatchRequest(**what, namespace=self._namespace, progress=True, lock_only=lock_only)
+        return Feed(self._background(), request, time_limit("resync_timeout", resync_timeout))
 
     @contextlib.contextmanager
-    def _key_lock(self, key: str, ttl: float | None, wait: float) -> Iterator[B]:
-        """Prepares the lock of an idempotency key, and adjusts the errors that leave `once`."""
-        name = lease_name(key)
-        # The server needs the key behind a hashed name to check permissions.
-        block = self.lock(name, ttl=ttl, wait=wait, value="" if name.endswith(key) else key)
+    def _taking(self, claim: Claim) -> Iterator[Future[Reason | None]]:
+        """Takes the claim of a tick in the background, and stops if the caller is interrupted."""
+        background = self._background()
+        task = background.submit(lambda _: claim.take(background.closing))
         try:
-            yield block
-        except HeldError as error:
-            if block._state.grant.token:
-                raise  # The work raised it.
-            raise InProgressError(f"in progress: {error}") from error
+            yield task.outcome
+        finally:
+            task.cancel()
+
+    def _partition_worker(
+        self,
+        group: str,
+        partitions: int | Sequence[str],
+        ttl: Duration | None,
+        on_error: Callable[[Exception, str], object] | None,
+    ) -> PartitionWorker:
+        if not isinstance(group, str) or not group:
+            raise ValueError("invalid group: give a non-empty string")
+        return PartitionWorker(
+            group,
+            partitions_of(partitions),
+            functools.partial(self.lock, ttl=ttl),
+            lambda prefix: self._feed(None, prefix, math.inf, lock_only=False),
+            self._background().closing,
+            on_error,
+        )
+
+    @contextlib.contextmanager
+    def _key_lock(self, key: str, ttl: Duration | None, wait: Duration) -> Iterator[B]:
+        """Prepares the lock of an idempotency key."""
+        name = lease_name(key)
+        try:
+            # The server needs the key behind a hashed name to check permissions.
+            yield self.lock(name, ttl=ttl, wait=wait, value="" if name.endswith(key) else key)
         except NothingDoneError as error:
             # An enclosing `once` must not take this as proof that its own work had no effect.
             error._left_once_at = time.monotonic()
             raise
 
 
-class Client(BaseClient[LockBlock]):
+class Client(BaseClient[Lock]):
     """A blocking client. Create one per process and share it between threads."""
 
-    _block = LockBlock
+    _lock_type = Lock
 
     def campaign(
         self,
         name: str,
         lead: Callable[[Lease], T],
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         value: str = "",
-        max_hold: float | None = None,
+        max_hold: Duration | None = None,
     ) -> T:
         """Calls `lead` each time this client becomes leader. Resigns when `lead` returns with the lease still held."""
+        lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         while True:
-            block = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
+            lease = None
             try:
-                with block as lease:
-                    return _refuse_deferred(lead(lease))
+                with lock as lease:
+                    return refuse_deferred(lead(lease))
             except LeaseLostError as error:
-                if not block._state.was_lost or error is not block._state.error():
+                if not _is_loss_of(lease, error):
                     raise
+
+    def run_scheduled(
+        self,
+        name: str,
+        work: Callable[[Lease, datetime], T],
+        *,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        tolerance: Duration = DEFAULT_TOLERANCE,
+        ttl: Duration | None = None,
+        max_hold: Duration | None = None,
+    ) -> Tick[T]:
+        """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
+
+        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
+        """
+        _check_blocking(work)
+        lock, claim = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold), Claim(self.lock, name, at, every, tolerance)
+        with self._taking(claim) as outcome:
+            if reason := outcome.result():
+                return Tick(claim.at, reason=reason)
+        lease = None
+        try:
+            with lock as lease:
+                return Tick(claim.at, refuse_deferred(work(lease, claim.at)))
+        except HeldError:
+            if lease is not None:
+                raise
+            return Tick(claim.at, reason="overlap")
+
+    def run_partitions(
+        self,
+        group: str,
+        partitions: int | Sequence[str],
+        work: Callable[[str, Lease], object],
+        *,
+        ttl: Duration | None = None,
+        stop: threading.Event | None = None,
+        retry_delay: Duration = 1,
+        on_error: Callable[[Exception, str], object] | None = None,
+    ) -> None:
+        """Runs `work` in a thread for each partition that this worker owns. It must return at `lease.should_stop`.
+
+        Returns when `stop` is set or the client closes, once all work has returned.
+        """
+        _check_blocking(work)
+        delay = milliseconds("retry_delay", retry_delay) / 1000
+        run_in_threads(self._partition_worker(group, partitions, ttl, on_error), work, stop, delay)
 
     def holders(self, name: str) -> list[Holder]:
         """Returns up to 1,000 holders of a name. The answer can be outdated when it arrives."""
         return _holders_of(self._get_holders(name).result())
+
+    def watch(
+        self, name: str | None = None, *, prefix: str | None = None, resync_timeout: Duration = RESYNC_TIMEOUT
+    ) -> Watch[NameState]:
+        """Yields the state of a name, or of each held name with a prefix, and then its changes.
+
+        Raises `UnavailableError` if no server delivers the state for `resync_timeout`.
+        """
+        feed = self._feed(name, prefix, resync_timeout, lock_only=False)
+        return Watch(self, feed, lambda state: state, is_distinct=False)
+
+    def observe(self, name: str, *, resync_timeout: Duration = RESYNC_TIMEOUT) -> Watch[NameHolder | None]:
+        """Yields the holder of a lock, such as a leader, or `None` while the lock is free. Otherwise like `watch`."""
+        feed = self._feed(name, None, resync_timeout, lock_only=True)
+        return Watch(self, feed, lambda state: state.holder, is_distinct=True)
 
     def once(
         self,
@@ -189,32 +318,33 @@ class Client(BaseClient[LockBlock]):
         *,
         fingerprint: object = None,
         if_unknown: Literal["fail", "retry"] | Callable[[Attempt[Lease]], Done | NotDone] = "fail",
-        ttl: float | None = None,
-        wait: float = DEFAULT_WAIT,
+        ttl: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
     ) -> Answer:
         """Runs `work` once per idempotency key, and gives every retry the same result."""
 
-        async def call(request: Any, response_type: type[Any]) -> Any:
-            return self._call(request, response_type, RECORD_RETRIES).result()
+        async def call(request: Any) -> Any:
+            return self._call(request, RECORD_RETRIES).result()
 
         async def invoke(function: Callable[[Any], Any], attempt: Any) -> Any:
-            return _refuse_deferred(function(attempt))
+            return refuse_deferred(function(attempt))
 
-        if inspect.iscoroutinefunction(work):
-            raise TypeError("invalid work: an async function needs AsyncClient")
+        _check_blocking(work)
         once = OnceCall(Host(self._namespace, self.name, call, invoke), key, work, fingerprint, if_unknown)
-        with self._key_lock(once.key, ttl, wait) as block:
+        with self._key_lock(once.key, ttl, wait) as lock:
             if answer := _finish(once.replay()):
                 return answer
-            lease = block._acquire()
+            with _held_as_in_progress():
+                lease = lock._acquire()
             try:
                 return _finish(once.attempt(lease))
             finally:
-                block._release()
+                lease._release()
 
-    def close(self) -> None:
-        """Ends all leases and waits, and gives their releases a few seconds to be confirmed."""
-        self._background.close().result()
+    def close(self, grace: Duration = 0) -> None:
+        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest."""
+        if closed := self._close(grace):
+            closed.result()
 
     def __enter__(self) -> Self:
         return self
@@ -223,33 +353,95 @@ class Client(BaseClient[LockBlock]):
         self.close()
 
 
-class AsyncClient(BaseClient[AsyncLockBlock]):
+class AsyncClient(BaseClient[AsyncLock]):
     """A client for asyncio. Create one per process and share it between tasks."""
 
-    _block = AsyncLockBlock
+    _lock_type = AsyncLock
 
     async def campaign(
         self,
         name: str,
         lead: Callable[[AsyncLease], Awaitable[T]],
         *,
-        ttl: float | None = None,
+        ttl: Duration | None = None,
         value: str = "",
-        max_hold: float | None = None,
+        max_hold: Duration | None = None,
     ) -> T:
         """Awaits `lead` each time this client becomes leader, and cancels it on loss. Resigns when `lead` returns."""
+        lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         while True:
-            block = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
+            lease = None
             try:
-                async with block as lease:
+                async with lock as lease:
                     return await lead(lease)
             except LeaseLostError as error:
-                if not block._state.was_lost or error is not block._state.error():
+                if not _is_loss_of(lease, error):
                     raise
+
+    async def run_scheduled(
+        self,
+        name: str,
+        work: Callable[[AsyncLease, datetime], Awaitable[T]],
+        *,
+        at: datetime | None = None,
+        every: Duration | None = None,
+        tolerance: Duration = DEFAULT_TOLERANCE,
+        ttl: Duration | None = None,
+        max_hold: Duration | None = None,
+    ) -> Tick[T]:
+        """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
+
+        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
+        """
+        lock, claim = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold), Claim(self.lock, name, at, every, tolerance)
+        with self._taking(claim) as outcome:
+            if reason := await _result_of(outcome):
+                return Tick(claim.at, reason=reason)
+        lease = None
+        try:
+            async with lock as lease:
+                return Tick(claim.at, await work(lease, claim.at))
+        except HeldError:
+            if lease is not None:
+                raise
+            return Tick(claim.at, reason="overlap")
+
+    async def run_partitions(
+        self,
+        group: str,
+        partitions: int | Sequence[str],
+        work: Callable[[str, AsyncLease], Awaitable[object]],
+        *,
+        ttl: Duration | None = None,
+        stop: asyncio.Event | None = None,
+        retry_delay: Duration = 1,
+        on_error: Callable[[Exception, str], object] | None = None,
+    ) -> None:
+        """Runs `work` in a task for each partition that this worker owns, and cancels it when the partition must move.
+
+        Returns when `stop` is set or the client closes, once all work has ended.
+        """
+        delay = milliseconds("retry_delay", retry_delay) / 1000
+        await run_in_tasks(self._partition_worker(group, partitions, ttl, on_error), work, stop, delay)
 
     async def holders(self, name: str) -> list[Holder]:
         """Returns up to 1,000 holders of a name. The answer can be outdated when it arrives."""
-        return _holders_of(await asyncio.wrap_future(self._get_holders(name)))
+        return _holders_of(await _result_of(self._get_holders(name)))
+
+    def watch(
+        self, name: str | None = None, *, prefix: str | None = None, resync_timeout: Duration = RESYNC_TIMEOUT
+    ) -> AsyncWatch[NameState]:
+        """Yields the state of a name, or of each held name with a prefix, and then its changes.
+
+        Raises `UnavailableError` if no server delivers the state for `resync_timeout`.
+        """
+        feed = self._feed(name, prefix, resync_timeout, lock_only=False)
+        return AsyncWatch(self, feed, lambda state: state, is_distinct=False)
+
+    def observe(self, name: str, *, resync_timeout: Duration = RESYNC_TIMEOUT) -> AsyncWatch[NameHolder | None]:
+        """Yields the holder of a lock, such as a leader, or `None` while the lock is free. Otherwise like `watch`."""
+        feed = self._feed(name, None, resync_timeout, lock_only=True)
+        return AsyncWatch(self, feed, lambda state: state.holder, is_distinct=True)
 
     async def once(
         self,
@@ -258,40 +450,65 @@ class AsyncClient(BaseClient[AsyncLockBlock]):
         *,
         fingerprint: object = None,
         if_unknown: Literal["fail", "retry"] | Callable[[Attempt[AsyncLease]], Awaitable[Done | NotDone]] = "fail",
-        ttl: float | None = None,
-        wait: float = DEFAULT_WAIT,
+        ttl: Duration | None = None,
+        wait: Duration = DEFAULT_WAIT,
     ) -> Answer:
         """Runs `work` once per idempotency key, and gives every retry the same result. A loss does not cancel it."""
 
-        async def call(request: Any, response_type: type[Any]) -> Any:
+        async def call(request: Any) -> Any:
             # An outcome is recorded even if the caller is cancelled meanwhile.
-            return await asyncio.shield(asyncio.wrap_future(self._call(request, response_type, RECORD_RETRIES)))
+            return await _result_of(self._call(request, RECORD_RETRIES))
 
         async def invoke(function: Callable[[Any], Any], attempt: Any) -> Any:
             result = function(attempt)
             while inspect.isawaitable(result):
                 result = await result
-            return _refuse_deferred(result)
+            return refuse_deferred(result)
 
         once = OnceCall(Host(self._namespace, self.name, call, invoke), key, work, fingerprint, if_unknown)
-        with self._key_lock(once.key, ttl, wait) as block:
+        with self._key_lock(once.key, ttl, wait) as lock:
             if answer := await once.replay():
                 return answer
-            lease = await block._acquire()
+            with _held_as_in_progress():
+                lease = await lock._acquire()
             try:
                 return await once.attempt(lease)
             finally:
-                await block._release()
+                await lease._release()
 
-    async def close(self) -> None:
-        """Ends all leases and waits, and gives their releases a few seconds to be confirmed."""
-        await asyncio.wrap_future(self._background.close())
+    async def close(self, grace: Duration = 0) -> None:
+        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest."""
+        if closed := self._close(grace):
+            await awaitable(closed)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+
+def _check_blocking(work: object) -> None:
+    if inspect.iscoroutinefunction(work):
+        raise TypeError("invalid work: an async function needs AsyncClient")
+
+
+def _is_loss_of(lease: BaseLease | None, error: LeaseLostError) -> bool:
+    """Without a lease, the grant was lost on its way, or the client has closed, which the next request reports."""
+    return lease is None or (lease._state.was_lost and error is lease._state.error())
+
+
+@contextlib.contextmanager
+def _held_as_in_progress() -> Iterator[None]:
+    try:
+        yield
+    except HeldError as error:
+        raise InProgressError(f"in progress: {error}") from error
+
+
+async def _result_of(future: Future[T]) -> T:
+    await awaitable(future)
+    return future.result()
 
 
 def _holders_of(response: pb.GetHoldersResponse) -> list[Holder]:
@@ -307,15 +524,6 @@ def _holders_of(response: pb.GetHoldersResponse) -> list[Holder]:
         )
         for holder in response.holders
     ]
-
-
-def _refuse_deferred(result: T) -> T:
-    """Refuses a result whose work has not run yet, and so would run without the lease or never."""
-    if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-        if inspect.iscoroutine(result):
-            result.close()
-        raise TypeError(f"unfinished work: the function returned a {type(result).__name__}; await or consume it first")
-    return result
 
 
 def _finish(coroutine: Coroutine[Any, Any, T]) -> T:

@@ -9,9 +9,15 @@ class HoldfastError(Exception):
     reason = ""
     """The server's error reason, such as `FIELD_INVALID`; empty if the error arose in the client."""
 
+    # The name of the gRPC status code, if a server or a proxy sent one.
+    _code = ""
+
 
 class HeldError(HoldfastError):
     """Another client still held the lock when the wait ended."""
+
+    position: int | None = None
+    """The last position in the queue that a server reported, starting at 1."""
 
 
 class LeaseLostError(HoldfastError):

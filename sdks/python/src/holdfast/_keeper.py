@@ -1,164 +1,246 @@
-"""Acquires, extends and releases one lock. Runs on the client's background event loop."""
+"""Extends and releases all locks of a client, in batches. Runs on the client's loop."""
 
-import asyncio
-import contextlib
+import json
 import math
-import secrets
+from collections import OrderedDict
+from functools import partial
 from typing import Any
 
-from ._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
-from ._lease import POLL_INTERVAL, LeaseState, Stopwatch
-from ._transport import CALL_TIMEOUT, Transport
+from ._acquisition import Acquisition
+from ._clock import Stopwatch
+from ._endpoint import unavailable
+from ._errors import HoldfastError, LeaseLostError, UnavailableError
+from ._loop import POLL_INTERVAL, TIMER_RESOLUTION, Loop, Task, wait
+from ._transport import CALL_TIMEOUT, Transport, backoff
 from .v1 import lock_service_pb2 as pb
 
-MAX_WAIT = 86_400
-# Waiting calls are repeated, so hundreds of them would cost the servers more than the hand-offs do.
-WAITERS_AT_SERVER = 8
-MAX_ACQUIRE_TIMEOUT = 10.0
 RELEASE_TIMEOUT = 2.0
+MIN_INTERVAL = 0.1
+MAX_OPEN_CALLS = 32
+MAX_BATCH_ENTRIES = 500
+MAX_BATCH_BYTES = 60_000
+# The most that an entry takes in JSON beside its names and its namespace.
+ENTRY_BYTES = 150
+# A balancer may lead to servers that have `BatchLocks` again later.
+OLD_SERVER_TIMEOUT = 60.0
+TRANSIENT_REASONS = {"STORE_UNAVAILABLE", "DRAINING", "LIMIT_REACHED", "INTERNAL"}
+
+
+class Entry:
+    """One lock from its first call to its release."""
+
+    def __init__(self, acquisition: Acquisition) -> None:
+        self.state = acquisition.state
+        self.acquisition = acquisition
+        self.size = ENTRY_BYTES + len(json.dumps([self.state.namespace, self.state.names]))
+        self.request: Any = pb.ExtendRequest(**acquisition.identity(), ttl_ms=acquisition.request.ttl_ms)
+        self.failures = 0
+        # Identifies the latest try. Only its failure leads to another.
+        self.tried: Stopwatch | None = None
+        self.releasing_since: Stopwatch | None = None
+
+    @property
+    def patience(self) -> float:
+        """How long a try may take before the next one starts."""
+        if self.releasing_since:
+            return RELEASE_TIMEOUT
+        return min(max(self.state.remaining() / 3, MIN_INTERVAL), CALL_TIMEOUT)
 
 
 class Keeper:
-    """Owns a lock's secret key. Releases the lock however its `LeaseState` ends."""
+    """Releases each lock however its `LeaseState` ends."""
 
-    def __init__(self, transport: Transport, target: dict[str, Any], terms: dict[str, Any], wait: float) -> None:
-        self.state = LeaseState(target.get("names") or target.get("shared_names") or [target["permit"]["name"]])
+    def __init__(self, loop: Loop, transport: Transport) -> None:
+        self._loop = loop
         self._transport = transport
-        self._target = repr(target)
-        self._lock: dict[str, Any] = {**target, "key": secrets.token_hex(20)}
-        self._request = pb.AcquireRequest(**self._lock, **terms)
-        self._wait = wait
-        self._sent = Stopwatch()
-        # The number of `Acquire` calls that may have left a grant or a place in a queue.
-        self._unrefused = 0
+        self._extensions: OrderedDict[Entry, None] = OrderedDict()
+        self._releases: OrderedDict[Entry, None] = OrderedDict()
+        self._tries: set[Task[None]] = set()
+        self._open_calls = 0
+        self._will_flush = False
+        self._found_old: dict[str, Stopwatch] = {}
+        self._is_closed = False
 
-    async def run(self) -> None:
-        state = self.state
-        holding = asyncio.create_task(self._hold())
-        try:
-            await asyncio.wait([asyncio.wrap_future(state.ended)])
-            holding.cancel()
-            if state.was_lost:
-                # The margin is the application's time to stop before another client can get the lock.
-                await asyncio.sleep(state.margin)
-            if self._unrefused > 0:
-                await self._release()
-        finally:
-            holding.cancel()
-            state.released.set_result(None)
+    def add(self, acquisition: Acquisition) -> None:
+        """Acquires the lock, and keeps it until its state ends. Any thread may call this."""
+        entry = Entry(acquisition)
+        task = self._loop.spawn(self._acquire(entry))
 
-    async def _hold(self) -> None:
+        def on_end(_: object) -> None:
+            task.cancel()
+            self._loop.call_soon(partial(self._on_end, entry))
+
+        entry.state.ended.add_done_callback(on_end)
+
+    def close(self) -> None:
+        self._is_closed = True
+        for task in self._tries:
+            task.cancel()
+
+    async def _acquire(self, entry: Entry) -> None:
         try:
-            await self._queue_and_acquire()
-            while (remaining := self.state.remaining()) > 0:
-                while (early := self.state.remaining() - remaining * 2 / 3) > 0:
-                    await asyncio.sleep(min(early, POLL_INTERVAL))
-                await self._extend()
+            await entry.acquisition.run(self._transport)
+            self._schedule(entry)
         except HoldfastError as error:
-            self.state.end(error)
+            entry.state.end(error)
         except Exception as error:
-            self.state.end(HoldfastError(f"client failure: {error!r}"), lost=True)
+            entry.state.end(HoldfastError(f"client failure: {error!r}"))
 
-    async def _queue_and_acquire(self) -> None:
-        """Waits in this process while enough others wait for the same lock. Always makes at least one try."""
-        waited = Stopwatch()
-        queue = self._transport.queues.setdefault(self._target, asyncio.Semaphore(WAITERS_AT_SERVER))
-        async with contextlib.AsyncExitStack() as turn:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if self._wait == math.inf else self._wait):
-                    await turn.enter_async_context(queue)
-            self._wait -= waited.elapsed
-            await self._acquire()
+    def _schedule(self, entry: Entry) -> None:
+        """Extends after a third of the remaining time. Rounding that time puts many locks into one batch."""
+        entry.failures, entry.tried = 0, None
+        self._extensions.pop(entry, None)
+        if (remaining := entry.state.remaining()) > 0:
+            resolution = max(2.0 ** math.floor(math.log2(remaining / 16)), TIMER_RESOLUTION)
+            delay = min(max(remaining / 3 - resolution / 2, MIN_INTERVAL), remaining)
+            self._loop.set_timer(entry, delay, partial(self._enqueue, entry), resolution)
 
-    async def _acquire(self) -> None:
-        waited = Stopwatch()
-
-        def request() -> pb.AcquireRequest:
-            self._request.wait_ms = math.ceil(min(max(0, self._wait - waited.elapsed), MAX_WAIT) * 1000)
-            self._unrefused += 1
-            self._sent = Stopwatch()
-            return self._request
-
-        def timeout() -> float:
-            # Short calls find a silent server quickly. Longer ones make a long wait cheap for the servers.
-            return max(CALL_TIMEOUT, min(2 * waited.elapsed, self._wait - waited.elapsed, MAX_ACQUIRE_TIMEOUT))
-
-        late_grants = 0
-        while late_grants < 3 or waited.elapsed < self._wait:
-            try:
-                grant = await self._transport.call(
-                    request, pb.AcquireResponse, persist=lambda: waited.elapsed < self._wait, timeout=timeout
-                )
-            except HoldfastError as error:
-                if not isinstance(error, UnavailableError):
-                    self._unrefused -= 1
-                # The server limits one wait to a day.
-                if isinstance(error, HeldError) and self._wait > MAX_WAIT and waited.elapsed < self._wait:
-                    continue
-                raise
-            # Only a 0.2.0 server sends no lease id.
-            if not grant.lease_id and (self._request.hold_least_ms or self._request.max_hold_ms):
-                raise HoldfastError("server too old: it ignores hold_least and max_hold; upgrade it")
-            # Repeating the call renews a grant that arrived too late to be extended.
-            if self._sent.elapsed < grant.valid_ms / 1000 * 2 / 3:
-                self.state.start(grant, self._sent)
-                return
-            late_grants += 1
-        raise UnavailableError("server unavailable: grants arrive with too little validity left; raise ttl")
-
-    async def _extend(self) -> None:
-        """Tries the next server after a third of the remaining time, but still accepts the answer of a slow one."""
-        interval = min(self.state.remaining() / 3, CALL_TIMEOUT)
-        tries: set[asyncio.Task[bool]] = set()
-        try:
-            while self.state.remaining() > 0:
-                server = self._transport.preferred
-                tries.add(asyncio.create_task(self._try_extension(3 * interval)))
-                done, tries = await asyncio.wait(tries, timeout=interval, return_when=asyncio.FIRST_COMPLETED)
-                if any(task.result() for task in done):
-                    return
-                if done:
-                    await asyncio.sleep(min(interval / 4, POLL_INTERVAL))
-                else:
-                    self._transport.avoid(server)
-        finally:
-            for task in tries:
-                task.cancel()
-
-    async def _try_extension(self, timeout: float) -> bool:
-        sent = Stopwatch()
-
-        def request() -> pb.ExtendRequest:
-            nonlocal sent
-            sent = Stopwatch()
-            return pb.ExtendRequest(**self._lock, ttl_ms=self._request.ttl_ms)
-
-        try:
-            extension = await self._transport.call(request, pb.ExtendResponse, timeout=lambda: timeout)
-        except LeaseLostError as error:
-            self.state.lose(f"was ended by the server ({error})")
-        except HoldfastError as error:
-            # Even a refusal may pass, for example while a token is rotated.
-            self.state.last_failure = error
+    def _on_end(self, entry: Entry) -> None:
+        entry.failures, entry.tried = 0, None
+        self._extensions.pop(entry, None)
+        entry.request = pb.ReleaseRequest(**entry.acquisition.identity())
+        self._loop.clear_timer(entry)
+        state, release = entry.state, partial(self._release, entry)
+        if not entry.acquisition.needs_release:
+            self._finish(entry)
+        elif not state.was_lost or not state.is_granted:
+            release()
         else:
-            self.state.renew(extension.valid_ms, sent)
-            return True
-        return False
+            state.given_up.add_done_callback(lambda _: self._loop.call_soon(release))
+            if not state.is_abandoned:
+                # The margin is the application's time to stop before another client can get the lock.
+                self._loop.set_timer(entry, state.margin, release)
 
-    async def _release(self) -> None:
-        """Tries for as long as a grant may last. An unconfirmed release leaves the lock to expire."""
-        request, since = pb.ReleaseRequest(**self._lock), Stopwatch()
+    def _release(self, entry: Entry) -> None:
+        if not entry.releasing_since:
+            entry.releasing_since = Stopwatch()
+            self._loop.clear_timer(entry)
+            self._enqueue(entry)
 
-        def may_be_held() -> bool:
-            return since.elapsed < self.state.grant.valid_ms / 1000
+    def _finish(self, entry: Entry) -> None:
+        entry.tried = None
+        self._loop.clear_timer(entry)
+        self._releases.pop(entry, None)
+        if not entry.state.released.done():
+            entry.state.released.set_result(None)
 
-        with contextlib.suppress(HoldfastError):
-            while True:
-                response = await self._transport.call(
-                    lambda: request, pb.ReleaseResponse, persist=may_be_held, timeout=lambda: RELEASE_TIMEOUT
-                )
-                if response.outcome == pb.ReleaseResponse.OUTCOME_RELEASED:
-                    return
-                if not may_be_held() and since.elapsed > RELEASE_TIMEOUT:
-                    return
-                await asyncio.sleep(POLL_INTERVAL)
+    def _enqueue(self, entry: Entry) -> None:
+        if entry.releasing_since:
+            self._releases[entry] = None
+        elif (remaining := entry.state.remaining()) > 0:
+            self._extensions[entry] = None
+            # Ends the lease if no answer comes.
+            self._loop.set_timer(entry, remaining, partial(self._enqueue, entry))
+        if not self._will_flush:
+            self._will_flush = True
+            self._loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._will_flush = False
+        while (self._extensions or self._releases) and self._open_calls < MAX_OPEN_CALLS and not self._is_closed:
+            route = self._transport.route
+            found_old = self._found_old.get(self._transport.address_of(route))
+            limit = 1 if found_old and found_old.elapsed < OLD_SERVER_TIMEOUT else MAX_BATCH_ENTRIES
+            due = self._extensions or self._releases
+            batch = [due.popitem(last=False)[0]]
+            size = batch[0].size
+            while due and len(batch) < limit and (size := size + next(iter(due)).size) < MAX_BATCH_BYTES:
+                batch.append(due.popitem(last=False)[0])
+            self._send(route, batch)
+
+    def _send(self, route: int, batch: list[Entry]) -> None:
+        """Tries the next server if this one is slow, but still accepts its answer."""
+        sent, patience = Stopwatch(), [entry.patience for entry in batch]
+        for entry in batch:
+            entry.tried = sent
+        requests = [entry.request for entry in batch]
+        task = self._loop.spawn(self._try(route, batch, requests, sent, 3 * max(patience)))
+        self._tries.add(task)
+        task.outcome.add_done_callback(lambda _: self._tries.discard(task))
+        self._open_calls += 1
+
+        async def supervise() -> None:
+            if not await wait(task.outcome, min(patience)):
+                self._transport.avoid(route)
+                for entry in batch:
+                    self._retry(entry, sent)
+            self._open_calls -= 1
+            self._flush()
+
+        self._loop.spawn(supervise())
+
+    async def _try(self, route: int, batch: list[Entry], requests: list[Any], sent: Stopwatch, timeout: float) -> None:
+        results: list[Any]
+        try:
+            results = await self._call(route, requests, timeout)
+        except HoldfastError as error:
+            if len(batch) > 1 and error._code == "UNIMPLEMENTED":
+                self._found_old[self._transport.address_of(route)] = Stopwatch()
+                for entry in batch:
+                    if entry.tried is sent:
+                        self._enqueue(entry)
+                return
+            results = [error] * len(batch)
+        except Exception as error:
+            results = [UnavailableError(f"client failure: {error!r}")] * len(batch)
+        for entry, request, result in zip(batch, requests, results, strict=True):
+            if isinstance(result, HoldfastError):
+                self._transport.note_failure(route, result)
+            # An extension can be answered after its lease has ended.
+            if request is entry.request:
+                (self._on_release if entry.releasing_since else self._on_extension)(entry, result, sent)
+
+    async def _call(self, route: int, requests: list[Any], timeout: float) -> list[Any]:
+        """Returns a response or an error for each request."""
+        if len(requests) == 1:
+            return [await self._transport.send(route, requests[0], timeout, is_urgent=True)]
+        field = "extensions" if isinstance(requests[0], pb.ExtendRequest) else "releases"
+        fields: dict[str, Any] = {field: requests}
+        response = await self._transport.send(route, pb.BatchLocksRequest(**fields), timeout, is_urgent=True)
+        address = self._transport.address_of(route)
+        if len(results := getattr(response, field)) != len(requests):
+            raise unavailable(address, "the answer does not match the batch")
+        return [r.response if r.HasField("response") else _error_of(address, r.error) for r in results]
+
+    def _on_extension(self, entry: Entry, result: pb.ExtendResponse | HoldfastError, sent: Stopwatch) -> None:
+        if isinstance(result, LeaseLostError):
+            entry.state.lose(f"was ended by the server ({result})")
+        elif isinstance(result, HoldfastError):
+            # Even a refusal may pass, for example while a token is rotated.
+            entry.state.last_failure = result
+            self._retry(entry, sent)
+        else:
+            entry.state.renew(result, sent)
+            self._schedule(entry)
+
+    def _on_release(self, entry: Entry, result: pb.ReleaseResponse | HoldfastError, sent: Stopwatch) -> None:
+        if isinstance(result, HoldfastError):
+            is_final = not isinstance(result, UnavailableError)
+        else:
+            is_final = result.outcome == pb.ReleaseResponse.OUTCOME_RELEASED
+        if is_final:
+            self._finish(entry)
+        else:
+            self._retry(entry, sent)
+
+    def _retry(self, entry: Entry, sent: Stopwatch) -> None:
+        """A release is tried for as long as its grant may last. Unconfirmed, it leaves the lock to expire."""
+        if entry.tried is not sent:
+            return
+        entry.failures, entry.tried = entry.failures + 1, None
+        since = entry.releasing_since
+        if since and entry.failures >= self._transport.patience and since.elapsed > entry.state.grant.valid_ms / 1000:
+            return self._finish(entry)
+        pause = backoff(entry.failures, min(entry.patience / 4, POLL_INTERVAL))
+        # The coarse resolution keeps the entries of a failed batch together.
+        self._loop.set_timer(entry, pause, partial(self._enqueue, entry), 4 * TIMER_RESOLUTION)
+
+
+def _error_of(address: str, failure: pb.EntryError) -> HoldfastError:
+    error: HoldfastError
+    if failure.reason in TRANSIENT_REASONS:
+        error = unavailable(address, failure.message)
+    else:
+        error = (LeaseLostError if failure.reason == "LEASE_LOST" else HoldfastError)(failure.message)
+    error.reason = failure.reason
+    return error

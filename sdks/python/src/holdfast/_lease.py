@@ -2,101 +2,157 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import math
 import os
+import sys
 import threading
-import time
-from collections.abc import Sequence
-from concurrent.futures import Future
-from functools import cached_property
+from concurrent.futures import Future, InvalidStateError
+from typing import Any, NamedTuple
 
+from ._clock import Duration, Stopwatch, seconds
 from ._errors import HoldfastError, LeaseLostError
-from .v1.lock_service_pb2 import AcquireResponse
+from ._loop import OwnThread, log, pending
+from .v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 
-# Timers stand still during a suspend, so every wait reads the clocks at least this often.
-POLL_INTERVAL = 0.25
 MARGIN_SHARE = 0.05
 MAX_MARGIN = 0.5
+# How long leaving a `with` block waits for the release to be confirmed.
+RELEASE_WAIT = 5.0
 
 
-class Stopwatch:
-    """Measures time by whichever clock advanced more: only the wall clock counts a suspend, but it can step back."""
+class Validity(NamedTuple):
+    """The latest answer of a server: the lease lasts for `duration` seconds from `sent`."""
 
-    def __init__(self) -> None:
-        self._monotonic, self._wall = time.monotonic(), time.time()
+    sent: Stopwatch
+    received: Stopwatch
+    duration: float
+    # No extension will move the end.
+    is_capped: bool
 
-    @property
-    def elapsed(self) -> float:
-        return max(time.monotonic() - self._monotonic, time.time() - self._wall)
+
+class Ending(NamedTuple):
+    error: HoldfastError
+    was_lost: bool
+    # The lock is released only once the application gives it up. Otherwise it is left to expire.
+    is_abandoned: bool
 
 
 class LeaseState:
-    """One lock from its request to its release. Shared by the application's threads and the background loop."""
+    """One lock from its request to its release. Shared by the application's threads and the client's loop."""
 
-    def __init__(self, names: Sequence[str]) -> None:
-        self.names = tuple(names)
+    def __init__(self, request: AcquireRequest) -> None:
+        self.request = request
+        self.names = tuple(request.names or request.shared_names or [request.permit.name])
+        self.namespace = request.namespace
+        self.label = ", ".join(self.names)
+        self.thread = threading.current_thread()
+        # The thread or the task that uses the lock.
+        self.owner: object = None
         self.grant = AcquireResponse()
         self.margin = 0.0
-        self.was_lost = False
         self.last_failure: HoldfastError | None = None
+        self.revoke_requested = False
+        # Resolves when the application releases the lease or leaves its block, whether or not it was lost before.
+        self.given_up: Future[None] = pending()
         # Resolves at the grant, or at the end if there was none.
-        self.answered: Future[None] = Future()
-        self.ended: Future[HoldfastError] = Future()
-        self.released: Future[None] = Future()
-        self._sent = Stopwatch()
-        self._validity = 0.0
+        self.answered: Future[None] = pending()
+        # Resolves when the work should come to an end, at the latest with the lease.
+        self.should_stop: Future[None] = pending()
+        self.ended: Future[Ending] = pending()
+        self.released: Future[None] = pending()
+        self._validity: Validity | None = None
         self._pid = os.getpid()
-        self._mutex = threading.RLock()
 
     @property
     def is_inherited(self) -> bool:
         return os.getpid() != self._pid
 
-    def start(self, grant: AcquireResponse, sent: Stopwatch) -> None:
-        with self._mutex:
-            if not self.ended.done():
-                self.grant, self._sent, self._validity = grant, sent, grant.valid_ms / 1000
-                self.margin = min(max(0, self._validity - sent.elapsed) * MARGIN_SHARE, MAX_MARGIN)
-                self.answered.set_result(None)
+    @property
+    def is_granted(self) -> bool:
+        return self._validity is not None
 
-    def renew(self, valid_ms: int, sent: Stopwatch) -> None:
-        """Applies an extension, unless it arrives after the lease has ended."""
-        with self._mutex:
-            if self.remaining() > 0:
-                self._sent, self._validity, self.last_failure = sent, valid_ms / 1000, None
+    @property
+    def was_lost(self) -> bool:
+        return self.is_inherited or (self.ended.done() and self.ended.result().was_lost)
+
+    @property
+    def is_abandoned(self) -> bool:
+        return self.ended.result().is_abandoned
+
+    def start(self, grant: AcquireResponse, sent: Stopwatch) -> None:
+        remaining_ms = max(0, grant.valid_ms - sent.elapsed * 1000)
+        is_capped = 0 < self.request.max_hold_ms < remaining_ms * 1.1
+        self.grant, self.margin = grant, min(remaining_ms / 1000 * MARGIN_SHARE, MAX_MARGIN)
+        self._validity = Validity(sent, Stopwatch(), grant.valid_ms / 1000, is_capped)
+        self._note_revocation(grant)
+        _resolve(self.answered)
+
+    def renew(self, extension: ExtendResponse, sent: Stopwatch) -> None:
+        """Applies an extension, unless it arrives after the lease has ended or after a later one."""
+        last = self._validity
+        if last is None or self.remaining() == 0 or last.sent.until(sent) < 0:
+            return
+        duration = extension.valid_ms / 1000
+        gained = last.sent.until(sent) + duration - last.duration
+        is_capped = gained < last.received.until(sent) / 2 or (last.is_capped and duration < last.duration)
+        self._validity, self.last_failure = Validity(sent, Stopwatch(), duration, is_capped), None
+        self._note_revocation(extension)
 
     def remaining(self) -> float:
         """Returns the seconds for which a granted lease can be relied on. Once 0, always 0."""
-        if self.is_inherited:
+        if self.is_inherited or (validity := self._validity) is None or self.ended.done():
             return 0
-        with self._mutex:
-            remaining = self._validity - self.margin - self._sent.elapsed
-            if remaining <= 0 and not self.ended.done():
-                self.lose(f"was not extended in time ({self.last_failure or 'no answer, or this process stalled'})")
-            return 0 if self.ended.done() else remaining
+        if (remaining := validity.duration - self.margin - validity.sent.elapsed) > 0:
+            return remaining
+        if self.revoke_requested:
+            self.lose("was revoked by an operator")
+        elif validity.is_capped:
+            self.lose("reached its maximum hold")
+        else:
+            self.lose(f"was not extended in time ({self.last_failure or 'no answer, or this process stalled'})")
+        return 0
 
-    def lose(self, how: str) -> None:
-        self.end(self._error(how), lost=True)
+    def lose(self, how: str, *, abandon: bool = False) -> None:
+        self.end(self._error(how), lost=True, abandon=abandon)
 
     def release(self) -> None:
-        self.end(self._error("was released"))
+        if not self.is_inherited:
+            self.end(self._error("was released"))
 
-    def end(self, error: HoldfastError, *, lost: bool = False) -> None:
-        with self._mutex:
-            if not self.ended.done():
-                self.was_lost = lost
-                self.ended.set_result(error)
-                if not self.answered.done():
-                    self.answered.set_result(None)
+    def ask_to_stop(self) -> None:
+        _resolve(self.should_stop)
+
+    def give_up(self) -> HoldfastError | None:
+        """Releases the lease for the application. Returns its loss, if it was lost before."""
+        self.remaining()
+        self.release()
+        if not self.is_inherited:
+            _resolve(self.given_up)
+        return self.error() if self.was_lost else None
+
+    def end(self, error: HoldfastError, *, lost: bool = False, abandon: bool = False) -> None:
+        """Only the first call has an effect."""
+        if _resolve(self.ended, Ending(error, lost, abandon)):
+            if lost and self.is_granted:
+                log.warning("%s", error)
+            _resolve(self.answered)
+            self.ask_to_stop()
 
     def error(self) -> HoldfastError | None:
-        """Returns why the lease is not held, or `None` while it is."""
+        """Returns why a lock that has been answered is not held, or `None` while it is."""
         if self.is_inherited:
             return self._error("belongs to the parent of this forked process")
-        return None if self.remaining() > 0 else self.ended.result()
+        return None if self.remaining() > 0 else self.ended.result().error
+
+    def _note_revocation(self, response: AcquireResponse | ExtendResponse) -> None:
+        if response.revoke_requested and not self.revoke_requested:
+            self.revoke_requested = True
+            log.warning("revocation requested: an operator asks for the release of %s", self.label)
+            self.ask_to_stop()
 
     def _error(self, how: str) -> LeaseLostError:
-        return LeaseLostError(f"lease lost: {', '.join(self.names)} {how}")
+        return LeaseLostError(f"lease lost: {self.label} {how}")
 
 
 class BaseLease:
@@ -112,6 +168,15 @@ class BaseLease:
         return self._state.grant.token
 
     @property
+    def id(self) -> str:
+        """The id that `holders`, the server's logs and `holdfast revoke` use. Empty from a 0.2.0 server."""
+        return self._state.grant.lease_id
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return self._state.names
+
+    @property
     def slot(self) -> int:
         """The zero-based index of a semaphore permit."""
         return self._state.grant.slot
@@ -121,36 +186,105 @@ class BaseLease:
         """The seconds for which the lease can be relied on without another extension; 0 once it has ended."""
         return self._state.remaining()
 
+    @property
+    def revoke_requested(self) -> bool:
+        """Whether an operator has revoked the lease. It is no longer extended: finish the work within `remaining`."""
+        return self._state.revoke_requested
+
+    @property
+    def should_stop(self) -> bool:
+        """Whether the lease has ended or is revoked, its client is closing, or its partition must move."""
+        return self.remaining == 0 or self._state.should_stop.done()
+
     def check(self) -> None:
         """Raises `LeaseLostError` if the lease has ended. Reads the clocks, so it is right even after a stall."""
         if error := self._state.error():
             raise error.with_traceback(None)
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {', '.join(self._state.names)}>"
+        return f"<{type(self).__name__} {self._state.label}>"
 
 
 class Lease(BaseLease):
     """A lock that a `Client` holds and extends."""
 
-    def wait_lost(self, timeout: float = math.inf) -> bool:
+    def wait_lost(self, timeout: Duration = math.inf) -> bool:
         """Waits until the lease ends, or for `timeout` seconds. Returns whether it has ended."""
+        return self._wait(self._state.ended, timeout)
+
+    def wait_stop(self, timeout: Duration = math.inf) -> bool:
+        """Like `wait_lost`, but also returns `True` as soon as `should_stop` is set."""
+        return self._wait(self._state.should_stop, timeout)
+
+    def release(self) -> None:
+        """Releases the lease, from any thread. Raises `LeaseLostError` if it was lost before."""
+        if loss := self._release():
+            raise loss.with_traceback(None)
+
+    def _release(self) -> HoldfastError | None:
+        loss = self._state.give_up()
+        is_finalizer = sys.is_finalizing() or isinstance(threading.current_thread(), OwnThread)
+        if not self._state.is_inherited and not is_finalizer:
+            concurrent.futures.wait([self._state.released], RELEASE_WAIT)
+        return loss
+
+    def _wait(self, event: Future[Any], timeout: Duration) -> bool:
         waited = Stopwatch()
-        while (pause := min(self.remaining, timeout - waited.elapsed, POLL_INTERVAL)) > 0:
-            concurrent.futures.wait([self._state.ended], pause)
-        return self.remaining == 0
+        while (pause := min(self.remaining, seconds(timeout) - waited.elapsed)) > 0 and not event.done():
+            concurrent.futures.wait([event], pause)
+        return self.remaining == 0 or event.done()
 
 
 class AsyncLease(BaseLease):
     """A lock that an `AsyncClient` holds and extends."""
 
-    async def wait_lost(self, timeout: float = math.inf) -> bool:
-        """Waits until the lease ends, or for `timeout` seconds. Returns whether it has ended."""
-        waited = Stopwatch()
-        while (pause := min(self.remaining, timeout - waited.elapsed, POLL_INTERVAL)) > 0:
-            await asyncio.wait([self._ended], timeout=pause)
-        return self.remaining == 0
+    def __init__(self, state: LeaseState) -> None:
+        super().__init__(state)
+        self._events: dict[Future[Any], asyncio.Future[Any]] = {}
 
-    @cached_property
-    def _ended(self) -> asyncio.Future[HoldfastError]:
-        return asyncio.wrap_future(self._state.ended)
+    async def wait_lost(self, timeout: Duration = math.inf) -> bool:
+        """Waits until the lease ends, or for `timeout` seconds. Returns whether it has ended."""
+        return await self._wait(self._state.ended, timeout)
+
+    async def wait_stop(self, timeout: Duration = math.inf) -> bool:
+        """Like `wait_lost`, but also returns `True` as soon as `should_stop` is set."""
+        return await self._wait(self._state.should_stop, timeout)
+
+    async def release(self) -> None:
+        """Releases the lease, from any task. Raises `LeaseLostError` if it was lost before."""
+        if loss := await self._release():
+            raise loss.with_traceback(None)
+
+    async def _release(self) -> HoldfastError | None:
+        loss = self._state.give_up()
+        if not self._state.is_inherited and not sys.is_finalizing():
+            await asyncio.wait([awaitable(self._state.released)], timeout=RELEASE_WAIT)
+        return loss
+
+    async def _wait(self, event: Future[Any], timeout: Duration) -> bool:
+        if self.remaining > 0 and (limit := seconds(timeout)) > 0:
+            if event not in self._events:
+                self._events[event] = awaitable(event)
+            await asyncio.wait([self._events[event]], timeout=None if limit == math.inf else limit)
+        return self.remaining == 0 or event.done()
+
+
+def awaitable(future: Future[Any]) -> asyncio.Future[None]:
+    """Returns an asyncio future that resolves when `future` is done, unless the event loop is closed by then."""
+    loop = asyncio.get_running_loop()
+    done: asyncio.Future[None] = loop.create_future()
+
+    def notify(_: object) -> None:
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(lambda: None if done.done() else done.set_result(None))
+
+    future.add_done_callback(notify)
+    return done
+
+
+def _resolve(future: Future[Any], value: object = None) -> bool:
+    try:
+        future.set_result(value)
+    except InvalidStateError:
+        return False
+    return True

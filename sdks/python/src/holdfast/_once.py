@@ -65,7 +65,7 @@ class Host:
 
     namespace: str
     name: str
-    call: Callable[[Any, type[Any]], Awaitable[Any]]
+    call: Callable[[Any], Awaitable[Any]]
     invoke: Callable[[Callable[[Any], Any], Any], Awaitable[Any]]
 
 
@@ -94,7 +94,7 @@ class OnceCall:
 
     async def replay(self) -> Answer | None:
         """Answers from a finished record. Needs no lease, so replays do not wait for each other."""
-        response = await self._host.call(pb.GetRequest(namespace=self._host.namespace, key=self.key), pb.GetResponse)
+        response = await self._host.call(pb.GetRequest(namespace=self._host.namespace, key=self.key))
         if not response.HasField("intent"):
             return None
         record = self._check(response.intent)
@@ -103,9 +103,7 @@ class OnceCall:
     async def attempt(self, lease: BaseLease) -> Answer:
         """Does the work unless the record forbids it. The record decides, even if the lease is lost meanwhile."""
         attempt = Attempt(self._given_key, lease)
-        self._id = pb.IntentAttempt(
-            namespace=self._host.namespace, key=self.key, lease_id=lease._state.grant.lease_id, token=lease.token
-        )
+        self._id = pb.IntentAttempt(namespace=self._host.namespace, key=self.key, lease_id=lease.id, token=lease.token)
         record = await self._begin(take_over=self._if_unknown == "retry")
         if record.state == pb.Intent.STATE_UNKNOWN and callable(self._if_unknown):
             verdict = await self._host.invoke(self._if_unknown, attempt)
@@ -135,14 +133,14 @@ class OnceCall:
             if error.data is not None:
                 with contextlib.suppress(Exception):
                     failure.json = to_json(error.data, MAX_FAILURE_BYTES)
-            if (await self._host.call(pb.FailRequest(attempt=self._id, failure=failure), pb.FailResponse)).recorded:
+            if (await self._host.call(pb.FailRequest(attempt=self._id, failure=failure))).recorded:
                 raise
             return await self._replay_winner()
         except NothingDoneError as error:
             if error._left_once_at >= started:
                 raise OutcomeUnknownError(f"nested once failed: {self.key} may be partly done ({error})") from error
             with contextlib.suppress(HoldfastError):
-                await self._host.call(pb.FailRequest(attempt=self._id), pb.FailResponse)
+                await self._host.call(pb.FailRequest(attempt=self._id))
             raise
         return await self._complete(result, replayed=False)
 
@@ -150,7 +148,7 @@ class OnceCall:
         request = pb.BeginRequest(
             attempt=self._id, fingerprint=self._fingerprint, client_name=self._host.name, take_over=take_over
         )
-        return self._check((await self._host.call(request, pb.BeginResponse)).intent)
+        return self._check((await self._host.call(request)).intent)
 
     async def _complete(self, result: Any, *, replayed: bool) -> Answer:
         try:
@@ -160,7 +158,7 @@ class OnceCall:
             # The work is done even if its result cannot be kept.
             encoded = pb.IntentResult(missing=storable_message(str(error) or repr(error), MAX_MISSING_BYTES))
         try:
-            response = await self._host.call(pb.CompleteRequest(attempt=self._id, result=encoded), pb.CompleteResponse)
+            response = await self._host.call(pb.CompleteRequest(attempt=self._id, result=encoded))
         except HoldfastError as error:
             raise OutcomeUnknownError(
                 f"outcome unknown: the work of {self.key} is done but could not be recorded: {error}"

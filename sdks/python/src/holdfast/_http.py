@@ -1,0 +1,201 @@
+"""Sends calls over HTTP/1.1 with the standard library, whose sockets and threads survive a fork and suit gevent."""
+
+import base64
+import contextlib
+import http.client
+import os
+import queue
+import socket
+import ssl
+import urllib.request
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from . import _connect
+from ._clock import Stopwatch
+from ._endpoint import METHODS, Call, Tls, is_local, unavailable
+from ._errors import HoldfastError
+from ._loop import Loop, OwnThread
+
+IDLE_TIMEOUT = 30.0
+# Servers before 0.4.0 refuse these fields of `Acquire`. A balancer may lead to new servers again later.
+NEW_FIELDS = ("report_waiting", "waited_ms")
+OLD_SERVER_TIMEOUT = 60.0
+
+_connections: set["Connection"] = set()
+
+
+class HttpEndpoint:
+    """Has a connection for each call in flight. The transport limits their number."""
+
+    def __init__(self, loop: Loop, url: str, tls: Tls | None) -> None:
+        self.url = url.rstrip("/")
+        self.tls = tls or Tls()
+        self.found_old: Stopwatch | None = None
+        self._loop = loop
+        self._idle: dict[Connection, None] = {}
+        self._generation = 0
+
+    def start(self, call: Call) -> tuple[Future[Any], Callable[[], None]]:
+        connection = self._idle.popitem()[0] if self._idle else Connection(self)
+        self._loop.clear_timer(connection)
+        response, generation = connection.start(call), self._generation
+
+        def end() -> None:
+            if response.done() and generation == self._generation:
+                self._idle[connection] = None
+                self._loop.set_timer(connection, IDLE_TIMEOUT, lambda: self._drop(connection), resolution=1)
+            else:
+                connection.close()
+
+        return response, end
+
+    def reconnect(self) -> None:
+        self._generation += 1
+        for connection in list(self._idle):
+            self._drop(connection)
+
+    def _drop(self, connection: "Connection") -> None:
+        self._loop.clear_timer(connection)
+        del self._idle[connection]
+        connection.close()
+
+
+class Connection:
+    """One socket, and the thread that blocks on it."""
+
+    def __init__(self, endpoint: HttpEndpoint) -> None:
+        self._endpoint = endpoint
+        self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
+        self._http: http.client.HTTPConnection | None = None
+        self._socket: socket.socket | None = None
+        self._is_closed = False
+        OwnThread(target=self._run, name="holdfast-http", daemon=True).start()
+
+    def start(self, call: Call) -> Future[Any]:
+        response: Future[Any] = Future()
+        self._calls.put((call, response))
+        return response
+
+    def close(self) -> None:
+        """Interrupts the call in flight, and ends the thread."""
+        self._is_closed = True
+        if sock := self._socket:
+            # `SSLSocket.shutdown` would let the other thread continue without encryption.
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(sock, socket.SHUT_RDWR)
+        self._calls.put(None)
+
+    def disown(self) -> None:
+        """Closes a forked child's copy of the socket. Under gevent, the child would read its parent's responses."""
+        self._is_closed = True
+        if self._socket and (descriptor := self._socket.detach()) >= 0:
+            os.close(descriptor)
+
+    def _run(self) -> None:
+        _connections.add(self)
+        try:
+            while job := self._calls.get():
+                self._serve(*job)
+                del job
+        finally:
+            self._disconnect()
+            _connections.discard(self)
+
+    def _serve(self, call: Call, response: Future[Any]) -> None:
+        try:
+            response.set_result(self._call(call))
+        except HoldfastError as error:
+            response.set_exception(error)
+        except Exception as error:
+            hint = "; is it the address of --http-listen?" if isinstance(error, http.client.BadStatusLine) else ""
+            problem = str(error) if isinstance(error, OSError) else type(error).__name__
+            response.set_exception(unavailable(self._endpoint.url, problem + hint))
+
+    def _call(self, call: Call) -> Any:
+        endpoint, fields = self._endpoint, _connect.fields_of(call.request)
+        if not endpoint.found_old or endpoint.found_old.elapsed > OLD_SERVER_TIMEOUT:
+            try:
+                return self._post(call, fields)
+            except HoldfastError as error:
+                if error._code != "INVALID_ARGUMENT" or not any(f in fields and f in str(error) for f in NEW_FIELDS):
+                    raise
+                endpoint.found_old = Stopwatch()
+        return self._post(call, {name: value for name, value in fields.items() if name not in NEW_FIELDS})
+
+    def _post(self, call: Call, fields: dict[str, Any]) -> Any:
+        headers, body = _connect.encode(call, fields)
+        was_open, is_reusable = self._http is not None, False
+        try:
+            connection = self._http or self._open(call.timeout)
+            if self._is_closed:
+                raise ConnectionAbortedError("the call was cancelled")
+            # The loop ends a call that takes too long.
+            connection.sock.settimeout(None)
+            path = self._prefix + METHODS[type(call.request)][0]
+            connection.request("POST", path, body, {**headers, **self._proxy_headers})
+            with connection.getresponse() as response:
+                try:
+                    return _connect.decode(self._endpoint.url, call, headers["Holdfast-Nonce"], response)
+                finally:
+                    is_reusable = response.isclosed() and not response.will_close
+        except (ConnectionError, ssl.SSLEOFError):
+            if not was_open or call.on_response or self._is_closed:
+                raise
+        finally:
+            if not is_reusable:
+                self._disconnect()
+        # The other side had closed the idle connection.
+        return self._post(call, fields)
+
+    def _open(self, timeout: float) -> http.client.HTTPConnection:
+        url, tls = urlsplit(self._endpoint.url), self._endpoint.tls
+        proxy_url = urllib.request.getproxies_environment().get(url.scheme)
+        if is_local(url.hostname or "") or urllib.request.proxy_bypass_environment(url.netloc):  # type: ignore[attr-defined]
+            proxy_url = None
+        self._prefix, self._proxy_headers, host = url.path, {}, url.netloc
+        if proxy_url:
+            proxy = urlsplit(proxy_url if "//" in proxy_url else f"//{proxy_url}")
+            host = proxy.netloc.rpartition("@")[2] + ("" if proxy.port else ":80")
+            if proxy.username:
+                user = unquote(f"{proxy.username}:{proxy.password or ''}")
+                self._proxy_headers = {"Proxy-Authorization": f"Basic {base64.b64encode(user.encode()).decode()}"}
+        if url.scheme == "https":
+            self._http = http.client.HTTPSConnection(host, timeout=timeout, context=_context_of(tls))
+            if proxy_url:
+                self._http.set_tunnel(url.netloc, headers=self._proxy_headers)
+                self._proxy_headers = {}
+        else:
+            self._http = http.client.HTTPConnection(host, timeout=timeout)
+            self._prefix = self._endpoint.url if proxy_url else url.path
+        self._http.connect()
+        self._socket = self._http.sock
+        return self._http
+
+    def _disconnect(self) -> None:
+        connection, self._http, self._socket = self._http, None, None
+        if connection:
+            with contextlib.suppress(OSError):
+                connection.close()
+
+
+def _context_of(tls: Tls) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if tls.ca:
+        context.load_verify_locations(tls.ca)
+    else:
+        context.load_default_certs()
+    if tls.cert:
+        context.load_cert_chain(tls.cert, tls.key)
+    return context
+
+
+def _disown_connections() -> None:
+    while _connections:
+        _connections.pop().disown()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_disown_connections)

@@ -1,0 +1,119 @@
+"""Runs the work of a worker's partitions, in threads or in tasks."""
+
+import asyncio
+import threading
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ._clock import Stopwatch
+from ._lease import AsyncLease, BaseLease, Lease, LeaseState, awaitable
+from ._lock import refuse_deferred
+from ._partitions import PartitionWorker
+
+MAX_RETRY_DELAY = 30.0
+
+
+class Runs:
+    """The successive runs of one partition's work."""
+
+    def __init__(self, worker: PartitionWorker, partition: str, lease: BaseLease, retry_delay: float) -> None:
+        self._worker = worker
+        self._partition = partition
+        self._lease = lease
+        self._retry_delay = retry_delay
+        self._failures = 0
+        self.delay = retry_delay
+
+    def __enter__(self) -> None:
+        self._started = Stopwatch()
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        """Reports the error of a run, and sets the delay before the next one."""
+        self._failures = 0 if error is None else self._failures + 1 if self._started.elapsed < MAX_RETRY_DELAY else 1
+        self.delay = min(self._retry_delay * 2 ** min(max(0, self._failures - 1), 30), MAX_RETRY_DELAY)
+        # A loss is reported when the lease is released.
+        if isinstance(error, Exception) and error is not self._lease._state.error():
+            self._worker.report(error, self._partition)
+        return isinstance(error, Exception)
+
+
+def run_in_threads(
+    worker: PartitionWorker, work: Callable[[str, Lease], object], stop: threading.Event | None, retry_delay: float
+) -> None:
+    def run(partition: str, lease: Lease) -> None:
+        runs, lease._state.owner = Runs(worker, partition, lease, retry_delay), threading.current_thread()
+        try:
+            while not lease.should_stop:
+                with runs:
+                    refuse_deferred(work(partition, lease))
+                lease.wait_stop(runs.delay)
+        except BaseException as error:
+            worker.fail(error)
+        finally:
+            if loss := lease._release():
+                worker.report(loss, partition)
+
+    threads: list[threading.Thread] = []
+    try:
+        while worker.is_active and not (stop and stop.is_set()):
+            threads = [thread for thread in threads if thread.is_alive()]
+            granted = worker.make_pass()
+            try:
+                while granted:
+                    partition, state = granted[-1]
+                    state.thread = threading.Thread(target=run, args=[partition, Lease(state)], name=state.label)
+                    state.thread.start()
+                    threads.append(granted.pop()[1].thread)
+            finally:
+                _stop_unstarted(granted)
+            time.sleep(worker.pause())
+    finally:
+        worker.leave()
+        for thread in threads:
+            thread.join()
+    worker.raise_failure()
+
+
+def _stop_unstarted(granted: list[tuple[str, LeaseState]]) -> None:
+    """Releases the partitions for which no thread could be started."""
+    for _, state in granted:
+        if state.thread is threading.current_thread() or state.thread.ident is None:
+            state.give_up()
+
+
+async def run_in_tasks(
+    worker: PartitionWorker,
+    work: Callable[[str, AsyncLease], Awaitable[object]],
+    stop: asyncio.Event | None,
+    retry_delay: float,
+) -> None:
+    async def run(partition: str, lease: AsyncLease) -> None:
+        runs, lease._state.owner = Runs(worker, partition, lease, retry_delay), asyncio.current_task()
+        while not lease.should_stop:
+            with runs:
+                refuse_deferred(await work(partition, lease))
+            await lease.wait_stop(runs.delay)
+
+    async def own(partition: str, lease: AsyncLease) -> None:
+        """Cancels the work when it should stop, and releases the lease only after the work has ended."""
+        task = asyncio.create_task(run(partition, lease))
+        awaitable(lease._state.should_stop).add_done_callback(lambda _: task.cancel())
+        try:
+            await task
+        finally:
+            if loss := await lease._release():
+                worker.report(loss, partition)
+
+    tasks: set[asyncio.Task[Any]] = set()
+    try:
+        while worker.is_active and not (stop and stop.is_set()):
+            for partition, state in worker.make_pass():
+                tasks.add(task := asyncio.create_task(own(partition, AsyncLease(state))))
+                task.add_done_callback(tasks.discard)
+            await asyncio.sleep(worker.pause())
+    finally:
+        worker.leave()
+        if tasks:
+            await asyncio.wait(tasks)
+    worker.raise_failure()

@@ -1,0 +1,202 @@
+"""Shares partitions among the workers of a group. docs/internals/jobs.md has the rules, which all SDKs follow."""
+
+import hashlib
+import math
+import random
+import secrets
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any
+
+from ._clock import Stopwatch
+from ._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
+from ._lease import LeaseState
+from ._lock import BaseLock
+from ._loop import log
+from ._watch import Feed
+from ._watch_state import NameHolder, NameState
+
+MAX_PARTITIONS = 10_000
+MAX_REQUESTS = 64
+SETTLE_TIME = 2.0
+OUTAGE_PAUSE = 1.0
+
+
+def partitions_of(partitions: int | Sequence[str]) -> list[str]:
+    count = partitions if isinstance(partitions, int) else len(partitions)
+    if isinstance(partitions, str | bool) or not 0 < count <= MAX_PARTITIONS:
+        raise ValueError(f"invalid partitions: give a count, or a list of 1 to {MAX_PARTITIONS} names")
+    names = list(map(str, range(count)) if isinstance(partitions, int) else partitions)
+    if not all(isinstance(name, str) and name for name in names) or len(set(names)) < count:
+        raise ValueError("invalid partitions: the names must be different, non-empty strings")
+    return names
+
+
+def digest_of(partitions: Sequence[str]) -> str:
+    return hashlib.sha256(b"\n".join(sorted(name.encode() for name in partitions))).hexdigest()[:16]
+
+
+@dataclass
+class Share:
+    """A partition that this worker is requesting, working on or giving up."""
+
+    state: LeaseState
+    is_started: bool = False
+
+
+class PartitionWorker:
+    """Takes free partitions up to its share, and gives up the rest. Only the partitions' leases exclude others.
+
+    No method blocks. The caller makes the passes, and runs the work of each partition that a pass returns.
+    """
+
+    def __init__(
+        self,
+        group: str,
+        partitions: list[str],
+        lock: Callable[..., BaseLock[Any]],
+        watch: Callable[[str], Feed],
+        closing: Future[None],
+        on_error: Callable[[Exception, str], object] | None,
+    ) -> None:
+        self._partitions = partitions
+        self._digest = digest_of(partitions)
+        self._id = secrets.token_hex(8)
+        self._partition_prefix, self._worker_prefix = f"{group}/partition/", f"{group}/partition-worker/"
+        self._lock = lock
+        self._closing = closing
+        self._on_error = on_error
+        self._failure: BaseException | None = None
+        self._shares: dict[str, Share] = {}
+        # The last complete state: the holder of each membership, and the id of each partition's owner.
+        self._workers: dict[str, NameHolder] = {}
+        self._owners: dict[str, str] = {}
+        self._order: list[str] = []
+        self._ordered = Stopwatch()
+        self._outage: Stopwatch | None = None
+        self._membership_lock = lock(self._worker_prefix + self._id, value=self._digest, wait=math.inf)
+        self._membership: LeaseState | None = None
+        self._feed = watch(f"{group}/partition")
+
+    @property
+    def is_active(self) -> bool:
+        return not self._closing.done() and self._failure is None
+
+    @staticmethod
+    def pause() -> float:
+        return random.uniform(0.1, 0.3)
+
+    def make_pass(self) -> list[tuple[str, LeaseState]]:
+        """Returns the partitions that have been granted since the last pass."""
+        try:
+            self._stay_member()
+            while isinstance(change := self._feed.next(), NameState):
+                self._apply(change)
+            self._collect()
+            self._balance()
+        except HoldfastError as error:
+            if not self._closing.done():
+                self.fail(error)
+        granted = [(name, s) for name, s in self._shares.items() if s.state.is_granted and not s.is_started]
+        for _, share in granted:
+            share.is_started = True
+        return [(name, share.state) for name, share in granted]
+
+    def leave(self) -> None:
+        """Asks the work of every partition to stop."""
+        self._feed.stop()
+        if self._membership:
+            self._membership.give_up()
+        for share in self._shares.values():
+            self._give_up(share)
+
+    def raise_failure(self) -> None:
+        if self._failure:
+            raise self._failure
+
+    def fail(self, error: BaseException) -> None:
+        self._failure = self._failure or error
+
+    def report(self, error: Exception, partition: str) -> None:
+        # Closing the client ends the leases on purpose.
+        if isinstance(error, LeaseLostError) and self._closing.done():
+            return
+        if self._on_error is None:
+            return log.error("partition failed: %s", self._partition_prefix + partition, exc_info=error)
+        try:
+            self._on_error(error, partition)
+        except Exception as failure:
+            self.fail(failure)
+
+    def _stay_member(self) -> None:
+        if self._membership and self._membership.ended.done():
+            if not isinstance(error := self._membership.ended.result().error, LeaseLostError):
+                raise error
+            self._membership = None
+        self._membership = self._membership or self._membership_lock._start()
+
+    def _apply(self, change: NameState) -> None:
+        if change.name.startswith(self._partition_prefix):
+            partition = change.name.removeprefix(self._partition_prefix)
+            self._owners.pop(partition, None)
+            if change.holder:
+                self._owners[partition] = change.holder.value
+        elif change.name.startswith(self._worker_prefix):
+            worker = change.name.removeprefix(self._worker_prefix)
+            self._workers.pop(worker, None)
+            if change.holder and "/" not in worker:
+                self._workers[worker] = change.holder
+
+    def _collect(self) -> None:
+        """Forgets the partitions that were refused, or whose work has returned."""
+        for partition, share in list(self._shares.items()):
+            state = share.state
+            if share.is_started:
+                if state.given_up.done():
+                    del self._shares[partition]
+            elif state.ended.done():
+                del self._shares[partition]
+                error = state.ended.result().error
+                if not isinstance(error, HeldError | LeaseLostError | UnavailableError):
+                    raise error
+                if isinstance(error, UnavailableError) and not self._is_pausing():
+                    self._outage = Stopwatch()
+                    self.report(error, partition)
+
+    def _balance(self) -> None:
+        if (due := self._due()) is None:
+            return
+        active = [share for share in self._shares.values() if not share.state.should_stop.done()]
+        for share in active[due:]:
+            self._give_up(share)
+        requests = sum(not share.state.is_granted for share in active)
+        if (wanted := min(due - len(active), MAX_REQUESTS - requests)) > 0 and not self._is_pausing():
+            free = [name for name in self._partitions if name not in self._shares and name not in self._owners]
+            # Random choices keep the workers from all asking for the same partitions.
+            for name in random.sample(free, min(wanted, len(free))):
+                self._shares[name] = Share(self._lock(self._partition_prefix + name, value=self._id, wait=0)._start())
+
+    def _due(self) -> int | None:
+        """Returns how many partitions this worker should have, or `None` while it is not seen as a member."""
+        order, count = sorted(self._workers, key=lambda id: (self._workers[id].token, id)), len(self._partitions)
+        if order != self._order:
+            self._order, self._ordered = order, Stopwatch()
+        if self._id not in order:
+            return None
+        others = {id for id in order if self._workers[id].value != self._digest} - {self._id}
+        if others and self._ordered.elapsed >= SETTLE_TIME:
+            # Workers with other lists may not know what is still free, so those with this list share all of it.
+            order = [id for id in order if id not in others]
+            count = sum(self._owners.get(name) not in others for name in self._partitions)
+        return max(0, math.ceil((count - order.index(self._id)) / len(order)))
+
+    def _is_pausing(self) -> bool:
+        return self._outage is not None and self._outage.elapsed < OUTAGE_PAUSE
+
+    @staticmethod
+    def _give_up(share: Share) -> None:
+        if share.is_started:
+            share.state.ask_to_stop()
+        else:
+            share.state.give_up()

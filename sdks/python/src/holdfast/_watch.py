@@ -1,0 +1,171 @@
+"""Follows the holders of names. A watch resynchronises after a fault, or raises."""
+
+import concurrent.futures
+import math
+import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, Generic, Self, TypeVar
+
+from ._background import Background, when_dropped
+from ._clock import Stopwatch
+from ._endpoint import Call, unavailable
+from ._errors import HoldfastError, UnavailableError
+from ._lease import awaitable
+from ._loop import pending, sleep, wait
+from ._transport import CALL_TIMEOUT, Transport, backoff
+from ._watch_state import NameState, WatchState
+from .v1 import lock_service_pb2 as pb
+
+T = TypeVar("T")
+
+FIRST_RESPONSE_TIMEOUT = 5.0
+# A call is abandoned after this many progress intervals without a response.
+SILENT_INTERVALS = 5
+
+
+class Feed:
+    """Keeps a `Watch` call open on the client's loop, and collects its changes for another thread."""
+
+    def __init__(self, background: Background, request: pb.WatchRequest, resync_timeout: float) -> None:
+        self._request = request
+        self._resync_timeout = resync_timeout
+        self._pid = os.getpid()
+        self._mutex = threading.RLock()
+        self._state = WatchState()
+        self._news: Future[None] = pending()
+        self._call: Call | None = None
+        self._heard, self._silence = Stopwatch(), FIRST_RESPONSE_TIMEOUT
+        self._stale_since = Stopwatch()
+        self.is_stopped = False
+        self._task = background.submit(self._run, is_endless=True)
+        self._task.outcome.add_done_callback(lambda _: self._announce(is_last=True))
+
+    def stop(self) -> None:
+        self.is_stopped = True
+        if self._pid == os.getpid():
+            self._task.cancel()
+
+    def next(self) -> NameState | Future[None]:
+        """Returns the next change, or a future that resolves when there may be one."""
+        if self._pid != os.getpid():
+            raise HoldfastError("watch used after fork: it belongs to the parent process; watch again")
+        with self._mutex:
+            if self._task.outcome.done() and not self.is_stopped:
+                self._task.outcome.result()
+            return self._state.next() or self._news
+
+    def _announce(self, *, is_last: bool = False) -> None:
+        with self._mutex:
+            if not (news := self._news).done():
+                self._news = news if is_last else pending()
+                news.set_result(None)
+
+    async def _run(self, transport: Transport) -> None:
+        failures = 0
+        while True:
+            route = transport.route
+            try:
+                await self._follow(transport, route)
+            except HoldfastError as error:
+                with self._mutex:
+                    was_current, self._call = self._state.is_complete, None
+                    self._state.begin()
+                if was_current:
+                    failures, self._stale_since = 0, Stopwatch()
+                # A token that has expired during the call may have been renewed.
+                if not isinstance(error, UnavailableError) and not (was_current and error.reason == "UNAUTHENTICATED"):
+                    raise
+                if self._stale_since.elapsed >= self._resync_timeout:
+                    raise UnavailableError(f"watch out of date: {error}; discard its state and watch again") from error
+                failures += 1
+                transport.note_failure(route, error)
+                await sleep(max(backoff(failures, math.inf), min(getattr(error, "retry_after", 0), CALL_TIMEOUT)))
+
+    async def _follow(self, transport: Transport, route: int) -> None:
+        """Raises when the call ends."""
+
+        def on_response(response: pb.WatchResponse) -> None:
+            with self._mutex:
+                if self._call is call:
+                    self._state.apply(response)
+                    interval = response.progress_interval_ms / 1000
+                    # A 0.2.0 server sends nothing while nothing changes.
+                    quiet = math.inf if self._state.is_complete else FIRST_RESPONSE_TIMEOUT
+                    self._heard, self._silence = Stopwatch(), SILENT_INTERVALS * interval or quiet
+                    self._announce()
+
+        self._heard, self._silence = Stopwatch(), FIRST_RESPONSE_TIMEOUT
+        self._call = call = Call(self._request, FIRST_RESPONSE_TIMEOUT, {}, False, on_response)
+        failure, end = transport.start(route, call)
+        try:
+            while not await wait(failure, self._silence - self._heard.elapsed):
+                if self._heard.elapsed >= self._silence:
+                    raise unavailable(transport.address_of(route), "the server stopped responding")
+            failure.result()
+        finally:
+            end()
+
+
+class BaseWatch(Generic[T]):
+    def __init__(self, client: object, feed: Feed, select: Callable[[NameState], T], *, is_distinct: bool) -> None:
+        self._client = client
+        self._feed = feed
+        self._select = select
+        self._is_distinct = is_distinct
+        self._last: list[T] = []
+        when_dropped(self, feed.stop)
+
+    def close(self) -> None:
+        """Ends the watch and its loop, from any thread. Dropping the watch has the same effect."""
+        self._feed.stop()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _poll(self) -> Future[None] | None:
+        """Stores the next item in `_last`, or returns what to wait for."""
+        while not isinstance(change := self._feed.next(), Future):
+            item = self._select(change)
+            if not self._is_distinct or self._last != [item]:
+                self._last = [item]
+                return None
+        return change
+
+
+class Watch(BaseWatch[T]):
+    """Yields the current state, and then its changes. A slow consumer gets only the latest state of each name."""
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        while not self._feed.is_stopped:
+            if (news := self._poll()) is None:
+                return self._last[0]
+            concurrent.futures.wait([news])
+        raise StopIteration
+
+
+class AsyncWatch(BaseWatch[T]):
+    """Like `Watch`, for `async for`."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        while not self._feed.is_stopped:
+            if (news := self._poll()) is None:
+                return self._last[0]
+            await awaitable(news)
+        raise StopAsyncIteration
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: Any) -> None:
+        self.close()

@@ -1,0 +1,117 @@
+"""The fencing guard for the application's own PostgreSQL transactions. Works with any DB-API driver."""
+
+import contextlib
+import inspect
+import re
+from collections.abc import Awaitable, Iterator, Mapping
+from typing import Any, Protocol
+
+from ._errors import LeaseLostError
+from ._lease import BaseLease
+
+__all__ = ["GUARD_SCHEMA", "guard", "guard_async"]
+
+GUARD_SCHEMA = """\
+create schema if not exists holdfast_guard;
+
+create table if not exists holdfast_guard.tokens (
+  namespace text collate "C" not null,
+  name text collate "C" not null,
+  token bigint not null,
+  primary key (namespace, name)
+);
+
+create or replace function holdfast_guard.pass(names text[], tokens bigint[], namespace text default 'default')
+returns void language plpgsql as $function$
+declare
+  entry record;
+begin
+  -- Refuse autocommit, where the lock would end with this statement. The local setting proves a transaction.
+  if current_setting('holdfast.guard', true) is distinct from 'on' then
+    raise exception 'the guard protects nothing outside of a transaction' using errcode = 'HF002',
+      hint = 'begin; set local holdfast.guard = ''on''; select holdfast_guard.pass(...); ...; commit';
+  end if;
+  for entry in
+    select e.name, e.token, hashtextextended(pass.namespace || '/' || e.name, 0) as key
+    from unnest(names, tokens) e(name, token) order by key, e.name
+  loop
+    perform pg_advisory_xact_lock(entry.key);
+    insert into holdfast_guard.tokens as t (namespace, name, token) values (pass.namespace, entry.name, entry.token)
+      on conflict on constraint tokens_pkey do update set token = excluded.token where t.token <= excluded.token;
+    if not found then
+      raise exception 'fencing token % of % is stale: a greater token was already used', entry.token, entry.name
+        using errcode = 'HF001', detail = entry.name;
+    end if;
+  end loop;
+end
+$function$;
+"""
+"""The schema of the guard, for a migration. It is safe to apply repeatedly."""
+
+# The guard sees this setting only inside a transaction, and refuses to run without it.
+MARK_TRANSACTION = "select set_config('holdfast.guard', 'on', true)"
+STALE = re.compile(r"fencing token \d+ of .* is stale.*")
+
+
+class Cursor(Protocol):
+    def execute(self, statement: Any, /) -> object: ...
+
+
+class AsyncCursor(Protocol):
+    def execute(self, statement: Any, /) -> Awaitable[object]: ...
+
+
+def guard(cursor: Cursor, fence: BaseLease | Mapping[str, int], *, namespace: str | None = None) -> None:
+    """Guards the transaction that `cursor` is in. Call it before reading the rows that you will change.
+
+    `fence` is a lease, or names with the tokens of their holder. `namespace` defaults to that of the lease. Other
+    guarded transactions on the same names wait until this one ends. If the guard has seen a greater token, this raises
+    `LeaseLostError`, and the transaction cannot commit.
+    """
+    with _reporting_stale_tokens():
+        for statement in (MARK_TRANSACTION, _pass_statement(fence, namespace)):
+            result = cursor.execute(statement)
+            if inspect.isawaitable(result):
+                if inspect.iscoroutine(result):
+                    result.close()
+                raise TypeError("invalid cursor: it is asynchronous; await guard_async instead")
+
+
+async def guard_async(
+    cursor: AsyncCursor, fence: BaseLease | Mapping[str, int], *, namespace: str | None = None
+) -> None:
+    """Like `guard`, for a cursor or connection whose `execute` is awaited."""
+    with _reporting_stale_tokens():
+        for statement in (MARK_TRANSACTION, _pass_statement(fence, namespace)):
+            await cursor.execute(statement)
+
+
+def _pass_statement(fence: BaseLease | Mapping[str, int], namespace: str | None) -> str:
+    if isinstance(fence, BaseLease):
+        request = fence._state.request
+        if request.shared_names:
+            raise ValueError("invalid lease: a shared lease guards no writes; use an exclusive lease")
+        # Each semaphore permit has its own token sequence, and therefore its own row.
+        rows = [f"{request.permit.name} (permit {fence.slot})"] if request.HasField("permit") else fence.names
+        fence, namespace = dict.fromkeys(rows, fence.token), namespace or request.namespace
+    if not fence or not all(type(token) is int for token in fence.values()):
+        raise ValueError("invalid fence: give a lease, or at least one name with an integer token")
+    names, tokens = ", ".join(map(_literal, fence)), ", ".join(map(str, fence.values()))
+    arguments = f"array[{names}]::text[], array[{tokens}]::bigint[], {_literal(namespace or 'default')}"
+    return f"select holdfast_guard.pass({arguments})"
+
+
+def _literal(text: str) -> str:
+    """Quotes text without parameters, whose style differs between drivers, and without any of their placeholders."""
+    return "E'" + re.sub(r"[^A-Za-z0-9_ ./-]", lambda match: f"\\U{ord(match[0]):08x}", text) + "'"
+
+
+@contextlib.contextmanager
+def _reporting_stale_tokens() -> Iterator[None]:
+    """Goes by the message, because DB-API has no common place for a SQLSTATE and frameworks wrap the errors."""
+    try:
+        yield
+    except Exception as error:
+        if stale := STALE.search(str(error)):
+            raise LeaseLostError(f"lease lost: {stale[0]}") from error
+        raise

@@ -1,0 +1,119 @@
+import asyncio
+import threading
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta, timezone
+from unittest import mock
+
+import holdfast
+from holdfast import _schedule
+from support import SERVER, until
+
+
+class Jobs(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(holdfast.Client(SERVER))
+        self.name = str(uuid.uuid4())
+
+    def tick(self, work=lambda *_: "done", **options):
+        return self.client.run_scheduled(self.name, work, **options)
+
+    def test_a_tick_runs_once_whatever_the_time_zone(self):
+        at = datetime.now(UTC) + timedelta(seconds=0.2)
+        times = [at.astimezone(timezone(timedelta(hours=hours))) for hours in range(5)]
+        with ThreadPoolExecutor(5) as pool:
+            ticks = list(pool.map(lambda at: self.tick(lambda _, at: datetime.now(UTC) >= at, at=at), times))
+        self.assertCountEqual([(tick.result, tick.reason) for tick in ticks], [(True, None)] + [(None, "claimed")] * 4)
+
+    def test_a_tick_is_skipped_when_it_is_late_or_would_overlap(self):
+        self.assertEqual(self.tick(at=datetime.now(UTC) - timedelta(seconds=21)).reason, "late")
+        outer = self.tick(lambda *_: self.tick(every=0.01), every=0.01)
+        self.assertEqual((outer.ran, outer.at.microsecond % 10_000, outer.result.reason), (True, 0, "overlap"))
+        self.assertRaises(holdfast.HeldError, self.tick, mock.Mock(side_effect=holdfast.HeldError), every=0.01)
+
+    def test_a_claim_that_is_granted_too_late_does_not_run(self):
+        with mock.patch.object(_schedule, "_now_ms", side_effect=[1000, 1000, 21_001]):
+            self.assertEqual(self.tick(self.fail, at=datetime.fromtimestamp(1, UTC)).reason, "late")
+
+    def test_invalid_schedules_and_partitions_are_refused(self):
+        now = datetime.now(UTC)
+        for options in ({}, {"at": datetime.now()}, {"at": now, "every": 1}, {"every": 1, "tolerance": 0.1}):
+            self.assertRaises(ValueError, self.tick, **options)
+        self.assertRaisesRegex(holdfast.HoldfastError, "invalid tolerance", self.tick, at=now, tolerance=3600)
+        for partitions in (0, 10_001, "ab", [], ["a", "a"], [1]):
+            self.assertRaises(ValueError, self.client.run_partitions, self.name, partitions, print)
+        self.assertRaisesRegex(holdfast.HoldfastError, "names", self.client.run_partitions, self.name, ["\n"], print)
+
+    def test_close_ends_the_wait_for_a_tick_and_the_work_on_partitions(self):
+        started = threading.Semaphore(0)
+
+        def work(_, lease):
+            started.release()
+            lease.wait_stop()
+            lease.check()
+
+        with ThreadPoolExecutor() as pool, self.assertNoLogs("holdfast"):
+            tick = pool.submit(self.tick, at=datetime.now(UTC) + timedelta(days=1))
+            worker = pool.submit(self.client.run_partitions, self.name, ["a"], work)
+            started.acquire()
+            self.client.close(grace=600)
+            self.assertRegex(str(tick.exception()), "client closed")
+            self.assertIsNone(worker.result())
+
+    def test_failing_work_is_reported_and_repeated_under_the_same_lease(self):
+        stop, errors, tokens = threading.Event(), [], set()
+
+        def work(_, lease):
+            tokens.add(lease.token)
+            if len(errors) < 3:
+                raise OSError
+            stop.set()
+
+        def on_error(error, partition):
+            errors.append((type(error), partition))
+
+        self.client.run_partitions(self.name, 1, work, stop=stop, retry_delay=0.01, on_error=on_error)
+        self.assertEqual((errors, len(tokens)), ([(OSError, "0")] * 3, 1))
+        self.assertEqual(self.client.holders(f"{self.name}/partition/0"), [])
+
+    def test_a_partition_passes_on_only_after_its_work_has_ended(self):
+        owners, overlaps, stop = {}, [], threading.Event()
+
+        def blocking(partition, lease):
+            overlaps.append(owners.setdefault(partition, "blocking") != "blocking")
+            lease.wait_stop()
+            lease.wait_lost(1)
+            del owners[partition]
+
+        async def cancellable(partition, _):
+            overlaps.append(owners.setdefault(partition, "asyncio") != "asyncio")
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(1)
+                del owners[partition]
+
+        def owned(*counts):
+            until(lambda: counts == tuple(list(owners.values()).count(kind) for kind in ("blocking", "asyncio")))
+
+        async def join_and_leave():
+            async with holdfast.AsyncClient(SERVER) as client:
+                self.assertEqual(
+                    (await client.run_scheduled("a", mock.AsyncMock(return_value=7), every=0.01)).result, 7
+                )
+                worker = asyncio.create_task(client.run_partitions(self.name, 5, cancellable))
+                await asyncio.to_thread(owned, 3, 2)
+                worker.cancel()
+                await asyncio.wait([worker])
+
+        with ThreadPoolExecutor() as pool:
+            worker = pool.submit(self.client.run_partitions, self.name, 5, blocking, stop=stop)
+            try:
+                owned(5, 0)
+                asyncio.run(join_and_leave())
+                owned(5, 0)
+            finally:
+                stop.set()
+            worker.result()
+        self.assertEqual((owners, overlaps), ({}, [False] * 9))

@@ -1,0 +1,216 @@
+"""The client against scripted servers, which show what it sends and can answer as no real server would."""
+
+import asyncio
+import json
+import sys
+import threading
+import time
+import unittest
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest import mock
+
+import grpc
+import holdfast
+from holdfast import _acquisition, _transport
+from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, ReleaseResponse
+from support import GRPC_SERVER, HTTP_SERVER, PATIENCE, clocks, until
+
+RELEASED = ReleaseResponse(outcome=ReleaseResponse.OUTCOME_RELEASED)
+GRANT = {"token": "1", "validMs": "600000", "leaseId": "id"}
+
+
+class Grpc(unittest.TestCase):
+    def scripted(self, **methods):
+        """Connects to a server with these handlers that allows 100 streams per connection, as a load balancer may."""
+        handlers = {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
+        service = grpc.method_handlers_generic_handler("holdfast.v1.LockService", handlers)
+        server = grpc.server(ThreadPoolExecutor(300), [service], options=[("grpc.max_concurrent_streams", 100)])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        self.addCleanup(server.stop, 0)
+        return self.enterContext(holdfast.Client(f"127.0.0.1:{port}"))
+
+    def test_foreign_errors_are_transient(self):
+        for code in (grpc.StatusCode.ABORTED, grpc.StatusCode.FAILED_PRECONDITION):
+            client = self.scripted(Acquire=lambda _, context, code=code: context.abort(code, "proxy"))
+            self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).__enter__)
+
+    def test_a_hold_that_an_old_server_ignores_is_refused_and_released(self):
+        released = threading.Event()
+        client = self.scripted(
+            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=600_000).SerializeToString(),
+            Release=lambda *_: released.set() or RELEASED.SerializeToString(),
+        )
+        self.assertRaisesRegex(holdfast.HoldfastError, "server too old", client.lock("a", hold_least=5).__enter__)
+        self.assertTrue(released.wait(60))
+
+    def test_waiters_beyond_the_stream_limit_block_no_other_call(self):
+        waiting, over = threading.Semaphore(0), threading.Event()
+
+        def acquire(*_):
+            waiting.release()
+            over.wait()
+            return b""
+
+        client = self.scripted(
+            Acquire=acquire, GetHolders=lambda *_: b"", Release=lambda *_: RELEASED.SerializeToString()
+        )
+        self.addCleanup(over.set)
+        with ThreadPoolExecutor(110) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 600), client:
+            for index in range(110):
+                pool.submit(client.lock(str(index), wait=600).__enter__)
+            for _ in range(110):
+                self.assertTrue(waiting.acquire(timeout=60))
+            self.assertEqual(client.holders("a"), [])
+
+    def test_a_slow_extension_counts(self):
+        def extend(*_):
+            time.sleep(1.5)  # More than a third of the time that remains.
+            return ExtendResponse(valid_ms=600_000).SerializeToString()
+
+        client = self.scripted(
+            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=6000).SerializeToString(),
+            Extend=extend,
+            Release=lambda *_: RELEASED.SerializeToString(),
+        )
+        with client.lock("a") as lease:
+            while lease.remaining < 6:
+                self.assertFalse(lease.wait_lost(0.05))
+
+
+class Http(unittest.TestCase):
+    def scripted(self, **methods):
+        """Connects to a server whose handlers take a request's JSON and return that of the response, or a status."""
+        self.calls = calls = []
+        methods.setdefault("Release", lambda _: {"outcome": "OUTCOME_RELEASED"})
+
+        class Handler(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True
+
+            def do_POST(self):
+                method, body = self.path.rpartition("/")[2], self.rfile.read(int(self.headers["Content-Length"]))
+                calls.append((method, self.headers, body))
+                answer = methods.get(method, lambda _: 404)(json.loads(body))
+                self.send_response(answer if isinstance(answer, int) else 200)
+                self.send_header("Location", "/elsewhere")
+                self.send_header("Content-Length", str(len(text := json.dumps(answer).encode())))
+                self.end_headers()
+                self.wfile.write(text)
+
+            def log_message(self, *_):
+                pass
+
+        class Server(ThreadingHTTPServer):
+            request_queue_size = 200
+
+            def handle_error(self, *_):
+                pass  # The client has cancelled the call.
+
+        server = Server(("127.0.0.1", 0), Handler)
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        return self.enterContext(holdfast.Client(f"http://127.0.0.1:{server.server_port}"))
+
+    def requests(self, method):
+        return [json.loads(body) for name, _, body in self.calls if name == method]
+
+    def test_no_two_tries_are_equal_and_a_replayed_answer_is_no_grant(self):
+        client = self.scripted(Acquire=lambda _: {**GRANT, "nonce": "of another request"})
+        self.assertRaisesRegex(holdfast.UnavailableError, "replayed", client.lock("a", wait=0).acquire)
+        tries = [(headers, body) for method, headers, body in self.calls if method == "Acquire"]
+        self.assertEqual(len({body for _, body in tries}), 3)
+        for headers, body in tries:
+            bits = body[1:129].decode().replace(" ", "0").replace("\t", "1")
+            self.assertEqual((int(bits, 2), "no-store"), (int(headers["Holdfast-Nonce"], 16), headers["Cache-Control"]))
+
+    def test_foreign_answers_are_transient_and_redirects_are_not_followed(self):
+        for answer in (307, 400, 409, "a page", {}, {"token": []}):
+            client = self.scripted(Acquire=lambda _, answer=answer: answer)
+            self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).acquire)
+            self.assertLessEqual({method for method, *_ in self.calls}, {"Acquire", "Release"})
+
+    def test_the_grpc_port_is_named_as_the_mistake(self):
+        with holdfast.Client(f"http://{GRPC_SERVER}") as client:
+            self.assertRaisesRegex(holdfast.UnavailableError, "--http-listen", client.holders, "a")
+
+    def test_a_waiter_reports_its_age_and_learns_its_position(self):
+        answers = [GRANT, {"waiting": {}}, {"waiting": {"position": 4}}]
+        client = self.scripted(Acquire=lambda _: time.sleep(0.05) or answers.pop())
+        with self.assertLogs("holdfast", "DEBUG") as logs, client.lock("a", wait=600):
+            first, *_, last = self.requests("Acquire")
+        self.assertIn("position 4", logs.output[0])
+        self.assertEqual((first.get("waited_ms"), last["report_waiting"]), (None, True))
+        self.assertGreaterEqual(last["waited_ms"], 100)
+        self.assertLessEqual(last["wait_ms"], 599_900)
+
+    def test_the_active_span_is_passed_on(self):
+        span = mock.Mock(is_valid=True, trace_id=0xAB, span_id=0xCD, trace_flags=1)
+        span.trace_state.to_header.return_value = "vendor=1"
+        trace = mock.Mock(**{"get_current_span.return_value.get_span_context.return_value": span})
+        with mock.patch.dict(sys.modules, {"opentelemetry.trace": trace}):
+            self.scripted(Acquire=lambda _: GRANT).lock("a").acquire().release()
+        headers = self.calls[0][1]
+        self.assertEqual(
+            (headers["traceparent"], headers["tracestate"]), (f"00-{'ab':0>32}-{'cd':0>16}-01", "vendor=1")
+        )
+
+    def hold(self, client, names):
+        return [client.lock(name).acquire() for name in names]
+
+    def test_extensions_travel_in_batches_with_an_answer_for_each(self):
+        def extend(entry):
+            if entry["names"] == ["7"]:
+                return {"error": {"reason": "LEASE_LOST", "message": "displaced"}}
+            return {"response": {"validMs": "600000", "revokeRequested": entry["names"] == ["8"]}}
+
+        def batch(request):
+            releases = [{"response": {"outcome": "OUTCOME_RELEASED"}} for _ in request.get("releases", [])]
+            return {"extensions": list(map(extend, request.get("extensions", []))), "releases": releases}
+
+        client = self.scripted(Acquire=lambda _: GRANT, BatchLocks=batch)
+        leases = self.hold(client, [*map(str, range(100)), *(f"{index}{'é' * 400}" for index in range(100))])
+        with clocks(wall=300):
+            until(lambda: all(lease.remaining == 0 or lease.remaining > 500 for lease in leases))
+            self.assertEqual([lease.names for lease in leases if lease.remaining == 0], [("7",)])
+            self.assertEqual([lease.names for lease in leases if lease.revoke_requested], [("8",)])
+        self.assertLess(len(self.requests("BatchLocks")), 20)
+        self.assertLess(max(len(body) for *_, body in self.calls), 65_536)
+
+    def test_waiters_take_a_limited_number_of_connections_and_block_no_other_call(self):
+        over = threading.Event()
+        self.addCleanup(over.set)
+
+        def acquire(request):
+            return GRANT if request["names"] == ["free"] else 503 if "wait_ms" not in request else over.wait()
+
+        client = self.scripted(Acquire=acquire, Extend=lambda _: {"validMs": "900000"})
+        with ThreadPoolExecutor(100) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 6000), client:
+            for index in range(100):
+                pool.submit(client.lock(str(index), wait=6000).acquire)
+            until(lambda: len({request["key"] for request in self.requests("Acquire")}) == 100)
+            with client.lock("free") as lease, clocks(wall=300):
+                until(lambda: lease.remaining > 600)
+            waiting = Counter("wait_ms" in request for request in self.requests("Acquire"))
+            self.assertEqual(waiting[True], _transport.WAITING_HTTP_CALLS)
+
+
+class Crowd(unittest.IsolatedAsyncioTestCase):
+    async def test_more_waiters_than_connections_all_get_their_locks(self):
+        names = [f"crowd/{index}" for index in range(150)]
+
+        async def take(name):
+            async with client.lock(name, wait=PATIENCE) as lease:
+                return lease.names[0]
+
+        async with holdfast.AsyncClient(HTTP_SERVER) as client:
+            leases = await asyncio.gather(*(client.lock(name).acquire() for name in names))
+            waiters = asyncio.gather(*map(take, names))
+            await asyncio.sleep(0)
+            with self.assertRaisesRegex(holdfast.HeldError, "held by"):
+                await client.lock(names[0], wait=0.5).acquire()
+            await asyncio.gather(*(lease.release() for lease in leases))
+            self.assertEqual(await waiters, names)

@@ -1,0 +1,95 @@
+import { expect } from 'chai';
+import { startHoldfast } from '../support/holdfast-command.js';
+import { startNginx } from '../support/nginx.js';
+import { sharedPostgres } from '../support/postgres/postgres-server.js';
+import { V0_3 } from '../support/releases.js';
+import { canGrant } from '../support/server-cluster.js';
+import { startServer } from '../support/server-process.js';
+import { PythonProgram } from './support/python-program.js';
+import { type Endpoint, PATIENCE_MS } from './support/worker.js';
+
+describe('the Python SDK, over gRPC and HTTP,', function () {
+  this.timeout(2 * PATIENCE_MS);
+  const listen = ['--http-listen', '127.0.0.1:0'];
+  const cleanups: (() => Promise<unknown>)[] = [];
+
+  async function started<Part extends { stop(): Promise<unknown> }>(starting: Promise<Part>): Promise<Part> {
+    const part = await starting;
+    cleanups.push(() => part.stop());
+    return part;
+  }
+
+  /** Runs a program once with each transport. It gets the transport's name as `via`. */
+  const withEachTransport = (endpoints: readonly Endpoint[], source: string): PythonProgram[] =>
+    (['address', 'httpUrl'] as const).map((via) =>
+      PythonProgram.withClient(endpoints.map((endpoint) => endpoint[via]).join(), `via = "${via}"\n${source}`),
+    );
+
+  async function sharedStore(): Promise<readonly string[]> {
+    const database = await started((await sharedPostgres()).newDatabase());
+    return [...listen, '--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
+  }
+
+  afterEach(async () => {
+    await PythonProgram.killAll();
+    for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+  });
+
+  it('waits for, extends and releases many locks at 0.3.0, alone and beside this version', async () => {
+    const args = await sharedStore();
+    const old = await started(V0_3.startServer({ args }));
+    await canGrant(old);
+    const current = await started(startServer({ args }));
+    await canGrant(current);
+    const balancer = await started(startNginx([old.address, current.address], [old.httpUrl, current.httpUrl]));
+    const source = (group: string) => `from concurrent.futures import ThreadPoolExecutor
+names = [f"${group}/{via}/{index}" for index in range(20)]
+with ThreadPoolExecutor(20) as pool:
+    leases = list(pool.map(lambda name: client.lock(name, ttl=6).acquire(), names))
+    waiter = pool.submit(client.lock(names[0], wait=60).acquire)
+    assert not leases[0].wait_lost(7) and not waiter.done()
+    token = leases[0].token
+    list(pool.map(holdfast.Lease.release, leases))
+    assert next(client.observe(names[1])) is None
+    print(waiter.result().token > token, sum(len(client.holders(name)) for name in names))`;
+    const programs = [...withEachTransport([old], source('old')), ...withEachTransport([balancer], source('mixed'))];
+    expect(await Promise.all(programs.map((program) => program.finish()))).to.deep.equal(Array(4).fill('True 1\n'));
+  });
+
+  it('gives notice of a requested revocation, and names it as the reason of the loss', async () => {
+    const server = await started(startServer({ args: listen }));
+    const programs = withEachTransport(
+      [server],
+      `lease = client.lock(via, ttl=6).acquire()
+print(via, lease.id)
+print(lease.wait_stop(), lease.revoke_requested, lease.remaining > 0)
+lease.wait_lost()`,
+    );
+    await Promise.all(
+      programs.map(async (program) => {
+        const [, name = '', id = ''] = await program.prints(/^(\S+) (\S+)\n/);
+        await startHoldfast(['revoke', name, '--lease', id], { server: server.address }).ended;
+        const output = await program.finish();
+        expect(output).to.contain('True True True').and.contain(`lease lost: ${name} was revoked by an operator`);
+      }),
+    );
+  });
+
+  it('follows a name past a frozen server, and raises once no server is left', async () => {
+    const args = await sharedStore();
+    const first = await started(startServer({ args }));
+    const second = await started(startServer({ args }));
+    const programs = withEachTransport(
+      [first, second],
+      `try:
+    for holder in client.observe("leader", resync_timeout=8): print(holder and holder.value)
+except holdfast.UnavailableError as error: print(error)`,
+    );
+    await Promise.all(programs.map((program) => program.prints(/^None\n/)));
+    first.signal('SIGSTOP');
+    PythonProgram.withClient(second.httpUrl, 'client.lock("leader", value="ada").acquire(); input()');
+    await Promise.all(programs.map((program) => program.prints(/ada/)));
+    await Promise.all([first.kill(), second.kill()]);
+    for (const program of programs) expect(await program.finish()).to.match(/^None\nada\nwatch out of date: .*\n$/);
+  });
+});
