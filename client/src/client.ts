@@ -26,6 +26,7 @@ import type { OnceAnswer, OnceOptions } from './once/options.js';
 import { ReleaseBatcher } from './once/release-batcher.js';
 import type { ServerRecords } from './once/server-records.js';
 import { checkOptions, type OptionKeys } from './option-keys.js';
+import { leaseToJoin } from './reentry.js';
 import { Alarms } from './session/alarms.js';
 import type { SessionOptions } from './session/context.js';
 import { abortMarginMs } from './session/leases.js';
@@ -60,6 +61,8 @@ const NO_LEASES: readonly string[] = [];
 const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 /** Servers ignore further `under` ids, and an oversized message would end the stream that all leases share. */
 const MAX_UNDER = 64;
+/** How many enclosing leases a request names as a hint for deadlock detection. */
+const MAX_HINTS = 8;
 
 /** Options of `tryAcquire`. */
 export interface TryAcquireOptions {
@@ -85,6 +88,11 @@ export interface TryAcquireOptions {
   readonly mode?: 'exclusive' | 'shared' | undefined;
   /** Leases, or lease ids, that the caller holds until this call settles. The server uses them to detect deadlocks. */
   readonly under?: Lease | string | readonly (Lease | string)[] | undefined;
+  /**
+   * Joins a valid lease of an enclosing `using` call, or one in `under`, that has all these names in the same or a
+   * stronger mode. An upgrade or a partial overlap is refused. Parallel users do not exclude each other. Default `false`.
+   */
+  readonly reentrant?: boolean | undefined;
   /**
    * Text to publish with the lease, such as the holder's address. Watches, listings and waiters see it. At most 1,024
    * bytes without control characters. Default: none.
@@ -118,6 +126,7 @@ const TRY_OPTIONS: OptionKeys<TryAcquireOptions> = {
   holdLeastMs: true,
   mode: true,
   under: true,
+  reentrant: true,
   value: true,
 };
 const ACQUIRE_OPTIONS: OptionKeys<AcquireOptions> = { ...TRY_OPTIONS, waitMs: true };
@@ -251,7 +260,7 @@ export class Client implements AsyncDisposable {
       const waitMs = checkInteger('waitMs', settings.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
       const denied = (view: QueueView): void => reject(this.#waitTimeout(name, waitMs, view));
       const granted = (lease: HeldLease): void => resolve(new Lease(lease, this.#session.leases));
-      this.#begin(name, waitMs, settings, { granted, denied, failed: reject });
+      this.#begin(name, waitMs, settings, { granted, denied, failed: reject }, resolve);
     });
     return granted.catch(rethrowFor(name));
   }
@@ -266,7 +275,7 @@ export class Client implements AsyncDisposable {
     const granted = new Promise<Lease | undefined>((resolve, reject) => {
       const settings = checkOptions('tryAcquire', options, TRY_OPTIONS);
       const granted = (lease: HeldLease): void => resolve(new Lease(lease, this.#session.leases));
-      this.#begin(name, 0, settings, { granted, denied: () => resolve(undefined), failed: reject });
+      this.#begin(name, 0, settings, { granted, denied: () => resolve(undefined), failed: reject }, resolve);
     });
     return granted.catch(rethrowFor(name));
   }
@@ -490,9 +499,21 @@ export class Client implements AsyncDisposable {
     return waitTimeout(namesText(name), waitMs, view, this.#clock.nowMs(), isOwn, permitsOf);
   }
 
-  #begin(name: Wanted, waitMs: number, options: TryAcquireOptions, sink: AcquireSink): void {
+  #begin(
+    name: Wanted,
+    waitMs: number,
+    options: TryAcquireOptions,
+    sink: AcquireSink,
+    joined: (lease: Lease) => void,
+  ): void {
     const spec = this.#spec(name, options);
     const signal = checkSignal(options.signal);
+    const outer = checkBoolean('reentrant', options.reentrant ?? false) && leaseToJoin(spec, this.#enclosing(options));
+    if (outer) {
+      if (signal?.aborted) throw abortReason(signal);
+      joined(outer.join(spec.names));
+      return;
+    }
     const refusal = this.#session.refusal(waitMs > 0);
     if (refusal !== undefined) throw refusal;
     if (signal === undefined) {
@@ -503,6 +524,12 @@ export class Client implements AsyncDisposable {
     // Subscribe first: a request that the server does not support fails synchronously.
     const settled = whenAborted(signal, () => this.#session.cancel(acquisition, abortReason(signal)));
     const acquisition = this.#session.acquire(spec, waitMs, withCleanup(sink, settled));
+  }
+
+  /** Returns this client's leases that the caller is working under. */
+  #enclosing({ under = [] }: TryAcquireOptions): readonly Lease[] {
+    const named = [under].flat().filter((lease) => lease instanceof Lease);
+    return [...named, ...leasesInUse()].filter((lease) => lease.belongsTo(this.#session.leases));
   }
 
   #spec(name: Wanted, options: TryAcquireOptions): AcquireSpec {
@@ -516,10 +543,12 @@ export class Client implements AsyncDisposable {
     if (holdLeastMs !== undefined) checkInteger('holdLeastMs', holdLeastMs, 0, limits?.maxTtlMs ?? MAX_WAIT_MS);
     checkCompatible(permitsOf, options);
     if (value !== undefined) checkName('value', value, limits?.maxValueBytes ?? MAX_VALUE_BYTES);
-    const leaseIds = under === undefined ? NO_LEASES : checkUnder(under);
+    const leaseIds = under === undefined ? NO_LEASES : checkUnder(under, options.reentrant === true);
     const inUse = leasesInUse();
     const perhapsUnder =
-      inUse.length === 0 ? NO_LEASES : inUse.map(({ id }) => id).filter((id) => !leaseIds.includes(id));
+      inUse.length === 0
+        ? NO_LEASES
+        : [...new Set(inUse.map(({ id }) => id))].slice(0, MAX_HINTS).filter((id) => !leaseIds.includes(id));
     const { traceparent, tracestate } = activeTraceContext();
     return {
       names,
@@ -554,9 +583,10 @@ function rethrowFor(name: Wanted): (error: unknown) => never {
   };
 }
 
-/** Validates the `under` option and returns its lease ids. */
-function checkUnder(under: NonNullable<TryAcquireOptions['under']>): readonly string[] {
-  const ids = [under].flat().map((lease) => (lease instanceof Lease ? lease.id : lease));
+/** Validates the `under` option and returns its lease ids. A reentrant request may wait for a lease that it has left. */
+function checkUnder(under: NonNullable<TryAcquireOptions['under']>, omitsEnded: boolean): readonly string[] {
+  const kept = [under].flat().filter((lease) => !(omitsEnded && lease instanceof Lease && lease.remainingMs() === 0));
+  const ids = kept.map((lease) => (lease instanceof Lease ? lease.id : lease));
   if (ids.every((id) => typeof id === 'string' && LEASE_ID.test(id))) {
     return [...new Set(ids.map((id) => id.toLowerCase()))].slice(0, MAX_UNDER);
   }

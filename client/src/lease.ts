@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { inCallersContext } from './async-context.js';
 import { withCallerStack } from './caller-stack.js';
-import type { LeaseLostError } from './errors.js';
+import { LeaseLostError } from './errors.js';
 import { warnOfEvent, warnOfTtl } from './ignored-argument.js';
 import { Listeners } from './listeners.js';
 import type { Leases } from './session/leases.js';
@@ -37,27 +37,33 @@ export class Lease implements AsyncDisposable {
   #aborted: { readonly reason: unknown } | undefined;
   #abortsOnRelease = false;
   #tokens: ReadonlyMap<string, bigint> | undefined;
+  readonly #names: readonly string[];
+  /** The users that share the lease through reentry and have not released it; `undefined` without reentry. */
+  #users: Set<Lease> | undefined;
+  /** Set if this user released the lease while it was valid and had other users. */
+  #hasLeft = false;
 
   /** Leases come from `Client.acquire`. @internal */
-  constructor(lease: HeldLease, leases: Leases) {
+  constructor(lease: HeldLease, leases: Leases, names?: readonly string[]) {
     if (!(lease instanceof HeldLease)) throw internalConstructorError('Lease', 'client.acquire(name)');
     this.#lease = lease;
     this.#leases = leases;
-    lease.listener = (state, error) => {
-      if (error !== undefined) this.abortSignal(error);
-      else if (state === 'released' && this.#abortsOnRelease) this.abortSignal(lease.error);
-      this.#listeners?.emit(state, error);
+    this.#names = names ?? lease.claim.spec.names;
+    lease.listener ??= (state, error) => {
+      if (this.#users === undefined) this.#notify(state, error);
+      else for (const user of [...this.#users]) user.#notify(state, error);
     };
   }
 
   /** The resource name, or all names separated by commas. */
   get name(): string {
-    return this.#lease.claim.spec.name;
+    const { spec } = this.#lease.claim;
+    return this.#names === spec.names ? spec.name : this.#names.join(', ');
   }
 
   /** The resource names in request order. */
   get names(): readonly string[] {
-    return this.#lease.claim.spec.names;
+    return this.#names;
   }
 
   /** The UUID that identifies the lease in listings and logs. */
@@ -75,6 +81,7 @@ export class Lease implements AsyncDisposable {
    * last third of its TTL), `lost` or `released`. The last two are final.
    */
   get state(): LeaseState {
+    if (this.#hasLeft) return 'released';
     this.#leases.check(this.#lease);
     return this.#lease.state;
   }
@@ -104,10 +111,28 @@ export class Lease implements AsyncDisposable {
     return controller.signal;
   }
 
-  /** Aborts the signal without ending the lease. @internal */
+  /** Aborts the signals of all users without ending the lease. @internal */
   abortSignal(reason: unknown): void {
-    this.#aborted ??= { reason };
-    this.#abort?.(reason);
+    for (const user of [this, ...(this.#users ?? [])]) user.#abortOwnSignal(reason);
+  }
+
+  /** Whether the lease locks this name, even if this user did not ask for it. @internal */
+  covers(name: string): boolean {
+    return this.#lease.claim.spec.names.includes(name);
+  }
+
+  /** Whether the lease belongs to this session. @internal */
+  belongsTo(leases: Leases): boolean {
+    return this.#leases === leases;
+  }
+
+  /** Adds a user of some of the lease's names. The lease is released with its last user. @internal */
+  join(names: readonly string[]): Lease {
+    const user = new Lease(this.#lease, this.#leases, names);
+    this.#users ??= new Set([this]);
+    user.#users = this.#users.add(user);
+    user.#aborted = this.#aborted;
+    return user;
   }
 
   /** Makes a release abort the signal too. @internal */
@@ -117,6 +142,7 @@ export class Lease implements AsyncDisposable {
 
   /** The error for a lost lease; `undefined` if it is held or its holder released it. @internal */
   get loss(): LeaseLostError | undefined {
+    if (this.#hasLeft) return undefined;
     this.#leases.check(this.#lease);
     const { how } = this.#lease;
     return how === undefined || how === 'released' ? undefined : this.#lease.error;
@@ -155,7 +181,7 @@ export class Lease implements AsyncDisposable {
 
   /** Returns the remaining validity in milliseconds, or 0 if the lease is lost or released. */
   remainingMs(): number {
-    return this.#leases.remainingMs(this.#lease);
+    return this.#hasLeft ? 0 : this.#leases.remainingMs(this.#lease);
   }
 
   /**
@@ -164,7 +190,7 @@ export class Lease implements AsyncDisposable {
    * @throws LeaseLostError if the lease is no longer valid.
    */
   assertHeld(): void {
-    if (!this.#leases.check(this.#lease)) throw withCallerStack(this.#lease.error);
+    if (this.#hasLeft || !this.#leases.check(this.#lease)) throw withCallerStack(this.#error());
   }
 
   /**
@@ -176,15 +202,29 @@ export class Lease implements AsyncDisposable {
   extend(): Promise<void>;
   extend(...ignored: unknown[]): Promise<void> {
     warnOfTtl(ignored);
-    const extended = new Promise<void>((done, failed) => this.#leases.extend(this.#lease, { done, failed }));
+    const extended = new Promise<void>((done, failed) => {
+      if (this.#hasLeft) failed(this.#error());
+      else this.#leases.extend(this.#lease, { done, failed });
+    });
     return extended.catch((error: unknown) => {
       throw withCallerStack(error, this.name);
     });
   }
 
-  /** Releases the lease. Idempotent, never rejects, and settles by the lease's deadline at the latest. */
+  /**
+   * Releases the lease. Idempotent, never rejects, and settles by the lease's deadline at the latest. After reentry, the
+   * lock stays held until its last user has released it.
+   */
   release(): Promise<ReleaseResult> {
-    return this.#leases.release(this.#lease);
+    const users = this.#users;
+    if (users === undefined) return this.#leases.release(this.#lease);
+    const isValid = this.#leases.check(this.#lease);
+    if (users.size === 1 && users.has(this)) return this.#leases.release(this.#lease);
+    if (users.delete(this) && isValid) {
+      this.#hasLeft = true;
+      this.#notify('released', undefined);
+    }
+    return Promise.resolve({ outcome: this.#hasLeft ? 'released' : 'expired' });
   }
 
   /** Releases the lease. Never throws, so that it does not hide what the body threw. */
@@ -222,5 +262,23 @@ export class Lease implements AsyncDisposable {
   off(_event: 'state', listener: (state: LeaseState, error: LeaseLostError | undefined) => void): this {
     this.#listeners?.remove(listener);
     return this;
+  }
+
+  #notify(state: LeaseState, error: LeaseLostError | undefined): void {
+    if (error !== undefined) this.#abortOwnSignal(error);
+    else if (state === 'released' && this.#abortsOnRelease) this.abortSignal(this.#error());
+    this.#listeners?.emit(state, error);
+  }
+
+  #abortOwnSignal(reason: unknown): void {
+    this.#aborted ??= { reason };
+    this.#abort?.(reason);
+  }
+
+  /** Returns why this user may no longer rely on the lease. */
+  #error(): LeaseLostError | undefined {
+    if (!this.#hasLeft) return this.#lease.error;
+    const { id, name } = this;
+    return new LeaseLostError(`the lease on ${JSON.stringify(name)} has been released`, name, id, 'released');
   }
 }

@@ -148,8 +148,8 @@ describe('docs/reference/client.md', () => {
     for (const path of ['client/src/client.ts', 'client/src/lease.ts']) {
       const members = [...source(path).matchAll(/^ {2}(?:get |async )?([a-z]\w*)(?:<\w+>)?\([^\n]*\{$/gm)];
       const names = new Set(members.map((match) => match[1] ?? ''));
-      for (const own of ['constructor', 'open', 'watchLeases', 'loss', 'abortSignal', 'abortOnRelease'])
-        names.delete(own);
+      const internal = ['open', 'watchLeases', 'loss', 'abortSignal', 'abortOnRelease', 'covers', 'belongsTo', 'join'];
+      for (const own of ['constructor', ...internal]) names.delete(own);
       expect(names.size, path).to.be.greaterThan(5);
       for (const name of names) {
         expect(page, name).to.match(new RegExp(`^\\| .*\`${name}[(\`]`, 'm'));
