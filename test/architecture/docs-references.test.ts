@@ -139,7 +139,7 @@ function refusal([program, ...args]: readonly string[]): string | undefined {
     return line.kind === 'misused' ? line.text : undefined;
   }
   try {
-    readClientCommand(args, {}, '0');
+    readClientCommand(args, { HOLDFAST_HANDLE: 'set by an earlier line' }, '0');
     return undefined;
   } catch (error) {
     return String(error);

@@ -111,7 +111,7 @@ describe('holdfast', function () {
 
     for (const [ttl, advice] of [
       ['1ms', ''],
-      ['2m', ', and extends a lease for as long as its command runs'],
+      ['2m', ' (its --max-ttl), and extends a lease for as long as its command runs'],
     ] as const) {
       it(`reports the server's limit in the option's units: ${ttl}`, async () => {
         const { code, stderr } = await holdfast('run', 'x', '--ttl', ttl, '--', 'true');

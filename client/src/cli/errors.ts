@@ -167,6 +167,6 @@ function durationInOptions({ field = '', limit = '', value = '' }: HoldfastError
   }
   const allowed = `the server allows ${durationText(minMs)} to ${durationText(maxMs)}`;
   const isLongTtl = option === '--ttl' && Number(value) > maxMs;
-  const advice = isLongTtl ? ', and extends a lease for as long as its command runs' : '';
+  const advice = isLongTtl ? ' (its --max-ttl), and extends a lease for as long as its command runs' : '';
   return `${option} is ${durationText(Number(value))}; ${allowed}${advice}`;
 }

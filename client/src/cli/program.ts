@@ -43,6 +43,10 @@ async function dispatch(line: CommandLine, environment: NodeJS.ProcessEnv, logge
       // Exit explicitly: an open connection or an expiring lease would keep the process alive.
       return process.exit(await runCommand(line.options, environment, logger));
     }
+    case 'runWithHandle': {
+      const { runWithHandle } = await import('./handle/run-with-handle.js');
+      return process.exit(await runWithHandle(line.options, environment, logger));
+    }
     case 'once': {
       const { onceCommand } = await import('./once/once-command.js');
       return process.exit(await onceCommand(line.options, environment, logger));

@@ -2,8 +2,8 @@ import { WaitTimeoutError } from '../errors.js';
 import type { Holder } from '../holders.js';
 import { checkOptions, type OptionKeys } from '../option-keys.js';
 import { type AcquireHost, acquireLock, LONGEST_NAME_BYTES, type LockOptions } from '../unary/acquire-lock.js';
-import { parseHandle } from '../unary/handle-text.js';
-import { LockHandle } from '../unary/lock-handle.js';
+import type { LockHandle } from '../unary/lock-handle.js';
+import { type RestoreOptions, restoreLock } from '../unary/restore-lock.js';
 import { ServerRotation } from '../unary/server-rotation.js';
 import { WEB_RUNTIME } from '../unary/web-runtime.js';
 import { checkBoolean, checkInteger, checkName, checkToken, invalid, MAX_WAIT_MS } from '../validation.js';
@@ -85,8 +85,8 @@ export class LockClient {
   }
 
   /** Turns the text from `LockHandle.handOff` into a handle, which is not valid until its `extend` succeeds. */
-  restore(handle: string): LockHandle {
-    return new LockHandle(parseHandle(handle), this.#host);
+  restore(handle: string, options?: RestoreOptions): LockHandle {
+    return restoreLock(this.#host, handle, options);
   }
 
   /** Returns up to 1,000 holders of the lock or semaphore with this name; none if it is free. */

@@ -89,7 +89,8 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
     if (leaseId === '' && (terms.holdLeastMs > 0 || terms.maxHoldMs > 0)) {
       throw new HoldfastError('REFUSED', 'server too old: it ignores a minimum or maximum hold; upgrade it', false);
     }
-    const state = { lock, leaseId, token: String(token), ttlMs, ...(lock.permit && { slot }) };
+    const kept = { holdLeastMs: settings.holdLeastMs, maxHoldMs, value };
+    const state = { lock, leaseId, token: String(token), ttlMs, terms: kept, ...(lock.permit && { slot }) };
     const handle = new LockHandle(state, host, { sentAt, ...result });
     handle.assertHeld();
     return handle;

@@ -10,6 +10,12 @@ export interface HandleState {
   readonly slot?: number;
   /** 0 for the server's default. */
   readonly ttlMs: number;
+  /** The options with which the lock is acquired again. Handles made before 0.4.0 have none. */
+  readonly terms?: {
+    readonly holdLeastMs?: number | undefined;
+    readonly maxHoldMs?: number | undefined;
+    readonly value?: string | undefined;
+  };
 }
 
 const PREFIX = 'hfl1_';

@@ -29,7 +29,7 @@ const MIN_CALL_MS = 100;
  * Read `token` or call `assertHeld` right before each protected action.
  */
 export class LockHandle implements AsyncDisposable {
-  readonly #state: HandleState;
+  #state: HandleState;
   readonly #host: HandleHost;
   readonly #lost = new AbortController();
   /** `undefined` for a restored handle that has not been extended. */
@@ -39,6 +39,11 @@ export class LockHandle implements AsyncDisposable {
   #isWatched = false;
   #revokeRequested = false;
   #timer: Timer | undefined;
+  /** Acquires the names again if the first confirmation finds the lock ended. */
+  #acquireAgain: (() => Promise<LockHandle>) | undefined;
+  /** The first confirmation in flight, which concurrent calls share so that only one of them acquires. */
+  #confirming: Promise<void> | undefined;
+  #isReacquired = false;
 
   /** Handles come from `LockClient.acquire` and `LockClient.restore`. @internal */
   constructor(state: HandleState, host: HandleHost, grant?: Extension & { readonly sentAt: SentAt }) {
@@ -61,6 +66,11 @@ export class LockHandle implements AsyncDisposable {
   /** The semaphore slot, starting at 0; `undefined` for locks. */
   get slot(): number | undefined {
     return this.#state.slot;
+  }
+
+  /** Whether the restored lock had ended and was acquired again, with a new token. See `RestoreOptions.reacquire`. */
+  get reacquired(): boolean {
+    return this.#isReacquired;
   }
 
   /**
@@ -118,6 +128,25 @@ export class LockHandle implements AsyncDisposable {
   extend(): Promise<void>;
   async extend(...ignored: unknown[]): Promise<void> {
     warnOfTtl(ignored);
+    if (this.#deadline !== undefined || this.#acquireAgain === undefined) return await this.#extend();
+    this.#confirming ??= this.#extend(this.#acquireAgain).finally(() => {
+      this.#confirming = undefined;
+    });
+    await this.#confirming;
+  }
+
+  /** Sets how to replace a restored lock that has ended. @internal */
+  reacquireWith(acquireAgain: () => Promise<LockHandle>): void {
+    this.#acquireAgain = acquireAgain;
+  }
+
+  /** Extends the lock in the background until `done` aborts or the validity ends. @internal */
+  keepAlive(done: AbortSignal): void {
+    this.#watchDeadline();
+    void this.#keepAlive(done);
+  }
+
+  async #extend(acquireAgain?: () => Promise<LockHandle>): Promise<void> {
     const { servers, timeoutMs } = this.#host;
     const leftMs = this.#deadline === undefined ? Infinity : this.remainingMs();
     if (this.#end !== undefined) throw this.#end;
@@ -129,9 +158,19 @@ export class LockHandle implements AsyncDisposable {
       this.#confirm(sentAt, result);
     } catch (error) {
       if (!(error instanceof HoldfastError && error.code === 'LEASE_LOST')) throw error;
-      this.#finish('expired', 'it expired, was released or revoked, or belongs to another identity');
+      if (acquireAgain !== undefined && this.#end === undefined) await this.#takeOver(await acquireAgain());
+      else this.#finish('expired', 'it expired, was released or revoked, or belongs to another identity');
     }
     this.assertHeld();
+  }
+
+  /** Continues with a new lock, or releases it if this handle was released or handed off during the wait. */
+  async #takeOver(replacement: LockHandle): Promise<void> {
+    if (this.#end !== undefined) return void (await replacement.release());
+    this.#state = replacement.#state;
+    this.#deadline = replacement.#deadline;
+    this.#revokeRequested = replacement.#revokeRequested;
+    this.#isReacquired = true;
   }
 
   /**
@@ -157,8 +196,7 @@ export class LockHandle implements AsyncDisposable {
     if (typeof fn !== 'function') throw invalid('fn', fn, 'a function to run under the lock');
     await this.extend();
     const done = new AbortController();
-    this.#watchDeadline();
-    void this.#keepAlive(done.signal);
+    this.keepAlive(done.signal);
     try {
       const [outcome] = await Promise.allSettled([(async () => fn(this))()]);
       this.remainingMs();

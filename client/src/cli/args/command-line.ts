@@ -1,4 +1,4 @@
-import { Command, CommanderError } from 'commander';
+import { Command, CommanderError, Option } from 'commander';
 import { MAX_VALUE_BYTES } from '../../validation.js';
 import { MAX_PERMITS } from '../../wanted.js';
 import { addAdminCommands, addWait } from '../admin/admin-flags.js';
@@ -50,8 +50,12 @@ export function readCommandLine(args: readonly string[], environment: Environmen
   const under = enclosingLeaseIds(environment);
   addRun(program, (name, flags) => {
     const lock = lockOptions(name, flags);
-    const options = { ...lock, under, command: checkedCommand(command, 'run'), ...serverOptions(flags, environment) };
-    parsed.line = { kind: 'run', json: flags.json === true, options: { ...options, ...runOptions(flags) } };
+    const run = { under, command: checkedCommand(command, 'run'), ...serverOptions(flags, environment) };
+    const options = { ...lock, ...run, ...runOptions(flags) };
+    const json = flags.json === true;
+    parsed.line = flags.useHandle
+      ? { kind: 'runWithHandle', json, options: { ...options, name, handle: readHandle(undefined, environment) } }
+      : { kind: 'run', json, options };
   });
   addOnce(program, (text, flags) => {
     const key = readName('the key', text);
@@ -165,7 +169,12 @@ function addRun(program: Command, onParsed: (name: string, flags: Flags) => void
         'The command finds the fencing token in HOLDFAST_TOKEN.',
     )
     .argument('<name>', 'The resource to hold.');
+  const useHandle = new Option(
+    '--use-handle',
+    'Run under the lock in HOLDFAST_HANDLE, from holdfast acquire: extend it, and leave it held.',
+  ).conflicts(['ttl', 'wait', 'name', 'and', 'holdAtLeast', 'shared', 'permitsOf', 'resizable', 'value']);
   lockFlags(runFlags(run))
+    .addOption(useHandle)
     .addHelpText('after', '\nExample: holdfast run orders/42 --wait 30s -- ./migrate.sh --all')
     .action((name: string, _own: unknown, command: Command) => onParsed(name, command.optsWithGlobals<Flags>()));
 }
@@ -177,11 +186,15 @@ function addLockCommands(program: Command, environment: Environment, onParsed: (
     onParsed({ kind: 'acquire', json: flags.json === true, options });
   });
   addHandleCommands(program, (kind, argument, flags) => {
-    const handle = argument ?? environment['HOLDFAST_HANDLE'];
-    if (!handle)
-      throw new UsageError('missing lock handle: pass the output of holdfast acquire, or set HOLDFAST_HANDLE');
+    const handle = readHandle(argument, environment);
     onParsed({ kind, json: flags.json === true, options: { handle, ...serverOptions(flags, environment) } });
   });
+}
+
+function readHandle(argument: string | undefined, environment: Environment): string {
+  const handle = argument ?? environment['HOLDFAST_HANDLE'];
+  if (!handle) throw new UsageError('missing lock handle: set HOLDFAST_HANDLE to the output of holdfast acquire');
+  return handle;
 }
 
 function addList(program: Command, onParsed: (prefix: string, flags: Flags) => void): void {

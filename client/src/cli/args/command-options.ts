@@ -59,6 +59,12 @@ export interface HandleOptions extends ServerOptions {
   readonly handle: string;
 }
 
+/** `holdfast run --use-handle`. */
+export interface HandleRunOptions extends HandleOptions, Pick<RunOptions, 'command' | 'killAfterMs' | 'under'> {
+  /** A name that the handle must hold. */
+  readonly name: string;
+}
+
 /** `holdfast ls`. */
 export interface ListOptions extends ServerOptions {
   readonly prefix: string;
@@ -120,6 +126,7 @@ export interface ViewOptions extends Omit<ListOptions, 'olderMs'> {
 /** A parsed command line. */
 export type CommandLine =
   | { readonly kind: 'run'; readonly json: boolean; readonly options: RunOptions }
+  | { readonly kind: 'runWithHandle'; readonly json: boolean; readonly options: HandleRunOptions }
   | { readonly kind: 'once'; readonly json: boolean; readonly options: OnceCommandOptions }
   | { readonly kind: 'acquire'; readonly json: boolean; readonly options: AcquireCommandOptions }
   | { readonly kind: 'extend' | 'release'; readonly json: boolean; readonly options: HandleOptions }
@@ -155,6 +162,7 @@ export interface Flags extends AccessFlags {
   readonly shared?: boolean;
   readonly permitsOf?: string;
   readonly resizable?: boolean;
+  readonly useHandle?: boolean;
   readonly allNamespaces?: boolean;
   readonly nodes?: boolean;
   readonly older?: string;

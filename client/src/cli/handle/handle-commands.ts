@@ -63,7 +63,8 @@ export async function releaseCommand(options: HandleOptions, logger: Logger): Pr
   if ((await lock.release()) === 'unknown') throw new UnavailableError(`release not confirmed: ${lock.name}`);
 }
 
-function hostFor({ access, connectTimeoutMs, servers }: ServerOptions): HandleHost {
+/** Returns the connections for calls with a handle. */
+export function hostFor({ access, connectTimeoutMs, servers }: ServerOptions): HandleHost {
   const checked = checkAccess(servers, access);
   const all = servers.map((target) => new GrpcLockServer({ target, access: checked }, WEB_RUNTIME));
   return { servers: new ServerRotation(all, WEB_RUNTIME), runtime: WEB_RUNTIME, timeoutMs: connectTimeoutMs };
@@ -73,6 +74,7 @@ function factsOf(lock: LockHandle): { name: string; token: string; slot: number 
   return { name: lock.name, token: String(lock.token), slot: lock.slot, validMs: Math.floor(lock.remainingMs()) };
 }
 
-function explained(error: unknown, { servers }: ServerOptions): unknown {
+/** Names the servers in the error if none of them answered. */
+export function explained(error: unknown, { servers }: ServerOptions): unknown {
   return error instanceof UnavailableError && error.reason === undefined ? new NoServerError(servers, error) : error;
 }

@@ -6,7 +6,8 @@ const EXAMPLE = `
 Example:
   HOLDFAST_HANDLE=$(holdfast acquire deploy --ttl 1m --wait 10m) || exit
   export HOLDFAST_HANDLE
-  ./build.sh && holdfast extend && ./deploy.sh
+  holdfast run deploy --use-handle -- ./build.sh
+  holdfast run deploy --use-handle -- ./deploy.sh
   holdfast release`;
 
 /** Adds `acquire`. */
@@ -15,7 +16,7 @@ export function addAcquire(program: Command, onParsed: (name: string, flags: Fla
     .command('acquire')
     .description(
       'Take a lock, print its secret handle and exit. Nothing extends the lock: it ends after --ttl unless ' +
-        'holdfast extend runs in time. Prefer holdfast run for a single command.',
+        'holdfast extend or holdfast run --use-handle starts in time. Prefer holdfast run for a single command.',
     )
     .argument('<name>', 'The resource to hold.')
     .requiredOption('--ttl <duration>', "How long the lock lasts without an extension, up to the server's --max-ttl.")

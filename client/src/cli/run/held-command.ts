@@ -1,12 +1,13 @@
 import type { Lease } from '../../index.js';
 import { SystemClock } from '../../system-clock.js';
+import { randomId } from '../../system-random.js';
 import { checkKillAfter } from '../args/command-line.js';
 import type { RunOptions } from '../args/command-options.js';
 import { roughDuration } from '../duration.js';
 import type { Logger } from '../output/logger.js';
 import { type CommandEnd, type CommandOutput, CommandProcess } from './command-process.js';
 import type { SignalTrap } from './signal-trap.js';
-import { type Stop, Supervisor } from './supervisor.js';
+import { type Stop, type SupervisedLease, Supervisor } from './supervisor.js';
 
 const KILL_AFTER_SHARE = 1 / 6;
 const MAX_DEFAULT_KILL_AFTER_MS = 5_000;
@@ -17,12 +18,15 @@ const EXIT_POLL_MS = 10;
 /** The command's exit, or the loss of its lease. `isGone` is true if all its processes have exited. */
 export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boolean };
 
+/** The part of a lease that a command runs under. */
+export type CommandLease = SupervisedLease & Pick<Lease, 'id' | 'name' | 'slot' | 'token' | 'ttlMs'>;
+
 /** Runs a command and stops it before its lease expires. */
 export class HeldCommand {
   readonly #clock = new SystemClock();
 
   constructor(
-    private readonly lease: Lease,
+    private readonly lease: CommandLease,
     private readonly options: Pick<RunOptions, 'command' | 'killAfterMs' | 'under'>,
     private readonly signals: SignalTrap,
     private readonly logger: Logger,
@@ -38,11 +42,13 @@ export class HeldCommand {
       HOLDFAST_LEASE_ID: lease.id,
       HOLDFAST_OUTER_LEASE_IDS: this.options.under.join(','),
       HOLDFAST_NAME: lease.name,
+      // Marks the command's processes. The lease id cannot, because commands may share a handle.
+      HOLDFAST_RUN_ID: randomId(),
     };
     const command = new CommandProcess(
       this.options.command,
       { ...environment, ...variables },
-      'HOLDFAST_LEASE_ID',
+      'HOLDFAST_RUN_ID',
       this.#clock,
       output,
     );

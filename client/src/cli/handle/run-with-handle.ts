@@ -1,0 +1,67 @@
+import { LeaseLostError } from '../../errors.js';
+import { namesOf, parseHandle } from '../../unary/handle-text.js';
+import { LockHandle } from '../../unary/lock-handle.js';
+import type { HandleRunOptions } from '../args/command-options.js';
+import { UsageError } from '../args/usage-error.js';
+import { InterruptedError } from '../errors.js';
+import { EXIT } from '../exit-codes.js';
+import type { Logger } from '../output/logger.js';
+import { exitCodeOf } from '../run/command-process.js';
+import { type CommandLease, HeldCommand } from '../run/held-command.js';
+import { trapSignals } from '../run/run-command.js';
+import type { SignalTrap } from '../run/signal-trap.js';
+import { explained, hostFor } from './handle-commands.js';
+
+/** Runs `holdfast run --use-handle`: extends an existing lock while a command runs, and never releases it. */
+export async function runWithHandle(
+  options: HandleRunOptions,
+  environment: NodeJS.ProcessEnv,
+  logger: Logger,
+): Promise<number> {
+  const state = parseHandle(options.handle);
+  const lock = new LockHandle(state, hostFor(options));
+  if (!namesOf(state.lock).includes(options.name)) {
+    // The argument is not quoted, because it may be the handle itself.
+    throw new UsageError(`wrong lock handle: HOLDFAST_HANDLE holds ${lock.name}, not the name given to run`);
+  }
+  const signals = trapSignals(logger);
+  await extendInterruptibly(lock, signals).catch((error: unknown) => {
+    throw explained(error, options);
+  });
+  const done = new AbortController();
+  lock.keepAlive(done.signal);
+  const end = await new HeldCommand(asLease(lock, state.ttlMs), options, signals, logger).run(environment);
+  done.abort();
+  if (end.kind === 'lost') return EXIT.leaseLost.code;
+  // Give the next step a whole TTL to start in.
+  await extendInterruptibly(lock, signals).catch((error: Error) => {
+    const message = error instanceof LeaseLostError ? error.message : `last extension not confirmed: ${error.message}`;
+    logger.log('not_extended', message, { resource: lock.name });
+  });
+  return exitCodeOf(end);
+}
+
+function extendInterruptibly(lock: LockHandle, signals: SignalTrap): Promise<void> {
+  return new Promise((resolve, reject) => {
+    signals.onTerminating = (signal) => reject(new InterruptedError(signal));
+    lock.extend().then(resolve, reject);
+  });
+}
+
+/** Presents a confirmed handle as a lease. `ttlMs` is 0 if the handle has the server's default. */
+function asLease(lock: LockHandle, ttlMs: number): CommandLease {
+  const { id, name, signal, slot, token } = lock;
+  return {
+    id,
+    name,
+    slot,
+    token,
+    ttlMs: ttlMs || lock.remainingMs(),
+    get revoked() {
+      return lock.revokeRequested;
+    },
+    remainingMs: () => lock.remainingMs(),
+    on: (_event, listener) => signal.addEventListener('abort', listener),
+    off: (_event, listener) => signal.removeEventListener('abort', listener),
+  };
+}

@@ -1,0 +1,38 @@
+import { checkOptions, type OptionKeys } from '../option-keys.js';
+import { checkBoolean, checkInteger, checkSignal, MAX_WAIT_MS } from '../validation.js';
+import { type AcquireHost, acquireLock } from './acquire-lock.js';
+import { type HandleState, namesOf, parseHandle } from './handle-text.js';
+import { LockHandle } from './lock-handle.js';
+
+/** Options of `LockClient.restore`. */
+export interface RestoreOptions {
+  /**
+   * If the lock has ended before this handle first confirms it, acquires the same names again under a new key, and sets
+   * `reacquired`. Others may have held the lock in between. Default `false`.
+   */
+  readonly reacquire?: boolean | undefined;
+  /** How long `reacquire` waits for the lock, in milliseconds, at most a day; 0 does not wait. Default 30,000. */
+  readonly waitMs?: number | undefined;
+  /** Cancels that wait, which then rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+const RESTORE_OPTIONS: OptionKeys<RestoreOptions> = { reacquire: true, waitMs: true, signal: true };
+
+/** Turns the text of a handle into an unconfirmed handle. @internal */
+export function restoreLock(host: AcquireHost, text: string, options?: RestoreOptions): LockHandle {
+  const { reacquire = false, ...wait } = checkOptions('restore', options, RESTORE_OPTIONS);
+  if (wait.waitMs !== undefined) checkInteger('waitMs', wait.waitMs, 0, MAX_WAIT_MS);
+  checkSignal(wait.signal);
+  const state = parseHandle(text);
+  const handle = new LockHandle(state, host);
+  if (checkBoolean('reacquire', reacquire)) handle.reacquireWith(() => acquireAgain(host, state, wait));
+  return handle;
+}
+
+function acquireAgain(host: AcquireHost, state: HandleState, wait: RestoreOptions): Promise<LockHandle> {
+  const { lock, terms, ttlMs } = state;
+  const mode = lock.sharedNames === undefined ? 'exclusive' : 'shared';
+  const options = { ...terms, ...wait, mode, ttlMs: ttlMs || undefined } as const;
+  return acquireLock({ ...host, namespace: lock.namespace }, lock.permit ?? namesOf(lock), options);
+}
