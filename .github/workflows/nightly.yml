@@ -1,0 +1,39 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suite:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [faults, mutants, fuzz, soak, model, install, incidents]
+    container:
+      image: node:20-bookworm
+      # The tests install Debian packages, mount small file systems and create namespaces.
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The installation tests clone the repository.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/nightly ${{ matrix.suite }}
+      - name: Keep the histories of failed runs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: histories-${{ matrix.suite }}
+          path: |
+            build/faults
+            build/soak
+          if-no-files-found: ignore
