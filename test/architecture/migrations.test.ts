@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,6 +17,18 @@ describe('PostgreSQL migrations', () => {
   it('never change once released, and new ones come after them', () => {
     const checksum = (file: string): string => `${createHash('sha256').update(read(file)).digest('hex')}  ${file}`;
     expect(files.slice(0, released.length).map(checksum)).to.deep.equal(released);
+  });
+
+  it('are summed up in the current schema, which has the latest definition of each function once', () => {
+    execFileSync(process.execPath, [join(ROOT, 'scripts/current-schema.mjs'), '--check']);
+    const functionsOf = (sql: string): (readonly [string | undefined, string])[] =>
+      [...sql.matchAll(/^create or replace function (holdfast\.\w+).*?^\$function\$;$/gms)].map(
+        ([text, name]) => [name, text] as const,
+      );
+    const latest = new Map(files.map(read).flatMap(functionsOf));
+    const schema = readFileSync(join(ROOT, 'docs/reference/postgres-schema.sql'), 'utf8');
+    expect(latest).to.include.keys('holdfast.acquire', 'holdfast.heartbeat');
+    expect(functionsOf(schema)).to.have.deep.members([...latest]);
   });
 
   it('of one release do not overwrite each other', () => {
