@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import * as errors from '../../client/src/errors.js';
-import { errorFromFailure } from '../../client/src/session/failures.js';
+import { errorFromUnaryFailure } from '../../client/src/session/failures.js';
 import { HeldSet } from '../../client/src/session/held-set.js';
 import { type FailureReason, failureCode } from '../../server/src/core/failure.js';
 import { anchoredValidity } from '../../server/src/core/model/validity.js';
@@ -44,7 +44,7 @@ describe('docs/reference/errors.md', () => {
     const failure = { statusCode: 2, message: '', field: undefined, value: undefined, limit: undefined };
     for (const [index, reason] of reasons.entries()) {
       const [name, status, ends, , , thrown] = shown[index] ?? [];
-      const error = errorFromFailure({ ...failure, reason, retryAfterMs: undefined });
+      const error = errorFromUnaryFailure({ ...failure, reason, retryAfterMs: undefined });
       expect([name, status, thrown]).to.deep.equal([code(reason), failureCode(reason), code(error.name)]);
       expect(ends, reason).to.equal(endsStream(reason) ?? ends);
       expect(ends, reason).to.be.oneOf(['yes', 'no', 'sometimes']);

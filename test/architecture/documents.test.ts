@@ -55,6 +55,13 @@ describe('documents', () => {
     expect(unlisted).to.deep.equal(['docs/README.md']);
   });
 
+  it('that record a decision are listed in the index of decisions', () => {
+    const records = documentPages().filter((page) => page.includes('/adr/'));
+    const index = pageText('docs/internals/decisions.md');
+    expect(records).not.to.be.empty;
+    expect(records.filter((page) => !index.includes(`](adr/${posix.basename(page)})`))).to.deep.equal([]);
+  });
+
   it('link to files that exist, and name no others', () => {
     const pages = filesBelow(ROOT).filter((path) => path.endsWith('.md'));
     expect(pages).to.include('docs/internals/architecture.md');
