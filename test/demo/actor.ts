@@ -49,6 +49,11 @@ export class Actor<Order extends object, Event extends Said> {
     return this.#child.pid ?? 0;
   }
 
+  /** All events so far. */
+  get said(): readonly Event[] {
+    return this.#said;
+  }
+
   /** Sends a command. Await its response with `next`. */
   send(order: Order): void {
     this.#child.send(order);

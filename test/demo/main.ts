@@ -1,6 +1,6 @@
 /**
- * Demonstrates grants, queues, extensions, a paused worker, and crashes of a worker, a server and nodes. Uses real
- * processes on free ports. Exits with 0 only if every claim holds.
+ * Demonstrates grants, queues, extensions, partitions, a paused worker, and crashes of a worker, a server and nodes. Uses
+ * real processes on free ports. Exits with 0 only if every claim holds.
  */
 import { constants } from 'node:os';
 import { parseArgs } from 'node:util';

@@ -1,6 +1,7 @@
 import { connect, WaitTimeoutError } from '@holdfast/client';
 import { LeaseInfo_SessionState } from '@holdfast/protocol';
 import { ClaimFailed, type Narrator } from './narrator.js';
+import { narratePartitions } from './partition-story.js';
 import type { RedisCluster } from './redis-cluster.js';
 import { RESOURCE, type Stage, type Worker } from './stage.js';
 import { sharedNowMs } from './worker-protocol.js';
@@ -45,6 +46,7 @@ export class Story {
     await this.#pause(ada, await stage.worker('dora'));
     if (stage.redis !== undefined) await this.#loseNodes(stage.redis, ada, cleo);
     await this.#checkHistory();
+    await narratePartitions(stage.server.address, narrator);
   }
 
   /** Runs only the chapter that depends on the fencing check. */

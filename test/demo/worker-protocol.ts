@@ -26,6 +26,16 @@ export type WorkerEvent =
   | { readonly kind: 'released'; readonly outcome: string }
   | { readonly kind: 'failed'; readonly order: string; readonly message: string };
 
+/** An event from a partition worker. */
+export type PartitionEvent =
+  | { readonly kind: 'ready' }
+  | { readonly kind: 'left' }
+  | {
+      readonly kind: 'owns';
+      readonly atMs: number;
+      readonly owned: readonly { readonly partition: string; readonly token: string }[];
+    };
+
 /** Reads the clock used in events. */
 export function sharedNowMs(): number {
   return Number(process.hrtime.bigint()) / 1_000_000;

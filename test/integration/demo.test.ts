@@ -68,6 +68,8 @@ describe('the demo', function () {
       /✓ +the resource refused her write: it has seen a higher token$/m,
       /✓ +assertHeld\(\) would have told her: it throws LeaseLostError$/m,
       /✓ +8 grants, each with a higher token than the one before$/m,
+      /✓ +gus joined, and all have four$/m,
+      /✓ +no partition ever had two owners$/m,
       /^All \d+ claims held\. Nothing is left running\.$/m,
     ]) {
       expect(demo.output).to.match(line);

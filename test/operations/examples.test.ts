@@ -27,13 +27,15 @@ describe('the examples', function () {
   };
   const numbers = (line = ''): number[] => (line.match(/\d+/g) ?? []).map(Number);
 
-  before(async () => {
+  // Each test has its own server, because the copies that it kills leave their locks behind.
+  beforeEach(async () => {
     server = await startServer();
   });
-  afterEach(() => {
+  afterEach(async () => {
     for (const copy of copies) copy.kill('SIGKILL');
+    await server.kill('SIGKILL');
+    await server.stop();
   });
-  after(() => server.stop());
 
   it('run each scheduled job on one of three replicas', async () => {
     start('cron/job.mjs', 3, { EVERY_MS: '300' });

@@ -20,7 +20,7 @@ const SCRIPTS = [
   'test/demo/resource-main.ts',
 ];
 /** Programs with top-level await, which must stay ES modules. */
-const MODULES = ['test/demo/worker-main.ts', 'test/faults/embedded-granter.ts'];
+const MODULES = ['test/demo/worker-main.ts', 'test/demo/partition-worker-main.ts', 'test/faults/embedded-granter.ts'];
 
 /** @type {import('esbuild').BuildOptions} */
 const COMMON = {
