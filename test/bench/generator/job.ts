@@ -4,7 +4,7 @@ export interface Window {
   readonly measureMs: number;
 }
 
-/** Workers acquire a lock and release it at once. One such pair is an operation. */
+/** Workers acquire a lock and release it. One such pair is an operation. */
 export interface LockLoad {
   readonly kind: 'locks';
   /** Each client has its own connection. Clients are spread evenly over the replicas. */
@@ -15,6 +15,8 @@ export interface LockLoad {
   readonly sharedNames?: number;
   /** Default: one. */
   readonly namesPerLock?: number;
+  /** How long a worker holds each lock. Default: it releases at once. */
+  readonly holdMs?: number;
   /** Starts operations at this rate. Default: each worker starts the next one at once. */
   readonly perSecond?: number;
   /** Takes permits of one semaphore of 1,000, or read locks on one name, instead of exclusive locks. */
@@ -44,6 +46,8 @@ export interface Measurement {
   readonly p99Ms: number;
   /** The share of the time in which the generator's event loop was busy. Go has no event loop. */
   readonly busy?: number;
+  /** With `holdMs`, the share of the time for which a wanted name was held. */
+  readonly heldShare?: number;
 }
 
 /** One line of a generator's standard output. A generator that fails exits. */

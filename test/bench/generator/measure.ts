@@ -1,6 +1,7 @@
 import { createHistogram, performance } from 'node:perf_hooks';
 import { setTimeout as elapsed } from 'node:timers/promises';
 import type { Measurement, Report, Window } from './job.js';
+import type { Occupancy } from './occupancy.js';
 
 const MICROSECONDS_PER_MS = 1_000;
 const LONGEST_MICROSECONDS = 600_000_000;
@@ -17,6 +18,7 @@ export async function measure(
   { warmUpMs, measureMs }: Window,
   send: (report: Report) => void,
   perSecond?: number,
+  occupancy?: Occupancy,
 ): Promise<Measurement> {
   const latencies = createHistogram({ lowest: 1, highest: LONGEST_MICROSECONDS, figures: 3 });
   const startedMs = performance.now();
@@ -35,6 +37,7 @@ export async function measure(
     send({ kind: 'window-opened' });
     phase = 'window';
     const [openedMs, loop] = [performance.now(), performance.eventLoopUtilization()];
+    const heldShare = occupancy?.start();
     await elapsed(measureMs);
     phase = 'over';
     send({ kind: 'window-closed' });
@@ -43,6 +46,7 @@ export async function measure(
       p50Ms: latencies.percentile(50) / MICROSECONDS_PER_MS,
       p99Ms: latencies.percentile(99) / MICROSECONDS_PER_MS,
       busy: performance.eventLoopUtilization(loop).utilization,
+      ...(heldShare && { heldShare: heldShare() }),
     };
   };
 

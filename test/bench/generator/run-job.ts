@@ -1,10 +1,13 @@
+import { setTimeout as elapsed } from 'node:timers/promises';
 import { type Driver, type LockClient, needed, times } from './driver.js';
 import type { Job, Load, LockLoad, Measurement, Report } from './job.js';
 import { measure, type Step } from './measure.js';
+import { Occupancy } from './occupancy.js';
 
 /** Connected clients, with one step per worker. */
 interface Workers {
   readonly steps: readonly Step[];
+  readonly occupancy?: Occupancy | undefined;
   close(): Promise<void>;
 }
 
@@ -14,7 +17,8 @@ export async function runJob(
   send: (report: Report) => void,
 ): Promise<Measurement> {
   const workers = await connectWorkers(driver, load);
-  const measurement = await measure(workers.steps, window, send, load.kind === 'locks' ? load.perSecond : undefined);
+  const perSecond = load.kind === 'locks' ? load.perSecond : undefined;
+  const measurement = await measure(workers.steps, window, send, perSecond, workers.occupancy);
   await workers.close();
   return measurement;
 }
@@ -34,12 +38,20 @@ async function lockWorkers(driver: Driver, load: LockLoad): Promise<Workers> {
   const clients = await needed(driver, 'locks')(load);
   const clientOf = (index: number): LockClient => clients[index % clients.length] as LockClient;
   const held = await times(load.held ?? 0, (index) => clientOf(index).acquire(`bench/held/${index}`));
-  const { sharedNames, namesPerLock = 1 } = load;
+  const { holdMs, sharedNames, namesPerLock = 1 } = load;
+  const occupancy = holdMs === undefined ? undefined : new Occupancy();
   const steps = Array.from({ length: load.clients * load.inFlight }, (_, worker): Step => {
     const own = Array.from({ length: namesPerLock }, (_unused, index) => `bench/own/${worker}/${index}`);
     return async () => {
       const names = sharedNames === undefined ? own : randomNames(namesPerLock, sharedNames);
+      occupancy?.wanted.add(names, 1);
       const lock = await clientOf(worker).acquire(...(names as [string, ...string[]]));
+      if (occupancy !== undefined) {
+        occupancy.held.add(names, 1);
+        await elapsed(holdMs);
+        occupancy.held.add(names, -1);
+        occupancy.wanted.add(names, -1);
+      }
       await lock.release();
     };
   });
@@ -48,7 +60,7 @@ async function lockWorkers(driver: Driver, load: LockLoad): Promise<Workers> {
     await Promise.all(held.map((lock) => lock.release()));
     await Promise.all(clients.map((client) => client.close()));
   };
-  return { steps, close };
+  return { steps, occupancy, close };
 }
 
 function randomNames(count: number, among: number): readonly string[] {

@@ -14,6 +14,7 @@ import {
   REDIS_FLOOR,
   REDIS_REPLICAS,
   REDIS_SEMAPHORE,
+  UNARY_GRPC,
 } from '../rows/contestants.js';
 import type { Results } from './results.js';
 import { markdownTable } from './tables.js';
@@ -32,6 +33,13 @@ const GOALS: readonly Goal[] = [
   ['hot-name', REDIS, 6, [ETCD_MUTEX, ETCD_LOCK_SERVICE]],
   ['transfers', POSTGRES_REPLICAS, 0.5, [POSTGRES]],
   ['transfers', REDIS_REPLICAS, 0.5, [REDIS]],
+  ['hot-name', POSTGRES_REPLICAS, 1, [ETCD_MUTEX]],
+  ['hot-name', REDIS_REPLICAS, 1, [ETCD_MUTEX]],
+  ...['hot-name-5ms', 'transfers-5ms'].flatMap((row): Goal[] => [
+    [row, POSTGRES_REPLICAS, 0.8, [POSTGRES]],
+    [row, REDIS_REPLICAS, 0.8, [REDIS]],
+  ]),
+  ['unary-64', UNARY_GRPC, 1, [ETCD, ETCD_LOCK_SERVICE]],
 ];
 
 /** Formats the goals with their measured ratios. Omits those without a result. */

@@ -6,6 +6,7 @@ const percent = (share: number): string => `${Math.round(share * 100)} %`;
 const COLUMNS: readonly (readonly [keyof Figures, string, ((value: number, all: Figures) => string)?])[] = [
   ['perSecond', 'Per second', (rate, all) => `${numberText(rate)}${isSaturated(all) ? ' †' : ''}`],
   ['spread', '±', percent],
+  ['heldShare', 'Held', percent],
   ['p50Ms', 'p50 ms'],
   ['p99Ms', 'p99 ms'],
   ['serverMicros', 'Server µs'],

@@ -2,7 +2,6 @@ import type { LockLoad } from '../generator/job.js';
 import {
   embedded,
   embeddedBesideDatabase,
-  embeddedByHttp,
   embeddedTraced,
   embeddedWithIdentity,
   embeddedWithTls,
@@ -29,6 +28,8 @@ import {
   REDIS_FLOOR,
   REDIS_REPLICAS,
   REDIS_SEMAPHORE,
+  UNARY_GRPC,
+  UNARY_HTTP,
 } from './contestants.js';
 import { loadRow } from './load-row.js';
 import type { Row } from './row.js';
@@ -38,10 +39,8 @@ function locks(clients: number, inFlight: number, more: Partial<LockLoad> = {}):
   return { kind: 'locks', clients, inFlight, ...more };
 }
 
-const UNARY = [
-  contestant('Holdfast, gRPC', 'unary-grpc', embedded),
-  contestant('Holdfast, HTTP', 'unary-http', embeddedByHttp),
-];
+const UNARY = [UNARY_GRPC, UNARY_HTTP, ETCD, ETCD_LOCK_SERVICE];
+const ONE_AND_THREE_REPLICAS = [POSTGRES, POSTGRES_REPLICAS, REDIS, REDIS_REPLICAS];
 
 const ONCE = [
   contestant('Holdfast, with a lease', 'once', embeddedBesideDatabase),
@@ -130,16 +129,40 @@ export const ALL_ROWS: readonly Row[] = [
     warmUp: 'long',
     description: '24 clients each lock two of 12 accounts, chosen at random, in one request.',
     load: locks(24, 1, { sharedNames: 12, namesPerLock: 2 }),
-    contestants: [POSTGRES, POSTGRES_REPLICAS, REDIS, REDIS_REPLICAS],
+    contestants: ONE_AND_THREE_REPLICAS,
+  }),
+  loadRow({
+    name: 'hot-name-5ms',
+    description: '32 clients take turns on one name, and hold it for 5 ms.',
+    load: locks(32, 1, { sharedNames: 1, holdMs: 5 }),
+    contestants: [...ONE_AND_THREE_REPLICAS, ETCD_MUTEX],
+  }),
+  loadRow({
+    name: 'transfers-5ms',
+    description: '24 clients each lock two of 12 accounts, and hold them for 5 ms.',
+    load: locks(24, 1, { sharedNames: 12, namesPerLock: 2, holdMs: 5 }),
+    contestants: ONE_AND_THREE_REPLICAS,
   }),
   loadRow({
     name: 'unary',
-    description:
-      'One or 64 Go clients call `Acquire` and `Release` on the embedded store, by gRPC or HTTP/1.1 with JSON.',
+    description: 'One Go client calls `Acquire` and `Release` on the embedded store, by gRPC or HTTP/1.1 with JSON.',
     load: locks(1, 1),
+    contestants: UNARY,
+  }),
+  loadRow({
+    name: 'unary-64',
+    description: '64 Go clients, each with its own connection and its own name, make the calls of the unary row.',
+    load: locks(64, 1),
+    contestants: UNARY,
+  }),
+  loadRow({
+    name: 'unary-hot-name',
+    warmUp: 'long',
+    description: '32 Go clients take turns on one name, with `Acquire` and `Release` calls by gRPC.',
+    load: locks(32, 1, { sharedNames: 1 }),
     contestants: [
-      ...UNARY,
-      ...UNARY.map((each) => ({ ...each, label: `${each.label}, 64 clients`, load: locks(64, 1) })),
+      ...[POSTGRES_REPLICAS, REDIS_REPLICAS].map(({ label, system }) => contestant(label, 'unary-grpc', system)),
+      ETCD_LOCK_SERVICE,
     ],
   }),
   ...Object.entries({ PostgreSQL: POSTGRES_REPLICAS, Redis: REDIS_REPLICAS }).map(([store, replicas]) =>

@@ -3,7 +3,7 @@ import type { Load } from '../generator/job.js';
 import type { System } from '../systems/deployment.js';
 import { etcd } from '../systems/etcd.js';
 import { floorOn } from '../systems/floor.js';
-import { embedded, embeddedDeferring, onPostgres, onRedis } from '../systems/holdfast.js';
+import { embedded, embeddedByHttp, embeddedDeferring, onPostgres, onRedis } from '../systems/holdfast.js';
 import { postgres, redisNodes } from '../systems/stores.js';
 
 /** A system and the way it is used. */
@@ -27,6 +27,9 @@ export const EVERY_STORE = [EMBEDDED, POSTGRES, REDIS] as const;
 
 export const POSTGRES_REPLICAS = contestant('Holdfast, PostgreSQL, 3 replicas', 'holdfast', onPostgres(3));
 export const REDIS_REPLICAS = contestant('Holdfast, Redis, 3 replicas', 'holdfast', onRedis(3));
+
+export const UNARY_GRPC = contestant('Holdfast, gRPC', 'unary-grpc', embedded);
+export const UNARY_HTTP = contestant('Holdfast, HTTP', 'unary-http', embeddedByHttp);
 
 export const ETCD = contestant('etcd, transaction', 'etcd-transaction', etcd);
 export const ETCD_MUTEX = contestant('etcd, mutex', 'etcd-mutex', etcd);

@@ -8,6 +8,8 @@ export interface Figures {
   readonly perSecond?: number;
   /** Half the range of the rounds' rates, relative to their median. */
   readonly spread?: number;
+  /** The share of the time for which a wanted name was held. */
+  readonly heldShare?: number;
   readonly p50Ms?: number;
   readonly p99Ms?: number;
   readonly serverMicros?: number;

@@ -26,12 +26,13 @@ func etcdSession(target string) (*clientv3.Client, *concurrency.Session, func())
 // etcdTransaction is the cheapest lock that etcd offers: create a key under the lease, then delete it. It cannot wait.
 func etcdTransaction(target string) lockClient {
 	client, session, disconnect := etcdSession(target)
-	return lockClient{close: disconnect, lockAndUnlock: func(name string) {
+	return lockClient{close: disconnect, lockAndUnlock: func(name string, hold func()) {
 		isFree := clientv3.Compare(clientv3.CreateRevision(name), "=", 0)
 		put := clientv3.OpPut(name, "", clientv3.WithLease(session.Lease()))
 		if !must(client.Txn(background).If(isFree).Then(put).Commit()).Succeeded {
 			log.Fatal(name, " is held")
 		}
+		hold()
 		must(client.Delete(background, name))
 	}}
 }
@@ -39,9 +40,10 @@ func etcdTransaction(target string) lockClient {
 // etcdMutex uses the Go client's mutex, whose waiters watch their predecessors.
 func etcdMutex(target string) lockClient {
 	_, session, disconnect := etcdSession(target)
-	return lockClient{close: disconnect, lockAndUnlock: func(name string) {
+	return lockClient{close: disconnect, lockAndUnlock: func(name string, hold func()) {
 		mutex := concurrency.NewMutex(session, name)
 		check(mutex.Lock(background))
+		hold()
 		check(mutex.Unlock(background))
 	}}
 }
@@ -50,8 +52,9 @@ func etcdMutex(target string) lockClient {
 func etcdLockService(target string) lockClient {
 	client, session, disconnect := etcdSession(target)
 	locks := v3lockpb.NewLockClient(client.ActiveConnection())
-	return lockClient{close: disconnect, lockAndUnlock: func(name string) {
+	return lockClient{close: disconnect, lockAndUnlock: func(name string, hold func()) {
 		held := must(locks.Lock(background, &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(session.Lease())}))
+		hold()
 		must(locks.Unlock(background, &v3lockpb.UnlockRequest{Key: held.Key}))
 	}}
 }

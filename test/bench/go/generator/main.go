@@ -10,6 +10,7 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,14 +21,14 @@ type job struct {
 	Load   struct {
 		Kind                           string
 		Clients, InFlight, SharedNames int
-		PerSecond                      float64
+		PerSecond, HoldMs              float64
 	}
 	Window struct{ WarmUpMs, MeasureMs float64 }
 }
 
-// A lockClient has one connection. Its lockAndUnlock acquires a name and releases it.
+// A lockClient has one connection. Its lockAndUnlock acquires a name, calls hold, and releases the name.
 type lockClient struct {
-	lockAndUnlock func(name string)
+	lockAndUnlock func(name string, hold func())
 	close         func()
 }
 
@@ -38,6 +39,9 @@ var drivers = map[string]func(target string) lockClient{
 	"unary-grpc":        unaryGrpc,
 	"unary-http":        unaryHTTP,
 }
+
+// heldNanoseconds adds up the time for which workers have held their locks.
+var heldNanoseconds atomic.Int64
 
 func main() {
 	// Collect less often, to leave the CPU to the server.
@@ -60,16 +64,24 @@ func main() {
 // lockWorkers connects the clients of a job, and returns one step per worker.
 func lockWorkers(j job) (steps []func(), disconnect func()) {
 	var clients []lockClient
-	for range j.Load.Clients {
-		client := drivers[os.Args[1]](j.Target)
+	hold := func() {
+		if j.Load.HoldMs > 0 {
+			begun := time.Now()
+			time.Sleep(milliseconds(j.Load.HoldMs))
+			heldNanoseconds.Add(int64(time.Since(begun)))
+		}
+	}
+	replicas := strings.Split(j.Target, ",")
+	for index := range j.Load.Clients {
+		client := drivers[os.Args[1]](replicas[index%len(replicas)])
 		clients = append(clients, client)
 		for range j.Load.InFlight {
 			own := fmt.Sprint("bench/own/", len(steps))
 			steps = append(steps, func() {
 				if j.Load.SharedNames == 0 {
-					client.lockAndUnlock(own)
+					client.lockAndUnlock(own, hold)
 				} else {
-					client.lockAndUnlock(fmt.Sprint("bench/shared/", rand.Intn(j.Load.SharedNames)))
+					client.lockAndUnlock(fmt.Sprint("bench/shared/", rand.Intn(j.Load.SharedNames)), hold)
 				}
 			})
 		}
@@ -110,10 +122,11 @@ func measure(steps []func(), j job) map[string]float64 {
 	report("window-opened", nil)
 	isOpen.Store(true)
 	opened := time.Now()
+	heldNanoseconds.Store(0)
 	time.Sleep(milliseconds(j.Window.MeasureMs))
 	isOpen.Store(false)
 	isOver.Store(true)
-	seconds := time.Since(opened).Seconds()
+	seconds, held := time.Since(opened).Seconds(), time.Duration(heldNanoseconds.Load())
 	report("window-closed", nil)
 	workers.Wait()
 	all := slices.Concat(latencies...)
@@ -121,11 +134,16 @@ func measure(steps []func(), j job) map[string]float64 {
 		return map[string]float64{"perSecond": 0}
 	}
 	slices.Sort(all)
-	return map[string]float64{
+	measurement := map[string]float64{
 		"perSecond": float64(len(all)) / seconds,
 		"p50Ms":     all[len(all)/2],
 		"p99Ms":     all[len(all)*99/100],
 	}
+	// A single shared name is wanted all the time.
+	if j.Load.HoldMs > 0 && j.Load.SharedNames == 1 {
+		measurement["heldShare"] = held.Seconds() / seconds
+	}
+	return measurement
 }
 
 func milliseconds(count float64) time.Duration {

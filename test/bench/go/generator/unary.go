@@ -19,32 +19,51 @@ const lockService = "/holdfast.v1.LockService/"
 // The field numbers that AcquireRequest and ReleaseRequest share.
 const namesField, keyField = 1, 3
 
-// unaryGrpc calls LockService by gRPC. It sends the two fields as unknown fields, and so needs no generated code.
+// Further field numbers of AcquireRequest, and that of AcquireResponse.waiting.
+const waitMsField, reportWaitingField, waitingField = 5, 12, 6
+
+const waitMs = 60_000
+
+// unaryGrpc calls LockService by gRPC. It sends all fields as unknown fields, and so needs no generated code.
 func unaryGrpc(target string) lockClient {
 	connection := must(grpc.NewClient(target, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	return lockClient{close: func() { check(connection.Close()) }, lockAndUnlock: func(name string) {
-		fields := protowire.AppendString(protowire.AppendTag(nil, namesField, protowire.BytesType), name)
-		fields = protowire.AppendString(protowire.AppendTag(fields, keyField, protowire.BytesType), rand.Text())
-		request := &emptypb.Empty{}
+	call := func(method string, fields []byte) []byte {
+		request, response := &emptypb.Empty{}, &emptypb.Empty{}
 		request.ProtoReflect().SetUnknown(fields)
-		check(connection.Invoke(background, lockService+"Acquire", request, &emptypb.Empty{}))
-		check(connection.Invoke(background, lockService+"Release", request, &emptypb.Empty{}))
+		check(connection.Invoke(background, lockService+method, request, response))
+		return response.ProtoReflect().GetUnknown()
+	}
+	return lockClient{close: func() { check(connection.Close()) }, lockAndUnlock: func(name string, hold func()) {
+		lock := protowire.AppendString(protowire.AppendTag(nil, namesField, protowire.BytesType), name)
+		lock = protowire.AppendString(protowire.AppendTag(lock, keyField, protowire.BytesType), rand.Text())
+		acquire := protowire.AppendVarint(protowire.AppendTag(lock, waitMsField, protowire.VarintType), waitMs)
+		acquire = protowire.AppendVarint(protowire.AppendTag(acquire, reportWaitingField, protowire.VarintType), 1)
+		for isWaiting := true; isWaiting; {
+			// A response that reports a wait has no other field.
+			first, _, _ := protowire.ConsumeTag(call("Acquire", acquire))
+			isWaiting = first == waitingField
+		}
+		hold()
+		call("Release", lock)
 	}}
 }
 
-// unaryHTTP calls LockService by HTTP/1.1 with JSON, on a connection that stays open.
+// unaryHTTP calls LockService by HTTP/1.1 with JSON, on a connection that stays open. It does not wait for a lock.
 func unaryHTTP(target string) lockClient {
 	client := &http.Client{Transport: &http.Transport{}}
 	base := strings.TrimSuffix(target, "/") + lockService
-	return lockClient{close: client.CloseIdleConnections, lockAndUnlock: func(name string) {
-		request := fmt.Sprintf(`{"names":[%q],"key":%q}`, name, rand.Text())
-		for _, method := range []string{"Acquire", "Release"} {
-			response := must(client.Post(base+method, "application/json", strings.NewReader(request)))
-			body := must(io.ReadAll(response.Body))
-			check(response.Body.Close())
-			if response.StatusCode != http.StatusOK {
-				log.Fatalf("%s failed with %s: %s", method, response.Status, body)
-			}
+	call := func(method, request string) {
+		response := must(client.Post(base+method, "application/json", strings.NewReader(request)))
+		body := must(io.ReadAll(response.Body))
+		check(response.Body.Close())
+		if response.StatusCode != http.StatusOK {
+			log.Fatalf("%s failed with %s: %s", method, response.Status, body)
 		}
+	}
+	return lockClient{close: client.CloseIdleConnections, lockAndUnlock: func(name string, hold func()) {
+		request := fmt.Sprintf(`{"names":[%q],"key":%q}`, name, rand.Text())
+		call("Acquire", request)
+		hold()
+		call("Release", request)
 	}}
 }
