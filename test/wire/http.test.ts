@@ -6,6 +6,7 @@ import { request as httpsRequest } from 'node:https';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
+import { AcquireRequest, AcquireResponse } from '@holdfast/protocol';
 import { type Server, startServer } from '@holdfast/server';
 import { expect } from 'chai';
 import { makeToken } from '../../server/src/access/tokens.js';
@@ -100,6 +101,7 @@ describe('the HTTP listener', function () {
       'compressed Latin-1': [400, /UTF-8/, gzipSync(Buffer.from('{"names": ["café"]}', 'latin1')), GZIP],
       'truncated gzip': [400, /not valid gzip/, gzipSync('{}').subarray(0, -3), GZIP],
       'another compression': [501, /use gzip/, lock(), { 'content-encoding': 'br' }],
+      'a malformed timeout': [400, /invalid connect timeout/, lock(), { 'connect-timeout-ms': '5s' }],
       'another origin': [403, /cross-origin/, lock(), { origin: 'https://other.example' }],
       'another port of this host': [403, /cross-origin/, lock(), { origin: 'http://127.0.0.1:1' }],
       'a proxy that rewrites Host': [403, /proxy_set_header Host/, lock(), { origin: 'http://locks.example:8080' }],
@@ -129,6 +131,20 @@ describe('the HTTP listener', function () {
       ]) {
         const answer = await send(url + ACQUIRE, `\ufeff${JSON.stringify(lock())}`, headers);
         expect(answer.status, JSON.stringify(headers)).to.equal(200);
+      }
+    });
+
+    it('answers binary protobuf in kind', async () => {
+      const request = AcquireRequest.encode(AcquireRequest.create(lock())).finish();
+      const headers = { 'content-type': 'application/proto' };
+      const response = await fetch(url + ACQUIRE, { method: 'POST', headers, body: request });
+      expect(response.headers.get('content-type')).to.equal('application/proto');
+      expect(String(AcquireResponse.decode(new Uint8Array(await response.arrayBuffer())).token)).to.match(/^\d{16}$/);
+    });
+
+    it('keeps a U+FEFF at the start of a name', async () => {
+      for (const name of ['marked', '\ufeffmarked']) {
+        expect(await send(url + ACQUIRE, lock(name))).to.include({ status: 200 });
       }
     });
 

@@ -13,7 +13,9 @@ export interface CallContext {
   readonly peer: string;
   /** When the caller stops waiting, in wall-clock milliseconds. `Infinity` if the call has no deadline. */
   readonly deadlineMs: number;
-  /** Aborts when the call is over for any reason: answered, cancelled, timed out or disconnected. */
+  /** Calls `listener` once when the call is answered, cancelled, timed out or disconnected; at once if it has been. */
+  onEnd(listener: () => void): void;
+  /** Aborts when the call ends. Creating it costs much more than `onEnd`. */
   readonly signal: AbortSignal;
   /** Reads a request header or gRPC metadata, by its name in lower case. */
   header?(name: string): string | undefined;
@@ -56,9 +58,3 @@ export type Handlers<Service> = {
       : UnaryHandler<Request, Response>
     : never;
 };
-
-/** Calls `listener` once when the call is over, immediately if it already is. */
-export function onCallEnd({ signal }: Pick<CallContext, 'signal'>, listener: () => void): void {
-  if (signal.aborted) listener();
-  else signal.addEventListener('abort', listener, { once: true });
-}

@@ -5,6 +5,9 @@ import { type Failure, type FailureReason, failureCode } from '../core/failure.j
 /** The `ErrorInfo.domain` of all Holdfast errors. */
 export const ERROR_DOMAIN = 'holdfast';
 
+/** What a caller is told about a bug. */
+export const INTERNAL_ERROR: Failure = { reason: 'INTERNAL', message: 'internal server error; see the server log' };
+
 const ERROR_INFO_TYPE = 'type.googleapis.com/google.rpc.ErrorInfo';
 const RETRY_INFO_TYPE = 'type.googleapis.com/google.rpc.RetryInfo';
 const DETAILS_KEY = 'grpc-status-details-bin';

@@ -15,9 +15,10 @@ import type {
   StreamingHandler,
   UnaryHandler,
 } from '../handlers/handler.js';
+import { BaseCallContext } from './call-context.js';
 import type { AuthenticatedStreams } from './connections/authenticated-streams.js';
 import type { CallAuthenticator } from './connections/call-authenticator.js';
-import { grpcStatus } from './failure-status.js';
+import { grpcStatus, INTERNAL_ERROR } from './failure-status.js';
 import type { ReportInternalError } from './rpc-settings.js';
 import { decodeStrictly, undecodable } from './strict-reader.js';
 
@@ -96,57 +97,38 @@ function serve(
       else await run(request, new GrpcCallContext(call, caller, admitted, fail));
     } catch (error) {
       reportInternalError(name, error);
-      fail({ reason: 'INTERNAL', message: 'internal server error; see the server log' });
+      fail(INTERNAL_ERROR);
     }
   };
   guard.authenticate(call, (caller) => void admit(caller), fail);
 }
 
 /** Computes its fields on demand, because most handlers need only the identity. */
-class GrpcCallContext implements CallContext {
-  #signal: AbortSignal | undefined;
-
+class GrpcCallContext extends BaseCallContext {
   constructor(
     private readonly call: Call,
-    readonly caller: AuthenticatedCaller,
-    private readonly admitted: AdapterParts['admitted'],
-    private readonly fail: (failure: Failure) => void,
-  ) {}
-
-  get identity(): string {
-    return this.caller.identity.name;
+    caller: AuthenticatedCaller,
+    admitted: AdapterParts['admitted'],
+    fail: (failure: Failure) => void,
+  ) {
+    super(caller, admitted, fail);
   }
 
   get peer(): string {
     return this.call.getPeer();
   }
 
-  header(name: string): string | undefined {
-    return this.call.metadata.get(name)[0]?.toString();
-  }
-
   get deadlineMs(): number {
     return Number(this.call.getDeadline());
   }
 
-  get signal(): AbortSignal {
-    if (this.#signal === undefined) {
-      const controller = new AbortController();
-      const abort = (): void => controller.abort('the call has ended');
-      // grpc-js emits `cancelled` at the end of every call, including a successful one.
-      if (this.call.cancelled) abort();
-      else this.call.once('cancelled', abort).once('cancelled', this.#watchCredential(abort));
-      this.#signal = controller.signal;
-    }
-    return this.#signal;
+  header(name: string): string | undefined {
+    return this.call.metadata.get(name)[0]?.toString();
   }
 
-  /** Ends a waiting call when its credential is withdrawn or expires. Only handlers that wait read the signal. */
-  #watchCredential(abort: () => void): () => void {
-    const endWith = (failure: Failure): void => {
-      this.fail(failure);
-      abort();
-    };
-    return this.admitted.addCall({ endWith }, this.caller);
+  protected onClose(listener: () => void): void {
+    // grpc-js emits `cancelled` at the end of every call, including a successful one.
+    if (this.call.cancelled) listener();
+    else this.call.once('cancelled', listener);
   }
 }

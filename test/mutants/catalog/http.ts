@@ -40,7 +40,7 @@ export const HTTP_MUTANTS: readonly Mutant[] = [
     title: 'a misspelt JSON field is not ignored',
     edits: [
       {
-        file: `${LISTENER}/connect-handlers.ts`,
+        file: `${LISTENER}/method-codec.ts`,
         original: 'ignoreUnknownFields: false',
         replacement: 'ignoreUnknownFields: true',
       },
@@ -60,9 +60,9 @@ export const HTTP_MUTANTS: readonly Mutant[] = [
     title: 'an HTTP call ends when its access token is withdrawn',
     edits: [
       {
-        file: `${LISTENER}/connect-handlers.ts`,
-        original: 'addCall({ endWith: fail }, caller)',
-        replacement: 'addCall({ endWith: () => undefined }, caller)',
+        file: 'server/src/rpc/call-context.ts',
+        original: 'addCall({ endWith }, this.caller)',
+        replacement: 'addCall({ endWith: () => undefined }, this.caller)',
       },
     ],
     tests: LISTENER_TESTS,

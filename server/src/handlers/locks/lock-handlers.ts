@@ -16,7 +16,7 @@ import { ASK_AGAIN, withUnaryField } from '../../core/unary/lock-failures.js';
 import type { AcquireTerms, HeldLock, Outcome, UnaryLock } from '../../core/unary/unary-lock.js';
 import type { Authorizer } from '../authorizer.js';
 import { callerNamed } from '../caller.js';
-import { type Answer, type CallContext, type Handlers, onCallEnd } from '../handler.js';
+import type { Answer, CallContext, Handlers } from '../handler.js';
 import { batch } from './batch.js';
 import { getHolders } from './get-holders.js';
 import { checkKey, lockOf } from './lock-key.js';
@@ -88,7 +88,7 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
       const terms = { ...options, clientName, isNamed: request.clientName !== '', waitedMs, trace: traceOf(context) };
       const held = await core.unary.acquire(lock, terms, {
         withinMs: Math.max(1, (context.deadlineMs - clock.wallMs()) * (1 - RESPONSE_SHARE)),
-        onGone: (listener) => onCallEnd(context, listener),
+        onGone: (listener) => context.onEnd(listener),
         ...(options.waitMs > 0 && { offerYield: (yieldCall) => waitingCalls.add(peer, yieldCall) }),
       });
       if ('failure' in held) return held;

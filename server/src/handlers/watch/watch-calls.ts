@@ -5,7 +5,7 @@ import type { Clock } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { draining, tooMany } from '../../core/sessions/stream-failures.js';
 import type { Authorizer } from '../authorizer.js';
-import { type CallContext, onCallEnd, type ResponseStream, type StreamingHandler } from '../handler.js';
+import type { CallContext, ResponseStream, StreamingHandler } from '../handler.js';
 import { checkSelector, selectorOf } from './watch-messages.js';
 import { WatchStream } from './watch-stream.js';
 
@@ -63,7 +63,7 @@ export class WatchCalls {
     const initialScope = scope();
     this.#open.set(watch, () => scope() === initialScope);
     const ends = [age.watch(watch), admitted.add(watch, context.caller)];
-    onCallEnd(context, () => {
+    context.onEnd(() => {
       this.#open.delete(watch);
       watch.stop();
       for (const end of ends) end();

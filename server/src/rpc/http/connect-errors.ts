@@ -1,5 +1,7 @@
+import type { ServerResponse } from 'node:http';
 import type { JsonObject } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
+import { codeToHttpStatus, errorToJson } from '@connectrpc/connect/protocol-connect';
 import type { Failure } from '../../core/failure.js';
 import { ERROR_DOMAIN, errorMetadata, wireStatus } from '../failure-status.js';
 
@@ -31,4 +33,16 @@ export function connectError(failure: Failure): ConnectError {
 export interface HttpRefusal extends Failure {
   /** Default: the status that the Connect protocol assigns to the failure's code. */
   readonly status?: number;
+}
+
+export function refuse(response: ServerResponse, refusal: HttpRefusal): void {
+  // The rest of a stalled body may never come, so the connection cannot be reused.
+  if (refusal.status === 408) response.setHeader('connection', 'close');
+  sendError(response, connectError(refusal), refusal.status);
+}
+
+export function sendError(response: ServerResponse, error: ConnectError, status = codeToHttpStatus(error.code)): void {
+  const body = JSON.stringify(errorToJson(error, undefined));
+  const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
+  response.writeHead(status, { ...Object.fromEntries(error.metadata), ...headers }).end(body);
 }

@@ -2,10 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import { createContextValues } from '@connectrpc/connect';
-import { createAsyncIterable } from '@connectrpc/connect/protocol';
-import { codeToHttpStatus, errorToJson } from '@connectrpc/connect/protocol-connect';
-import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node';
+import { parseTimeout } from '@connectrpc/connect/protocol-connect';
 import { certificateName } from '../../access/certificates.js';
 import type { Credentials } from '../../access/identity.js';
 import { type Failure, printable } from '../../core/failure.js';
@@ -17,10 +14,9 @@ import type { Health } from '../health.js';
 import type { RpcSettings } from '../rpc-settings.js';
 import type { UnaryService } from '../unary-services.js';
 import { checkBrowserRequest, type HostPolicy } from './browser-checks.js';
-import { connectError, type HttpRefusal } from './connect-errors.js';
-import { CALLER, type ConnectRoute, connectRoutes } from './connect-handlers.js';
+import { type HttpRefusal, refuse, sendError } from './connect-errors.js';
+import { type ConnectRoute, connectRoutes } from './connect-routes.js';
 import { ConsoleFiles } from './console-files.js';
-import { withNonce } from './nonce.js';
 import { readCallBody } from './request-body.js';
 
 export interface HttpParts extends Pick<AdapterParts, 'admitted' | 'reportInternalError'> {
@@ -137,10 +133,9 @@ export class HttpServer {
     response: ServerResponse,
   ): Promise<HttpRefusal | undefined> {
     const { clock, guard, maxBodyBytes, settings } = this.parts;
-    const peer = peerOf(request.socket);
-    const caller = await guard.identify(credentialsOf(request), () => peer);
+    const caller = await guard.identify(credentialsOf(request), () => peerOf(request.socket));
     if (!('identity' in caller)) return caller;
-    const body = await readCallBody(request, route, {
+    const body = await readCallBody(request, route.codec, {
       clock,
       maxBytes: maxBodyBytes,
       withinMs: settings.httpRequestMs,
@@ -150,12 +145,10 @@ export class HttpServer {
     if (response.socket === null) await once(response, 'socket');
     if (request.socket.destroyed) return undefined;
     if (Number(request.headers[TIMEOUT_HEADER]) > MAX_TIMER_MS) delete request.headers[TIMEOUT_HEADER];
-    const values = createContextValues().set(CALLER, { caller, peer });
-    const call = universalRequestFromNodeRequest(request, response, undefined, values);
-    // These describe the body as it arrived, before it was decompressed.
-    for (const name of ['content-length', 'content-encoding', 'connect-content-encoding']) call.header.delete(name);
-    const answer = await route.handle({ ...call, body: createAsyncIterable([body]) });
-    await universalResponseToNodeResponse(await withNonce(answer, request.headers), response);
+    const { error, timeoutMs = Infinity } = parseTimeout(request.headers[TIMEOUT_HEADER]?.toString() ?? null, Infinity);
+    // A stream reports an invalid timeout in its own format.
+    if (error !== undefined && !route.codec.definition.responseStream) sendError(response, error);
+    else await route.serve({ caller, body, deadlineMs: clock.wallMs() + timeoutMs, response });
     return undefined;
   }
 }
@@ -167,13 +160,4 @@ function credentialsOf({ headersDistinct, socket }: IncomingMessage): Credential
     certificate: () => secured !== undefined,
     certificateName: () => secured && certificateName(secured.getPeerCertificate()),
   };
-}
-
-function refuse(response: ServerResponse, refusal: HttpRefusal): void {
-  const error = connectError(refusal);
-  // The rest of a stalled body may never come, so the connection cannot be reused.
-  if (refusal.status === 408) response.setHeader('connection', 'close');
-  const headers = { ...Object.fromEntries(error.metadata), 'content-type': 'application/json' };
-  response.writeHead(refusal.status ?? codeToHttpStatus(error.code), headers);
-  response.end(JSON.stringify(errorToJson(error, undefined)));
 }

@@ -1,11 +1,12 @@
 import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import { gunzipSync } from 'node:zlib';
+import { contentTypeStreamRegExp, contentTypeUnaryRegExp } from '@connectrpc/connect/protocol-connect';
 import { printable } from '../../core/failure.js';
 import type { Clock } from '../../core/ports.js';
 import { decodeStrictly, undecodable } from '../strict-reader.js';
 import type { HttpRefusal } from './connect-errors.js';
-import type { ConnectRoute } from './connect-handlers.js';
+import type { MethodCodec } from './method-codec.js';
 
 export interface BodyLimits {
   readonly maxBytes: number;
@@ -23,29 +24,29 @@ const COMPRESSED_FLAG = 1;
  */
 export async function readCallBody(
   request: IncomingMessage,
-  { codec, handle }: ConnectRoute,
+  { definition, method }: MethodCodec,
   limits: BodyLimits,
 ): Promise<Buffer | HttpRefusal> {
   const type = request.headers['content-type'] ?? '';
-  if (!handle.supportedContentType(type)) {
-    const limit = codec.responseStream ? 'application/connect+json' : 'application/json';
+  if (!(definition.responseStream ? contentTypeStreamRegExp : contentTypeUnaryRegExp).test(type)) {
+    const limit = definition.responseStream ? 'application/connect+json' : 'application/json';
     const message = `unsupported content type ${printable(type)}: send the header Content-Type: ${limit}`;
     return { status: 415, reason: 'MESSAGE_UNDECODABLE', message, field: 'content-type', limit };
   }
-  const field = codec.responseStream ? 'connect-content-encoding' : 'content-encoding';
+  const field = definition.responseStream ? 'connect-content-encoding' : 'content-encoding';
   const encoding = String(request.headers[field] || 'identity').toLowerCase();
   if (encoding !== 'identity' && encoding !== 'gzip') {
     const message = `unsupported compression ${printable(encoding)}: use gzip or none`;
     return { reason: 'UNKNOWN_FRAME', message, field, limit: 'gzip' };
   }
   const sent = await readBody(request, limits);
-  const decompress = codec.responseStream ? gunzipEnvelope : gunzip;
+  const decompress = definition.responseStream ? gunzipEnvelope : gunzip;
   const body = encoding === 'gzip' && Buffer.isBuffer(sent) ? decompress(sent, limits.maxBytes) : sent;
   if (!Buffer.isBuffer(body)) return body;
-  // connect-es would replace invalid UTF-8 in JSON, merging different names, and report bad protobuf as its own fault.
-  const message = body.subarray(codec.responseStream ? ENVELOPE_BYTES : 0);
+  // Decoding would replace invalid UTF-8 in JSON, merging different names, and report bad protobuf as a server fault.
+  const message = body.subarray(definition.responseStream ? ENVELOPE_BYTES : 0);
   if (!/json/i.test(type)) {
-    return decodeStrictly(message, codec.requestDeserialize) === undefined ? undecodable(handle.method.name) : body;
+    return decodeStrictly(message, definition.requestDeserialize) === undefined ? undecodable(method.name) : body;
   }
   return isUtf8(message) ? body : { reason: 'MESSAGE_UNDECODABLE', message: 'malformed request: send JSON in UTF-8' };
 }

@@ -1,0 +1,62 @@
+import type { ServerResponse } from 'node:http';
+import { fromJsonString, type JsonObject, type Message, toJson } from '@bufbuild/protobuf';
+import { Code, ConnectError } from '@connectrpc/connect';
+import type { Failure } from '../../core/failure.js';
+import type { UnaryHandler } from '../../handlers/handler.js';
+import { INTERNAL_ERROR } from '../failure-status.js';
+import { decodeStrictly } from '../strict-reader.js';
+import { refuse, sendError } from './connect-errors.js';
+import { type CallParts, type HttpCall, HttpCallContext } from './http-call.js';
+import { JSON_OPTIONS, type MethodCodec } from './method-codec.js';
+
+/** Drops a byte order mark. */
+const utf8 = new TextDecoder();
+
+/**
+ * Serves a unary method, whose request and response are each one whole body. connect-es is not used for this, because
+ * its web headers, abort signals and iterators cost more than the rest of the call.
+ */
+export function unaryRoute(
+  codec: MethodCodec,
+  handler: UnaryHandler<unknown, unknown>,
+  parts: CallParts,
+): (call: HttpCall) => Promise<void> {
+  return async (call) => {
+    const { body, response } = call;
+    const isJson = /json/i.test(response.req.headers['content-type'] ?? '');
+    let message: Message | undefined;
+    try {
+      if (isJson) message = fromJsonString(codec.method.input, utf8.decode(body), JSON_OPTIONS);
+    } catch (error) {
+      sendError(response, ConnectError.from(error, Code.InvalidArgument));
+      return;
+    }
+    // A withdrawn credential ends the call while its handler is still running.
+    const fail = (failure: Failure): void => void (response.headersSent || refuse(response, failure));
+    try {
+      const request = message ? codec.toRequest(message) : decodeStrictly(body, codec.definition.requestDeserialize);
+      const answer = await handler(request, new HttpCallContext(call, parts, fail));
+      if ('failure' in answer) fail(answer.failure);
+      else if (response.headersSent) return;
+      else if (isJson) send(response, 'application/json', jsonOf(codec, answer.response, response));
+      else send(response, 'application/proto', codec.definition.responseSerialize(answer.response));
+    } catch (error) {
+      parts.reportInternalError(codec.method.name, error);
+      fail(INTERNAL_ERROR);
+    }
+  };
+}
+
+/**
+ * Copies the request's `Holdfast-Nonce` into the JSON, so that the client can recognise a replayed response. The nonce
+ * goes into the body because caches and `fetch` adapters may drop response headers.
+ */
+function jsonOf(codec: MethodCodec, answer: unknown, { req }: ServerResponse): string {
+  const fields = toJson(codec.method.output, codec.fromResponse(answer)) as JsonObject;
+  const nonce = req.headers['holdfast-nonce'];
+  return JSON.stringify(nonce === undefined ? fields : { nonce, ...fields });
+}
+
+function send(response: ServerResponse, type: string, body: string | Buffer): void {
+  response.writeHead(200, { 'content-type': type, 'content-length': Buffer.byteLength(body) }).end(body);
+}
