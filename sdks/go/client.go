@@ -4,12 +4,14 @@ package holdfast
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
 	"os"
-	"sync"
 	"time"
 	"unicode/utf8"
 )
@@ -28,8 +30,11 @@ type Config struct {
 	Token func(context.Context) (string, error)
 	// PlaintextToken allows Token with http URLs of other machines.
 	PlaintextToken bool
-	// ErrorLog reports calls that keep failing while they are retried. Nil logs nothing.
+	// ErrorLog reports lost leases, and calls that keep failing while they are retried. Nil logs nothing.
 	ErrorLog *log.Logger
+	// InjectTrace adds the W3C trace context of a call's context to its headers. With OpenTelemetry, call
+	// otel.GetTextMapPropagator().Inject(ctx, propagation.HeaderCarrier(header)).
+	InjectTrace func(ctx context.Context, header http.Header)
 }
 
 // Client acquires leases. It is safe for concurrent use; create one per process.
@@ -38,13 +43,9 @@ type Client struct {
 	namespace string
 	transport *transport
 	queues    queues
+	keeper    *keeper
 	now       func() instant
-
-	// closing is cancelled when Close begins, and closed when it stops waiting for releases.
-	closing, closed     context.Context
-	beginClose, abandon context.CancelFunc
-	mutex               sync.Mutex
-	unreleased          sync.WaitGroup
+	lifetime
 }
 
 // New validates the configuration and returns a client, which connects on first use.
@@ -62,24 +63,13 @@ func New(config Config) (*Client, error) {
 		host, _ := os.Hostname()
 		c.name = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
-	c.closing, c.beginClose = context.WithCancel(context.Background())
-	c.closed, c.abandon = context.WithCancel(context.Background())
+	c.keeper = newKeeper(c)
+	c.lifetime.init()
 	return c, nil
 }
 
-// Close ends all leases and waits, and gives their releases up to five seconds to be confirmed.
-func (c *Client) Close() {
-	c.mutex.Lock()
-	c.beginClose()
-	c.mutex.Unlock()
-	timer := time.AfterFunc(releaseWait, c.abandon)
-	defer timer.Stop()
-	c.unreleased.Wait()
-	c.abandon()
-	c.transport.closeIdle()
-}
-
 // Acquire waits for a lock and returns its lease, which is extended until Release. The context limits only the wait.
+// At its deadline, the error matches context.DeadlineExceeded and either ErrHeld or ErrUnavailable.
 func (c *Client) Acquire(ctx context.Context, target Target, options ...Option) (*Lease, error) {
 	return c.acquire(ctx, context.Background(), target, options)
 }
@@ -95,14 +85,26 @@ func (c *Client) Do(ctx context.Context, target Target, work func(*Lease) error,
 // If lead returns with the lease still held, Campaign resigns and returns the result of lead.
 func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) error, options ...Option) error {
 	options = append(options[:len(options):len(options)], Wait(Forever))
+	// A term has no end of its own that Shutdown could wait for.
+	leading, cancel := until(ctx, c.draining)
+	defer cancel()
 	for {
-		if wasLost, err := c.do(ctx, Exclusive(name), lead, options); !wasLost {
-			return err
+		wasLost, err := c.do(leading, Exclusive(name), lead, options)
+		if wasLost {
+			continue
 		}
+		if errors.Is(err, context.Canceled) && ctx.Err() == nil && c.draining.Err() != nil {
+			return ErrClosed
+		}
+		return err
 	}
 }
 
 func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error, options []Option) (bool, error) {
+	if _, err := c.beginWork(ctx); err != nil {
+		return false, err
+	}
+	defer c.endWork()
 	lease, err := c.acquire(ctx, ctx, target, options)
 	if err != nil {
 		return false, err
@@ -120,35 +122,63 @@ func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error,
 	return true, &Error{kind: ErrLost, message: fmt.Sprintf("%v; the work returned: %v", loss, err), cause: err}
 }
 
-// Holder is one holder of a name.
-type Holder struct {
-	ClientName string `json:"clientName"`
-	Value      string `json:"value"`
-	LeaseID    string `json:"leaseId"`
-	Token      uint64 `json:"token,string"`
-	Shared     bool   `json:"shared"`
-	// Slot is nil unless the holder has a semaphore permit.
-	Slot *int `json:"slot"`
-	// RemainingMs is the time until the store frees the lease unless it is extended; 0 if unknown.
-	RemainingMs int64 `json:"remainingMs"`
-}
-
-// Holders returns up to 1,000 holders of a name. The answer can be outdated when it arrives.
-func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
-	if c.closing.Err() != nil {
-		return nil, ErrClosed
-	}
-	if err := checkText(name); err != nil {
+func (c *Client) acquire(ctx, parent context.Context, target Target, options []Option) (*Lease, error) {
+	terms, err := termsOf(target, options)
+	if err != nil {
 		return nil, err
 	}
-	var response struct{ Holders []Holder }
-	err := c.transport.call(ctx, call{
-		method:   "GetHolders",
-		request:  func() any { return map[string]string{"namespace": c.namespace, "name": name} },
-		response: &response,
-		timeout:  fixed(callTimeout),
+	lock, err := c.newLock(target)
+	if err != nil {
+		return nil, err
+	}
+	stopping, err := c.beginLock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := until(ctx, stopping)
+	defer cancel()
+	w := &waiter{Client: c, lock: lock, terms: terms}
+	if err := w.wait(ctx); err != nil {
+		if c.endWork(); w.needsRelease {
+			c.keeper.release(lock, 0, func(error) { c.unreleased.Done() })
+		} else {
+			c.unreleased.Done()
+		}
+		if stopping.Err() != nil {
+			err = ErrClosed
+		}
+		return nil, err
+	}
+	lease, validity := c.newLease(parent, target, w.grant, w.sent), w.grant.validity()
+	lease.maxHold = terms.maxHold
+	c.keeper.keep(lease, extendRequest{lock, milliseconds(terms.ttl)}, func() {
+		c.endWork()
+		if loss := lease.Err(); errors.Is(loss, ErrLost) {
+			if loss != errLostByClose {
+				c.transport.logf("%v", loss)
+			}
+			time.Sleep(lease.margin)
+		}
+		c.keeper.release(lock, validity, func(err error) {
+			lease.releaseErr = err
+			close(lease.released)
+			c.unreleased.Done()
+		})
 	})
-	return response.Holders, err
+	return lease, nil
+}
+
+// newLock generates a key for a target.
+func (c *Client) newLock(target Target) (lockFields, error) {
+	var key [20]byte
+	_, err := rand.Read(key[:])
+	lock := lockFields{Namespace: c.namespace, Key: hex.EncodeToString(key[:]), Permit: target.permit}
+	if target.shared {
+		lock.SharedNames = target.names
+	} else if target.permit == nil {
+		lock.Names = target.names
+	}
+	return lock, err
 }
 
 // checkText refuses invalid UTF-8, which JSON would replace, so that two names would become one lock.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Timers stand still during a suspend, so a lease reads the clocks at least this often.
+// Timers stand still during a suspend, so the keeper reads the clocks at least this often.
 const pollInterval = 250 * time.Millisecond
 
 var origin = time.Now()
@@ -20,7 +20,7 @@ func now() instant {
 
 // since uses whichever clock advanced more: only the wall clock counts a suspend, but it can step back.
 func (i instant) since(earlier instant) time.Duration {
-	return -shorter(earlier.monotonic-i.monotonic, earlier.wall-i.wall)
+	return longer(i.monotonic-earlier.monotonic, i.wall-earlier.wall)
 }
 
 func shorter(a, b time.Duration) time.Duration {
@@ -29,6 +29,8 @@ func shorter(a, b time.Duration) time.Duration {
 	}
 	return b
 }
+
+func longer(a, b time.Duration) time.Duration { return -shorter(-a, -b) }
 
 // milliseconds rounds up, and returns 0 for a negative duration.
 func milliseconds(d time.Duration) int64 {
@@ -45,4 +47,17 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+}
+
+// until returns a context that also ends with other.
+func until(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-other.Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }

@@ -1,6 +1,7 @@
 package holdfast
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -8,7 +9,7 @@ import (
 
 // Test for these errors with errors.Is.
 var (
-	// ErrHeld means that another client still held the lock when the wait ended.
+	// ErrHeld means that another client still held the lock when the wait ended, or at the context's deadline.
 	ErrHeld = errors.New("lock held")
 	// ErrLost means that a lease ended before its release, so another client may hold the lock.
 	ErrLost = errors.New("lease lost")
@@ -31,6 +32,8 @@ type Error struct {
 	message    string
 	cause      error
 	retryAfter time.Duration
+	// status is that of the HTTP response, if there was one.
+	status int
 }
 
 func newError(kind error, format string, args ...any) *Error {
@@ -44,3 +47,42 @@ func (e *Error) Is(target error) bool { return target == e.kind }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.cause }
+
+// because returns a copy of the error that also matches cause.
+func (e *Error) because(cause error) *Error {
+	return &Error{Reason: e.Reason, kind: e.kind, message: fmt.Sprintf("%v (%v)", cause, e), cause: cause}
+}
+
+// errorOf classifies an error response. Only Holdfast's own error details can mean held, lost or refused.
+func errorOf(server string, status int, body []byte) *Error {
+	var parsed struct {
+		Code, Message string
+		Details       []detail
+	}
+	if json.Unmarshal(body, &parsed) != nil || parsed.Code == "" {
+		parsed.Message, parsed.Details = fmt.Sprintf("HTTP status %d, not from Holdfast", status), nil
+	}
+	reason, retryAfter := readDetails(parsed.Details)
+	code := parsed.Code
+	isTransient := reason == "" || code == "unavailable" || code == "deadline_exceeded" ||
+		code == "resource_exhausted" || code == "internal"
+	err := classify(server, reason, parsed.Message, isTransient)
+	err.retryAfter, err.status = retryAfter, status
+	return err
+}
+
+func classify(server, reason, message string, isTransient bool) *Error {
+	var err *Error
+	switch {
+	case isTransient:
+		err = newError(ErrUnavailable, "%s: %s", server, message)
+	case reason == "HELD":
+		err = newError(ErrHeld, "%s", message)
+	case reason == "LEASE_LOST":
+		err = newError(ErrLost, "%s", message)
+	default:
+		err = newError(ErrRefused, "%s", message)
+	}
+	err.Reason = reason
+	return err
+}

@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -13,24 +14,33 @@ const (
 	releaseWait = 5 * time.Second
 )
 
+var errLostByClose = &Error{kind: ErrLost, message: "lease lost: client closed", cause: ErrClosed}
+
 // Lease is a held lock. It is extended in the background until it is released or lost, and is safe for concurrent use.
 type Lease struct {
-	names string
-	now   func() instant
-	token uint64
-	slot  int
+	client *Client
+	target Target
+	id     string
+	token  uint64
+	slot   int
 	// margin is the application's time to stop between the loss and the end of the validity.
-	margin time.Duration
+	margin  time.Duration
+	maxHold time.Duration
+	// onEnd runs once, in a goroutine of its own.
+	onEnd func()
 
-	// ctx is the application's context. Unlike held, it can also end with the context of Do.
-	ctx, held       context.Context
-	cancel, letGo   context.CancelFunc
-	released        chan struct{}
-	releaseErr      error
-	mutex           sync.Mutex
-	sent            instant
-	validity        time.Duration
-	err, lastFailed error
+	// ctx is the application's context, which can also end with the context of Do.
+	ctx               context.Context
+	cancel            context.CancelFunc
+	revoked, released chan struct{}
+	releaseErr        error
+
+	mutex sync.Mutex
+	sent  instant
+	// validity is the latest, and fullValidity the longest that a server has given.
+	validity, fullValidity time.Duration
+	isRevoked              bool
+	err, lastFailed        error
 }
 
 // Context returns a context that is cancelled when the lease is lost or released, and before its validity ends.
@@ -44,6 +54,13 @@ func (l *Lease) Token() (uint64, error) {
 	}
 	return l.token, nil
 }
+
+// ID returns the id by which listings, logs and revocations name the lease.
+func (l *Lease) ID() string { return l.id }
+
+// Revoked returns a channel that is closed when an extension shows that an operator has revoked the lease. The lease
+// then lasts only for its Remaining time, so finish the work and release it. A 0.3.0 server gives no such notice.
+func (l *Lease) Revoked() <-chan struct{} { return l.revoked }
 
 // Slot returns the zero-based index of a semaphore permit.
 func (l *Lease) Slot() int { return l.slot }
@@ -73,7 +90,7 @@ func (l *Lease) Release() error {
 	case <-l.released:
 		err = l.releaseErr
 	case <-timer.C:
-		err = newError(ErrUnavailable, "the release of %s is not confirmed", l.names)
+		err = newError(ErrUnavailable, "the release of %s is not confirmed", l.names())
 	}
 	if loss := l.Err(); errors.Is(loss, ErrLost) {
 		return loss
@@ -81,47 +98,80 @@ func (l *Lease) Release() error {
 	return err
 }
 
-func (l *Lease) String() string { return "lease on " + l.names }
+func (l *Lease) String() string { return "lease on " + l.names() }
 
-func newLease(parent context.Context, target Target, now func() instant) *Lease {
-	l := &Lease{names: strings.Join(target.names, ", "), now: now, released: make(chan struct{})}
+func (l *Lease) names() string { return strings.Join(l.target.names, ", ") }
+
+func (c *Client) newLease(parent context.Context, target Target, grant answer, sent instant) *Lease {
+	l := &Lease{client: c, target: target, id: grant.LeaseID, token: grant.Token, slot: grant.Slot}
+	l.revoked, l.released = make(chan struct{}), make(chan struct{})
 	l.ctx, l.cancel = context.WithCancel(parent)
-	l.held, l.letGo = context.WithCancel(context.Background())
+	l.confirmLocked(sent, grant)
+	// The validity of a grant includes the wait for it.
+	l.fullValidity = longer(0, l.validity-c.now().since(sent))
+	l.margin = shorter(l.fullValidity/20, maxMargin)
 	return l
 }
 
 // check reads the clocks, and ends the lease if its time is up.
-func (l *Lease) check() (time.Duration, error) {
-	l.mutex.Lock()
-	remaining := l.remainingLocked()
-	err := l.err
-	l.mutex.Unlock()
-	if err == nil {
-		return remaining, nil
-	}
-	l.cancel()
-	l.letGo()
-	return 0, err
-}
+func (l *Lease) check() (time.Duration, error) { return l.checkAt(l.client.now()) }
 
-func (l *Lease) remainingLocked() time.Duration {
-	remaining := l.validity - l.margin - l.now().since(l.sent)
-	if remaining <= 0 && l.err == nil {
-		cause := l.lastFailed
-		if cause == nil {
-			cause = errors.New("no answer, or this process stalled")
-		}
-		l.err = newError(ErrLost, "%s was not extended in time (%v)", l.names, cause)
-	}
-	return remaining
-}
-
-// renew applies an extension, unless it arrives after the lease has ended.
-func (l *Lease) renew(sent instant, validity time.Duration) {
+func (l *Lease) checkAt(now instant) (time.Duration, error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.remainingLocked() > 0 {
-		l.sent, l.validity, l.lastFailed = sent, validity, nil
+	return l.checkLocked(now)
+}
+
+func (l *Lease) checkLocked(now instant) (time.Duration, error) {
+	remaining := l.validity - l.margin - now.since(l.sent)
+	if remaining <= 0 && l.err == nil {
+		l.endLocked(newError(ErrLost, "%s %s", l.names(), l.expiryLocked()))
+	}
+	if l.err != nil {
+		return 0, l.err
+	}
+	return remaining, nil
+}
+
+// expiryLocked says why the validity has run out.
+func (l *Lease) expiryLocked() string {
+	switch {
+	case l.isRevoked:
+		return "was revoked by an operator"
+	case l.isEndingLocked() && l.maxHold > 0:
+		return "reached its maximum hold"
+	case l.isEndingLocked():
+		return "reached the server's maximum hold, or was revoked"
+	case l.lastFailed != nil:
+		return fmt.Sprintf("was not extended in time (%v)", l.lastFailed)
+	}
+	return "was not extended in time (no answer, or this process stalled)"
+}
+
+// isEnding reports whether the servers answer extensions with no more than the time that is left.
+func (l *Lease) isEnding() bool {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.isEndingLocked()
+}
+
+func (l *Lease) isEndingLocked() bool { return l.isRevoked || l.validity < l.fullValidity/2 }
+
+// renew applies an extension, unless it arrives after the lease has ended.
+func (l *Lease) renew(sent instant, extension answer) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if _, err := l.checkLocked(l.client.now()); err == nil {
+		l.confirmLocked(sent, extension)
+	}
+}
+
+func (l *Lease) confirmLocked(sent instant, a answer) {
+	l.sent, l.validity, l.lastFailed = sent, a.validity(), nil
+	l.fullValidity = longer(l.fullValidity, l.validity)
+	if a.RevokeRequested && !l.isRevoked {
+		l.isRevoked = true
+		close(l.revoked)
 	}
 }
 
@@ -133,12 +183,20 @@ func (l *Lease) noteFailure(err error) {
 
 func (l *Lease) end(err error) {
 	l.mutex.Lock()
+	defer l.mutex.Unlock()
 	if l.err == nil {
-		l.err = err
+		l.endLocked(err)
 	}
-	l.mutex.Unlock()
-	l.check()
 }
+
+func (l *Lease) endLocked(err error) {
+	l.err = err
+	l.cancel()
+	go l.onEnd()
+}
+
+// leaseKey finds the lease under which a context was made.
+type leaseKey struct{}
 
 type leaseContext struct {
 	context.Context
@@ -153,4 +211,11 @@ func (c leaseContext) Err() error {
 func (c leaseContext) Done() <-chan struct{} {
 	c.lease.check()
 	return c.Context.Done()
+}
+
+func (c leaseContext) Value(key any) any {
+	if key == (leaseKey{}) {
+		return c.lease
+	}
+	return c.Context.Value(key)
 }

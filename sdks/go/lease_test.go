@@ -3,91 +3,16 @@ package holdfast
 import (
 	"context"
 	"crypto/tls"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"path"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 )
-
-const granted = `{"token":"18446744073709551615","validMs":"60000"}`
-
-// fixture is a client with adjustable clocks, and a scripted server for replies that a real one gives only rarely.
-type fixture struct {
-	*Client
-	wall, monotonic atomic.Int64
-	acquired        chan string
-	released        chan string
-}
-
-func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
-	f := &fixture{acquired: make(chan string, 1000), released: make(chan string, 1000)}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var body request
-		data, _ := io.ReadAll(r.Body)
-		json.Unmarshal(data, &body)
-		w.Header().Set("Content-Type", "application/json")
-		method, reply := path.Base(r.URL.Path), granted
-		if method == "Acquire" {
-			f.acquired <- body.Key
-		} else if method == "Release" {
-			f.released <- body.Key
-			reply = `{"outcome":"OUTCOME_RELEASED"}`
-		}
-		if handler := replies[method]; handler != nil {
-			handler(w, r)
-		} else {
-			io.WriteString(w, reply)
-		}
-	}))
-	t.Cleanup(server.Close)
-	var err error
-	if f.Client, err = New(Config{Servers: []string{server.URL}}); err != nil {
-		t.Fatal(err)
-	}
-	f.now = func() instant { return instant{time.Duration(f.monotonic.Load()), time.Duration(f.wall.Load())} }
-	t.Cleanup(f.Close)
-	return f
-}
-
-func (f *fixture) hold(t *testing.T) *Lease {
-	t.Helper()
-	lease, err := f.Acquire(context.Background(), Exclusive("a"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return lease
-}
-
-func reply(status int, body string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(status)
-		io.WriteString(w, body)
-	}
-}
-
-func failure(code, reason, domain string) string {
-	info := fmt.Sprintf("\x0a%c%s\x12%c%s", len(reason), reason, len(domain), domain)
-	value := base64.RawStdEncoding.EncodeToString([]byte(info))
-	return fmt.Sprintf(`{"code":%q,"message":"no","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`, code, value)
-}
-
-func silence(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-
-func expect(t *testing.T, err, want error) {
-	t.Helper()
-	if !errors.Is(err, want) {
-		t.Fatalf("got %v, want %v", err, want)
-	}
-}
 
 func TestEitherClockEndsTheLeaseBeforeItsValidity(t *testing.T) {
 	for _, clock := range []string{"wall", "monotonic"} {
@@ -141,18 +66,14 @@ func TestASlowExtensionCounts(t *testing.T) {
 	}})
 	lease := f.hold(t)
 	f.wall.Store(int64(57 * time.Second))
-	for deadline := time.Now().Add(30 * time.Second); lease.Remaining() < 3*time.Second; time.Sleep(pollInterval) {
-		if time.Now().After(deadline) {
-			t.Fatal("not extended")
-		}
-	}
+	eventually(t, "the extension", func() bool { return lease.Remaining() > 3*time.Second })
 }
 
 func TestALateExtensionDoesNotReviveTheLease(t *testing.T) {
-	var wall time.Duration
-	lease := newLease(context.Background(), Exclusive("a"), func() instant { return instant{wall: wall} })
-	lease.validity, wall = time.Minute, 61*time.Second
-	lease.renew(instant{wall: 50 * time.Second}, time.Minute)
+	f := start(t, map[string]http.HandlerFunc{"Extend": silence})
+	lease := f.hold(t)
+	f.wall.Store(int64(61 * time.Second))
+	lease.renew(instant{wall: 50 * time.Second}, answer{ValidMs: 60_000})
 	expect(t, lease.Err(), ErrLost)
 }
 
@@ -222,8 +143,13 @@ func TestAReplayedAnswerIsNeitherAGrantNorAnExtension(t *testing.T) {
 	expect(t, err, ErrUnavailable)
 
 	f := start(t, map[string]http.HandlerFunc{"Extend": replay})
-	k := keeper{Client: f.Client}
-	expect(t, k.tryExtension(context.Background(), f.hold(t), callTimeout), ErrUnavailable)
+	lease := f.hold(t)
+	f.wall.Store(int64(30 * time.Second))
+	eventually(t, "a failed extension", func() bool { return lastFailure(lease) != nil })
+	f.wall.Store(int64(time.Minute))
+	if err := lease.Err(); err == nil || !strings.Contains(err.Error(), "replayed") {
+		t.Fatal(err)
+	}
 }
 
 func TestRepeatedCallsDifferInBodyAndNonce(t *testing.T) {

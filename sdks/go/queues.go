@@ -1,9 +1,9 @@
 package holdfast
 
 import (
-	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -17,35 +17,30 @@ type queues struct {
 }
 
 type queue struct {
-	turns chan struct{}
+	turns slots
 	users int
+	// held is the latest answer that the lock is held, unless a call has failed since. All waiters share it, because a
+	// crowd cannot ask one by one just before a deadline.
+	held atomic.Pointer[refusal]
 }
 
-// enter blocks until it is the caller's turn, the wait is over or the context ends. The caller must call leave.
-func (qs *queues) enter(ctx context.Context, lock request, wait time.Duration) (leave func()) {
+type refusal struct {
+	err *Error
+	at  time.Time
+}
+
+// join returns the queue of a lock. The caller must call leave.
+func (qs *queues) join(lock lockFields) (q *queue, leave func()) {
 	key := fmt.Sprintf("%q %q %#v", lock.Names, lock.SharedNames, lock.Permit)
 	qs.mutex.Lock()
-	q := qs.byLock[key]
-	if q == nil {
-		q = &queue{turns: make(chan struct{}, waitersAtServer)}
+	defer qs.mutex.Unlock()
+	if q = qs.byLock[key]; q == nil {
+		q = &queue{}
+		q.turns.init(waitersAtServer)
 		qs.byLock[key] = q
 	}
 	q.users++
-	qs.mutex.Unlock()
-
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	hasTurn := false
-	select {
-	case q.turns <- struct{}{}:
-		hasTurn = true
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return func() {
-		if hasTurn {
-			<-q.turns
-		}
+	return q, func() {
 		qs.mutex.Lock()
 		defer qs.mutex.Unlock()
 		if q.users--; q.users == 0 {

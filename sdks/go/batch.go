@@ -1,0 +1,66 @@
+package holdfast
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+)
+
+type result struct {
+	answer answer
+	err    *Error
+}
+
+// send makes a single call or a batch call. It returns a result for each entry, or the error of the whole call.
+func (l *lane) send(ctx context.Context, f *flight) (sent instant, results []result, err *Error) {
+	results = make([]result, len(f.entries))
+	send := func(method string, request, response any) *Error {
+		stamped := func() any { sent = l.now(); return request }
+		c := call{method: method, request: stamped, response: response, timeout: f.timeout}
+		return l.transport.send(ctx, f.to, c)
+	}
+	if len(f.entries) == 1 {
+		err = send(l.method, f.entries[0].request, &results[0].answer)
+		return sent, results, err
+	}
+	requests := make([]json.RawMessage, len(f.entries))
+	for i, e := range f.entries {
+		requests[i] = e.request
+	}
+	var response struct{ Extensions, Releases []batchResult }
+	if err := send("BatchLocks", map[string]any{l.field: requests}, &response); err != nil {
+		if err.kind == ErrLost {
+			// Only its own result can end a lease.
+			err.kind = ErrUnavailable
+		}
+		return sent, nil, err
+	}
+	answers := append(response.Extensions, response.Releases...)
+	if len(answers) != len(results) {
+		return sent, nil, f.to.unavailable("the response does not answer every lock")
+	}
+	for i, a := range answers {
+		if results[i].answer = a.Response; a.Error != nil {
+			isFinal := a.Error.Reason == "LEASE_LOST" || a.Error.Reason == "FIELD_INVALID"
+			results[i].err = classify(f.to.url, a.Error.Reason, a.Error.Message, !isFinal)
+		}
+	}
+	return sent, results, nil
+}
+
+type batchResult struct {
+	Response answer
+	Error    *struct{ Reason, Message string }
+}
+
+// refusesBatches recognizes a 0.3.0 server, and a proxy that passes only the single calls or only small bodies.
+func refusesBatches(err *Error) bool {
+	if err == nil {
+		return false
+	}
+	switch err.status {
+	case http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge, http.StatusNotImplemented:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,107 @@
+package holdfast
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// The limits of concurrent calls, and so of connections. Extensions and releases have their own: see lane.
+const (
+	maxWaitingCalls = 128
+	maxShortCalls   = 32
+	maxWatches      = 50
+)
+
+var errGRPCPort = errors.New("this is a gRPC port: give the URL of the server's --http-listen, such as port 7422")
+
+// slots is a semaphore that serves its callers in order of arrival.
+type slots struct {
+	taken  chan struct{}
+	queued atomic.Int32
+}
+
+func (s *slots) init(count int) { s.taken = make(chan struct{}, count) }
+
+// take waits up to limit for a slot, and reports whether the caller got one.
+func (s *slots) take(ctx context.Context, limit time.Duration) bool {
+	select {
+	case s.taken <- struct{}{}:
+		return true
+	default:
+	}
+	if limit <= 0 {
+		return false
+	}
+	s.queued.Add(1)
+	defer s.queued.Add(-1)
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case s.taken <- struct{}{}:
+		return true
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+func (s *slots) give() { <-s.taken }
+
+// sendShort makes one try of a call that does not wait at the server. It queues for a connection for as long as the
+// calls before it get answers.
+func (t *transport) sendShort(ctx context.Context, to *server, c call) *Error {
+	for {
+		answers := t.shortAnswers.Load()
+		if t.shortCalls.take(ctx, callTimeout) {
+			break
+		}
+		if ctx.Err() != nil || t.shortAnswers.Load() == answers {
+			return to.unavailable("no answer to earlier calls")
+		}
+	}
+	defer t.shortCalls.give()
+	err := t.send(ctx, to, c)
+	if err == nil || err.kind != ErrUnavailable {
+		t.shortAnswers.Add(1)
+	}
+	return err
+}
+
+func dial(ctx context.Context, network, address string) (net.Conn, error) {
+	connection, err := (&net.Dialer{Timeout: callTimeout}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &http1Conn{Conn: connection}, nil
+}
+
+// http1Conn fails if the server begins with an HTTP/2 SETTINGS frame, which net/http would report as garbage.
+type http1Conn struct {
+	net.Conn
+	hasRead bool
+}
+
+func (c *http1Conn) Read(buffer []byte) (int, error) {
+	n, err := c.Conn.Read(buffer)
+	if !c.hasRead && n >= 9 && buffer[0] == 0 && string(buffer[3:9]) == "\x04\x00\x00\x00\x00\x00" {
+		return 0, errGRPCPort
+	}
+	c.hasRead = c.hasRead || n > 0
+	return n, err
+}
+
+// connectionError describes a call that got no response.
+func connectionError(to *server, err error) *Error {
+	// net/http does not wrap every error. With TLS, the gRPC port already refuses HTTP/1.1 in the handshake.
+	text := err.Error()
+	if !strings.Contains(text, errGRPCPort.Error()) && !strings.Contains(text, "tls: no application protocol") {
+		return to.unavailable(text)
+	}
+	failure := to.unavailable(errGRPCPort.Error())
+	failure.cause = errGRPCPort
+	return failure
+}

@@ -1,0 +1,103 @@
+package holdfast
+
+import (
+	"context"
+	"fmt"
+	"math/rand"
+	"sync/atomic"
+	"time"
+)
+
+// A server that lacked a feature is asked again after this time, because it may have been upgraded.
+const featureRetry = time.Minute
+
+// server is one address, which may be that of a load balancer with servers of several versions behind it.
+type server struct {
+	index int32
+	url   string
+	// A 0.3.0 server has neither BatchLocks nor the fields reportWaiting and waitedMs.
+	batches, waitFields feature
+}
+
+func (s *server) unavailable(problem string) *Error {
+	return newError(ErrUnavailable, "%s: %s", s.url, problem)
+}
+
+// feature is a part of the API that is used until a server refuses it.
+type feature struct{ missingUntil atomic.Int64 }
+
+func (f *feature) isUsable() bool { return int64(now().monotonic) >= f.missingUntil.Load() }
+
+func (f *feature) noteMissing() { f.missingUntil.Store(int64(now().monotonic + featureRetry)) }
+
+// current returns the server that last worked.
+func (t *transport) current() *server { return t.servers[t.preferred.Load()] }
+
+// avoid sends later calls to the next server, and returns it.
+func (t *transport) avoid(failed *server) *server {
+	next := t.servers[(int(failed.index)+1)%len(t.servers)]
+	t.preferred.CompareAndSwap(failed.index, next.index)
+	return next
+}
+
+// minTries is how often a call must fail before the servers count as unavailable.
+func (t *transport) minTries() int { return len(t.servers) + 2 }
+
+// retry takes the tries of one call from server to server.
+type retry struct {
+	transport *transport
+	server    *server
+	// last is the latest failure, unless a server has answered since.
+	last                 *Error
+	failures, wrongPorts int
+}
+
+func (t *transport) newRetry() retry { return retry{transport: t, server: t.current()} }
+
+func (r *retry) reset() { r.last, r.failures, r.wrongPorts = nil, 0, 0 }
+
+// pause prepares the next try after a failure, or returns the error that ends the call. With persist, the call goes on
+// after every server has had its tries.
+func (r *retry) pause(ctx context.Context, err *Error, persist bool) *Error {
+	t := r.transport
+	r.last = err
+	r.failures++
+	if err.cause == errGRPCPort {
+		if r.wrongPorts++; r.wrongPorts == r.failures && r.wrongPorts == len(t.servers) {
+			return newError(ErrRefused, "%s: %v", r.server.url, errGRPCPort)
+		}
+	}
+	if err.kind != ErrUnavailable || r.failures >= t.minTries() && !persist {
+		return err
+	}
+	if r.failures == t.minTries() {
+		t.logf("%v; still trying", err)
+	}
+	pause := backoff(r.failures, callTimeout/4)
+	if err.Reason == "LIMIT_REACHED" {
+		pause += shorter(err.retryAfter, callTimeout)
+	} else if err.Reason != "ASK_AGAIN" {
+		r.server = t.avoid(r.server)
+	}
+	sleep(ctx, pause)
+	return nil
+}
+
+// interrupted returns the error of a call whose context has ended. At a deadline, it matches ErrUnavailable.
+func (r *retry) interrupted(ctx context.Context) error {
+	cause := ctx.Err()
+	switch {
+	case cause == context.DeadlineExceeded && r.last == nil:
+		return r.server.unavailable("no answer").because(cause)
+	case cause == context.DeadlineExceeded:
+		return r.last.because(cause)
+	case r.last != nil:
+		return fmt.Errorf("%w (%v)", cause, r.last)
+	}
+	return cause
+}
+
+func backoff(failures int, limit time.Duration) time.Duration {
+	pause := shorter(time.Duration(failures)*50*time.Millisecond, limit)
+	return pause - time.Duration(rand.Int63n(int64(pause/2)+1))
+}

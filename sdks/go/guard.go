@@ -1,0 +1,77 @@
+package holdfast
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// Tx is an open PostgreSQL transaction, such as a *sql.Tx.
+type Tx interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+}
+
+// staleMessage recognizes SQLSTATE HF001 from a driver whose errors do not give the code.
+var staleMessage = regexp.MustCompile(`fencing token \d+ of .* is stale`)
+
+// Guard fences a PostgreSQL transaction with the lease's token. Call it before reading the rows that you will change.
+// Other guarded transactions on the same names wait until this one ends. The database needs the schema holdfast_guard.
+//
+// The error matches ErrLost if the database has seen a greater token. After any error, roll the transaction back.
+func (l *Lease) Guard(ctx context.Context, tx Tx) error {
+	if l.target.shared {
+		return newError(ErrRefused, "a shared lease guards no writes: others hold it too; use an exclusive lease")
+	}
+	token, err := l.Token()
+	if err != nil {
+		return err
+	}
+	var names, tokens []string
+	for _, name := range l.target.names {
+		if l.target.permit != nil {
+			// Each permit has its own sequence of tokens.
+			name = fmt.Sprintf("%s (permit %d)", name, l.slot)
+		}
+		names, tokens = append(names, textLiteral(name)), append(tokens, fmt.Sprint(token))
+	}
+	namespace := l.client.namespace
+	if namespace == "" {
+		namespace = "default"
+	}
+	// The second statement sees this setting only inside a transaction.
+	if _, err := tx.ExecContext(ctx, "select set_config('holdfast.guard', 'on', true)"); err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, fmt.Sprintf("select holdfast_guard.pass(array[%s]::text[], array[%s]::bigint[], %s)",
+		strings.Join(names, ", "), strings.Join(tokens, ", "), textLiteral(namespace)))
+	if err == nil || !isStale(err) {
+		return err
+	}
+	stale := newError(ErrLost, "%v", err)
+	stale.cause = err
+	return stale
+}
+
+func isStale(err error) bool {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState() == "HF001"
+	}
+	return staleMessage.MatchString(err.Error())
+}
+
+// textLiteral quotes text so that neither server settings nor a library's placeholders can change its meaning.
+func textLiteral(text string) string {
+	var quoted strings.Builder
+	for _, r := range text {
+		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune(" ./-_", r) {
+			quoted.WriteRune(r)
+		} else {
+			fmt.Fprintf(&quoted, `\U%08x`, r)
+		}
+	}
+	return "E'" + quoted.String() + "'"
+}

@@ -1,0 +1,45 @@
+package holdfast
+
+import "context"
+
+// Holder is one holder of a name.
+type Holder struct {
+	ClientName string `json:"clientName"`
+	Value      string `json:"value"`
+	LeaseID    string `json:"leaseId"`
+	Token      uint64 `json:"token,string"`
+	Shared     bool   `json:"shared"`
+	// Slot is nil unless the holder has a semaphore permit.
+	Slot *int `json:"slot"`
+	// RemainingMs is the time until the store frees the lease unless it is extended; 0 if unknown, as in a watch.
+	RemainingMs int64 `json:"remainingMs"`
+}
+
+// Holders returns up to 1,000 holders of a name. The answer can be outdated when it arrives.
+func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
+	if c.closing.Err() != nil {
+		return nil, ErrClosed
+	}
+	if err := checkText(name); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	request := func() any { return map[string]string{"namespace": c.namespace, "name": name} }
+	retry := c.transport.newRetry()
+	for ctx.Err() == nil {
+		var response struct{ Holders []Holder }
+		getHolders := call{method: "GetHolders", request: request, response: &response, timeout: callTimeout}
+		err := c.transport.sendShort(ctx, retry.server, getHolders)
+		if err == nil {
+			return response.Holders, nil
+		}
+		if ctx.Err() == nil {
+			if err := retry.pause(ctx, err, false); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return nil, retry.interrupted(ctx)
+}

@@ -1,0 +1,150 @@
+package holdfast
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func batchOf(r *http.Request) (batch struct{ Extensions, Releases []lockFields }) {
+	json.NewDecoder(r.Body).Decode(&batch)
+	return batch
+}
+
+func TestManyLeasesShareATimerAndBatchesWithinTheServersLimits(t *testing.T) {
+	for _, prefix := range []string{"a", strings.Repeat("<", 200)} {
+		var calls atomic.Int64
+		f := start(t, map[string]http.HandlerFunc{"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
+			batch := batchOf(r)
+			if count := len(batch.Extensions) + len(batch.Releases); count > 500 || r.ContentLength > 64<<10 {
+				t.Error(count, r.ContentLength)
+			}
+			calls.Add(1)
+			fmt.Fprintf(w, `{"extensions":[%s],"releases":[%s]}`,
+				results(len(batch.Extensions), granted), results(len(batch.Releases), released))
+		}})
+		before := runtime.NumGoroutine()
+		leases := f.holdMany(t, 700, prefix)
+		eventually(t, "no goroutine per lease", func() bool { return runtime.NumGoroutine() < before+50 })
+		f.extendAll(t, leases)
+		if count := calls.Load(); count < 2 || count > 20 {
+			t.Fatal(count)
+		}
+		for _, lease := range leases {
+			expect(t, lease.Err(), nil)
+		}
+		f.Close()
+		if count := f.connections.Load(); count > 200 {
+			t.Fatal(count)
+		}
+	}
+}
+
+func TestEachEntryOfABatchHasItsOwnResult(t *testing.T) {
+	f := start(t, map[string]http.HandlerFunc{"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
+		var answers []string
+		for _, lock := range batchOf(r).Extensions {
+			answers = append(answers, map[string]string{
+				"a0": results(1, granted),
+				"a1": `{"error":{"reason":"LEASE_LOST"}}`,
+				"a2": `{"error":{"reason":"STORE_UNAVAILABLE"}}`,
+				"a3": results(1, `{"validMs":"40000","revokeRequested":true}`),
+			}[lock.Names[0]])
+		}
+		if answers == nil {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		fmt.Fprintf(w, `{"extensions":[%s]}`, strings.Join(answers, ","))
+	}})
+	leases := f.holdMany(t, 4, "a")
+	f.extendAll(t, leases)
+	for i, want := range []error{nil, ErrLost, nil, nil} {
+		expect(t, leases[i].Err(), want)
+	}
+	<-leases[3].Revoked()
+	select {
+	case <-leases[0].Revoked():
+		t.Fatal("revoked")
+	default:
+	}
+}
+
+func TestAFailedBatchNeitherExtendsNorEndsALease(t *testing.T) {
+	for _, handler := range []http.HandlerFunc{
+		reply(200, `{"extensions":[`+results(1, granted)+`]}`),
+		reply(200, `{"extensions":[{},{}]}`),
+		reply(400, failure("failed_precondition", "LEASE_LOST", "holdfast")),
+	} {
+		f := start(t, map[string]http.HandlerFunc{"BatchLocks": handler})
+		leases := f.holdMany(t, 2, "a")
+		f.wall.Store(int64(30 * time.Second))
+		for _, lease := range leases {
+			eventually(t, "a failure", func() bool { return lastFailure(lease) != nil })
+			if remaining := lease.Remaining(); remaining != 29500*time.Millisecond {
+				t.Fatal(remaining)
+			}
+			expect(t, lease.Release(), nil)
+		}
+	}
+}
+
+func TestSingleCallsReplaceARefusedBatch(t *testing.T) {
+	unknown := reply(404, failure("unimplemented", "UNKNOWN_FRAME", "holdfast"))
+	f := start(t, map[string]http.HandlerFunc{"BatchLocks": unknown})
+	leases := f.holdMany(t, 100, "a")
+	f.extendAll(t, leases)
+	for _, lease := range leases {
+		expect(t, lease.Err(), nil)
+	}
+	if f.Close(); len(f.released) != 100 {
+		t.Fatal(len(f.released))
+	}
+}
+
+func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
+	var started atomic.Int64
+	answer := make(chan struct{})
+	release := func(w http.ResponseWriter, _ *http.Request) {
+		started.Add(1)
+		<-answer
+		io.WriteString(w, released)
+	}
+	f := start(t, map[string]http.HandlerFunc{"BatchLocks": reply(404, ""), "Release": release})
+	defer close(answer)
+	leases := f.holdMany(t, 201, "a")
+	for _, lease := range leases[1:] {
+		go lease.Release()
+	}
+	eventually(t, "a full lane", func() bool { return started.Load() >= laneCapacity })
+	f.extendAll(t, leases[:1])
+	expect(t, leases[0].Err(), nil)
+}
+
+func TestALossNamesItsReason(t *testing.T) {
+	for want, c := range map[string]struct {
+		extend  http.HandlerFunc
+		maxHold time.Duration
+	}{
+		"reached its maximum hold": {reply(200, `{"validMs":"20000"}`), time.Minute},
+		"server's maximum hold":    {reply(200, `{"validMs":"20000"}`), 0},
+		"revoked by an operator":   {reply(200, `{"validMs":"20000","revokeRequested":true}`), time.Hour},
+		"HTTP status 502":          {reply(502, ""), time.Hour},
+	} {
+		f := start(t, map[string]http.HandlerFunc{"Extend": c.extend})
+		lease, err := f.Acquire(context.Background(), Exclusive("a"), MaxHold(c.maxHold))
+		expect(t, err, nil)
+		f.wall.Store(int64(39 * time.Second))
+		eventually(t, "an answer", func() bool { return lease.isEnding() || lastFailure(lease) != nil })
+		f.wall.Store(int64(time.Hour))
+		if err := lease.Err(); !strings.Contains(err.Error(), want) {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package holdfast
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+)
+
+func (f *fixture) beginShutdown(ctx context.Context) <-chan error {
+	done := make(chan error, 1)
+	go func() { done <- f.Shutdown(ctx) }()
+	<-f.draining.Done()
+	return done
+}
+
+func TestShutdownWaitsForRunningWork(t *testing.T) {
+	f := start(t, map[string]http.HandlerFunc{"Acquire": func(w http.ResponseWriter, r *http.Request) {
+		if requestOf(r).Names[0] == "busy" {
+			silence(w, r)
+		}
+		io.WriteString(w, granted)
+	}})
+	ctx, waited := context.Background(), make(chan error)
+	go func() { waited <- f.Do(ctx, Exclusive("busy"), nil) }()
+	<-f.acquired
+	kept := f.hold(t)
+	var done <-chan error
+	err := f.Do(ctx, Exclusive("b"), func(lease *Lease) error {
+		done = f.beginShutdown(ctx)
+		expect(t, <-waited, ErrClosed)
+		expect(t, f.Do(ctx, Exclusive("new"), nil), ErrClosed)
+		f.extendAll(t, []*Lease{lease, kept})
+		expect(t, lease.Context().Err(), nil)
+		return f.Do(lease.Context(), Exclusive("nested"), (*Lease).Err)
+	})
+	expect(t, err, nil)
+	expect(t, f.closing.Err(), nil)
+	expect(t, kept.Release(), nil)
+	expect(t, <-done, nil)
+	if len(f.released) != 4 {
+		t.Fatal(len(f.released))
+	}
+}
+
+func TestShutdownWaitsForWorkThatHasLostItsLease(t *testing.T) {
+	f := start(t, map[string]http.HandlerFunc{"Extend": silence})
+	var done <-chan error
+	err := f.Do(context.Background(), Exclusive("a"), func(lease *Lease) error {
+		done = f.beginShutdown(context.Background())
+		f.wall.Store(int64(time.Hour))
+		<-f.released
+		expect(t, f.closing.Err(), nil)
+		return nil
+	})
+	expect(t, err, ErrLost)
+	expect(t, <-done, nil)
+}
+
+func TestShutdownEndsTheLeasesWhenItsContextEnds(t *testing.T) {
+	f := start(t, nil)
+	lease := f.hold(t)
+	ctx, cancel := context.WithCancel(context.Background())
+	done := f.beginShutdown(ctx)
+	cancel()
+	expect(t, <-done, context.Canceled)
+	expect(t, lease.Err(), ErrLost)
+	if len(f.released) != 1 {
+		t.Fatal("not released")
+	}
+	expect(t, f.Shutdown(context.Background()), nil)
+}
+
+func TestShutdownAsksALeaderToResign(t *testing.T) {
+	f := start(t, nil)
+	var done <-chan error
+	err := f.Campaign(context.Background(), "a", func(term *Lease) error {
+		done = f.beginShutdown(context.Background())
+		<-term.Context().Done()
+		expect(t, term.Err(), nil)
+		return term.Context().Err()
+	})
+	expect(t, err, ErrClosed)
+	expect(t, <-done, nil)
+}

@@ -1,0 +1,205 @@
+package holdfast
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	// The server limits one wait to a day.
+	maxWait           = 24 * time.Hour
+	maxAcquireTimeout = 10 * time.Second
+	// A waiting call ends at the server this long before its timeout, so that a busy server does not look silent.
+	answerAllowance = time.Second
+	// While waiters queue for connections, each call gives up its connection after this time.
+	crowdedTimeout = time.Second
+	// The server is asked this long before a context's deadline whether the lock is held.
+	maxVerdictLead  = 500 * time.Millisecond
+	minCallInterval = 20 * time.Millisecond
+)
+
+// waiter repeats Acquire for one key until the lock is granted or the wait is over.
+type waiter struct {
+	*Client
+	lock    lockFields
+	terms   terms
+	started instant
+	queue   *queue
+	retry   retry
+
+	// verdictAt ends the wait at the server early, so that an answer arrives before the context's deadline. Only the
+	// end of a wait tells a held lock from a failing store. It is zero without a deadline, and after that answer.
+	verdictAt time.Time
+	hasTurn   bool
+	// hasMissed is set once a server has answered without a grant.
+	hasMissed bool
+	position  int
+	// needsRelease is set if a call may have left a grant or a place in a queue.
+	needsRelease bool
+
+	grant answer
+	sent  instant
+}
+
+func (w *waiter) left() time.Duration { return w.terms.wait - w.now().since(w.started) }
+
+// window returns how long the next call may wait at the server.
+func (w *waiter) window() time.Duration {
+	if w.verdictAt.IsZero() {
+		return shorter(w.left(), maxWait)
+	}
+	return shorter(shorter(w.left(), maxWait), time.Until(w.verdictAt))
+}
+
+// wait returns nil once grant and sent are set.
+func (w *waiter) wait(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	var leave func()
+	w.queue, leave = w.queues.join(w.lock)
+	defer func() {
+		if leave(); w.hasTurn {
+			w.queue.turns.give()
+		}
+	}()
+	w.started, w.retry = w.now(), w.transport.newRetry()
+	var freshAfter time.Time
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < w.terms.wait+maxVerdictLead {
+		lead := shorter(time.Until(deadline)/2, maxVerdictLead)
+		w.verdictAt, freshAfter = deadline.Add(-lead), deadline.Add(-2*lead)
+	}
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := w.ask(ctx)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+		case err.kind == ErrHeld && w.left() <= 0:
+			return err
+		case err.kind == ErrHeld || err.Reason == "ASK_AGAIN" && w.left() > 0:
+			w.noteMiss(err)
+			sleep(ctx, minCallInterval-time.Since(began))
+		default:
+			w.queue.held.Store(nil)
+			if err := w.retry.pause(ctx, err, w.left() > 0); err != nil {
+				return err
+			}
+		}
+	}
+	held := w.queue.held.Load()
+	if ctx.Err() != context.DeadlineExceeded || held == nil || held.at.Before(freshAfter) {
+		return w.retry.interrupted(ctx)
+	}
+	err := held.err.because(ctx.Err())
+	if w.position > 0 {
+		err.message += fmt.Sprintf("; last seen at position %d in the queue", w.position)
+	}
+	return err
+}
+
+func (w *waiter) noteMiss(err *Error) {
+	w.hasMissed = true
+	w.retry.reset()
+	if err.kind != ErrHeld {
+		return
+	}
+	w.queue.held.Store(&refusal{err, time.Now()})
+	if !time.Now().Before(w.verdictAt) {
+		w.verdictAt = time.Time{}
+	}
+}
+
+// takeWaitingSlot reports whether the next call may wait at the server. If all connections for that are in use, the
+// first call goes ahead without waiting, so that a free lock never queues behind held ones.
+func (w *waiter) takeWaitingSlot(ctx context.Context) bool {
+	if w.window() <= 0 {
+		return false
+	}
+	if w.hasTurn = w.hasTurn || w.queue.turns.take(ctx, w.window()); !w.hasTurn {
+		return false
+	}
+	if !w.hasMissed {
+		return w.transport.waits.take(ctx, 0)
+	}
+	return w.transport.waits.take(ctx, w.window())
+}
+
+// ask makes one call.
+func (w *waiter) ask(ctx context.Context) *Error {
+	t, to := w.transport, w.retry.server
+	acquire, send := call{method: "Acquire", response: &w.grant, timeout: callTimeout}, t.sendShort
+	mayWait := w.takeWaitingSlot(ctx)
+	if mayWait {
+		defer t.waits.give()
+		send = t.send
+		if t.waits.queued.Load() > 0 {
+			acquire.serverTimeout = crowdedTimeout
+		} else {
+			if w.hasMissed {
+				// Short calls find a silent server quickly. Longer ones make a long wait cheap for the servers.
+				wanted := shorter(2*w.now().since(w.started), w.window()+callTimeout)
+				acquire.timeout = longer(callTimeout, shorter(wanted, maxAcquireTimeout))
+			}
+			acquire.serverTimeout = acquire.timeout - answerAllowance
+		}
+	}
+	if ctx.Err() != nil {
+		return to.unavailable("not asked")
+	}
+	usesWaitFields, wasSent := w.terms.wait > 0 && to.waitFields.isUsable(), false
+	acquire.request = func() any {
+		w.grant, w.sent, wasSent = answer{}, w.now(), true
+		return w.request(mayWait, usesWaitFields)
+	}
+	err := send(ctx, to, acquire)
+	if usesWaitFields && refusesWaitFields(err) {
+		to.waitFields.noteMissing()
+		usesWaitFields, wasSent = false, false
+		err = send(ctx, to, acquire)
+	}
+	if err == nil {
+		err = w.checkGrant(to)
+	}
+	if wasSent && err != nil && err.kind == ErrUnavailable && err.cause != errGRPCPort {
+		w.needsRelease = true
+	}
+	return err
+}
+
+func (w *waiter) request(mayWait, usesWaitFields bool) acquireRequest {
+	r := acquireRequest{extendRequest: extendRequest{w.lock, milliseconds(w.terms.ttl)}}
+	r.ClientName, r.Value = w.name, w.terms.value
+	r.MaxHoldMs, r.HoldLeastMs = milliseconds(w.terms.maxHold), milliseconds(w.terms.holdLeast)
+	if mayWait {
+		r.WaitMs = milliseconds(w.window())
+	}
+	if usesWaitFields {
+		r.ReportWaiting, r.WaitedMs = true, w.sent.since(w.started).Milliseconds()
+	}
+	return r
+}
+
+func (w *waiter) checkGrant(from *server) *Error {
+	if w.grant.Waiting != nil {
+		w.position = w.grant.Waiting.Position
+		return classify(from.url, "ASK_AGAIN", "the wait has not ended", true)
+	}
+	if w.grant.Token == 0 || w.grant.ValidMs <= 0 {
+		return from.unavailable("no grant in the response")
+	}
+	// Repeating the call renews a grant that has too little of its validity left to be extended.
+	if w.now().since(w.sent) >= w.grant.validity()/3*2 {
+		return classify(from.url, "ASK_AGAIN", "no grant with enough validity left", true)
+	}
+	return nil
+}
+
+func refusesWaitFields(err *Error) bool {
+	return err != nil && err.status == http.StatusBadRequest && err.Reason == "" &&
+		(strings.Contains(err.message, "reportWaiting") || strings.Contains(err.message, "waitedMs"))
+}

@@ -1,0 +1,113 @@
+package holdfast
+
+import (
+	"context"
+	"time"
+)
+
+const resyncTimeout = 30 * time.Second
+
+// Observe calls onChange with the current holder of a name, and then with each new one; with nil while the name is
+// free. An older leader never follows a newer one. Otherwise it behaves as Watch does.
+func (c *Client) Observe(ctx context.Context, name string, onChange func(*Holder) error) error {
+	var last *NameState
+	return c.watch(ctx, watchRequest{Name: &name, LockOnly: true}, name, func(state NameState) error {
+		// The change may concern only other readers or permits.
+		if last != nil && isSameHolder(last.Holder, state.Holder) {
+			return nil
+		}
+		last = &NameState{Holder: copyOf(state.Holder)}
+		return onChange(state.Holder)
+	})
+}
+
+// Watch calls onChange with all holders of a name, and then after each change. A slow onChange gets only the latest
+// state. Watch returns the first error of onChange, or an error when ctx ends or the client is closed. It continues at
+// another server after an interruption, and fails with ErrUnavailable if its state has been out of date for 30 seconds.
+func (c *Client) Watch(ctx context.Context, name string, onChange func(NameState) error) error {
+	return c.watch(ctx, watchRequest{Name: &name}, name, onChange)
+}
+
+// WatchPrefix is like Watch for all names with a prefix. It begins with the names that are held.
+func (c *Client) WatchPrefix(ctx context.Context, prefix string, onChange func(NameState) error) error {
+	return c.watch(ctx, watchRequest{NamePrefix: &prefix}, prefix, onChange)
+}
+
+func (c *Client) watch(ctx context.Context, request watchRequest, text string, onChange func(NameState) error) error {
+	if c.closing.Err() != nil {
+		return ErrClosed
+	}
+	if err := checkText(text); err != nil {
+		return err
+	}
+	if !c.transport.watches.take(ctx, 0) {
+		return newError(ErrRefused, "too many watches: a client has at most %d; watch a prefix instead", maxWatches)
+	}
+	defer c.transport.watches.give()
+	request.Namespace, request.Progress = c.namespace, true
+	ctx, cancel := until(ctx, c.closing)
+	state := newWatchState()
+	if request.Name != nil {
+		// A free name is reported too.
+		state.update(watchUpdate{Name: text}, place{})
+	}
+	var failure error
+	go func() {
+		defer close(state.wake)
+		failure = c.follow(ctx, request, state)
+		cancel()
+	}()
+	defer func() {
+		cancel()
+		// The channel is closed when the call has ended.
+		for range state.wake {
+		}
+	}()
+	for range state.wake {
+		for ctx.Err() == nil {
+			change, ok := state.next()
+			if !ok {
+				break
+			}
+			if err := onChange(change); err != nil {
+				return err
+			}
+		}
+	}
+	if c.closing.Err() != nil {
+		return ErrClosed
+	}
+	return failure
+}
+
+// follow keeps the state current across calls and servers.
+func (c *Client) follow(ctx context.Context, request watchRequest, state *watchState) error {
+	retry := c.transport.newRetry()
+	interrupted := c.now()
+	for ctx.Err() == nil {
+		state.begin()
+		err := c.transport.stream(ctx, retry.server, request, state.apply)
+		wasCurrent := state.isCurrent()
+		if wasCurrent {
+			retry.reset()
+			interrupted = c.now()
+		}
+		if ctx.Err() != nil {
+			if wasCurrent {
+				return ctx.Err()
+			}
+			break
+		}
+		if wasCurrent && err.Reason == "UNAUTHENTICATED" {
+			// The access token has expired during the call, and the next call gets a new one.
+			err.kind = ErrUnavailable
+		}
+		if err := retry.pause(ctx, err, true); err != nil {
+			return err
+		}
+		if c.now().since(interrupted) >= resyncTimeout {
+			return newError(ErrUnavailable, "watch out of date: discard its state and watch again (%v)", err)
+		}
+	}
+	return retry.interrupted(ctx)
+}

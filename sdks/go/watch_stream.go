@@ -1,0 +1,96 @@
+package holdfast
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	firstResponseTimeout = 5 * time.Second
+	// A call is abandoned after this many progress intervals without a response.
+	silentIntervals = 5
+	// endOfStream marks the last message of a Connect stream.
+	endOfStream = 2
+)
+
+type watchRequest struct {
+	Namespace  string  `json:"namespace,omitempty"`
+	Name       *string `json:"name,omitempty"`
+	NamePrefix *string `json:"namePrefix,omitempty"`
+	LockOnly   bool    `json:"lockOnly,omitempty"`
+	Progress   bool    `json:"progress"`
+}
+
+// stream makes one Watch call, passes on its responses, and returns why it has ended.
+func (t *transport) stream(ctx context.Context, to *server, request watchRequest, apply func(watchResponse)) *Error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	silence := time.AfterFunc(firstResponseTimeout, cancel)
+	defer silence.Stop()
+	broken := func(err error) *Error {
+		if ctx.Err() != nil {
+			return to.unavailable("no answer")
+		}
+		return connectionError(to, err)
+	}
+	response, err := t.openStream(ctx, to, request)
+	if err != nil {
+		return broken(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		body, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+		return errorOf(to.url, response.StatusCode, body)
+	}
+	foreign := to.unavailable("the response is not from Holdfast")
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/connect+json") {
+		return foreign
+	}
+	for {
+		var envelope [5]byte
+		if _, err := io.ReadFull(response.Body, envelope[:]); err != nil {
+			return broken(err)
+		}
+		size := binary.BigEndian.Uint32(envelope[1:])
+		if size > maxResponseBytes {
+			return foreign
+		}
+		body := make([]byte, size)
+		if _, err := io.ReadFull(response.Body, body); err != nil {
+			return broken(err)
+		}
+		var message struct {
+			watchResponse
+			Error json.RawMessage
+		}
+		switch {
+		case json.Unmarshal(body, &message) != nil:
+			return foreign
+		case envelope[0]&endOfStream != 0 && message.Error != nil:
+			return errorOf(to.url, response.StatusCode, message.Error)
+		case envelope[0]&endOfStream != 0:
+			return to.unavailable("the watch has ended")
+		}
+		interval := time.Duration(message.ProgressIntervalMs) * time.Millisecond
+		silence.Reset(longer(firstResponseTimeout, silentIntervals*interval))
+		apply(message.watchResponse)
+	}
+}
+
+func (t *transport) openStream(ctx context.Context, to *server, request watchRequest) (*http.Response, error) {
+	header, err := t.header(ctx, "application/connect+json")
+	if err != nil {
+		return nil, err
+	}
+	_, message, err := withNonce(request)
+	if err != nil {
+		return nil, err
+	}
+	envelope := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
+	return t.post(ctx, to, "Watch", header, append(envelope, message...))
+}
