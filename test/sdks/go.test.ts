@@ -89,7 +89,7 @@ describe('the Go SDK', function () {
     ['behind a balancer with both versions', () => balancers.mixed],
   ] as const) {
     describe(where, () => {
-      it('keeps many locks against as many waiters, and frees them at Close', () => passes('TestManyLocks', url()));
+      it('keeps many locks while others wait, and frees them at Close', () => passes('TestManyLocks', url()));
       it("reports a held lock at a context's deadline", () => passes('TestDeadline', url()));
       it('names the end of a maximum hold', () => passes('TestMaximumHold', url()));
       it('watches locks, readers and permits', () => passes('TestWatch', url()));
