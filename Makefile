@@ -22,7 +22,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help node tools install generate build run test test-features test-operations test-console test-sdks test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench demo payments pack release clean
+.PHONY: help node tools install generate build run test test-features test-operations test-console test-sdks test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack release clean
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -129,6 +129,10 @@ fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 bench: $(INSTALLED) ## run the benchmarks
 	@scripts/build && $(BIN)/tsc -b test
 	@npm run --silent bench -w test -- $(ARGS)
+
+capacity: $(INSTALLED) ## measure the tables of the sizing page; ARGS=leases, sessions or recovery selects one
+	@scripts/build && $(BIN)/tsc -b test
+	@node test/dist/bench/capacity/main.js $(ARGS)
 
 demo: $(INSTALLED) ## watch workers contend, crash and get fenced off; MODE=console keeps a workload running to look at
 	@scripts/build

@@ -1,0 +1,99 @@
+/** Measures the tables of the sizing page. Arguments select tables, and `LEASES` and `SESSIONS` set the load. */
+import { readFile, writeFile } from 'node:fs/promises';
+import { loadavg } from 'node:os';
+import { machineText } from '../machine.js';
+import { SIZING } from '../project-files.js';
+import { withSection, wrapped } from '../report/publish.js';
+import { numberText } from '../report/results.js';
+import { markdownTable } from '../report/tables.js';
+import {
+  type Contestant,
+  EMBEDDED,
+  EMBEDDED_DEFERRING,
+  POSTGRES,
+  POSTGRES_REPLICAS,
+  REDIS,
+  REDIS_REPLICAS,
+} from '../rows/contestants.js';
+import { readSettings } from '../settings.js';
+import { cleanUpOnExit } from '../systems/children.js';
+import { Deployment } from '../systems/deployment.js';
+import { measureHolding, measureListing, type Usage } from './holding.js';
+import { measureRecovery } from './recovery.js';
+
+const LEASES = countFrom('LEASES', 100_000);
+const SESSIONS = countFrom('SESSIONS', 10_000);
+
+interface Table {
+  readonly head: readonly string[];
+  readonly contestants: readonly Contestant[];
+  measure(deployment: Deployment, target: string): Promise<readonly string[]>;
+}
+
+const USAGE_HEAD = ['Server MB', 'kB each', 'Server CPU', 'Store CPU', 'Lost'];
+
+const TABLES: Readonly<Record<string, Table>> = {
+  leases: {
+    head: ['Leases', ...USAGE_HEAD, 'Store bytes each', 'Listing CPU s'],
+    contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES, REDIS],
+    measure: async (deployment, target) => {
+      const usage = await measureHolding(deployment, target, 10, LEASES);
+      const listing = await measureListing(deployment, target, LEASES - usage.lost);
+      return [...usageCells(usage, LEASES), numberText(Math.round(usage.storeBytes / LEASES)), listing.toFixed(1)];
+    },
+  },
+  sessions: {
+    head: ['Sessions', ...USAGE_HEAD],
+    contestants: [EMBEDDED, POSTGRES, REDIS],
+    measure: async (deployment, target) =>
+      usageCells(await measureHolding(deployment, target, SESSIONS, SESSIONS), SESSIONS),
+  },
+  recovery: {
+    head: ['Served again after s', 'Lost'],
+    contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES_REPLICAS, REDIS_REPLICAS],
+    measure: async (deployment, target) => {
+      const { servedMs, lost } = await measureRecovery(deployment, target);
+      return [(servedMs / 1_000).toFixed(1), numberText(lost)];
+    },
+  },
+};
+
+function countFrom(variable: string, fallback: number): number {
+  const count = Number(process.env[variable] ?? fallback);
+  if (!Number.isInteger(count) || count < 10) throw new Error(`${variable} must be a whole number of at least 10`);
+  return count;
+}
+
+function usageCells({ emptyMegabytes, lost, megabytes, serverCpu, storeCpu }: Usage, count: number): readonly string[] {
+  const percent = (share: number): string => (share === 0 ? '–' : `${(share * 100).toFixed(1)} %`);
+  const kilobytes = ((megabytes - emptyMegabytes) * 1_000) / count;
+  const cpu = [percent(serverCpu), percent(storeCpu)];
+  return [numberText(count), numberText(megabytes), kilobytes.toFixed(1), ...cpu, numberText(lost)];
+}
+
+async function measureTable(name: string): Promise<void> {
+  const table = TABLES[name];
+  if (table === undefined) throw new Error(`unknown table ${name}: choose from ${Object.keys(TABLES).join(', ')}`);
+  const { systems, publishes } = readSettings(process.env);
+  const [lines, loads]: [string[][], number[]] = [[], []];
+  for (const { label, system } of table.contestants.filter((each) => systems.test(each.label))) {
+    const deployment = new Deployment();
+    try {
+      lines.push([label.replace('Holdfast, ', ''), ...(await table.measure(deployment, await system(deployment)))]);
+      loads.push(loadavg()[0] ?? 0);
+      process.stdout.write(`${name}: ${lines.at(-1)?.join(' | ')}\n`);
+    } finally {
+      await deployment.stop();
+    }
+  }
+  if (!publishes) return;
+  const date = new Date().toISOString().slice(0, 10);
+  const setup = `Measured on ${date}: ${machineText()}, load average up to ${Math.ceil(Math.max(...loads))}.`;
+  const text = `${markdownTable(['', ...table.head], lines)}\n\n${wrapped(setup)}`;
+  await writeFile(SIZING, withSection(await readFile(SIZING, 'utf8'), name, text, 'make capacity'));
+}
+
+cleanUpOnExit();
+const names = process.argv.slice(2);
+for (const name of names.length > 0 ? names : Object.keys(TABLES)) await measureTable(name);
+process.exit(0);
