@@ -4,7 +4,6 @@ import { dirname } from 'node:path';
 import { CHART, DOCUMENT, RESULTS_FILE } from '../project-files.js';
 import { ALL_ROWS } from '../rows/all-rows.js';
 import { chart } from './chart.js';
-import { goalsTable } from './goals.js';
 import type { Results } from './results.js';
 import { figuresTable } from './tables.js';
 
@@ -20,10 +19,7 @@ export async function publish(setup: string, rows: Results['rows']): Promise<voi
   await writeFile(RESULTS_FILE, `${JSON.stringify(results, undefined, 2)}\n`);
   await writeFile(CHART, chart(results));
   const document = await readFile(DOCUMENT, 'utf8');
-  await writeFile(
-    DOCUMENT,
-    withSection(withSection(document, 'results', resultsText(results)), 'goals', goalsTable(results)),
-  );
+  await writeFile(DOCUMENT, withSection(document, 'results', resultsText(results)));
 }
 
 function resultsText({ setup, rows }: Results): string {
