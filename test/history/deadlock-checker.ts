@@ -8,6 +8,8 @@ export interface DeclaredWait {
   readonly resources: readonly string[];
   readonly under: readonly string[];
   readonly isShared?: boolean;
+  /** How long it has waited at other servers. It keeps that age. */
+  readonly waitedMs?: number | undefined;
 }
 
 interface Holder {
@@ -52,8 +54,8 @@ export class DeadlockChecker {
   closed = 0;
   /** Requests with a non-empty `under`. */
   readonly #waits = new Map<string, DeclaredWait>();
-  /** All waiting requests, in arrival order. */
-  readonly #queue = new Map<string, DeclaredWait>();
+  /** All waiting requests, oldest first. */
+  #queue = new Map<string, DeclaredWait & { readonly sinceMs: number }>();
   /** Holders by resource and lease. */
   readonly #holders = new Map<string, Map<string, Holder>>();
   readonly #ages = new Map<string, CycleAge>();
@@ -63,7 +65,8 @@ export class DeadlockChecker {
   constructor(private readonly reporter: Reporter) {}
 
   waits(wait: DeclaredWait): void {
-    this.#queue.set(wait.id, wait);
+    this.#queue.set(wait.id, { ...wait, sinceMs: this.reporter.nowMs - (wait.waitedMs ?? 0) });
+    if (wait.waitedMs) this.#queue = new Map([...this.#queue].sort(([, a], [, b]) => a.sinceMs - b.sinceMs));
     if (wait.under.length === 0) return;
     this.#waits.set(wait.id, wait);
     if (this.#findCycle(wait) !== undefined) this.closed += 1;

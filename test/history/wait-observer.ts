@@ -189,8 +189,9 @@ export class WaitObserver {
     const { requests } = this.#session(stream.sessionId);
     requests.set(requestId, { request, stream, lease: undefined, isKnown: true });
     const { server, sessionId } = stream;
-    const { isShared = false, under = [] } = request;
-    this.cycles.waits({ id: nameOf(sessionId, requestId), server, resources: lockNames(request), under, isShared });
+    const { isShared = false, under = [], waitedMs } = request;
+    const id = nameOf(sessionId, requestId);
+    this.cycles.waits({ id, server, resources: lockNames(request), under, isShared, waitedMs });
   }
 
   #holds(stream: WatchedStream, requestId: number, asked: TrackedRequest & { readonly lease: string }): void {
