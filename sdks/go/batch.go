@@ -16,7 +16,7 @@ func (l *lane) send(ctx context.Context, f *flight) (sent instant, results []res
 	results = make([]result, len(f.entries))
 	send := func(method string, request, response any) *Error {
 		stamped := func() any { sent = l.now(); return request }
-		c := call{method: method, request: stamped, response: response, timeout: f.timeout}
+		c := call{method: method, request: stamped, response: response, timeout: f.timeout, isUpkeep: true}
 		return l.transport.send(ctx, f.to, c)
 	}
 	if len(f.entries) == 1 {

@@ -165,7 +165,7 @@ func (l *lane) onOverdue(f *flight, cancel context.CancelFunc) {
 		cancel()
 	}
 	l.transport.avoid(f.to)
-	l.transport.closeIdle()
+	l.transport.upkeep.CloseIdleConnections()
 	silence := result{err: f.to.unavailable("no answer")}
 	for _, e := range f.entries {
 		e.apply(instant{}, silence)

@@ -55,7 +55,8 @@ func (c *Client) Close() {
 	defer timer.Stop()
 	c.unreleased.Wait()
 	c.abandon()
-	c.transport.closeIdle()
+	c.transport.http.CloseIdleConnections()
+	c.transport.upkeep.CloseIdleConnections()
 }
 
 // beginWork registers work that Shutdown must wait for. It returns the context that ends the work's wait for a lock.

@@ -26,12 +26,13 @@ const (
 // transport makes single tries of calls, and knows which server last worked. It speaks HTTP/1.1, so each running call
 // has a connection of its own. Each kind of call has its own limit, and therefore cannot block another kind.
 type transport struct {
-	servers     []*server
-	preferred   atomic.Int32
-	http        *http.Transport
-	token       func(context.Context) (string, error)
-	injectTrace func(context.Context, http.Header)
-	log         *log.Logger
+	servers   []*server
+	preferred atomic.Int32
+	// upkeep has the connections for extensions and releases, which other calls can neither take nor close.
+	http, upkeep *http.Transport
+	token        func(context.Context) (string, error)
+	injectTrace  func(context.Context, http.Header)
+	log          *log.Logger
 
 	waits, shortCalls, watches slots
 	// shortAnswers counts the short calls that a server has answered.
@@ -76,9 +77,10 @@ func newTransport(config Config) (*transport, error) {
 		DialContext:         dial,
 		TLSClientConfig:     secure,
 		TLSHandshakeTimeout: callTimeout,
-		MaxIdleConnsPerHost: maxWaitingCalls + maxShortCalls + 2*laneCapacity,
+		MaxIdleConnsPerHost: maxWaitingCalls + maxShortCalls,
 		IdleConnTimeout:     time.Minute,
 	}
+	t.upkeep = t.http.Clone()
 	return t, nil
 }
 
@@ -86,7 +88,12 @@ func isLocal(u *url.URL) bool {
 	return strings.EqualFold(u.Hostname(), "localhost") || net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-func (t *transport) closeIdle() { t.http.CloseIdleConnections() }
+func (t *transport) poolOf(c call) *http.Transport {
+	if c.isUpkeep {
+		return t.upkeep
+	}
+	return t.http
+}
 
 func (t *transport) logf(format string, args ...any) {
 	if t.log != nil {
@@ -102,6 +109,7 @@ type call struct {
 	timeout  time.Duration
 	// serverTimeout, if set, makes the server end the call well before the client gives up.
 	serverTimeout time.Duration
+	isUpkeep      bool
 }
 
 // send makes one try of a call.
@@ -112,7 +120,7 @@ func (t *transport) send(ctx context.Context, to *server, c call) *Error {
 	if err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
 			// A new connection may reach another replica behind the same address.
-			t.closeIdle()
+			t.poolOf(c).CloseIdleConnections()
 		}
 		return connectionError(to, err)
 	}
@@ -140,7 +148,7 @@ func (t *transport) exchange(ctx context.Context, to *server, c call) (*http.Res
 		return nil, nil, err
 	}
 	header.Set("Holdfast-Nonce", nonce)
-	response, err := t.post(ctx, to, c.method, header, body)
+	response, err := t.post(ctx, to, c, header, body)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -176,13 +184,13 @@ func (t *transport) header(ctx context.Context, contentType string) (http.Header
 
 // post follows no redirects, which would pass the lock's key to another address.
 func (t *transport) post(
-	ctx context.Context, to *server, method string, header http.Header, body []byte,
+	ctx context.Context, to *server, c call, header http.Header, body []byte,
 ) (*http.Response, error) {
-	address := to.url + "/holdfast.v1.LockService/" + method
+	address := to.url + "/holdfast.v1.LockService/" + c.method
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	request.Header = header
-	return t.http.RoundTrip(request)
+	return t.poolOf(c).RoundTrip(request)
 }

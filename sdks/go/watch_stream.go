@@ -92,5 +92,5 @@ func (t *transport) openStream(ctx context.Context, to *server, request watchReq
 		return nil, err
 	}
 	envelope := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
-	return t.post(ctx, to, "Watch", header, append(envelope, message...))
+	return t.post(ctx, to, call{method: "Watch"}, header, append(envelope, message...))
 }
