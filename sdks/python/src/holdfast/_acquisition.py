@@ -48,7 +48,8 @@ class Acquisition:
 
     async def run(self, transport: Transport) -> None:
         """Starts the lease or raises. Waits in this process while enough others wait for the same lock."""
-        target = pb.ReleaseRequest(**{**self.identity(), "key": ""}).SerializeToString()
+        fields: dict[str, Any] = {**self.identity(), "key": ""}
+        target = pb.ReleaseRequest(**fields).SerializeToString()
         with transport.queues.setdefault(target, Turnstile(WAITERS_AT_SERVER)).ticket() as turn:
             await wait(turn, self._left)
             while not await self._take_turn(transport):

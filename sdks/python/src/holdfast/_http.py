@@ -152,8 +152,10 @@ class Connection:
 
     def _open(self, timeout: float) -> http.client.HTTPConnection:
         url, tls = urlsplit(self._endpoint.url), self._endpoint.tls
-        proxy_url = urllib.request.getproxies_environment().get(url.scheme)
-        if is_local(url.hostname or "") or urllib.request.proxy_bypass_environment(url.netloc):  # type: ignore[attr-defined]
+        # `getproxies` also reads the settings of macOS, which crashes a forked process.
+        proxies: Any = urllib.request
+        proxy_url = proxies.getproxies_environment().get(url.scheme)
+        if is_local(url.hostname or "") or proxies.proxy_bypass_environment(url.netloc):
             proxy_url = None
         self._prefix, self._proxy_headers, host = url.path, {}, url.netloc
         if proxy_url:

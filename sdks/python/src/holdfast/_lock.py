@@ -129,7 +129,11 @@ class Lock(BaseLock[Lease]):
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorates a function, so that each call holds the lock."""
-        deferring = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+        deferring: tuple[Any, ...] = (
+            inspect.iscoroutinefunction,
+            inspect.isgeneratorfunction,
+            inspect.isasyncgenfunction,
+        )
         if any(test(function) for test in deferring):
             raise TypeError("invalid function: use AsyncClient for an async function, and `with` inside a generator")
 

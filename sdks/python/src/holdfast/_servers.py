@@ -38,7 +38,6 @@ class Servers:
         if token is not None and tls is None and is_exposed:
             raise ValueError("token without TLS: use https:// or tls=True, or tls=False to send it in plain text")
         self.uses_http = any(map(_is_http, self.addresses))
-        self._uses_grpc = not all(map(_is_http, self.addresses))
         self._tls = Tls() if tls is True else tls or None
         self._token = token
         if not callable(token):
@@ -46,13 +45,15 @@ class Servers:
 
     def connect(self, loop: Loop) -> list[Endpoint]:
         """Creates an endpoint for each address. None of them opens a socket before its first call."""
-        if self._uses_grpc:
-            self._check_grpc()
-            from ._grpc import GrpcEndpoint
-        return [
-            HttpEndpoint(loop, a, self._tls) if _is_http(a) else GrpcEndpoint(a, self._tls, _is_local(a))
-            for a in self.addresses
-        ]
+        return [self._endpoint(loop, address) for address in self.addresses]
+
+    def _endpoint(self, loop: Loop, address: str) -> Endpoint:
+        if _is_http(address):
+            return HttpEndpoint(loop, address, self._tls)
+        self._check_grpc()
+        from ._grpc import GrpcEndpoint
+
+        return GrpcEndpoint(address, self._tls, _is_local(address))
 
     def credentials(self) -> dict[str, str]:
         if self._token is None:

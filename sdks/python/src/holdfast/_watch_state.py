@@ -86,8 +86,9 @@ class WatchState:
 
     def _complete(self, received: set[tuple[str, PartId | None]]) -> None:
         self._received = None
-        for name, part_id in {(name, part_id) for name, parts in self._parts.items() for part_id in parts} - received:
-            self._set_part(name, part_id, None)
+        for name, part_id in [(name, part_id) for name, parts in self._parts.items() for part_id in parts]:
+            if (name, part_id) not in received:
+                self._set_part(name, part_id, None)
         for name in [name for name in self._held if (name, None) not in received]:
             self._set_holder(name, 0, None)
 
