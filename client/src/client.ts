@@ -495,8 +495,8 @@ export class Client implements AsyncDisposable {
   #waitTimeout(name: Wanted, waitMs: number, view: QueueView): HoldfastError {
     const isOwn = ({ clientName = this.name, leaseId }: HolderInfo): boolean =>
       clientName === this.name && this.#session.leases.isOwn(leaseId);
-    const { permitsOf } = checkWanted(name);
-    return waitTimeout(namesText(name), waitMs, view, this.#clock.nowMs(), isOwn, permitsOf);
+    const { permitsOf, weight } = checkWanted(name);
+    return waitTimeout(namesText(name), waitMs, view, this.#clock.nowMs(), isOwn, permitsOf, weight);
   }
 
   #begin(
@@ -535,7 +535,7 @@ export class Client implements AsyncDisposable {
   #spec(name: Wanted, options: TryAcquireOptions): AcquireSpec {
     const { autoExtend, holdLeastMs, maxHoldMs, mode, ttlMs, under, value } = options;
     const { limits } = this.#session;
-    const { isResizable, names, permitsOf } = checkWanted(name, limits?.maxNameBytes);
+    const { isResizable, names, permitsOf, weight } = checkWanted(name, limits?.maxNameBytes);
     const isShared = checkMode(mode) === 'shared';
     if (ttlMs !== undefined) checkTtl(ttlMs, limits);
     if (autoExtend !== undefined) checkBoolean('autoExtend', autoExtend);
@@ -561,6 +561,7 @@ export class Client implements AsyncDisposable {
       holdLeastMs,
       isShared,
       permitsOf,
+      weight,
       isResizable,
       value,
       traceparent,

@@ -176,7 +176,12 @@ export class Lease implements AsyncDisposable {
 
   /** The semaphore slot, starting at 0; `undefined` for locks. Each slot has its own token sequence. */
   get slot(): number | undefined {
-    return this.#lease.claim.slot;
+    return this.slots[0];
+  }
+
+  /** All semaphore slots of a weighted lease, in ascending order, starting with `slot`; none for locks. */
+  get slots(): readonly number[] {
+    return [...(this.#lease.claim.slots ?? [])];
   }
 
   /** Returns the remaining validity in milliseconds, or 0 if the lease is lost or released. */

@@ -13,6 +13,7 @@ export function waitTimeout(
   nowMs: number,
   isOwn: (holder: HolderInfo) => boolean,
   permitsOf?: number,
+  weight = 1,
 ): WaitTimeoutError {
   const holder = view.holder === undefined ? undefined : holderInfo(view.holder, nowMs - view.receivedAtMs);
   const position = view.position > 0 ? view.position : undefined;
@@ -26,7 +27,8 @@ export function waitTimeout(
   const where = position === undefined ? '' : `; you were ${ordinal(position)} in line`;
   const cycle = view.suspectedDeadlock ?? [];
   const why = cycle.length === 0 ? '' : `; it looks like a deadlock: ${cycleText(cycle)}`;
-  const wanted = permitsOf === undefined ? name : `a permit for ${name}`;
+  const wanted =
+    permitsOf === undefined ? name : `a ${weight === 1 ? 'permit' : `set of ${weight} permits`} for ${name}`;
   return new WaitTimeoutError(`${wanted} ${what}${who}${where}${why}`, holder, position, { resource: name }, cycle);
 }
 

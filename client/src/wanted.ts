@@ -1,11 +1,11 @@
 import { checkOptions, type OptionKeys } from './option-keys.js';
 import { checkInteger, checkName, checkNames, invalid } from './validation.js';
 
-/** Requests one permit of a semaphore. */
+/** Requests permits of a semaphore. */
 export interface Permits {
   readonly name: string;
-  /** How many permits to take. Only 1 is supported. */
-  readonly permits?: 1 | undefined;
+  /** The weight: how many permits to take together, at most 15. Default 1. */
+  readonly permits?: number | undefined;
   /** The limit, at most 1,000. All requests that are not `resizable` must use the same limit. */
   readonly of: number;
   /**
@@ -21,14 +21,22 @@ export type Wanted = string | readonly string[] | Permits;
 const PERMITS: OptionKeys<Permits> = { name: true, permits: true, of: true, resizable: true };
 /** The protocol's maximum semaphore size. */
 export const MAX_PERMITS = 1_000;
+/** The most permits that one lease can take. */
+export const MAX_WEIGHT = 15;
 
-const ONE_KIND = 'a string; a lease is one permit, or locks of one mode: acquire each permit and each mode separately';
+const ONE_KIND =
+  'a string; a lease has one semaphore, or locks of one mode: acquire each semaphore and each mode separately';
 
 /** Validates the first argument of `acquire`. */
 export function checkWanted(
   value: unknown,
   maxBytes?: number,
-): { readonly names: readonly string[]; readonly permitsOf?: number; readonly isResizable?: boolean } {
+): {
+  readonly names: readonly string[];
+  readonly permitsOf?: number;
+  readonly weight?: number;
+  readonly isResizable?: boolean;
+} {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) {
     const other = Array.isArray(value) ? value.find((each) => typeof each === 'object' && each !== null) : undefined;
     if (other !== undefined) throw invalid('name', other, ONE_KIND, 'one of several');
@@ -36,11 +44,11 @@ export function checkWanted(
   }
   if (Symbol.iterator in value) throw invalid('name', value, 'a string, or an array of them');
   const { name, of, permits = 1, resizable = false } = checkOptions('a permit', value as Permits, PERMITS);
-  checkInteger('permits', permits, 1, 1);
   if (typeof resizable !== 'boolean') throw invalid('resizable', resizable, 'true or false');
   return {
     names: [checkName('name', name, maxBytes)],
     permitsOf: checkInteger('of', of, 1, MAX_PERMITS),
+    weight: checkInteger('permits', permits, 1, Math.min(of, MAX_WEIGHT)),
     isResizable: resizable,
   };
 }

@@ -29,12 +29,16 @@ func (l *Lease) Guard(ctx context.Context, tx Tx) error {
 	if err != nil {
 		return err
 	}
-	var names, tokens []string
-	for _, name := range l.target.names {
-		if l.target.permit != nil {
-			// Each permit has its own sequence of tokens.
-			name = fmt.Sprintf("%s (permit %d)", name, l.slot)
+	rows := l.target.names
+	if l.target.permit != nil {
+		// Each permit has its own sequence of tokens.
+		rows = nil
+		for _, slot := range l.Slots() {
+			rows = append(rows, fmt.Sprintf("%s (permit %d)", l.target.permit.Name, slot))
 		}
+	}
+	var names, tokens []string
+	for _, name := range rows {
 		names, tokens = append(names, textLiteral(name)), append(tokens, fmt.Sprint(token))
 	}
 	namespace := l.client.namespace

@@ -23,6 +23,7 @@ type Lease struct {
 	id     string
 	token  uint64
 	slot   int
+	slots  []int
 	// margin is the application's time to stop between the loss and the end of the validity.
 	margin  time.Duration
 	maxHold time.Duration
@@ -65,6 +66,14 @@ func (l *Lease) Revoked() <-chan struct{} { return l.revoked }
 // Slot returns the zero-based index of a semaphore permit.
 func (l *Lease) Slot() int { return l.slot }
 
+// Slots returns the indexes of all the lease's permits in ascending order, and none for a lock.
+func (l *Lease) Slots() []int {
+	if len(l.slots) == 0 && l.target.permit != nil {
+		return []int{l.slot}
+	}
+	return append([]int(nil), l.slots...)
+}
+
 // Err returns nil while the lease is held. Afterwards its result matches ErrLost or ErrReleased and never changes.
 func (l *Lease) Err() error {
 	_, err := l.check()
@@ -104,6 +113,7 @@ func (l *Lease) names() string { return strings.Join(l.target.names, ", ") }
 
 func (c *Client) newLease(parent context.Context, target Target, grant answer, sent instant) *Lease {
 	l := &Lease{client: c, target: target, id: grant.LeaseID, token: grant.Token, slot: grant.Slot}
+	l.slots = grant.Slots.Indexes
 	l.revoked, l.released = make(chan struct{}), make(chan struct{})
 	l.ctx, l.cancel = context.WithCancel(parent)
 	l.confirmLocked(sent, grant)

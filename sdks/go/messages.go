@@ -32,6 +32,7 @@ type answer struct {
 	Token           uint64 `json:"token,string"`
 	ValidMs         int64  `json:"validMs,string"`
 	Slot            int
+	Slots           struct{ Indexes []int }
 	LeaseID         string
 	RevokeRequested bool
 	Waiting         *struct{ Position int }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Target says what to lock. Create one with Exclusive, Shared, Semaphore or ResizableSemaphore.
+// Target says what to lock. Create one with Exclusive, Shared or one of the Semaphore functions.
 type Target struct {
 	names  []string
 	shared bool
@@ -14,7 +14,9 @@ type Target struct {
 
 type permit struct {
 	Name      string `json:"name"`
-	Of        int    `json:"of"`
+	Of        int    `json:"of,omitempty"`
+	Weight    int    `json:"weight,omitempty"`
+	Capacity  int    `json:"capacity,omitempty"`
 	Resizable bool   `json:"resizable,omitempty"`
 }
 
@@ -36,6 +38,15 @@ func Semaphore(name string, limit int) Target {
 // ResizableSemaphore is like Semaphore, but its limit may differ from that of other holders.
 func ResizableSemaphore(name string, limit int) Target {
 	return Target{names: []string{name}, permit: &permit{Name: name, Of: limit, Resizable: true}}
+}
+
+// WeightedSemaphore takes weight of limit permits together. The weight is at most 15.
+func WeightedSemaphore(name string, weight, limit int) Target {
+	if weight == 1 {
+		return Semaphore(name, limit)
+	}
+	// Without Of, a server before 0.4.0 can never take this for a request for one permit.
+	return Target{names: []string{name}, permit: &permit{Name: name, Weight: weight, Capacity: limit}}
 }
 
 // Option sets a term of a lease or of the wait for it.

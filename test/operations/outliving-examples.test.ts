@@ -12,7 +12,7 @@ import { ROOT } from '../support/project-root.js';
 import { type RedisServer, startRedis } from '../support/redis-server.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
-describe('the examples of reentry, pipelines and queues', function () {
+describe('the examples of reentry, weights, pipelines and queues', function () {
   this.timeout(60_000);
   let server: ServerProcess;
   let redis: RedisServer;
@@ -33,6 +33,11 @@ describe('the examples of reentry, pipelines and queues', function () {
   it('book both sides of a transfer with its token', async () => {
     const [alone, from, to] = (await linesOf(process.execPath, 'examples/reentry/accounts.mjs')).map(lastWord);
     expect(from).to.equal(to).and.not.equal(alone);
+  });
+
+  it('give each job as many GPUs as its size', async () => {
+    const lines = await linesOf(process.execPath, 'examples/weights/render.mjs');
+    expect(lines.map((line) => lastWord(line)?.split(',').length)).to.have.members([4, 1, 1, 9, 2, 4, 1]);
   });
 
   it('give the steps of each pipeline a token of their own', async () => {

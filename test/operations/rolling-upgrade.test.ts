@@ -126,6 +126,47 @@ for (const [release, storeName, startStore] of UPGRADES) {
       }
     }
 
+    it('never lets the old version grant, extend, release or resume any part of a weighted lease (S1)', async () => {
+      const old = await start(release.startServer);
+      const upgraded = await startServer({ args: [...store.args, '--http-listen', '127.0.0.1:0'] });
+      servers.add(upgraded);
+      await canGrant(upgraded);
+      const wanted = { name: 'weighted', permits: 4, of: 9 };
+      const flags = ['--permits', '4', '--permits-of', '9', '--ttl', '1m'];
+      for (const args of [
+        ['run', 'weighted', ...flags, '--', 'echo'],
+        ['acquire', 'weighted', ...flags],
+      ]) {
+        const { stderr, stdout } = await runHoldfast(args, { server: old.address });
+        expect([stdout, /too old for weighted/.test(stderr)], stderr).to.deep.equal(['', true]);
+      }
+
+      const locks = new LockClient(upgraded.httpUrl);
+      const handle = (await locks.acquire(wanted, HOLD)).handOff();
+      await using client = await connect([upgraded.address, old.address]);
+      const lease = await client.acquire(wanted, HOLD);
+      const before = await locks.holders(wanted.name);
+      expect(before).to.have.length(8);
+      for (const command of ['extend', 'release']) {
+        expect(await runHoldfast([command, handle], { server: old.address }), command).to.include({ code: 64 });
+      }
+
+      await stop(upgraded, 'SIGKILL');
+      await eventually(30_000, 'the refused resume', () => lease.state === 'lost' || undefined);
+      await client.close();
+      // All eight slots are still taken under their tokens, so the old version grants only the ninth.
+      await using oldClient = await release.client().connect(old.address);
+      await oldClient.acquire({ name: wanted.name, of: 9 }, HOLD);
+      expect(await oldClient.tryAcquire({ name: wanted.name, of: 9 })).to.equal(undefined);
+      const next = await startServer({ args: [...store.args, '--http-listen', '127.0.0.1:0'] });
+      servers.add(next);
+      await canGrant(next);
+      const later = new LockClient(next.httpUrl);
+      const slotsOf = (holders: typeof before): string[] => holders.map(({ slot, token }) => `${slot} ${token}`);
+      expect(slotsOf(await later.holders(wanted.name))).to.include.members(slotsOf(before));
+      expect(await later.restore(handle).using(({ slots }) => slots.length)).to.equal(4);
+    });
+
     it('keeps every lease, and stays exclusive while both versions run (S1, S2)', async () => {
       const old = await start(release.startServer);
       await using oldClient = await release.client().connect(old.address);

@@ -96,6 +96,8 @@ describe('the Go SDK', function () {
     });
   }
 
+  it('takes weighted permits', () => passes('TestWeightedPermits', balancers.current));
+
   it('gives notice of a revocation by lease id', () => passes('TestRevocation', balancers.current));
 
   it('runs each tick once, and agrees on ticks with the TypeScript client', async () => {

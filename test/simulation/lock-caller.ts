@@ -7,7 +7,7 @@ import type { Grant, History, Operation } from '../history/history.js';
 import type { Reachable } from './connection.js';
 import type { SimNetwork } from './network.js';
 import type { SeededRandom } from './seeded-random.js';
-import { PERMITS, slotName } from './sim-client.js';
+import { PERMITS, slotName, WEIGHTED_PERMITS, WEIGHTS } from './sim-client.js';
 import type { SimProcess } from './sim-process.js';
 
 /** The workload of a unary caller. */
@@ -21,6 +21,8 @@ export interface CallerWorkload {
         readonly shared: number;
         readonly permits: number;
         readonly several?: number;
+        /** See `Workload.hasWeights`. */
+        readonly hasWeights?: boolean;
         /** The store loses no data in this run, so a confirmed release is final. */
         readonly checksReleases?: boolean;
       }
@@ -45,7 +47,7 @@ const ENDLESS_MS = 1e9;
 
 /** The result of a call. `undefined`: the deadline passed. */
 type Answer =
-  | { readonly token: bigint; readonly slot: number | undefined; readonly validMs: number }
+  | { readonly token: bigint; readonly slots: readonly number[]; readonly validMs: number }
   | { readonly reason: string }
   | undefined;
 
@@ -107,11 +109,11 @@ export class LockCaller {
       ttlMs: Math.round(random.between(this.base.minTtlMs, this.base.maxTtlMs)),
       waitMs: random.chance(0.3) ? 0 : Math.round(random.between(1, MAX_WAIT_MS)),
     };
-    const operation = history.invoked(process, resource, ENDLESS_MS);
-    const lease = await this.#acquire(lock, terms, operation);
+    const operations = Array.from({ length: use.weight }, () => history.invoked(process, resource, ENDLESS_MS));
+    const lease = await this.#acquire(lock, terms, operations);
     if (lease !== undefined) {
       await this.#keep(lock, terms, lease.grant.resource ?? resource, lease);
-      history.over(lease.grant, 'releases');
+      for (const grant of lease.grants) history.over(grant, 'releases');
     }
     // Sometimes leave the lock to expire.
     if (random.chance(0.9))
@@ -135,11 +137,12 @@ export class LockCaller {
     const { base, random } = this;
     if (base.calls === undefined) return EXCLUSIVE;
     if (random.chance(base.calls.shared)) return SHARED;
-    return random.chance(base.calls.permits) ? permitOf(PERMITS) : EXCLUSIVE;
+    if (!random.chance(base.calls.permits)) return EXCLUSIVE;
+    return base.calls.hasWeights ? permitOf(WEIGHTED_PERMITS, false, random.pick(WEIGHTS)) : permitOf(PERMITS);
   }
 
   /** Retries the same Acquire until it is answered or the attempts run out. */
-  async #acquire(lock: Lock, terms: Terms, operation: Operation): Promise<CallerLease | undefined> {
+  async #acquire(lock: Lock, terms: Terms, operations: readonly Operation[]): Promise<CallerLease | undefined> {
     const { history } = this;
     const isAbandoned = this.random.chance(ABANDONED);
     if (isAbandoned) {
@@ -151,18 +154,21 @@ export class LockCaller {
       const answer = await this.#ask(lock, terms);
       if (answer !== undefined && 'token' in answer) {
         const lease = new CallerLease(this.process, lock, answer, sentMs + answer.validMs);
-        history.granted(operation, lease.grant);
+        if (lease.grants.length !== operations.length)
+          history.violated('S1', `${this.process.name} got a wrong weight`);
+        for (const [index, operation] of operations.entries())
+          history.granted(operation, lease.grants[index] ?? lease.grant);
         return lease;
       }
       const { reason } = answer ?? { reason: 'DEADLINE_EXCEEDED' };
       if (reason === 'HELD') {
-        history.settled(operation);
+        for (const operation of operations) history.settled(operation);
         return undefined;
       }
       await this.#pause(MAX_PAUSE_MS);
     }
     // The lock may have been granted.
-    history.unknown(operation);
+    for (const operation of operations) history.unknown(operation);
     return undefined;
   }
 
@@ -173,7 +179,8 @@ export class LockCaller {
       await this.#pause(terms.ttlMs / 2);
       const isRepeated = random.chance(0.4);
       const sentMs = process.nowMs();
-      const stood = this.stands(resource, lease.grant.token);
+      const stands = (): boolean => lease.grants.every((grant) => this.stands(grant.resource ?? resource, grant.token));
+      const stood = stands();
       const answer = isRepeated
         ? await this.#ask(lock, terms)
         : await this.#asked('Extend', lock, (core) => core.unary.extend(lock, terms), this.#listeningMs());
@@ -181,22 +188,22 @@ export class LockCaller {
       const isValid = lease.grant.remainingMs() > 0;
       if ('reason' in answer) {
         if (answer.reason !== 'LEASE_LOST' && answer.reason !== 'HELD') continue;
-        if (isValid && this.stands(resource, lease.grant.token)) {
+        if (isValid && stands()) {
           history.violated('S6', `${process.name} was told ${answer.reason} of ${resource}, which it has`, resource);
         }
-        history.over(lease.grant, 'lost');
+        for (const grant of lease.grants) history.over(grant, 'lost');
         return;
       }
       // A caller past its deadline has stopped and ignores the answer.
       if (!isValid) return;
-      if (answer.token !== lease.grant.token || answer.slot !== lease.slot) {
+      if (answer.token !== lease.grant.token || answer.slots.join() !== lease.slots.join()) {
         const what = `${process.name} has ${resource} with ${lease.grant.token}, and was told ${answer.token}`;
         // If a clock fault or eviction ended the lease early, even during this call, a repeat acquires it anew.
         if (stood && !history.holdsMayOverlap(resource, 0)) history.violated('S6', what, resource);
-        else history.over(lease.grant, 'lost');
+        else for (const grant of lease.grants) history.over(grant, 'lost');
         return;
       }
-      history.extended(process, resource, lease.grant);
+      for (const grant of lease.grants) history.extended(process, grant.resource ?? resource, grant);
       lease.raise(sentMs + answer.validMs);
       history.checkHolds(process);
     }
@@ -239,7 +246,7 @@ export class LockCaller {
           this.history.violated('S4', `${name} was granted ${lock.names} again after it had released it`);
         const sooner = outcome.fromMs - receivedAtMs;
         const exact = outcome.durationMs + (sooner > 0 ? sooner * (1 - core.settings.clockRateDrift) : sooner);
-        return { token: outcome.token, slot: outcome.slot, validMs: Math.max(0, Math.floor(exact)) };
+        return { token: outcome.token, slots: outcome.slots, validMs: Math.max(0, Math.floor(exact)) };
       });
     }, listeningMs);
   }
@@ -284,19 +291,22 @@ interface Terms {
 /** A granted lock as its caller sees it. */
 class CallerLease {
   readonly grant: Grant;
-  readonly slot: number | undefined;
+  /** One for each permit. The first is `grant`. */
+  readonly grants: readonly Grant[];
+  readonly slots: readonly number[];
   #untilMs: number;
 
   constructor(
     process: SimProcess,
     { names: [name = ''], use }: Pick<Lock, 'names' | 'use'>,
-    { slot, token }: Pick<Exclude<Answer, undefined | { readonly reason: string }>, 'slot' | 'token'>,
+    { slots, token }: Pick<Exclude<Answer, undefined | { readonly reason: string }>, 'slots' | 'token'>,
     untilMs: number,
   ) {
     this.#untilMs = untilMs;
-    this.slot = slot;
+    this.slots = slots;
     const grant = { token, remainingMs: () => this.#untilMs - process.nowMs(), isShared: use === SHARED };
-    this.grant = slot === undefined ? grant : { ...grant, resource: slotName(name, slot) };
+    this.grants = slots.length === 0 ? [grant] : slots.map((slot) => ({ ...grant, resource: slotName(name, slot) }));
+    this.grant = this.grants[0] ?? grant;
   }
 
   raise(untilMs: number): void {

@@ -33,6 +33,8 @@ export interface Workload {
   readonly shared?: number;
   /** The fraction of the other single-name acquires that take a semaphore permit. */
   readonly permits?: number;
+  /** Whether permits have weights. All clients and callers of a run must agree. */
+  readonly hasWeights?: boolean;
   /** The fraction of leases under which another lock is acquired. */
   readonly nested: number;
 }
@@ -41,6 +43,9 @@ export interface Workload {
 export const MOST_NESTED = 3;
 /** How many permits there are for each name. */
 export const PERMITS = 2;
+/** The same for runs with weights, and the weights that requests draw from. */
+export const WEIGHTED_PERMITS = 5;
+export const WEIGHTS: readonly number[] = [1, 1, 2, 3, 5];
 /** The maximum number of names per acquire. */
 const MOST_NAMES = 3;
 /** How many writes to each resource a holder makes. */
@@ -164,9 +169,11 @@ export class SimClient {
       return;
     }
     const names = this.#pickNames();
-    const operations = names.map((name) => this.history.invoked(this.process, name, waitMs));
     const plain = this.#spec(names, Math.round(random.between(work.minTtlMs, work.maxTtlMs)));
     const spec = { ...plain, under: under.map(({ leaseId }) => leaseId), ...this.#sharing(names) };
+    // The checkers follow each name, or each permit, as an operation of its own.
+    const parts = names.flatMap((name) => Array<string>(spec.weight ?? 1).fill(name));
+    const operations = parts.map((name) => this.history.invoked(this.process, name, waitMs));
     const acquisition = session.acquire(spec, waitMs, {
       granted: (lease) => {
         this.#keep(lease, operations);
@@ -188,11 +195,15 @@ export class SimClient {
   }
 
   /** Picks a lock mode. Draws no random number unless configured, so that other seeds are unaffected. */
-  #sharing([, second]: readonly string[]): { readonly isShared?: boolean; readonly permitsOf?: number } {
+  #sharing([, second]: readonly string[]): {
+    readonly isShared?: boolean;
+    readonly permitsOf?: number;
+    readonly weight?: number;
+  } {
     const { random, work } = this;
     if (work.shared !== undefined && random.chance(work.shared)) return { isShared: true };
     if (work.permits === undefined || second !== undefined || !random.chance(work.permits)) return {};
-    return { permitsOf: PERMITS };
+    return work.hasWeights ? { permitsOf: WEIGHTED_PERMITS, weight: random.pick(WEIGHTS) } : { permitsOf: PERMITS };
   }
 
   #pickNames(): readonly string[] {
@@ -231,9 +242,13 @@ export class SimClient {
       if (leftMs <= 0 && !lease.isLive) mostMs = leftMs;
       return leftMs;
     };
-    const { slot, spec } = lease.claim;
+    const { slots, spec } = lease.claim;
+    if (spec.permitsOf !== undefined && new Set(slots).size !== operations.length) {
+      this.history.violated('S1', `${this.process.name} asked for ${operations.length} permits, and got ${slots}`);
+    }
     const isShared = spec.isShared === true;
-    const grants = operations.map(({ resource }) => {
+    const grants = operations.map(({ resource }, index) => {
+      const slot = slots?.[index];
       const grant = { token, remainingMs, isShared };
       return slot === undefined ? grant : { ...grant, resource: slotName(resource, slot) };
     });
@@ -263,7 +278,7 @@ export class SimClient {
     const raise = deadline.raise.bind(deadline);
     deadline.raise = (anchor, durationMs) => {
       for (const [index, grant] of grants.entries()) {
-        this.history.extended(this.process, claim.spec.names[index] ?? '', grant);
+        this.history.extended(this.process, claim.spec.names[index] ?? claim.spec.name, grant);
       }
       raise(anchor, durationMs);
     };
@@ -330,9 +345,9 @@ function codeOf(error: unknown): string {
 }
 
 /** Lists the resources that a holder writes to. Readers write nothing. */
-function usedNames({ claim: { slot, spec } }: Pick<HeldLease, 'claim'>): readonly string[] {
+function usedNames({ claim: { slots, spec } }: Pick<HeldLease, 'claim'>): readonly string[] {
   if (spec.isShared) return [];
-  return slot === undefined ? spec.names : spec.names.map((name) => slotName(name, slot));
+  return slots?.map((slot) => slotName(spec.name, slot)) ?? spec.names;
 }
 
 /** Returns the store's name for a semaphore slot. */

@@ -1,5 +1,5 @@
 import type { SeededRandom } from './seeded-random.js';
-import { MOST_NESTED, PERMITS, type Workload } from './sim-client.js';
+import { MOST_NESTED, PERMITS, WEIGHTED_PERMITS, type Workload } from './sim-client.js';
 
 /** What all clients of a run have in common. */
 export interface WorkloadBase {
@@ -121,11 +121,11 @@ export function mostRequests(clients: readonly Workload[], resources: readonly s
 
 /** Returns the maximum number of lock keys, including semaphore slots. */
 export function mostLocks(
-  clients: readonly Pick<Workload, 'permits' | 'resources'>[],
+  clients: readonly Pick<Workload, 'hasWeights' | 'permits' | 'resources'>[],
   resources: readonly string[],
 ): number {
   const inPermits = new Set(clients.flatMap((work) => ((work.permits ?? 0) > 0 ? work.resources : [])));
-  return resources.length + PERMITS * inPermits.size;
+  return resources.length + (clients.some((work) => work.hasWeights) ? WEIGHTED_PERMITS : PERMITS) * inPermits.size;
 }
 
 /** Generates short resource names. */

@@ -75,6 +75,6 @@ export class UnaryLockCaller {
     }
     this.lastWasRevoked = outcome.isRevoked;
     this.lastValidMs = outcome.fromMs + outcome.durationMs - calledAtMs;
-    return outcome.slot === undefined ? String(outcome.token) : `${outcome.token} ${outcome.slot}`;
+    return [outcome.token, ...outcome.slots].join(' ');
   }
 }

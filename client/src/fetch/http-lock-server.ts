@@ -30,6 +30,7 @@ interface Body {
   readonly token?: string;
   readonly validMs?: string;
   readonly slot?: number;
+  readonly slots?: { readonly indexes?: readonly number[] };
   readonly leaseId?: string;
   readonly revokeRequested?: boolean;
   readonly waiting?: object;
@@ -62,9 +63,9 @@ export class HttpLockServer implements LockServer {
       return true;
     });
     if (body.waiting !== undefined) return undefined;
-    const { leaseId = '', slot = 0, token = '' } = body;
+    const { leaseId = '', slot = 0, slots, token = '' } = body;
     if (!/^\d+$/.test(token)) throw new ProtocolError(`not a Holdfast server: ${this.baseUrl} sent no fencing token`);
-    return { leaseId, slot, token: BigInt(token), ...extensionOf(body) };
+    return { leaseId, slot, slots: slots?.indexes ?? [], token: BigInt(token), ...extensionOf(body) };
   }
 
   async extend(request: LockFields, limits: CallLimits): Promise<Extension> {

@@ -19,6 +19,7 @@ export interface GuardingLease {
   readonly tokens: ReadonlyMap<string, bigint>;
   readonly mode?: 'exclusive' | 'shared';
   readonly slot?: number | undefined;
+  readonly slots?: readonly number[];
 }
 
 export interface GuardOptions extends TransactionOptions {
@@ -58,13 +59,16 @@ function passCall(fence: Fence, { namespace = 'default' }: GuardOptions): string
 }
 
 /** Each semaphore permit has its own token sequence, and therefore its own row. */
-function entriesOf({ mode, slot, tokens }: GuardingLease): readonly (readonly [string, bigint])[] {
+function entriesOf({ mode, slot, slots, tokens }: GuardingLease): readonly (readonly [string, bigint])[] {
   if (mode === 'shared') {
     throw new InvalidArgumentError(
       'a shared lease guards no writes: other clients hold it too; use an exclusive lease',
     );
   }
-  return slot === undefined ? [...tokens] : [...tokens].map(([name, token]) => [`${name} (permit ${slot})`, token]);
+  if (slot === undefined) return [...tokens];
+  return [...tokens].flatMap(([name, token]) =>
+    (slots ?? [slot]).map((each) => [`${name} (permit ${each})`, token] as const),
+  );
 }
 
 /**

@@ -5,6 +5,7 @@ import { Alarm } from './alarms.js';
 import type { SessionContext } from './context.js';
 import { errorFromFailure, retryDelayMs } from './failures.js';
 import type { Leases } from './leases.js';
+import { permitSize } from './permit-size.js';
 import type { Failure } from './ports.js';
 import type { Releases } from './releases.js';
 import type { AcquireSink, AcquireSpec, Acquisition, Claim, QueueView } from './request-state.js';
@@ -253,13 +254,14 @@ function isPending(alarm: Alarm | undefined): boolean {
 
 /** Returns an error if the server would ignore or misread part of the request. */
 function unsupportedError(
-  { holdLeastMs, isShared, maxHoldMs, names, permitsOf, value }: AcquireSpec,
+  { holdLeastMs, isShared, maxHoldMs, names, permitsOf, value, weight = 1 }: AcquireSpec,
   limits: Limits | undefined,
 ): Error | undefined {
-  const { maxNamesPerLease: maxNames, maxPermits, maxValueBytes } = limits ?? {};
+  const { maxNamesPerLease: maxNames, maxPermits, maxValueBytes, maxWeight = 1 } = limits ?? {};
   if (maxPermits === undefined && (isShared || permitsOf !== undefined)) {
     return tooOldFor(isShared ? 'mode' : 'of', isShared ? 'shared locks' : 'permits');
   }
+  if (weight > maxWeight) return tooOldFor('permits', 'weighted permits');
   if (maxNames === undefined && (holdLeastMs ?? maxHoldMs) !== undefined) {
     const field = holdLeastMs === undefined ? 'maxHoldMs' : 'holdLeastMs';
     return tooOldFor(field, field);
@@ -277,13 +279,13 @@ function tooOldFor(field: string, what: string): Error {
   return new InvalidArgumentError(`this server is too old for ${what}: upgrade it first`, { field });
 }
 
-/** Builds the Acquire of a frame or resume entry. `slot` identifies a granted permit. */
+/** Builds the Acquire of a frame or resume entry. `slots` are the granted permits. */
 export function acquireMessage(
   spec: AcquireSpec,
   ttlMs: number | undefined,
   waitMs: number,
   secrets: SecretHistory,
-  slot?: number,
+  slots?: readonly number[],
 ): Acquire {
   return {
     resources: spec.names.map((name) => ({ name })),
@@ -299,10 +301,18 @@ export function acquireMessage(
     maxHoldMs: spec.maxHoldMs === undefined ? undefined : BigInt(spec.maxHoldMs),
     holdLeastMs: spec.holdLeastMs === undefined ? undefined : BigInt(spec.holdLeastMs),
     mode: spec.isShared ? SHARED : undefined,
-    permit:
-      spec.permitsOf === undefined ? undefined : { of: spec.permitsOf, slot, resizable: spec.isResizable || undefined },
+    permit: permitMessage(spec, slots),
     value: spec.value,
   };
+}
+
+function permitMessage(
+  { isResizable, permitsOf, weight = 1 }: AcquireSpec,
+  slots?: readonly number[],
+): Acquire['permit'] {
+  if (permitsOf === undefined) return undefined;
+  const granted = weight === 1 ? { slot: slots?.[0] } : { slots: slots && { indexes: [...slots] } };
+  return { ...permitSize(permitsOf, weight), ...granted, resizable: isResizable || undefined };
 }
 
 function leaseIds(ids: readonly string[] = []): LeaseIds | undefined {

@@ -42,7 +42,8 @@ function acquireSizeBound(acquire: Acquire): number {
   if (acquire.maxHoldMs !== undefined) bytes += NUMBER_BYTES;
   if (acquire.holdLeastMs !== undefined) bytes += NUMBER_BYTES;
   if (acquire.mode !== undefined) bytes += 2;
-  if (acquire.permit !== undefined) bytes += field(3 * NUMBER_BYTES);
+  if (acquire.permit !== undefined)
+    bytes += field((3 + (acquire.permit.weight ? 3 + acquire.permit.weight : 0)) * NUMBER_BYTES);
   if (acquire.under !== undefined) bytes += idsSizeBound(acquire.under);
   if (acquire.perhapsUnder !== undefined) bytes += idsSizeBound(acquire.perhapsUnder);
   for (const { name } of acquire.resources) bytes += field(text(name));

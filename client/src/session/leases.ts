@@ -41,7 +41,7 @@ export class Leases {
     const sinceMs = anchor.monotonicMs;
     const lease = new HeldLease(claim, granted.leaseId, granted.tokens, granted.ttlMs, marginMs, deadline, sinceMs);
     claim.stage = { kind: 'held', lease };
-    if (granted.slot !== undefined) claim.slot = granted.slot;
+    if (granted.slot !== undefined) claim.slots = granted.slots?.indexes ?? [granted.slot];
     held.add(claim.id, granted.leaseId, outbox.lastId);
     lease.state = this.#liveState(lease, leftMs);
     this.#schedule(lease, leftMs);

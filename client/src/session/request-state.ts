@@ -101,6 +101,8 @@ export interface AcquireSpec {
   readonly isShared?: boolean;
   /** The semaphore's limit; `undefined` for a lock. */
   readonly permitsOf?: number | undefined;
+  /** How many permits the lease takes. Default 1. */
+  readonly weight?: number | undefined;
   /** See `Permits.resizable`. */
   readonly isResizable?: boolean | undefined;
   /** The value to publish with the lease. */
@@ -147,8 +149,8 @@ export interface Claim {
   /** The timer of the `held` and `givenUp` stages. */
   readonly alarm: Alarm;
   stage: Stage;
-  /** Which permit was granted. */
-  slot?: number | undefined;
+  /** Which permits were granted. */
+  slots?: readonly number[] | undefined;
   /** The id of the Release sent last for it; 0 before the first. */
   releaseId: number;
 }

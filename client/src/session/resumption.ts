@@ -74,12 +74,12 @@ export class Resumption {
         };
       case 'held': {
         const { leaseId, tokens, ttlMs } = stage.lease;
-        const acquire = acquireMessage(spec, ttlMs, 0, secrets, claim.slot);
+        const acquire = acquireMessage(spec, ttlMs, 0, secrets, claim.slots);
         const heldMs = heldFor(nowMs, stage.lease.sinceMs);
         return { requestId, claim: HELD, acquire, leaseId, tokens: [...tokens], heldMs };
       }
       case 'givenUp': {
-        const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, claim.slot);
+        const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, claim.slots);
         const heldMs = heldFor(nowMs, stage.heldSinceMs);
         return { requestId, claim: GIVEN_UP, acquire, leaseId: '', tokens: [], heldMs };
       }

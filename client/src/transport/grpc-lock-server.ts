@@ -42,8 +42,10 @@ export class GrpcLockServer implements LockServer {
       holdLeastMs: BigInt(fields.holdLeastMs),
     });
     const response = await this.#call<AcquireResponse>(limits, (client, ...rest) => client.acquire(request, ...rest));
-    const { leaseId = '', revokeRequested = false, slot, token, validMs, waiting } = response;
-    return waiting ? undefined : { leaseId, revokeRequested, slot, token, validMs: Number(validMs) };
+    const { leaseId = '', revokeRequested = false, slot, slots, token, validMs, waiting } = response;
+    return waiting
+      ? undefined
+      : { leaseId, revokeRequested, slot, slots: slots?.indexes ?? [], token, validMs: Number(validMs) };
   }
 
   async extend(fields: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<Extension> {

@@ -1,6 +1,7 @@
-import { HoldfastError } from '../errors.js';
+import { HoldfastError, InvalidArgumentError } from '../errors.js';
 import { checkOptions, type OptionKeys } from '../option-keys.js';
 import { errorFromUnaryFailure } from '../session/failures.js';
+import { permitSize } from '../session/permit-size.js';
 import { checkInteger, checkName, checkSignal, checkTtl, MAX_VALUE_BYTES, MAX_WAIT_MS } from '../validation.js';
 import { checkCompatible, checkMode, checkWanted, type Wanted } from '../wanted.js';
 import { type HandleHost, LockHandle, releaseLock } from './lock-handle.js';
@@ -84,20 +85,31 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
       if (grant === undefined) throw errorFromUnaryFailure(STILL_WAITING);
       return grant;
     });
-    const { leaseId, slot, token } = result;
+    const { leaseId, slot, slots, token } = result;
     // Only a 0.2.0 server sends no lease id.
     if (leaseId === '' && (terms.holdLeastMs > 0 || terms.maxHoldMs > 0)) {
       throw new HoldfastError('REFUSED', 'server too old: it ignores a minimum or maximum hold; upgrade it', false);
     }
     const kept = { holdLeastMs: settings.holdLeastMs, maxHoldMs, value };
-    const state = { lock, leaseId, token: String(token), ttlMs, terms: kept, ...(lock.permit && { slot }) };
+    const permits = lock.permit && { slot, ...(slots.length > 0 && { slots }) };
+    const state = { lock, leaseId, token: String(token), ttlMs, terms: kept, ...permits };
     const handle = new LockHandle(state, host, { sentAt, ...result });
     handle.assertHeld();
     return handle;
   } catch (error) {
     if (unrefusedCalls > 0) await releaseLock(host, lock, 0);
-    throw error;
+    throw lock.permit?.weight && refusesWeights(error) ? tooOldForWeights(error) : error;
   }
+}
+
+/** A server before 0.4.0 misses the limit over gRPC, and does not know the fields in JSON. */
+function refusesWeights(error: unknown): boolean {
+  return error instanceof HoldfastError && /permit\.of is 0;|"weight" is unknown/.test(error.message);
+}
+
+function tooOldForWeights(cause: unknown): Error {
+  const message = 'this server is too old for weighted permits: upgrade it first';
+  return new InvalidArgumentError(message, { field: 'permits', cause });
 }
 
 function isRefusal(error: unknown): boolean {
@@ -105,9 +117,10 @@ function isRefusal(error: unknown): boolean {
 }
 
 function targetOf(name: Wanted, options: LockOptions): Pick<LockFields, 'names' | 'sharedNames' | 'permit'> {
-  const { isResizable = false, names, permitsOf } = checkWanted(name, LONGEST_NAME_BYTES);
+  const { isResizable = false, names, permitsOf, weight } = checkWanted(name, LONGEST_NAME_BYTES);
   checkCompatible(permitsOf, options);
   const isShared = checkMode(options.mode) === 'shared';
-  if (permitsOf !== undefined) return { permit: { name: names.join(), of: permitsOf, resizable: isResizable } };
+  if (permitsOf !== undefined)
+    return { permit: { name: names.join(), ...permitSize(permitsOf, weight), resizable: isResizable } };
   return isShared ? { sharedNames: names } : { names };
 }

@@ -8,6 +8,8 @@ export interface HandleState {
   /** Decimal, because JSON parsers round large numbers. */
   readonly token: string;
   readonly slot?: number;
+  /** Set for a weight above 1. */
+  readonly slots?: readonly number[];
   /** 0 for the server's default. */
   readonly ttlMs: number;
   /** The options with which the lock is acquired again. Handles made before 0.4.0 have none. */

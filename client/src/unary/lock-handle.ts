@@ -68,6 +68,12 @@ export class LockHandle implements AsyncDisposable {
     return this.#state.slot;
   }
 
+  /** All semaphore slots of a weighted lock, in ascending order, starting with `slot`; none for locks. */
+  get slots(): readonly number[] {
+    const { slot, slots } = this.#state;
+    return slot === undefined ? [] : [...(slots ?? [slot])];
+  }
+
   /** Whether the restored lock had ended and was acquired again, with a new token. See `RestoreOptions.reacquire`. */
   get reacquired(): boolean {
     return this.#isReacquired;

@@ -1,3 +1,4 @@
+import type { PermitSize } from '../session/permit-size.js';
 import type { Clock } from '../session/ports.js';
 
 /** The fields that identify a lock in every call of `LockService`. */
@@ -7,7 +8,7 @@ export interface LockFields {
   readonly key: string;
   readonly names?: readonly string[];
   readonly sharedNames?: readonly string[];
-  readonly permit?: { readonly name: string; readonly of: number; readonly resizable: boolean };
+  readonly permit?: PermitSize & { readonly name: string; readonly resizable: boolean };
 }
 
 export interface AcquireFields extends LockFields {
@@ -29,6 +30,8 @@ export interface Extension {
 export interface Grant extends Extension {
   readonly token: bigint;
   readonly slot: number;
+  /** Empty unless the weight is above 1. */
+  readonly slots: readonly number[];
   readonly leaseId: string;
 }
 

@@ -34,5 +34,8 @@ function acquireAgain(host: AcquireHost, state: HandleState, wait: RestoreOption
   const { lock, terms, ttlMs } = state;
   const mode = lock.sharedNames === undefined ? 'exclusive' : 'shared';
   const options = { ...terms, ...wait, mode, ttlMs: ttlMs || undefined } as const;
-  return acquireLock({ ...host, namespace: lock.namespace }, lock.permit ?? namesOf(lock), options);
+  const { permit } = lock;
+  const permits = permit && { name: permit.name, permits: permit.weight, of: permit.capacity ?? permit.of };
+  const wanted = permits ? { ...permits, resizable: permit.resizable } : namesOf(lock);
+  return acquireLock({ ...host, namespace: lock.namespace }, wanted, options);
 }

@@ -157,6 +157,13 @@ class LockObjects(unittest.TestCase):
         lock.acquire().wait_lost()
         self.assertRaisesRegex(holdfast.LeaseLostError, "maximum hold", lock.release)
 
+    def test_weighted_permits_are_taken_together(self):
+        with self.client.semaphore("gpus", 5, permits=4) as heavy:
+            self.assertRaises(holdfast.HeldError, self.client.semaphore("gpus", 5, permits=2, wait=0).acquire)
+            with self.client.semaphore("gpus", 5) as light:
+                self.assertEqual(sorted(heavy.slots + light.slots), [0, 1, 2, 3, 4])
+        self.assertEqual(self.client.holders("gpus"), [])
+
     def test_each_block_releases_its_own_lease(self):
         permit = self.client.semaphore("pool", 3)
 

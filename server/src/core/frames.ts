@@ -113,8 +113,13 @@ export interface AcquireRequest {
   readonly holdLeastMs?: number;
   /** Requests a shared (read) lock. */
   readonly isShared?: true;
-  /** Requests a permit of a semaphore with the limit `of`. `slot` is set once the permit has been granted. */
-  readonly permit?: { readonly of: number; readonly slot: number | undefined; readonly isResizable?: boolean };
+  /** Requests `weight` permits (default 1) of a semaphore with the limit `of`. `slots` are known once granted. */
+  readonly permit?: {
+    readonly of: number;
+    readonly weight?: number;
+    readonly slots?: readonly number[];
+    readonly isResizable?: boolean;
+  };
   /** An extra key that is locked together with the permit; see `permitOwnerKey`. */
   readonly ownerKey?: ResourceKey | undefined;
   /** A value that the holder publishes to other clients. */
@@ -232,6 +237,8 @@ export interface GrantedFrame {
   readonly id: number;
   /** The semaphore slot, for a permit. */
   readonly slot?: number;
+  /** All slots, for a weight above 1. */
+  readonly slots?: readonly number[];
   readonly leaseId: LeaseId;
   readonly tokens: readonly bigint[];
   readonly validity: Validity;

@@ -101,13 +101,13 @@ export class StoreBatcher {
     ttlMs: number,
     done: (answer: ExtendAnswer, calledAtMs: number, lost?: Resource) => void,
   ): void {
-    const { hash, isMultiResource, places, resource, slot, use } = request;
+    const { hash, isMultiResource, places, resource, slots, use } = request;
     const { token } = request.heldLease();
-    if (!isMultiResource && slot === undefined && use !== SHARED) {
+    if (!isMultiResource && slots.length === 0 && use !== SHARED) {
       this.extend({ resource: resource.key, hash, token, ttlMs }, done);
       return;
     }
-    const parts = places.map(({ key, resource: each }) => ({ key, each }));
+    const parts = request.keys.map((key, index) => ({ key, each: places[index]?.resource ?? resource }));
     if (request.ownerKey !== undefined) parts.push({ key: request.ownerKey, each: resource });
     let left = parts.length;
     let combined: ExtendAnswer = 'renewed';
@@ -136,6 +136,19 @@ export class StoreBatcher {
   release(entry: ReleaseEntry, done: Done<ReleaseAnswer>): void {
     this.#release.add(entry, done);
     this.#schedule();
+  }
+
+  /** Releases several records of one lease. The answer is `released` only if all were. */
+  releaseAll(entries: readonly ReleaseEntry[], done: (answer: ReleaseAnswer) => void): void {
+    let left = entries.length;
+    let combined: ReleaseAnswer = 'released';
+    for (const entry of entries) {
+      this.release(entry, (answer) => {
+        left -= 1;
+        if (combined !== 'unknown' && answer !== 'released') combined = answer;
+        if (left === 0) done(combined);
+      });
+    }
   }
 
   nominate(nomination: Nomination): void {

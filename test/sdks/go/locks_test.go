@@ -49,6 +49,20 @@ func TestDeadline(t *testing.T) {
 	expectText(t, err, `held by "first"`)
 }
 
+func TestWeightedPermits(t *testing.T) {
+	client := connect(t, holdfast.Config{})
+	heavy := hold(t, client, holdfast.WeightedSemaphore("gpus", 4, 5))
+	_, err := client.Acquire(ctx, holdfast.WeightedSemaphore("gpus", 2, 5), holdfast.Wait(0))
+	expect(t, err, holdfast.ErrHeld)
+	taken := map[int]bool{}
+	for _, slot := range append(heavy.Slots(), hold(t, client, holdfast.Semaphore("gpus", 5)).Slots()...) {
+		taken[slot] = true
+	}
+	if len(taken) != 5 {
+		t.Fatalf("the slots are %v", taken)
+	}
+}
+
 func TestMaximumHold(t *testing.T) {
 	lease := hold(t, connect(t, holdfast.Config{}), holdfast.Exclusive("limited"), holdfast.MaxHold(4*time.Second))
 	<-lease.Context().Done()

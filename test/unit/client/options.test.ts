@@ -87,7 +87,7 @@ describe('options', () => {
         /^holdLeastMs is 9; .*: release it later, or take it ex/,
       ],
       [client.acquire(permit, { mode: 'shared' }), /^mode is "shared"; it must be omitted for a permit/],
-      [client.acquire([permit] as never), /^one of several is .*: acquire each permit and each mode separately$/],
+      [client.acquire([permit] as never), /^one of several is .*: acquire each semaphore and each mode separately$/],
     ] as const) {
       expect((await rejectionOf(call)).message).to.match(expected);
     }

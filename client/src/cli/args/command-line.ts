@@ -1,6 +1,6 @@
 import { Command, CommanderError, Option } from 'commander';
 import { MAX_VALUE_BYTES } from '../../validation.js';
-import { MAX_PERMITS } from '../../wanted.js';
+import { MAX_PERMITS, MAX_WEIGHT } from '../../wanted.js';
 import { addAdminCommands, addWait } from '../admin/admin-flags.js';
 import { durationText, readDuration } from '../duration.js';
 import { EXIT, SIGNAL_BASE } from '../exit-codes.js';
@@ -172,7 +172,7 @@ function addRun(program: Command, onParsed: (name: string, flags: Flags) => void
   const useHandle = new Option(
     '--use-handle',
     'Run under the lock in HOLDFAST_HANDLE, from holdfast acquire: extend it, and leave it held.',
-  ).conflicts(['ttl', 'wait', 'name', 'and', 'holdAtLeast', 'shared', 'permitsOf', 'resizable', 'value']);
+  ).conflicts(['ttl', 'wait', 'name', 'and', 'holdAtLeast', 'shared', 'permitsOf', 'permits', 'resizable', 'value']);
   lockFlags(runFlags(run))
     .addOption(useHandle)
     .addHelpText('after', '\nExample: holdfast run orders/42 --wait 30s -- ./migrate.sh --all')
@@ -256,15 +256,21 @@ function lockOptions(name: string, flags: Flags): Pick<RunOptions, 'names' | 'va
 }
 
 /** Parses the read lock and semaphore flags. A permit has one name and cannot be shared. */
-function readSharing(flags: Flags): Pick<RunOptions, 'isShared' | 'permitsOf' | 'isResizable'> {
-  const { and = [], holdAtLeast, permitsOf, resizable = false, shared = false } = flags;
+function readSharing(flags: Flags): Pick<RunOptions, 'isShared' | 'permitsOf' | 'permits' | 'isResizable'> {
+  const { and = [], holdAtLeast, permits, permitsOf, resizable = false, shared = false } = flags;
   if (resizable && permitsOf === undefined) throw new UsageError('--resizable needs --permits-of');
+  if (permits !== undefined && permitsOf === undefined) throw new UsageError('--permits needs --permits-of');
   if (shared && holdAtLeast !== undefined) throw new UsageError('--shared cannot be combined with --hold-at-least');
   if (permitsOf === undefined) return shared ? { isShared: true } : {};
-  const of = /^[1-9]\d{0,3}$/.test(permitsOf) ? Number(permitsOf) : MAX_PERMITS + 1;
-  if (of > MAX_PERMITS) throw new UsageError(`--permits-of is ${permitsOf}; it must be 1 to ${MAX_PERMITS}`);
+  const of = readCount('--permits-of', permitsOf, MAX_PERMITS);
+  const weight = permits !== undefined && { permits: readCount('--permits', permits, Math.min(of, MAX_WEIGHT)) };
   if (and.length > 0 || shared) throw new UsageError('--permits-of cannot be combined with --and or --shared');
-  return { permitsOf: of, ...(resizable && { isResizable: true }) };
+  return { permitsOf: of, ...weight, ...(resizable && { isResizable: true }) };
+}
+
+function readCount(flag: string, text: string, most: number): number {
+  if (/^[1-9]\d{0,3}$/.test(text) && Number(text) <= most) return Number(text);
+  throw new UsageError(`${flag} is ${text}; it must be 1 to ${most}`);
 }
 
 /**

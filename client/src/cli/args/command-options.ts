@@ -33,6 +33,8 @@ export interface RunOptions extends ServerOptions {
   readonly isShared?: true;
   /** The semaphore's limit. */
   readonly permitsOf?: number;
+  /** How many permits to take. Default 1. */
+  readonly permits?: number;
   /** Other commands may use a different limit. */
   readonly isResizable?: true;
 }
@@ -41,7 +43,7 @@ export interface RunOptions extends ServerOptions {
 export interface OnceCommandOptions
   extends Pick<
     RunOptions,
-    Exclude<keyof RunOptions, 'names' | 'holdLeastMs' | 'value' | 'isShared' | 'permitsOf' | 'isResizable'>
+    Exclude<keyof RunOptions, 'names' | 'holdLeastMs' | 'value' | 'isShared' | 'permitsOf' | 'permits' | 'isResizable'>
   > {
   readonly key: string;
   readonly fingerprint: string | undefined;
@@ -161,6 +163,7 @@ export interface Flags extends AccessFlags {
   readonly value?: string;
   readonly shared?: boolean;
   readonly permitsOf?: string;
+  readonly permits?: string;
   readonly resizable?: boolean;
   readonly useHandle?: boolean;
   readonly allNamespaces?: boolean;

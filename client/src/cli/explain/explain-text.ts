@@ -56,12 +56,17 @@ export function explanationLines(
 }
 
 /** Summarises the other readers or permit holders, naming only the first few. */
-function othersLines({ permit }: ListedLease, others: readonly ListedLease[], count: number): readonly string[] {
+function othersLines(first: ListedLease, others: readonly ListedLease[], count: number): readonly string[] {
+  const { permit } = first;
   const taken =
     permit &&
     `permits taken: ${count} of ${Math.max(permit.of, ...others.map((other) => other.permit?.of ?? 0)) || '?'}`;
-  const names = others.slice(0, MAX_NAMED).map(holderName);
-  const more = count - 1 - names.length;
+  // A weighted lease is listed once for each of its slots.
+  const keyOf = (lease: ListedLease): string => `${lease.leaseId} ${lease.token} ${holderName(lease)}`;
+  const seen = new Set([keyOf(first)]);
+  const distinct = others.filter((other) => !permit || seen.size < seen.add(keyOf(other)).size);
+  const names = distinct.slice(0, MAX_NAMED).map(holderName);
+  const more = count - 1 - (others.length - distinct.length) - names.length;
   if (more > 0) names.push(`${more} more`);
   const also = names.length === 0 ? [] : [`other holders: ${names.join(', ')}`];
   const line = [taken ?? [], also].flat().join('; ');

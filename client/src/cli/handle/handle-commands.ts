@@ -17,14 +17,14 @@ import { type Output, OutputError } from '../output/stdout.js';
 
 /** Runs `holdfast acquire`: prints the handle of a lock that outlives this process. */
 export async function acquireCommand(options: AcquireCommandOptions, json: boolean, logger: Logger): Promise<void> {
-  const { names, permitsOf: of, isResizable, isShared, ttlMs, waitMs, holdLeastMs, value } = options;
+  const { names, permits, permitsOf: of, isResizable, isShared, ttlMs, waitMs, holdLeastMs, value } = options;
   const { namespace = '', clientName = hostname() } = options;
   const host = { ...hostFor(options), namespace, clientName };
   const abort = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.once(signal, () => abort.abort(new InterruptedError(signal)));
   }
-  const wanted = of === undefined ? names : { name: names.join(), of, resizable: isResizable };
+  const wanted = of === undefined ? names : { name: names.join(), permits, of, resizable: isResizable };
   const terms = { ttlMs, waitMs, holdLeastMs, value, mode: isShared && ('shared' as const), signal: abort.signal };
   const lock = await acquireLock(host, wanted, terms).catch((error: unknown) => {
     if (!(error instanceof InvalidArgumentError && error.field === 'ttl_ms')) throw explained(error, options);
@@ -71,7 +71,14 @@ export function hostFor({ access, connectTimeoutMs, servers }: ServerOptions): H
 }
 
 function factsOf(lock: LockHandle): { name: string; token: string; slot: number | undefined; validMs: number } {
-  return { name: lock.name, token: String(lock.token), slot: lock.slot, validMs: Math.floor(lock.remainingMs()) };
+  const { name, slot, slots } = lock;
+  return {
+    name,
+    token: String(lock.token),
+    slot,
+    ...(slots.length > 1 && { slots }),
+    validMs: Math.floor(lock.remainingMs()),
+  };
 }
 
 /** Names the servers in the error if none of them answered. */

@@ -50,11 +50,12 @@ function extendInterruptibly(lock: LockHandle, signals: SignalTrap): Promise<voi
 
 /** Presents a confirmed handle as a lease. `ttlMs` is 0 if the handle has the server's default. */
 function asLease(lock: LockHandle, ttlMs: number): CommandLease {
-  const { id, name, signal, slot, token } = lock;
+  const { id, name, signal, slot, slots, token } = lock;
   return {
     id,
     name,
     slot,
+    slots,
     token,
     ttlMs: ttlMs || lock.remainingMs(),
     get revoked() {

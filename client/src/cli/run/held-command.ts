@@ -19,7 +19,7 @@ const EXIT_POLL_MS = 10;
 export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boolean };
 
 /** The part of a lease that a command runs under. */
-export type CommandLease = SupervisedLease & Pick<Lease, 'id' | 'name' | 'slot' | 'token' | 'ttlMs'>;
+export type CommandLease = SupervisedLease & Pick<Lease, 'id' | 'name' | 'slot' | 'slots' | 'token' | 'ttlMs'>;
 
 /** Runs a command and stops it before its lease expires. */
 export class HeldCommand {
@@ -38,7 +38,7 @@ export class HeldCommand {
     const killAfterMs = this.#killAfterMs();
     const variables = {
       HOLDFAST_TOKEN: String(lease.token),
-      ...(lease.slot !== undefined && { HOLDFAST_SLOT: String(lease.slot) }),
+      ...(lease.slot !== undefined && { HOLDFAST_SLOT: String(lease.slot), HOLDFAST_SLOTS: lease.slots.join(',') }),
       HOLDFAST_LEASE_ID: lease.id,
       HOLDFAST_OUTER_LEASE_IDS: this.options.under.join(','),
       HOLDFAST_NAME: lease.name,

@@ -73,12 +73,12 @@ export async function connectInterruptibly(
 }
 
 async function acquireLease(client: Client, options: RunOptions, signals: SignalTrap, logger: Logger): Promise<Lease> {
-  const { names, ttlMs, waitMs, holdLeastMs, isShared, permitsOf: of, under, value } = options;
+  const { names, ttlMs, waitMs, holdLeastMs, isShared, permits, permitsOf: of, under, value } = options;
   const abort = new AbortController();
   signals.onTerminating = (signal) => abort.abort(new InterruptedError(signal));
   const mode = isShared ? ('shared' as const) : undefined;
   const acquireOptions = { ttlMs, holdLeastMs, mode, under, value, signal: abort.signal };
-  const wanted = of === undefined ? names : { name: names.join(), of, resizable: options.isResizable };
+  const wanted = of === undefined ? names : { name: names.join(), permits, of, resizable: options.isResizable };
   const lease = await client.acquire(wanted, { ...acquireOptions, waitMs: 0 }).catch((error: unknown) => {
     const isTransient = TRANSIENT.some((each) => error instanceof each);
     if (waitMs === 0 || !isTransient || !(error instanceof Error)) throw error;

@@ -31,7 +31,8 @@ export function lockFlags(command: Command): Command {
       'Minimum hold time, even if the command exits sooner. Makes a job scheduled on many machines run once.',
     )
     .option('--shared', 'Take a read lock, which other --shared commands can hold too.')
-    .option('--permits-of <count>', 'Take one permit of a semaphore with this limit.')
+    .option('--permits-of <count>', 'Take a permit of a semaphore with this limit.')
+    .option('--permits <count>', 'With --permits-of: how many permits to take together, at most 15. Default: 1.')
     .option('--resizable', 'Let --permits-of differ from the limit that others use, as in a rolling deploy.')
     .option('--value <text>', 'Text to publish with the lease, such as an address. Shown by ls and watch.');
 }

@@ -193,7 +193,28 @@ export interface Permit {
    * Lets `of` differ from the limit of other requests, for example in a rolling deploy. There are never more holders
    * than the largest limit in use. Servers of version 0.2.0 ignore this field and refuse a different limit.
    */
-  resizable?: boolean | undefined;
+  resizable?:
+    | boolean
+    | undefined;
+  /**
+   * Takes this many permits together, at most `Limits.max_weight`. Set `capacity` and `slots` with it, and neither `of`
+   * nor `slot`: servers before 0.4.0 then refuse the request instead of acting on one permit.
+   */
+  weight?:
+    | number
+    | undefined;
+  /** With `weight`: the limit, in place of `of`. */
+  capacity?:
+    | number
+    | undefined;
+  /** With `weight`: the indexes from `Granted`. Only in `ResumeEntry`. */
+  slots?: Slots | undefined;
+}
+
+/** The permits of a weighted lease. */
+export interface Slots {
+  /** Their zero-based indexes, in ascending order. */
+  indexes: number[];
 }
 
 /** A list of leases. */
@@ -1098,7 +1119,7 @@ export const ResourceClaim: MessageFns<ResourceClaim> = {
 };
 
 function createBasePermit(): Permit {
-  return { of: 0, slot: undefined, resizable: undefined };
+  return { of: 0, slot: undefined, resizable: undefined, weight: undefined, capacity: undefined, slots: undefined };
 }
 
 export const Permit: MessageFns<Permit> = {
@@ -1111,6 +1132,15 @@ export const Permit: MessageFns<Permit> = {
     }
     if (message.resizable !== undefined) {
       writer.uint32(24).bool(message.resizable);
+    }
+    if (message.weight !== undefined) {
+      writer.uint32(32).uint32(message.weight);
+    }
+    if (message.capacity !== undefined) {
+      writer.uint32(40).uint32(message.capacity);
+    }
+    if (message.slots !== undefined) {
+      Slots.encode(message.slots, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1152,6 +1182,30 @@ export const Permit: MessageFns<Permit> = {
             message.resizable = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.weight = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.capacity = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.slots = Slots.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1172,6 +1226,78 @@ export const Permit: MessageFns<Permit> = {
     message.of = object.of ?? 0;
     message.slot = object.slot ?? undefined;
     message.resizable = object.resizable ?? undefined;
+    message.weight = object.weight ?? undefined;
+    message.capacity = object.capacity ?? undefined;
+    message.slots = (object.slots !== undefined && object.slots !== null) ? Slots.fromPartial(object.slots) : undefined;
+    return message;
+  },
+};
+
+function createBaseSlots(): Slots {
+  return { indexes: [] };
+}
+
+export const Slots: MessageFns<Slots> = {
+  encode(message: Slots, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.indexes.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.indexes) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Slots {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSlots();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.indexes.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.indexes.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Slots>): Slots {
+    return Slots.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Slots>): Slots {
+    const message = createBaseSlots();
+    message.indexes = object.indexes?.map((e) => e) || [];
     return message;
   },
 };

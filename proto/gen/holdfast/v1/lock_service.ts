@@ -78,7 +78,18 @@ export interface NamedPermit {
    * Lets `of` differ from the limit used with other keys, for example in a rolling deploy. There are never more holders
    * than the largest limit in use. All calls for one key must still use one `of`.
    */
-  resizable?: boolean | undefined;
+  resizable?:
+    | boolean
+    | undefined;
+  /**
+   * Takes this many permits together, at most 15. Set `capacity` with it, and not `of`: servers before 0.4.0 then refuse
+   * the call instead of acting on one permit. All calls for one key must use one weight.
+   */
+  weight?:
+    | number
+    | undefined;
+  /** With `weight`: the limit, in place of `of`. */
+  capacity?: number | undefined;
 }
 
 /** The caller has the lock, unless it set `report_waiting` and `waiting` is present. */
@@ -104,7 +115,17 @@ export interface AcquireResponse {
     | boolean
     | undefined;
   /** The caller does not have the lock, and no other field is set. Repeat the call at once. */
-  waiting?: StillWaiting | undefined;
+  waiting?:
+    | StillWaiting
+    | undefined;
+  /** For a weight above 1: all its slots. `slot` is the first. */
+  slots?: GrantedSlots | undefined;
+}
+
+/** The permits of a weighted lock. */
+export interface GrantedSlots {
+  /** Their zero-based indexes, in ascending order. */
+  indexes: number[];
 }
 
 /** A wait that continues. */
@@ -622,7 +643,7 @@ export const AcquireRequest: MessageFns<AcquireRequest> = {
 };
 
 function createBaseNamedPermit(): NamedPermit {
-  return { name: "", of: 0, resizable: undefined };
+  return { name: "", of: 0, resizable: undefined, weight: undefined, capacity: undefined };
 }
 
 export const NamedPermit: MessageFns<NamedPermit> = {
@@ -635,6 +656,12 @@ export const NamedPermit: MessageFns<NamedPermit> = {
     }
     if (message.resizable !== undefined) {
       writer.uint32(24).bool(message.resizable);
+    }
+    if (message.weight !== undefined) {
+      writer.uint32(32).uint32(message.weight);
+    }
+    if (message.capacity !== undefined) {
+      writer.uint32(40).uint32(message.capacity);
     }
     return writer;
   },
@@ -676,6 +703,22 @@ export const NamedPermit: MessageFns<NamedPermit> = {
             message.resizable = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.weight = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.capacity = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -696,12 +739,22 @@ export const NamedPermit: MessageFns<NamedPermit> = {
     message.name = object.name ?? "";
     message.of = object.of ?? 0;
     message.resizable = object.resizable ?? undefined;
+    message.weight = object.weight ?? undefined;
+    message.capacity = object.capacity ?? undefined;
     return message;
   },
 };
 
 function createBaseAcquireResponse(): AcquireResponse {
-  return { token: 0n, validMs: 0n, slot: 0, leaseId: undefined, revokeRequested: undefined, waiting: undefined };
+  return {
+    token: 0n,
+    validMs: 0n,
+    slot: 0,
+    leaseId: undefined,
+    revokeRequested: undefined,
+    waiting: undefined,
+    slots: undefined,
+  };
 }
 
 export const AcquireResponse: MessageFns<AcquireResponse> = {
@@ -729,6 +782,9 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
     }
     if (message.waiting !== undefined) {
       StillWaiting.encode(message.waiting, writer.uint32(50).fork()).join();
+    }
+    if (message.slots !== undefined) {
+      GrantedSlots.encode(message.slots, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -794,6 +850,14 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
             message.waiting = StillWaiting.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.slots = GrantedSlots.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -819,6 +883,78 @@ export const AcquireResponse: MessageFns<AcquireResponse> = {
     message.waiting = (object.waiting !== undefined && object.waiting !== null)
       ? StillWaiting.fromPartial(object.waiting)
       : undefined;
+    message.slots = (object.slots !== undefined && object.slots !== null)
+      ? GrantedSlots.fromPartial(object.slots)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseGrantedSlots(): GrantedSlots {
+  return { indexes: [] };
+}
+
+export const GrantedSlots: MessageFns<GrantedSlots> = {
+  encode(message: GrantedSlots, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.indexes.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.indexes) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GrantedSlots {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGrantedSlots();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.indexes.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.indexes.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GrantedSlots>): GrantedSlots {
+    return GrantedSlots.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GrantedSlots>): GrantedSlots {
+    const message = createBaseGrantedSlots();
+    message.indexes = object.indexes?.map((e) => e) || [];
     return message;
   },
 };

@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Status } from "../../google/rpc/status.js";
 import { CircularWait } from "./circular_wait.js";
+import { Slots } from "./client_frame.js";
 
 /** A frame from the server: a response or a push. */
 export interface ServerFrame {
@@ -110,7 +111,11 @@ export interface Limits {
     | number
     | undefined;
   /** Maximum length of `Acquire.value`, in bytes. If absent, the server does not support values. */
-  maxValueBytes?: number | undefined;
+  maxValueBytes?:
+    | number
+    | undefined;
+  /** Maximum `Permit.weight`. If absent, the server does not support weights. */
+  maxWeight?: number | undefined;
 }
 
 /** The results for the HELD and GIVEN_UP entries of one `Resume` frame. */
@@ -230,7 +235,11 @@ export interface Granted {
   /** A sequence number that increases with every `Granted`, `Lost` and `Resumed` of a stream. */
   push: bigint;
   /** For a semaphore: the permit's zero-based index. Each slot has one holder, and tokens increase per slot. */
-  slot?: number | undefined;
+  slot?:
+    | number
+    | undefined;
+  /** For a weight above 1: all its slots. `slot` is the first, and the token exceeds the earlier tokens of each. */
+  slots?: Slots | undefined;
 }
 
 /** An `Acquire` ended without a lease. */
@@ -792,6 +801,7 @@ function createBaseLimits(): Limits {
     maxNamesPerLease: undefined,
     maxPermits: undefined,
     maxValueBytes: undefined,
+    maxWeight: undefined,
   };
 }
 
@@ -829,6 +839,9 @@ export const Limits: MessageFns<Limits> = {
     }
     if (message.maxValueBytes !== undefined) {
       writer.uint32(88).uint32(message.maxValueBytes);
+    }
+    if (message.maxWeight !== undefined) {
+      writer.uint32(96).uint32(message.maxWeight);
     }
     return writer;
   },
@@ -934,6 +947,14 @@ export const Limits: MessageFns<Limits> = {
             message.maxValueBytes = reader.uint32();
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.maxWeight = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -962,6 +983,7 @@ export const Limits: MessageFns<Limits> = {
     message.maxNamesPerLease = object.maxNamesPerLease ?? undefined;
     message.maxPermits = object.maxPermits ?? undefined;
     message.maxValueBytes = object.maxValueBytes ?? undefined;
+    message.maxWeight = object.maxWeight ?? undefined;
     return message;
   },
 };
@@ -1551,7 +1573,16 @@ export const Queued: MessageFns<Queued> = {
 };
 
 function createBaseGranted(): Granted {
-  return { leaseId: "", tokens: [], validity: undefined, ttlMs: 0, heartbeatIntervalMs: 0, push: 0n, slot: undefined };
+  return {
+    leaseId: "",
+    tokens: [],
+    validity: undefined,
+    ttlMs: 0,
+    heartbeatIntervalMs: 0,
+    push: 0n,
+    slot: undefined,
+    slots: undefined,
+  };
 }
 
 export const Granted: MessageFns<Granted> = {
@@ -1586,6 +1617,9 @@ export const Granted: MessageFns<Granted> = {
     }
     if (message.slot !== undefined) {
       writer.uint32(56).uint32(message.slot);
+    }
+    if (message.slots !== undefined) {
+      Slots.encode(message.slots, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -1669,6 +1703,14 @@ export const Granted: MessageFns<Granted> = {
             message.slot = reader.uint32();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.slots = Slots.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1695,6 +1737,7 @@ export const Granted: MessageFns<Granted> = {
     message.heartbeatIntervalMs = object.heartbeatIntervalMs ?? 0;
     message.push = (object.push !== undefined && object.push !== null) ? BigInt(object.push) : 0n;
     message.slot = object.slot ?? undefined;
+    message.slots = (object.slots !== undefined && object.slots !== null) ? Slots.fromPartial(object.slots) : undefined;
     return message;
   },
 };

@@ -100,6 +100,7 @@ class BaseClient(Generic[B]):
         name: str,
         limit: int,
         *,
+        permits: int = 1,
         resizable: bool = False,
         ttl: Duration | None = None,
         wait: Duration = DEFAULT_WAIT,
@@ -107,8 +108,10 @@ class BaseClient(Generic[B]):
         max_hold: Duration | None = None,
         hold_least: Duration | None = None,
     ) -> B:
-        """Describes one of `limit` permits. The other options are those of `lock`."""
-        permit = {"name": name, "of": limit, "resizable": resizable}
+        """Describes `permits` of `limit` permits, at most 15, taken together. The other options are those of `lock`."""
+        # A weight goes without `of`, so that a server before 0.4.0 refuses it instead of granting one permit.
+        size = {"of": limit} if permits == 1 else {"weight": permits, "capacity": limit}
+        permit = {"name": name, **size, "resizable": resizable}
         return self._request({"permit": permit}, ttl, wait, value, max_hold, hold_least)
 
     @property

@@ -182,6 +182,13 @@ class BaseLease:
         return self._state.grant.slot
 
     @property
+    def slots(self) -> tuple[int, ...]:
+        """The indexes of all its permits, in ascending order; none for a lock."""
+        if not self._state.request.HasField("permit"):
+            return ()
+        return tuple(self._state.grant.slots.indexes) or (self.slot,)
+
+    @property
     def remaining(self) -> float:
         """The seconds for which the lease can be relied on without another extension; 0 once it has ended."""
         return self._state.remaining()

@@ -92,7 +92,7 @@ def _pass_statement(fence: BaseLease | Mapping[str, int], namespace: str | None)
         if request.shared_names:
             raise ValueError("invalid lease: a shared lease guards no writes; use an exclusive lease")
         # Each semaphore permit has its own token sequence, and therefore its own row.
-        rows = [f"{request.permit.name} (permit {fence.slot})"] if request.HasField("permit") else fence.names
+        rows = [f"{request.permit.name} (permit {slot})" for slot in fence.slots] or fence.names
         fence, namespace = dict.fromkeys(rows, fence.token), namespace or request.namespace
     if not fence or not all(type(token) is int for token in fence.values()):
         raise ValueError("invalid fence: give a lease, or at least one name with an integer token")

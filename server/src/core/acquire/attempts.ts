@@ -99,7 +99,7 @@ export class Attempts {
   ): boolean {
     const attempt = this.#begin(successor);
     if (attempt === undefined) return false;
-    successor.takeSlot(holder.slot);
+    successor.takeSlots(holder.slots);
     const from = { hash: holder.hash, token: holder.heldLease().token };
     const answered = successor.span?.asks(successor.hash);
     this.#ctx.store.handOff({ resource: key, from, to: successor.grantee(), retires }, (answer, calledAtMs) => {
@@ -263,7 +263,7 @@ export class Attempts {
     for (const place of request.places) {
       const { resource } = place;
       resource.beginCall(request);
-      this.#ctx.store.release(place.releaseEntry(hashes, token), () => {
+      this.#ctx.store.releaseAll(place.releaseEntries(hashes, token), () => {
         resource.endCall(request);
         left -= 1;
         if (left === 0) done();

@@ -69,9 +69,9 @@ export class Grants {
   }
 
   /** Publishes the holder's value to other servers, for stores that keep only hashes. */
-  #introduce({ hash, owner, places, value }: LeaseRequest, token: bigint): void {
+  #introduce({ hash, keys, owner, value }: LeaseRequest, token: bigint): void {
     const { clientName } = owner;
-    for (const { key } of places) this.ctx.store.introduce({ resource: key, hash, token, clientName, value });
+    for (const key of keys) this.ctx.store.introduce({ resource: key, hash, token, clientName, value });
   }
 
   /** Tells the owner of a lease that `hold` has recorded. */

@@ -1,6 +1,6 @@
 import { type Failure, printable } from '../failure.js';
 import type { AcquireRequest, Limits, OpenFrame } from '../frames.js';
-import { MAX_PERMITS } from '../model/lock-kind.js';
+import { MAX_PERMITS, MAX_WEIGHT } from '../model/lock-kind.js';
 import { isUuidV7 } from '../names.js';
 import type { LeaseStore } from '../store-port.js';
 
@@ -72,8 +72,20 @@ export function checkUse(
   if (names.length > 1) {
     return invalid('acquire.resources', String(names.length), 'exactly 1 with a permit', `has ${names.length} entries`);
   }
-  const { of, slot = 0 } = permit;
+  const { of, slots = [], weight = 1 } = permit;
   if (of < 1 || of > MAX_PERMITS) return invalid('acquire.permit.of', String(of), `1 to ${MAX_PERMITS}`, `is ${of}`);
+  const most = Math.min(of, MAX_WEIGHT);
+  if (weight < 1 || weight > most)
+    return invalid('acquire.permit.weight', String(weight), `1 to ${most}`, `is ${weight}`);
+  return slots.length === 0 ? undefined : checkSlots(slots, weight, of);
+}
+
+function checkSlots(slots: readonly number[], weight: number, of: number): Failure | undefined {
+  if (slots.length !== weight || slots.some((slot, index) => slot <= (slots[index - 1] ?? -1))) {
+    const limit = `${weight} in ascending order`;
+    return invalid('acquire.permit.slots', String(slots.length), limit, 'are not those of a grant');
+  }
+  const slot = slots.at(-1) ?? 0;
   return slot < of ? undefined : invalid('acquire.permit.slot', String(slot), `less than ${of}`, `is ${slot}`);
 }
 

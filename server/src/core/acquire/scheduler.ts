@@ -314,9 +314,11 @@ export class Scheduler {
       const vacate = (): void => this.#vacate(holder, resource);
       if (this.#attempts.handOff(holder, place, retires, successor, vacate, done)) return;
     }
-    const entry = place.releaseEntry(holder.allHashes(), holder.heldLease().token);
-    this.#ctx.store.release(
-      mustYield || retires ? { ...entry, retires, ...(mustYield && { waits: true }) } : entry,
+    const entries = place.releaseEntries(holder.allHashes(), holder.heldLease().token);
+    this.#ctx.store.releaseAll(
+      mustYield || retires
+        ? entries.map((entry) => ({ ...entry, retires, ...(mustYield && { waits: true }) }))
+        : entries,
       (answer) => {
         this.#vacate(holder, resource);
         if (mustYield) resource.bypass?.startYielding();
@@ -335,7 +337,7 @@ export class Scheduler {
   #canHandOff(holder: LeaseRequest, successor: LeaseRequest): boolean {
     // The hand-off would keep the nominees behind this successor as candidates for the last holder.
     if (!successor.owner.rules.writesAhead && successor.resource.nominated > 0) return false;
-    return successor.ownerKey === undefined && this.#policies.of(successor).acceptsHandOffFrom(holder);
+    return successor.ownerKey === undefined && this.#policies.of(successor).acceptsHandOffFrom(holder, successor);
   }
 
   #attempt(request: LeaseRequest): void {

@@ -139,7 +139,7 @@ export class Adoptions {
       };
       if (answer.kind === 'lost' || !request.owner.rules.isSoleServer) done();
       else {
-        this.ctx.store.release(place.releaseEntry(request.allHashes(), request.heldLease().token), done);
+        this.ctx.store.releaseAll(place.releaseEntries(request.allHashes(), request.heldLease().token), done);
       }
     }
   }

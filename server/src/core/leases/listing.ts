@@ -44,14 +44,15 @@ export function leaseFinder(
   const indexes = new Map<Resource, ReadonlyMap<string, LeaseRequest>>();
   const indexOf = (resource: Resource): ReadonlyMap<string, LeaseRequest> => {
     const index =
-      indexes.get(resource) ?? new Map(resource.holders.map((each) => [`${each.slot} ${each.lease?.token}`, each]));
+      indexes.get(resource) ??
+      new Map(resource.holders.flatMap((each) => each.keys.map((key) => [`${key} ${each.lease?.token}`, each])));
     indexes.set(resource, index);
     return index;
   };
   return (key, token) => {
     const resource = ctx.resources.at(key);
-    const holder = resource && indexOf(resource).get(`${storedSlot(key)} ${token}`);
-    if (resource && holder?.lease) return listed(holder, holder.lease, resource, ctx.nowMs());
+    const holder = resource && indexOf(resource).get(`${key} ${token}`);
+    if (resource && holder?.lease) return listed(holder, holder.lease, resource, ctx.nowMs(), storedSlot(key));
     const [kept] = minimum.keptFrom(key);
     return kept?.resource === key && kept.token === token ? listedKept(kept) : undefined;
   };
@@ -82,8 +83,9 @@ export function listed(
   lease: Lease,
   { key, waiters }: Pick<Resource, 'key' | 'waiters'>,
   nowMs: number,
+  slot = holder.slots[0],
 ): ListedLease {
-  const { owner, slot, use } = holder;
+  const { owner, use } = holder;
   // A literal that begins with a spread would be several times slower, and listings build one per lease.
   const { namespace, name } = resourceParts(key);
   return {

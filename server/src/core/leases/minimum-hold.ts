@@ -171,6 +171,6 @@ function retentionOf(holder: LeaseRequest): Pick<Retention, 'of' | 'resources'> 
   const { clientName, identity } = holder.owner;
   return {
     of: { leaseId, token, grantedAtWallMs, clientName, identity, sessionId: NO_SESSION, ttlMs: holder.ttlMs },
-    resources: holder.places.map(({ key }) => key),
+    resources: holder.keys,
   };
 }

@@ -143,14 +143,14 @@ export class Revocations {
   /** Applies a remembered revocation to a lease that a client resumes. */
   onResumed(request: LeaseRequest): void {
     const { token } = request.heldLease();
-    for (const { key } of request.places) request.revokedUntilMs ??= this.#marks.get(leaseKey(key, token))?.untilMs;
+    for (const key of request.keys) request.revokedUntilMs ??= this.#marks.get(leaseKey(key, token))?.untilMs;
   }
 
   /** Enforces a revocation that arrived during adoption, when the lease could not be sealed. */
   onAdopted(request: LeaseRequest): void {
     if (request.revokedUntilMs === undefined || request.state !== 'held') return;
     const { token } = request.heldLease();
-    if (request.places.some(({ key }) => this.#marks.get(leaseKey(key, token))?.now)) this.leaseEnds.revokeNow(request);
+    if (request.keys.some((key) => this.#marks.get(leaseKey(key, token))?.now)) this.leaseEnds.revokeNow(request);
     else this.#seal(request);
   }
 
@@ -209,10 +209,11 @@ export class Revocations {
     const kept = [...leasesNamed(name, this.minimum.keptFrom(name))];
     const target = only ?? [...stored, ...kept].map(({ resource }) => queueKey(resource)).sort()[0];
     const isTarget = (lease: StoredLease | Leftover): boolean => queueKey(lease.resource) === target && isWanted(lease);
-    return [
-      ...stored.filter(isTarget).map((lease) => this.#revokeStored(lease, now)),
-      ...kept.filter(isTarget).map((lease) => this.#revokeKept(lease, now)),
-    ];
+    // A weighted lease has a record for each of its slots, and counts once.
+    const byLease = new Map<string, Revoked>();
+    for (const lease of stored.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeStored(lease, now));
+    for (const lease of kept.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeKept(lease, now));
+    return [...byLease.values()];
   }
 
   #revokeStored({ clientName, hash, remainingMs, resource, token }: StoredLease, now: boolean): Revoked {

@@ -1,6 +1,6 @@
 import type { AcquireRequest, ReleasedOutcome } from '../frames.js';
 import { invariant } from '../invariant.js';
-import { type Hash, type LeaseId, type RequestId, type ResourceKey, sealedHash } from '../names.js';
+import { type Hash, type LeaseId, type RequestId, type ResourceKey, sealedHash, slotKey } from '../names.js';
 import type { AcquireSpan, Claim, Grantee, LoggedLease } from '../ports.js';
 import { Link } from '../structures/linked-list.js';
 import { Deadline } from '../structures/timer-queue.js';
@@ -30,6 +30,7 @@ export interface Lease {
 const NO_DEADLINES: Deadlines = { clientMs: 0, serverMs: 0, storeMs: 0 };
 export const NO_LISTENERS: readonly ReleaseListener[] = [];
 const NO_LEASES: readonly LeaseId[] = [];
+const NO_SLOTS: readonly number[] = [];
 /** Parent leases beyond this number are ignored. */
 const MAX_PARENT_LEASES = 64;
 
@@ -72,8 +73,8 @@ export class LeaseRequest {
   readonly dueShare: number;
   readonly manualExtension: boolean;
   readonly use: LockKind;
-  /** The semaphore slot that the request holds or is trying. */
-  slot: number | undefined;
+  /** The semaphore slots that the request holds or is trying, in ascending order. */
+  slots: readonly number[];
   /** How many slots the store has refused it since it last backed off. */
   permitsRefused = 0;
   /** See `AcquireRequest`. */
@@ -138,7 +139,7 @@ export class LeaseRequest {
     onDue: (request: LeaseRequest) => void,
   ) {
     this.use = useOf(request);
-    this.slot = request.permit?.slot;
+    this.slots = request.permit?.slots ?? NO_SLOTS;
     this.ownerKey = request.ownerKey;
     this.places = resources.map((resource) => new ResourceLink<LeaseRequest>(this, resource));
     this.hash = request.hash;
@@ -181,7 +182,7 @@ export class LeaseRequest {
     } else if (state === 'ended') {
       this.owner.quota.leases -= 1;
       for (const { resource } of this.places) resource.forgetUnadopted(this);
-      if (this.slot !== undefined) this.resource.permits.leave(this.slot, this);
+      for (const slot of this.slots) this.resource.permits.leave(slot, this);
     }
     this.owner.track(this);
   }
@@ -224,21 +225,28 @@ export class LeaseRequest {
     return first.resource;
   }
 
-  /** Claims a semaphore slot locally for the next attempt. */
-  takeSlot(slot: number | undefined): void {
-    this.slot = slot;
-    if (slot !== undefined) this.resource.permits.take(slot, this);
+  /** Claims semaphore slots locally for the next attempt. */
+  takeSlots(slots: readonly number[]): void {
+    this.slots = slots;
+    for (const slot of slots) this.resource.permits.take(slot, this);
   }
 
-  /** Gives up the slot after an attempt that was not granted. */
-  leaveSlot(): void {
-    if (this.slot === undefined) return;
-    this.resource.permits.leave(this.slot, this);
-    this.slot = undefined;
+  /** Gives up the slots after an attempt that was not granted. */
+  leaveSlots(): void {
+    for (const slot of this.slots) this.resource.permits.leave(slot, this);
+    this.slots = NO_SLOTS;
+  }
+
+  /** The store keys of the resources or slots, in key order. */
+  get keys(): readonly ResourceKey[] {
+    const { places, slots } = this;
+    return slots.length > 1
+      ? slots.map((slot) => slotKey(this.resource.key, slot)).sort()
+      : places.map(({ key }) => key);
   }
 
   claims(): readonly Claim[] {
-    const claims = this.places.map(({ claim }) => claim);
+    const claims = this.keys.map((resource) => ({ resource, mode: this.use.mode }));
     return this.ownerKey === undefined ? claims : [{ resource: this.ownerKey, mode: 'exclusive' }, ...claims];
   }
 
@@ -316,7 +324,7 @@ export class LeaseRequest {
 }
 
 function useOf({ isShared, permit }: Pick<AcquireRequest, 'isShared' | 'permit'>): LockKind {
-  if (permit !== undefined) return permitOf(permit.of, permit.isResizable);
+  if (permit !== undefined) return permitOf(permit.of, permit.isResizable, permit.weight);
   return isShared === true ? SHARED : EXCLUSIVE;
 }
 

@@ -1,7 +1,7 @@
 import type { Holder } from '../frames.js';
 import { invariant } from '../invariant.js';
 import { type Hash, type LeaseId, permitsKey, queueKey, type ResourceKey, slotKey } from '../names.js';
-import type { Claim, ReleaseEntry, StoredHolder } from '../ports.js';
+import type { ReleaseEntry, StoredHolder } from '../ports.js';
 import { OrderedMap } from '../structures/cell-map.js';
 import { Link, LinkedList } from '../structures/linked-list.js';
 import { Deadline } from '../structures/timer-queue.js';
@@ -17,10 +17,10 @@ const NO_REQUESTS: readonly never[] = [];
 export interface ResourceUser {
   readonly state: RequestState;
   readonly use: LockKind;
-  readonly slot: number | undefined;
+  readonly slots: readonly number[];
   readonly value: string | undefined;
   readonly lease: { readonly leaseId: LeaseId; readonly token: bigint; readonly grantedAtMs: number } | undefined;
-  readonly places: readonly { readonly key: ResourceKey }[];
+  readonly keys: readonly ResourceKey[];
   readonly owner: { readonly clientName: string; readonly detachedAtMs: number | undefined };
   heldLease(): { readonly leaseId: LeaseId; readonly token: bigint };
   freeWithinMs(nowMs: number): number;
@@ -48,19 +48,19 @@ export class ResourceLink<Request extends ResourceUser> {
     readonly resource: ResourceState<Request>,
   ) {}
 
-  /** The store key: that of the resource, or of the request's slot. */
+  /** The store key: that of the resource, or of the request's first slot. */
   get key(): ResourceKey {
     const { request, resource } = this;
-    return request.slot === undefined ? resource.key : slotKey(resource.key, request.slot);
+    const slot = request.slots[0];
+    return slot === undefined ? resource.key : slotKey(resource.key, slot);
   }
 
-  get claim(): Claim {
-    return { resource: this.key, mode: this.request.use.mode };
-  }
-
-  releaseEntry(hashes: readonly Hash[], token: bigint | undefined): ReleaseEntry {
+  /** Returns the entries that release this resource: one for each slot of a weighted lease. */
+  releaseEntries(hashes: readonly Hash[], token: bigint | undefined): readonly ReleaseEntry[] {
+    const { request } = this;
+    if (request.slots.length > 1) return request.keys.map((resource) => ({ resource, hashes, token }));
     const entry = { resource: this.key, hashes, token };
-    return this.request.use === SHARED ? { ...entry, mode: 'shared' } : entry;
+    return [request.use === SHARED ? { ...entry, mode: 'shared' } : entry];
   }
 }
 
@@ -181,9 +181,7 @@ export class ResourceState<Request extends ResourceUser> {
   /** Returns the local holder of a store key. If a token is given, it must match. */
   holderAt(key: ResourceKey, token?: bigint): Request | undefined {
     if (token !== undefined && key === this.key && this.#holder?.use === SHARED) return this.readersWith(token)[0];
-    return this.findHolder(
-      ({ lease, places }) => places.some((place) => place.key === key) && (token ?? lease?.token) === lease?.token,
-    );
+    return this.findHolder(({ keys, lease }) => keys.includes(key) && (token ?? lease?.token) === lease?.token);
   }
 
   addHolder(request: Request): void {
@@ -194,14 +192,14 @@ export class ResourceState<Request extends ResourceUser> {
       this.#otherHolders ??= new Set();
       this.#otherHolders.add(request);
     }
-    if (request.slot !== undefined) this.permits.take(request.slot, request);
+    for (const slot of request.slots) this.permits.take(slot, request);
     if (request.use === SHARED) this.#indexReader(request);
     this.#counts.holderChanged?.(this);
   }
 
   /** Removes a holder. Does nothing if the request is not one. */
   removeHolder(request: Request): void {
-    if (request.slot !== undefined) this.slots?.leave(request.slot, request);
+    for (const slot of request.slots) this.slots?.leave(slot, request);
     if (this.#holder === request) {
       // Most resources have at most one holder.
       const next = this.#otherHolders?.values().next().value;
@@ -249,14 +247,14 @@ export class ResourceState<Request extends ResourceUser> {
   conflictingHolders(request: Request, token: bigint | undefined): readonly Request[] {
     if (this.#holder === undefined || (this.#holder === request && this.#otherHolders === undefined))
       return NO_REQUESTS;
-    const { slot, use } = request;
+    const { slots, use } = request;
     if (use === SHARED && this.#holder.use === SHARED) {
       return token === undefined ? NO_REQUESTS : this.readersWith(token).filter((reader) => reader !== request);
     }
     return this.holders.filter((holder) => {
       if (holder === request) return false;
       if (use === EXCLUSIVE || holder.use === EXCLUSIVE) return true;
-      return holder.slot === slot;
+      return holder.slots.some((slot) => slots.includes(slot));
     });
   }
 
@@ -269,11 +267,6 @@ export class ResourceState<Request extends ResourceUser> {
   /** Forgets a resumed lease that was confirmed, rejected or given up. */
   forgetUnadopted(request: Request): void {
     this.#unadopted?.delete(request);
-  }
-
-  /** Whether the token exceeds every token seen for the resource, or for the slot. */
-  isNew(token: bigint, slot: number | undefined): boolean {
-    return token > (slot === undefined ? this.#lastToken : this.permits.lastToken(slot));
   }
 
   /**
@@ -298,14 +291,14 @@ export class ResourceState<Request extends ResourceUser> {
     return token < this.#lastTokenFor(request);
   }
 
-  #lastTokenFor({ slot, use }: Request): bigint {
+  #lastTokenFor({ slots, use }: Request): bigint {
     if (use === EXCLUSIVE) return this.#lastToken;
-    return slot === undefined ? this.#lastExclusive : this.permits.lastToken(slot);
+    return slots.length === 0 ? this.#lastExclusive : this.permits.lastToken(slots);
   }
 
-  #recordToken(token: bigint, { slot, use }: Request): void {
-    if (slot !== undefined) this.permits.recordToken(slot, token);
-    else if (token > this.#lastToken) this.#lastToken = token;
+  #recordToken(token: bigint, { slots, use }: Request): void {
+    for (const slot of slots) this.permits.recordToken(slot, token);
+    if (slots.length === 0 && token > this.#lastToken) this.#lastToken = token;
     if (use === EXCLUSIVE) this.#lastExclusive = token;
   }
 

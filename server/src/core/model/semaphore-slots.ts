@@ -2,9 +2,11 @@
 export class SemaphoreSlots<Request extends { readonly lease: object | undefined }> {
   /** The number of waiters for each limit. There are several limits only while the semaphore is resized. */
   readonly waitersByLimit = new Map<number, number>();
+  /** How many waiters have a weight above 1. */
+  weightedWaiters = 0;
   /** While the resource's retry timer runs, requests with a limit up to this one back off. */
   exhaustedLimit = 0;
-  /** Where `next` starts. Moved at random when servers keep choosing the same slots. */
+  /** Where `choose` starts. Moved at random when servers keep choosing the same slots. */
   firstChoice = 0;
   /** The local request that holds or is trying each slot. */
   readonly #users = new Map<number, Request>();
@@ -15,7 +17,8 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
   /** The highest token seen for each slot. */
   readonly #tokens = new Map<number, bigint>();
 
-  countWaiter(limit: number, change: 1 | -1): void {
+  countWaiter(limit: number, weight: number, change: 1 | -1): void {
+    if (weight > 1) this.weightedWaiters += change;
     const count = (this.waitersByLimit.get(limit) ?? 0) + change;
     if (count === 0) this.waitersByLimit.delete(limit);
     else this.waitersByLimit.set(limit, count);
@@ -25,8 +28,9 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
     return this.#users.get(slot);
   }
 
-  lastToken(slot: number): bigint {
-    return this.#tokens.get(slot) ?? 0n;
+  /** Returns the highest token seen for any of these slots. */
+  lastToken(slots: readonly number[]): bigint {
+    return slots.map((slot) => this.#tokens.get(slot) ?? 0n).reduce((one, other) => (other > one ? other : one), 0n);
   }
 
   recordToken(slot: number, token: bigint): void {
@@ -35,25 +39,31 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
   }
 
   /**
-   * Chooses a slot from `lowest` on that has no user for whom `isThere` holds. Prefers one that is believed free, then the one that has
-   * been worth trying again for longest, then one whose user may have released it at another server. Returns `undefined` if there is none.
+   * Chooses `weight` slots from `lowest` on that have no user for whom `isThere` holds. Prefers those that are believed
+   * free, then those that have been worth trying again for longest, then those whose user may have released them at
+   * another server. Returns them in ascending order, or `undefined` if there are too few.
    */
-  next(of: number, nowMs: number, isThere: (user: Request) => boolean, lowest = 0): number | undefined {
-    let next: number | undefined;
-    let nextUntilMs = Infinity;
-    let occupied: number | undefined;
-    for (let step = 0; step < of; step += 1) {
+  choose(
+    of: number,
+    weight: number,
+    nowMs: number,
+    isThere: (user: Request) => boolean,
+    lowest = 0,
+  ): number[] | undefined {
+    const [free, due, occupied]: [number[], number[], number[]] = [[], [], []];
+    for (let step = 0; step < of && free.length < weight; step += 1) {
       const slot = (this.firstChoice + step) % of;
       const user = this.#users.get(slot);
       if (slot < lowest || (user !== undefined && isThere(user))) continue;
       const untilMs = this.#takenUntilMs.get(slot);
-      if (untilMs === undefined && user === undefined) return slot;
-      if (untilMs === undefined) occupied ??= slot;
-      if (untilMs === undefined || untilMs > nowMs || untilMs >= nextUntilMs) continue;
-      next = slot;
-      nextUntilMs = untilMs;
+      if (untilMs === undefined) (user === undefined ? free : occupied).push(slot);
+      else if (untilMs <= nowMs) due.push(slot);
     }
-    return next ?? occupied;
+    if (free.length < weight) {
+      due.sort((one, other) => (this.#takenUntilMs.get(one) ?? 0) - (this.#takenUntilMs.get(other) ?? 0));
+    }
+    const chosen = free.concat(due, occupied).slice(0, weight);
+    return chosen.length < weight ? undefined : chosen.sort((one, other) => one - other);
   }
 
   /** Makes every slot worth trying. */

@@ -64,7 +64,7 @@ export class Attachment {
 interface SessionRequest<Request> extends Renewable<Request> {
   readonly id: RequestId;
   readonly state: RequestState;
-  readonly slot: number | undefined;
+  readonly slots: readonly number[];
   readonly places: readonly unknown[];
   heldLease(): { readonly leaseId: LeaseId; readonly token: bigint };
 }
@@ -171,7 +171,8 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
     const push = attachment.held.nextPush();
     attachment.held.gained(push, request.id, leaseId);
     attachment.sentIntervalMs = this.heartbeatIntervalMs(this.host.settings);
-    const { slot } = request;
+    const { slots } = request;
+    const [slot] = slots;
     const granted: GrantedFrame = {
       kind: 'granted',
       id: request.id,
@@ -182,7 +183,7 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
       heartbeatIntervalMs: attachment.sentIntervalMs,
       push,
     };
-    attachment.port.send(slot === undefined ? granted : { ...granted, slot });
+    attachment.port.send(slot === undefined ? granted : { ...granted, slot, ...(slots.length > 1 && { slots }) });
   }
 
   /** Sends a frame, or drops it if there is no stream: the client lists what it still needs when it resumes. */

@@ -31,7 +31,7 @@ export class LockPolicies {
 
   /** Returns the waiter to serve once the resource is free. `leaving` is a holder that is about to release it. */
   nextWaiter(resource: Resource, except?: ReadonlySet<LeaseRequest>, leaving?: LeaseRequest): LeaseRequest | undefined {
-    if (resource.slots !== undefined) return this.#semaphore.nextWaiter(resource, leaving?.slot);
+    if (resource.slots !== undefined) return this.#semaphore.nextWaiter(resource, leaving?.slots[0]);
     return this.#multiResource.nextWaiter(resource, except, leaving);
   }
 

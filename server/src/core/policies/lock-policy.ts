@@ -17,8 +17,8 @@ export interface LockPolicy {
   isTaken(resource: Resource, request: LeaseRequest): boolean;
   /** Whether the next holder can be chosen as soon as this holder releases the resource. */
   canChooseSuccessor(resource: Resource, holder: LeaseRequest): boolean;
-  /** Whether a request of this kind can take over from the holder in one store call, without a release first. */
-  acceptsHandOffFrom(holder: LeaseRequest): boolean;
+  /** Whether the successor can take over from the holder in one store call, without a release first. */
+  acceptsHandOffFrom(holder: LeaseRequest, successor: LeaseRequest): boolean;
   /** Called just before the request is sent to the store. */
   beforeAttempt?(request: LeaseRequest): void;
   /** Decides when to try again, and returns the request to the scheduler through one of the `SchedulerActions`. */

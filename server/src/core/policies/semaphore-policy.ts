@@ -10,7 +10,10 @@ const COMPARE_LIMITS_EVERY = 16;
 /** A request backs off after losing this many free slots in a row to other servers. */
 const MAX_SLOT_ATTEMPTS = 8;
 
-/** Semaphores: a permit is an exclusive lock on one numbered slot, and this policy chooses the slot to try. */
+/**
+ * Semaphores: a permit is an exclusive lock on one numbered slot, and this policy chooses the slots to try. A weighted
+ * request takes its slots in one store call, and blocks the waiters behind it until enough are free.
+ */
 export class SemaphorePolicy implements LockPolicy {
   readonly #scans: SlotScans;
   readonly #limits: SemaphoreLimits;
@@ -25,7 +28,7 @@ export class SemaphorePolicy implements LockPolicy {
   }
 
   isAvailable(resource: Resource, { use }: LeaseRequest): boolean {
-    return this.#hasSlotFor(resource, use.of);
+    return this.#hasSlotsFor(resource, use.of, use.weight);
   }
 
   isTaken(resource: Resource, request: LeaseRequest): boolean {
@@ -42,14 +45,15 @@ export class SemaphorePolicy implements LockPolicy {
     return true;
   }
 
-  acceptsHandOffFrom(): boolean {
-    return true;
+  /** A hand-off covers only one slot. */
+  acceptsHandOffFrom(holder: LeaseRequest, successor: LeaseRequest): boolean {
+    return holder.use.weight === 1 && successor.use.weight === 1;
   }
 
   beforeAttempt(request: LeaseRequest): void {
-    request.takeSlot(
-      this.#findFreeSlot(request.resource, request.use.of, this.waiting.order.lowestSlot(request.resource, request)),
-    );
+    const { resource, use } = request;
+    const lowest = this.waiting.order.lowestSlot(resource, request);
+    request.takeSlots(this.#findFreeSlots(resource, use.of, use.weight, lowest) ?? []);
   }
 
   /** Asks the store which slots are free, then tries one of them or backs off. */
@@ -63,14 +67,16 @@ export class SemaphorePolicy implements LockPolicy {
       resource.storeProblem = undefined;
       resource.refusals += 1;
       if (resource.refusals % COMPARE_LIMITS_EVERY === 1) this.#limits.ask(resource, use.of);
-      request.leaveSlot();
+      request.leaveSlots();
       request.permitsRefused += 1;
-      if (request.permitsRefused < MAX_SLOT_ATTEMPTS && this.#findFreeSlot(resource, use.of) !== undefined) {
+      const hasRoom = this.#findFreeSlots(resource, use.of, use.weight) !== undefined;
+      if (hasRoom && request.permitsRefused < MAX_SLOT_ATTEMPTS) {
         this.scheduler.retryNow(request);
         return;
       }
       request.permitsRefused = 0;
-      resource.permits.exhaustedLimit = use.of;
+      // The slots that are too few for a weighted request may be enough for the next one.
+      if (hasRoom || use.weight === 1) resource.permits.exhaustedLimit = use.of;
       this.ctx.timers.set(resource.retry, retryAtMs);
       this.scheduler.waitOrDeny(request, resource);
     });
@@ -79,7 +85,7 @@ export class SemaphorePolicy implements LockPolicy {
   /** Returns the first waiter whose limit includes the given slot, or else any slot worth trying. */
   nextWaiter(resource: Resource, slot: number | undefined): LeaseRequest | undefined {
     const limits = [...resource.permits.waitersByLimit.keys()].filter((limit) =>
-      slot === undefined ? this.#hasSlotFor(resource, limit) : slot < limit,
+      slot === undefined ? this.#hasSlotsFor(resource, limit, 1) : slot < limit,
     );
     if (limits.length === 0) return undefined;
     // Either it may use the slot, or all waiters behind it are held back as well.
@@ -88,7 +94,7 @@ export class SemaphorePolicy implements LockPolicy {
       const { of } = request.use;
       return limits.includes(of) && (of === largest || this.#mayUse(request, slot));
     });
-    return next !== undefined && this.#mayUse(next, slot) ? next : undefined;
+    return next !== undefined && this.#mayUse(next, slot) && !followsWeightedAttempt(next) ? next : undefined;
   }
 
   /** Schedules a retry for the waiters that found every slot taken at `servedAtMs`. */
@@ -99,19 +105,31 @@ export class SemaphorePolicy implements LockPolicy {
     if (retryAtMs < Infinity) this.ctx.timers.set(resource.retry, retryAtMs);
   }
 
-  /** Whether the slot, or else any free one, is of no use to the older waiters at other servers. */
+  /** Whether the slot, or else enough free ones, are of no use to the older waiters at other servers. */
   #mayUse(request: LeaseRequest, slot: number | undefined): boolean {
     const lowest = this.waiting.order.lowestSlot(request.resource, request);
-    return lowest === 0 || (slot ?? this.#findFreeSlot(request.resource, request.use.of, lowest) ?? -1) >= lowest;
+    if (lowest === 0) return true;
+    const { resource, use } = request;
+    return slot === undefined
+      ? this.#findFreeSlots(resource, use.of, use.weight, lowest) !== undefined
+      : slot >= lowest;
   }
 
-  #hasSlotFor(resource: Resource, limit: number): boolean {
+  #hasSlotsFor(resource: Resource, limit: number, weight: number): boolean {
     const { bypass, permits, retry, storeProblem } = resource;
     const backsOff = retry.index >= 0 && (storeProblem !== undefined || limit <= permits.exhaustedLimit);
-    return !backsOff && !bypass?.isYielding && this.#findFreeSlot(resource, limit) !== undefined;
+    return !backsOff && !bypass?.isYielding && this.#findFreeSlots(resource, limit, weight) !== undefined;
   }
 
-  #findFreeSlot(resource: Resource, limit: number, lowest = 0): number | undefined {
-    return resource.permits.next(limit, this.ctx.nowMs(), this.waiting.isStillLocal, lowest);
+  #findFreeSlots(resource: Resource, limit: number, weight: number, lowest = 0): readonly number[] | undefined {
+    return resource.permits.choose(limit, weight, this.ctx.nowMs(), this.waiting.isStillLocal, lowest);
   }
+}
+
+/** Whether a weighted request further ahead has a store call in flight. If refused, it needs the slots freed meanwhile. */
+function followsWeightedAttempt(waiter: LeaseRequest): boolean {
+  if (waiter.resource.permits.weightedWaiters === 0) return false;
+  const isFirst = (request: LeaseRequest): boolean =>
+    request === waiter || (request.state === 'attempting' && request.use.weight > 1);
+  return waiter.resource.waiters.find(({ request }) => isFirst(request))?.request !== waiter;
 }

@@ -34,7 +34,7 @@ export class HolderChecks {
   isTaken(resource: Resource, { arrivedAtMs, use }: LeaseRequest): boolean {
     const check = this.#checkOf(resource);
     if (check.readAtMs < arrivedAtMs) this.read(resource);
-    else if (check.holders >= (use.kind === 'permit' ? use.of : 1)) return true;
+    else if (check.holders + use.weight > (use.kind === 'permit' ? use.of : 1)) return true;
     else if (!check.isReading && check.reread.index < 0)
       this.ctx.timers.set(check.reread, this.ctx.nowMs() + REREAD_MS);
     return false;

@@ -22,7 +22,7 @@ const MATCH_ALL = (): boolean => true;
 function countWaiter({ request: { isMultiResource, use, waitMs }, resource }: Place, change: 1 | -1): void {
   if (isMultiResource) resource.multiResourceWaiters += change;
   if (use === EXCLUSIVE) resource.exclusiveWaiters += change;
-  if (use.kind === 'permit') resource.permits.countWaiter(use.of, change);
+  if (use.kind === 'permit') resource.permits.countWaiter(use.of, use.weight, change);
   if (waitMs === 0) resource.tries += change;
 }
 
@@ -115,7 +115,7 @@ export class WaitQueues {
   /** Makes a request wait again, in its old position, after a store call that granted nothing. */
   requeue(request: LeaseRequest): void {
     request.transitionTo('waiting');
-    request.leaveSlot();
+    request.leaveSlots();
     request.clearDeferred('isOutdated');
     for (const { resource } of request.places) resource.lastInFlight = undefined;
   }

@@ -119,9 +119,9 @@ export class MovedRequests {
 /** Returns the slots that a permit may occupy: all of them if the client received no grant. */
 function slotsOf(
   [permits]: readonly ResourceKey[],
-  { of, slot }: NonNullable<AcquireRequest['permit']>,
+  { of, slots = [] }: NonNullable<AcquireRequest['permit']>,
 ): readonly ResourceKey[] {
   if (permits === undefined) return [];
-  if (slot !== undefined) return [slotKey(permits, slot)];
+  if (slots.length > 0) return slots.map((slot) => slotKey(permits, slot)).sort();
   return Array.from({ length: of }, (_, each) => slotKey(permits, each));
 }

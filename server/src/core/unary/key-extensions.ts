@@ -4,14 +4,13 @@ import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest } from '../model/lease-request.js';
 import { isSameUse } from '../model/lock-kind.js';
 import { anchoredValidity, type GrantTiming } from '../model/validity.js';
-import { slotKey } from '../names.js';
 import type { AdoptAnswer, Claim, ExtendAnswer } from '../ports.js';
 import { encodeTerms, type HolderTerms } from './holder-terms.js';
 import type { KeyOwner } from './key-owner.js';
 import type { KeyOwners } from './key-owners.js';
 import { LOST, nameConflict, otherUse } from './lock-failures.js';
 import type { Search, StoredLock, StoredLocks } from './stored-locks.js';
-import { type HeldLock, hashesOf, type Outcome, type UnaryLock } from './unary-lock.js';
+import { type HeldLock, hashesOf, keysOf, type Outcome, type UnaryLock } from './unary-lock.js';
 
 const UNCONFIRMED = { failure: storeUnavailable('the lock was not confirmed') };
 const GONE = { failure: LOST };
@@ -107,7 +106,7 @@ export class KeyExtensions {
     found: StoredLock,
     durationMs: number,
   ): Promise<Outcome<HeldLock>> {
-    const { leaseId, slot, token } = found;
+    const { leaseId, slots, token } = found;
     const { clientName, value } = terms;
     const ttlMs = Math.ceil(durationMs);
     const grantee = {
@@ -119,7 +118,7 @@ export class KeyExtensions {
       terms: encodeTerms(terms),
       ttlMs,
     };
-    const entry = { claims: claimsOf(lock, slot), presented: hashesOf(lock), token, grantee, unlessRetired: true };
+    const entry = { claims: claimsOf(lock, slots), presented: hashesOf(lock), token, grantee, unlessRetired: true };
     const [answer, calledAtMs] = await new Promise<readonly [AdoptAnswer, number]>((resolve) =>
       this.ctx.store.adopt(entry, (...result) => resolve(result)),
     );
@@ -128,7 +127,7 @@ export class KeyExtensions {
     if (answer.kind === 'adopted') {
       this.ctx.telemetry.extended(1);
       const { validity } = this.#timing(calledAtMs, durationMs);
-      return { leaseId, token, slot, fromMs: calledAtMs, durationMs: validity.durationMs, isRevoked: false };
+      return { leaseId, token, slots, fromMs: calledAtMs, durationMs: validity.durationMs, isRevoked: false };
     }
     if (answer.isRetired) {
       for (const { mode, resource } of entry.claims) {
@@ -143,7 +142,7 @@ export class KeyExtensions {
 
   /** The only server of a store must know every holder, so it gives a lease from before its restart a request again. */
   async #restore(lock: UnaryLock, terms: HolderTerms, found: StoredLock): Promise<Outcome<HeldLock>> {
-    const owner = this.owners.restore(lock, terms, found.slot);
+    const owner = this.owners.restore(lock, terms, found.slots);
     const { request } = owner;
     this.adoptions.present(request, found);
     const adopted = new Promise<Outcome<HeldLock>>((resolve) => {
@@ -165,11 +164,11 @@ export class KeyExtensions {
   }
 
   /** Returns the validity that a revoked lease has left. */
-  #remainderOf({ leaseId, readAtMs, remainingMs, slot, token }: StoredLock): Outcome<HeldLock> {
+  #remainderOf({ leaseId, readAtMs, remainingMs, slots, token }: StoredLock): Outcome<HeldLock> {
     const { clockMarginMs, clockRateDrift } = this.ctx.settings;
     const leftMs = Math.max(0, (remainingMs - clockMarginMs) / (1 + clockRateDrift));
     const { durationMs } = this.#timing(readAtMs, leftMs).validity;
-    return durationMs === 0 ? GONE : { leaseId, token, slot, fromMs: readAtMs, durationMs, isRevoked: true };
+    return durationMs === 0 ? GONE : { leaseId, token, slots, fromMs: readAtMs, durationMs, isRevoked: true };
   }
 
   #timing(calledAtMs: number, durationMs: number): GrantTiming {
@@ -180,10 +179,10 @@ export class KeyExtensions {
 /** Describes a request's lease with a validity that counts from `fromMs`. */
 export function heldLock(request: LeaseRequest, fromMs: number, { validity: { durationMs } }: GrantTiming): HeldLock {
   const { leaseId, token } = request.heldLease();
-  return { leaseId, token, slot: request.slot, fromMs, durationMs, isRevoked: request.revokedUntilMs !== undefined };
+  return { leaseId, token, slots: request.slots, fromMs, durationMs, isRevoked: request.revokedUntilMs !== undefined };
 }
 
-function claimsOf({ ownerKey, resources, use: { mode } }: UnaryLock, slot: number | undefined): readonly Claim[] {
-  const keys = slot === undefined ? resources : resources.map((semaphore) => slotKey(semaphore, slot));
-  return [...(ownerKey ? [ownerKey] : []), ...keys].map((resource) => ({ resource, mode }));
+function claimsOf(lock: UnaryLock, slots: readonly number[]): readonly Claim[] {
+  const { ownerKey, use } = lock;
+  return [...(ownerKey ? [ownerKey] : []), ...keysOf(lock, slots)].map((resource) => ({ resource, mode: use.mode }));
 }

@@ -45,11 +45,11 @@ export class KeyOwners implements KeyHost {
   }
 
   /** Creates the request for a lease that the store already has. No limit applies. */
-  restore(lock: UnaryLock, terms: HolderTerms, slot: number | undefined): KeyOwner {
+  restore(lock: UnaryLock, terms: HolderTerms, slots: readonly number[]): KeyOwner {
     const owner = this.#newOwner(lock, terms);
     return this.#add(
       owner,
-      this.requests.create(owner, REQUEST_ID, this.#requestOf(lock, { ...terms, waitMs: 0 }, slot)),
+      this.requests.create(owner, REQUEST_ID, this.#requestOf(lock, { ...terms, waitMs: 0 }, slots)),
     );
   }
 
@@ -85,7 +85,7 @@ export class KeyOwners implements KeyHost {
     return owner;
   }
 
-  #requestOf(lock: UnaryLock, terms: AcquireTerms, slot?: number): AcquireRequest {
+  #requestOf(lock: UnaryLock, terms: AcquireTerms, slots: readonly number[] = []): AcquireRequest {
     const { holdLeastMs, maxHoldMs, ttlMs = this.ctx.settings.limits.defaultTtlMs, value, waitedMs, waitMs } = terms;
     const { names, use } = lock;
     const choices = this.#isShared ? lock.provisionalHashes : [];
@@ -106,7 +106,9 @@ export class KeyOwners implements KeyHost {
       ...(holdLeastMs !== undefined && { holdLeastMs }),
       ...(maxHoldMs !== undefined && { maxHoldMs }),
       ...(use === SHARED && { isShared: true }),
-      ...(use.kind === 'permit' && { permit: { of: use.of, slot, isResizable: use.isResizable === true } }),
+      ...(use.kind === 'permit' && {
+        permit: { of: use.of, weight: use.weight, slots, isResizable: use.isResizable === true },
+      }),
     };
   }
 }

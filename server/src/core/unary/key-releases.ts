@@ -3,14 +3,14 @@ import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { MinimumHold } from '../leases/minimum-hold.js';
 import { SHARED } from '../model/lock-kind.js';
 import { isPending } from '../model/request-state.js';
-import { type ResourceKey, type SessionId, slotKey } from '../names.js';
+import type { ResourceKey, SessionId } from '../names.js';
 import { KEY_RELEASED } from '../peers/topics.js';
 import type { ReleaseAnswer } from '../ports.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { KeyOwners } from './key-owners.js';
 import { ReleasedKeys } from './released-keys.js';
 import type { StoredLocks } from './stored-locks.js';
-import { hashesOf, type ReleaseOutcome, type UnaryLock } from './unary-lock.js';
+import { hashesOf, keysOf, type ReleaseOutcome, type UnaryLock } from './unary-lock.js';
 
 /** Releases of this server's own grants are announced together, because no other server is likely to wait for that. */
 const ANNOUNCE_AFTER_MS = 50;
@@ -78,8 +78,8 @@ export class KeyReleases {
     if (found.kind === 'unknown') return 'unknown';
     // The key is enough to release a lock, even if the call names the wrong mode or limit.
     if (found.kind === 'other') return await this.#releaseStored(found.lock);
-    const { heldMs = 0, isRevoked, slot, terms } = found.kind === 'found' ? found : {};
-    const resources = await this.#lockedResources(lock, slot);
+    const { heldMs = 0, isRevoked, slots = [], terms } = found.kind === 'found' ? found : {};
+    const resources = await this.#lockedResources(lock, slots);
     if (resources === undefined) return 'unknown';
     const keepMs = isRevoked ? 0 : Math.floor((terms?.holdLeastMs ?? 0) - heldMs);
     if (terms === undefined || keepMs <= 0) return await this.#free(lock, resources);
@@ -90,9 +90,9 @@ export class KeyReleases {
   }
 
   /** Returns the lock keys or slots that the key may hold, or `undefined` if the store cannot tell. */
-  async #lockedResources(lock: UnaryLock, slot: number | undefined): Promise<readonly ResourceKey[] | undefined> {
+  async #lockedResources(lock: UnaryLock, known: readonly number[]): Promise<readonly ResourceKey[] | undefined> {
     if (lock.use.kind !== 'permit') return lock.resources;
-    if (slot !== undefined) return lock.resources.map((semaphore) => slotKey(semaphore, slot));
+    if (known.length > 0) return keysOf(lock, known);
     const slots = await this.stored.slotsOf(lock);
     return 'message' in slots ? undefined : slots.map(({ resource }) => resource);
   }

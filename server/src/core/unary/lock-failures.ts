@@ -36,6 +36,7 @@ export function otherUse({ names, use }: UnaryLock, existing: LockKind): Failure
 export function held({ names, use }: UnaryLock, holder: Holder | undefined): Failure {
   const list = names.map(printable).join(', ');
   const field = fieldOf(use);
+  if (use.weight > 1) return { reason: 'HELD', message: `${describeUse(use)} for ${list} are not free`, field };
   if (use.kind === 'permit') return { reason: 'HELD', message: `all ${use.of} permits for ${list} are taken`, field };
   const what = names.length === 1 ? list : `one of ${list}`;
   const who = holder?.clientName ? printable(holder.clientName) : 'another client';
@@ -50,8 +51,8 @@ export function withUnaryField({ field = '', message, ...rest }: Failure, use: L
   return { ...rest, field: renamed, message: message.replace(field, renamed) };
 }
 
-function describeUse({ kind, of }: LockKind): string {
-  if (kind === 'permit') return `one of ${of} permits`;
+function describeUse({ kind, of, weight }: LockKind): string {
+  if (kind === 'permit') return `${weight === 1 ? 'one' : weight} of ${of} permits`;
   return kind === 'shared' ? 'a shared lock' : 'an exclusive lock';
 }
 

@@ -12,7 +12,7 @@ export interface StoredLock {
   readonly leaseId: LeaseId;
   readonly token: bigint;
   readonly heldMs: number;
-  readonly slot: number | undefined;
+  readonly slots: readonly number[];
   /** `undefined` if the store has no metadata, as for some leases that 0.2.0 granted. */
   readonly terms: HolderTerms | undefined;
   readonly isRevoked: boolean;
@@ -74,16 +74,15 @@ export class StoredLocks {
     }
     const slots = ownerKey ? await this.slotsOf(lock) : undefined;
     if (slots !== undefined && 'message' in slots) return slots;
-    const parts = (slots ? [slots] : lists).map((list) =>
-      list.find((each) => each.token === record.token && isOwn(each)),
-    );
-    if (parts.every((part) => part !== undefined)) return this.#describe(parts, readAtMs);
+    const isPart = (each: HolderRecord): boolean => each.token === record.token && isOwn(each);
+    const parts = slots?.filter(isPart) ?? lists.flatMap((list) => list.find(isPart) ?? []);
+    if (parts.length === recordCount(lock)) return this.#describe(parts, readAtMs);
     return { kind: 'none', orphanToken: ownerKey && record.token };
   }
 
   #describe(parts: readonly HolderRecord[], readAtMs: number): StoredLock {
     const { clock, random } = this.ctx.ports;
-    const { details, slot, token = 0n } = parts[0] as HolderRecord;
+    const { details, token = 0n } = parts[0] as HolderRecord;
     // A token is the time of its grant in microseconds, unless a clock has stepped back.
     const grantedAtWallMs = details?.grantedAtWallMs ?? Number(token / 1_000n);
     return {
@@ -91,7 +90,7 @@ export class StoredLocks {
       leaseId: details?.leaseId || (uuidV7(clock, random) as LeaseId),
       token,
       heldMs: Math.max(0, Math.floor(clock.wallMs() - grantedAtWallMs)),
-      slot,
+      slots: parts.flatMap(({ slot }) => slot ?? []).sort(ascending),
       terms: details?.clientName ? decodeTerms(details) : undefined,
       isRevoked: parts.some(({ hashes }) => hashes.some((hash) => hash === sealedHash(hash))),
       readAtMs,
@@ -112,15 +111,24 @@ export class StoredLocks {
       const other = lock.otherUse([first.hash]);
       return other === undefined ? NONE : { kind: 'other', lock: other };
     }
-    if (leases.length !== lock.resources.length || leases.some(({ token }) => token !== first.token)) return NONE;
-    const { grantedAtWallMs, leaseId, remainingMs, resource, token } = first;
+    if (leases.length !== recordCount(lock) || leases.some(({ token }) => token !== first.token)) return NONE;
+    const { grantedAtWallMs, leaseId, remainingMs, token } = first;
     return {
       ...{ kind: 'found', leaseId, token, remainingMs, readAtMs: this.ctx.nowMs(), isRevoked: false },
       heldMs: Math.max(0, this.ctx.clock.wallMs() - grantedAtWallMs),
-      slot: lock.use.kind === 'permit' ? slotOf(resource) : undefined,
+      slots: lock.use.kind === 'permit' ? leases.map(({ resource }) => slotOf(resource)).sort(ascending) : [],
       terms: decodeTerms(first),
     };
   }
+}
+
+/** Returns how many records a whole lease has, besides its owner record. */
+function recordCount({ resources, use }: UnaryLock): number {
+  return resources.length * use.weight;
+}
+
+function ascending(one: number, other: number): number {
+  return one - other;
 }
 
 /** Returns a test for records under one of these hashes, revoked or not. */

@@ -2,7 +2,7 @@ import type { BoundedFields } from '../acquire/request-check.js';
 import type { Failure } from '../failure.js';
 import type { AcquireRequest } from '../frames.js';
 import type { LockKind } from '../model/lock-kind.js';
-import type { Hash, LeaseId, ResourceKey, SessionId } from '../names.js';
+import { type Hash, type LeaseId, type ResourceKey, type SessionId, slotKey } from '../names.js';
 import type { HolderTerms } from './holder-terms.js';
 
 /** A lock identified by a caller's key. Every server derives the same fields from the key. */
@@ -23,13 +23,18 @@ export interface UnaryLock {
   readonly provisionalHashes: readonly Hash[];
   /** The secret hash that the embedded store records with `id`. */
   readonly idHash: Hash;
-  /** Finds the lock of the same key, in another mode or with another semaphore limit, that has one of these hashes. */
+  /** Finds the lock of the same key, in another mode or with another semaphore limit or weight, that has one of these hashes. */
   otherUse(hashes: readonly Hash[]): UnaryLock | undefined;
 }
 
 /** Returns every hash under which a lock's lease may be stored, unless it is revoked. */
 export function hashesOf({ hash, provisionalHashes }: UnaryLock): readonly Hash[] {
   return [hash, ...provisionalHashes];
+}
+
+/** Returns the store keys of a lock's resources, or of these slots, in key order. */
+export function keysOf({ resources }: UnaryLock, slots: readonly number[]): readonly ResourceKey[] {
+  return slots.length === 0 ? resources : resources.flatMap((key) => slots.map((slot) => slotKey(key, slot))).sort();
 }
 
 export type UnaryRequestFields = BoundedFields & Pick<AcquireRequest, 'isShared' | 'permit'>;
@@ -58,7 +63,8 @@ export interface WaitingCall {
 export interface HeldLock {
   readonly leaseId: LeaseId;
   readonly token: bigint;
-  readonly slot: number | undefined;
+  /** The semaphore slots, in ascending order; none for a lock. */
+  readonly slots: readonly number[];
   readonly fromMs: number;
   readonly durationMs: number;
   /** An operator has revoked the lease, so the validity is only what was left. */

@@ -2,7 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { positionOf } from '../inspection-port.js';
 import { listed } from '../leases/listing.js';
 import { NO_SESSION } from '../leases/minimum-hold.js';
-import { type HolderName, type ResourceKey, type SessionId, sharedKey, slotKey } from '../names.js';
+import { type HolderName, type ResourceKey, type SessionId, sharedKey } from '../names.js';
 import type { HolderRecord } from '../ports.js';
 
 /** The state of a lock, a semaphore slot or one reader's lease. */
@@ -52,24 +52,19 @@ export function localHolders(ctx: CoreContext, key: ResourceKey): ReadonlyMap<st
   if (resource === undefined) return holders;
   for (const request of resource.holders) {
     if (request.lease === undefined) continue;
-    const { slot, use } = request;
+    const { slots, use } = request;
     const described = listed(request, request.lease, resource, ctx.nowMs());
     const { clientName, leaseId, token, value, sessionId, identity } = described;
     const { grantedAtWallMs, ttlMs, remainingMs, waiters } = described;
     const lease: LeaseStatus = {
       ...{ server: ctx.settings.serverId, sessionId, identity, grantedAtWallMs, ttlMs, remainingMs, waiters },
       sessionState: described.sessionState === 'attached' ? 'attached' : 'detached',
-      permitsOf: slot === undefined ? 0 : use.of,
+      permitsOf: slots.length === 0 ? 0 : use.of,
     };
-    const holder = {
-      resource: slot === undefined ? key : slotKey(key, slot),
-      token,
-      leaseId,
-      clientName,
-      value,
-      lease,
-    };
-    holders.set(leaseKey(holder), holder);
+    for (const stored of slots.length === 0 ? [key] : request.keys) {
+      const holder = { resource: stored, token, leaseId, clientName, value, lease };
+      holders.set(leaseKey(holder), holder);
+    }
   }
   return holders;
 }

@@ -68,12 +68,12 @@ export class Revoker {
       if (answer.kind === 'unknown') return cannotTell(name, answer.message);
       found.push(...answer.holders.filter((record) => isNamed(record, leaseId, token)));
     }
-    const [record, other] = found;
+    const [record] = found;
     const gone = refused(`lease not found: that lease does not hold ${name} now, so nothing was revoked`);
     if (record === undefined) return gone;
-    if (other !== undefined) return refused(`ambiguous token: several leases on ${name} have it; name the lease id`);
+    if (countLeases(found) > 1) return refused(`ambiguous token: several leases on ${name} have it; name the lease id`);
     if (this.nodes !== undefined) return this.#revokeStored(this.nodes, found, record, { now, sparesOthers: true });
-    const revoked = this.core.revocations.revokeOnly(record, now);
+    const [revoked] = found.map((each) => this.core.revocations.revokeOnly(each, now));
     return revoked === undefined ? gone : done(name, revoked, { now, isPartial: isOneOfSeveral(record) });
   }
 
@@ -99,14 +99,14 @@ export class Revoker {
     const [lease] = (await described).leases;
     const revoked: Revoked = {
       clientName: lease?.clientName ?? '',
-      others: holders.length - 1,
+      others: countLeases(holders) - 1,
       token,
       isNotified: lease?.sessionState !== LeaseInfo_SessionState.SESSION_STATE_DETACHED,
       ...(holders.every(isKept) && { isKept: true }),
       freeWithinMs: remaining.reduce((longest, { remainingMs = 0 }) => Math.max(longest, Math.ceil(remainingMs)), 0),
     };
     // A minimum hold may end before the store would expire its record.
-    const keptMs = revoked.isKept && holders.length === 1 ? lease?.remainingMs : undefined;
+    const keptMs = revoked.isKept && revoked.others === 0 ? lease?.remainingMs : undefined;
     return done(
       name,
       { ...revoked, freeWithinMs: Math.min(revoked.freeWithinMs, keptMs ?? Infinity) },
@@ -163,6 +163,11 @@ function isNamed(record: HolderRecord, leaseId: string, token: bigint): boolean 
   if (record.token === undefined || (token !== 0n && record.token !== token)) return false;
   const storedId = record.details?.leaseId;
   return leaseId === '' || storedId === leaseId || (!storedId && token !== 0n);
+}
+
+/** A weighted lease has one record for each of its slots. */
+function countLeases(records: readonly HolderRecord[]): number {
+  return new Set(records.map((record) => record.details?.leaseId || record)).size;
 }
 
 function isOneOfSeveral({ mode, slot }: HolderRecord): boolean {

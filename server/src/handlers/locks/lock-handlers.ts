@@ -1,5 +1,6 @@
 import {
   type AcquireRequest,
+  type AcquireResponse,
   type ExtendRequest,
   type ExtendResponse,
   type LockServiceService,
@@ -17,6 +18,7 @@ import type { AcquireTerms, HeldLock, Outcome, UnaryLock } from '../../core/unar
 import type { Authorizer } from '../authorizer.js';
 import { callerNamed } from '../caller.js';
 import type { Answer, CallContext, Handlers } from '../handler.js';
+import { readPermitSize } from '../wire-permit.js';
 import { batch } from './batch.js';
 import { getHolders } from './get-holders.js';
 import { checkKey, lockOf } from './lock-key.js';
@@ -96,8 +98,8 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
         if (!request.reportWaiting) return { failure: ASK_AGAIN };
         return { response: { token: 0n, validMs: 0n, slot: 0, waiting: { position: held.position } } };
       }
-      const { isRevoked, leaseId, slot = 0, token } = held;
-      const grant = { leaseId, slot, token, validMs: validMs(held, receivedAtMs) };
+      const { isRevoked, leaseId, slots, token } = held;
+      const grant = { leaseId, ...grantedSlots(slots), token, validMs: validMs(held, receivedAtMs) };
       return { response: isRevoked ? { ...grant, revokeRequested: true } : grant };
     },
   };
@@ -106,6 +108,10 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
 function traceOf(context: CallContext): AcquireTerms['trace'] {
   const traceparent = context.header?.('traceparent');
   return traceparent ? { traceparent, tracestate: context.header?.('tracestate') ?? '' } : undefined;
+}
+
+function grantedSlots(slots: readonly number[]): Pick<AcquireResponse, 'slot' | 'slots'> {
+  return { slot: slots[0] ?? 0, ...(slots.length > 1 && { slots: { indexes: [...slots] } }) };
 }
 
 function acquireOptions(request: AcquireRequest): Omit<BoundedFields, 'names'> {
@@ -136,7 +142,7 @@ function parseLock(
     waitMs: 0,
     ...options,
     ...(use === SHARED && { isShared: true }),
-    ...(use.kind === 'permit' && { permit: { of: use.of, slot: undefined } }),
+    ...(use.kind === 'permit' && { permit: { of: use.of, weight: use.weight } }),
   });
   const failure = invalid === undefined ? checkKey(request.key) : withUnaryField(invalid, use);
   return failure === undefined ? lockOf(callerNamed(identity), namespace, names, request.key, use) : { failure };
@@ -149,6 +155,9 @@ function parseTarget({ names, permit, sharedNames }: LockFields): Outcome<{ name
     const field = permit === undefined ? 'shared_names' : 'permit';
     return { failure: { reason: 'FIELD_INVALID', message, field, limit } };
   }
-  if (permit !== undefined) return { names: [permit.name], use: permitOf(permit.of, permit.resizable) };
+  if (permit !== undefined) {
+    const size = readPermitSize(permit);
+    return 'failure' in size ? size : { names: [permit.name], use: permitOf(size.of, permit.resizable, size.weight) };
+  }
   return sharedNames.length > 0 ? { names: sharedNames, use: SHARED } : { names, use: EXCLUSIVE };
 }

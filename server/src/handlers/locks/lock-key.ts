@@ -1,6 +1,14 @@
 import { hash } from 'node:crypto';
 import type { Failure } from '../../core/failure.js';
-import { EXCLUSIVE, type LockKind, MAX_PERMITS, permitOf, SHARED } from '../../core/model/lock-kind.js';
+import {
+  EXCLUSIVE,
+  isSameUse,
+  type LockKind,
+  MAX_PERMITS,
+  MAX_WEIGHT,
+  permitOf,
+  SHARED,
+} from '../../core/model/lock-kind.js';
 import {
   type Hash,
   permitOwnerKey,
@@ -112,14 +120,18 @@ class KeyedLock implements UnaryLock {
   }
 }
 
-function leaseText({ kind, of }: LockKind): string {
-  if (kind === 'permit') return `permit of ${of}`;
+function leaseText({ kind, of, weight }: LockKind): string {
+  if (kind === 'permit') return weight === 1 ? `permit of ${of}` : `${weight} permits of ${of}`;
   return kind === 'shared' ? 'shared lease' : 'lease';
 }
 
+/** For a permit, varies either the limit or the weight: all pairs would be too many to hash. */
 function otherUses(use: LockKind): readonly LockKind[] {
   if (use.kind !== 'permit') return [use === SHARED ? EXCLUSIVE : SHARED];
-  return Array.from({ length: MAX_PERMITS }, (_, index) => permitOf(index + 1)).filter(({ of }) => of !== use.of);
+  return [
+    ...Array.from({ length: MAX_WEIGHT }, (_, index) => permitOf(use.of, false, index + 1)),
+    ...Array.from({ length: MAX_PERMITS }, (_, index) => permitOf(index + 1, false, use.weight)),
+  ].filter((other) => !isSameUse(other, use));
 }
 
 /** Formats bytes as a UUIDv7, as session ids require. */

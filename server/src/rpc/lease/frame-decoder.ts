@@ -10,6 +10,7 @@ import { type Failure, printable } from '../../core/failure.js';
 import type { AcquireRequest, ClientFrame, ResumeEntry } from '../../core/frames.js';
 import { isUuidV7, type LeaseId } from '../../core/names.js';
 import { ANONYMOUS_CALLER, type Caller } from '../../handlers/caller.js';
+import { readPermitSize } from '../../handlers/wire-permit.js';
 import { strictReader } from '../strict-reader.js';
 
 /** The frames of a client message, or the failure that ends the stream. */
@@ -223,9 +224,16 @@ function acquireRequest(wire: WireAcquire, caller: Caller): AcquireRequest {
     ...(maxHoldMs !== undefined && { maxHoldMs: Number(maxHoldMs) }),
     ...(holdLeastMs !== undefined && { holdLeastMs: Number(holdLeastMs) }),
     ...(mode !== undefined && isShared(mode) && { isShared: true }),
-    ...(permit && { permit: { of: permit.of, slot: permit.slot, isResizable: permit.resizable === true } }),
+    ...(permit && { permit: permitRequest(permit) }),
     ...(value && { value }),
   };
+}
+
+function permitRequest(wire: NonNullable<WireAcquire['permit']>): NonNullable<AcquireRequest['permit']> {
+  const size = readPermitSize(wire);
+  if ('failure' in size) throw new InvalidFieldError('permit.of', String(wire.of), 'nothing if weight is set');
+  const slots = wire.slots?.indexes ?? (wire.slot === undefined ? [] : [wire.slot]);
+  return { ...size, slots, isResizable: wire.resizable === true };
 }
 
 function isShared(mode: LockMode): boolean {

@@ -23,7 +23,7 @@ import type {
   ServerFrame,
   Validity,
 } from '../../core/frames.js';
-import { MAX_PERMITS } from '../../core/model/lock-kind.js';
+import { MAX_PERMITS, MAX_WEIGHT } from '../../core/model/lock-kind.js';
 import { uint64 } from '../../handlers/wire-integers.js';
 import { wireStatus } from '../failure-status.js';
 
@@ -93,6 +93,7 @@ function wireKind(frame: ServerFrame): WireKind {
           heartbeatIntervalMs: frame.heartbeatIntervalMs,
           push: BigInt(frame.push),
           slot: frame.slot,
+          slots: frame.slots && { indexes: [...frame.slots] },
         },
       };
     case 'released':
@@ -196,6 +197,7 @@ function wireLimits(limits: Limits): WireLimits {
     graceMs: limits.graceMs,
     maxNamesPerLease: limits.maxNamesPerLease,
     maxPermits: MAX_PERMITS,
+    maxWeight: MAX_WEIGHT,
     maxValueBytes: MAX_VALUE_BYTES,
   };
 }

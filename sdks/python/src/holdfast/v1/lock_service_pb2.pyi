@@ -37,9 +37,10 @@ class AcquireRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., client_name: _Optional[str] = ..., value: _Optional[str] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ..., max_hold_ms: _Optional[int] = ..., hold_least_ms: _Optional[int] = ..., report_waiting: bool = ..., waited_ms: _Optional[int] = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
-    __slots__ = ["lease_id", "revoke_requested", "slot", "token", "valid_ms", "waiting"]
+    __slots__ = ["lease_id", "revoke_requested", "slot", "slots", "token", "valid_ms", "waiting"]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
     REVOKE_REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
     SLOT_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
@@ -47,10 +48,11 @@ class AcquireResponse(_message.Message):
     lease_id: str
     revoke_requested: bool
     slot: int
+    slots: GrantedSlots
     token: int
     valid_ms: int
     waiting: StillWaiting
-    def __init__(self, token: _Optional[int] = ..., valid_ms: _Optional[int] = ..., slot: _Optional[int] = ..., lease_id: _Optional[str] = ..., revoke_requested: bool = ..., waiting: _Optional[_Union[StillWaiting, _Mapping]] = ...) -> None: ...
+    def __init__(self, token: _Optional[int] = ..., valid_ms: _Optional[int] = ..., slot: _Optional[int] = ..., lease_id: _Optional[str] = ..., revoke_requested: bool = ..., waiting: _Optional[_Union[StillWaiting, _Mapping]] = ..., slots: _Optional[_Union[GrantedSlots, _Mapping]] = ...) -> None: ...
 
 class BatchLocksRequest(_message.Message):
     __slots__ = ["extensions", "releases"]
@@ -142,6 +144,12 @@ class GetHoldersResponse(_message.Message):
     holders: _containers.RepeatedCompositeFieldContainer[CurrentHolder]
     def __init__(self, holders: _Optional[_Iterable[_Union[CurrentHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ...) -> None: ...
 
+class GrantedSlots(_message.Message):
+    __slots__ = ["indexes"]
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, indexes: _Optional[_Iterable[int]] = ...) -> None: ...
+
 class HeldLease(_message.Message):
     __slots__ = ["granted_at_ms", "identity", "permits_of", "remaining_ms", "session_id", "session_state", "ttl_ms", "waiters"]
     class SessionState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
@@ -182,14 +190,18 @@ class NameHolder(_message.Message):
     def __init__(self, client_name: _Optional[str] = ..., value: _Optional[str] = ..., lease_id: _Optional[str] = ..., lease: _Optional[_Union[HeldLease, _Mapping]] = ...) -> None: ...
 
 class NamedPermit(_message.Message):
-    __slots__ = ["name", "of", "resizable"]
+    __slots__ = ["capacity", "name", "of", "resizable", "weight"]
+    CAPACITY_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     OF_FIELD_NUMBER: _ClassVar[int]
     RESIZABLE_FIELD_NUMBER: _ClassVar[int]
+    WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    capacity: int
     name: str
     of: int
     resizable: bool
-    def __init__(self, name: _Optional[str] = ..., of: _Optional[int] = ..., resizable: bool = ...) -> None: ...
+    weight: int
+    def __init__(self, name: _Optional[str] = ..., of: _Optional[int] = ..., resizable: bool = ..., weight: _Optional[int] = ..., capacity: _Optional[int] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
     __slots__ = ["key", "names", "namespace", "permit", "shared_names"]

@@ -215,8 +215,8 @@ describe('core: semaphore permits', () => {
   });
 
   const settle = (): Promise<void> => rig.clock.settle();
-  const permit = (of: number): { readonly permit: { readonly of: number; readonly slot: undefined } } => ({
-    permit: { of, slot: undefined },
+  const permit = (of: number): { readonly permit: { readonly of: number } } => ({
+    permit: { of },
   });
 
   it('respect the limit, have distinct slots and are handed off in order (S1)', async () => {
@@ -233,6 +233,20 @@ describe('core: semaphore permits', () => {
     const lock = two.acquire('api');
     await settle();
     expect(two.answer('granted', lock).slot).to.equal(undefined);
+  });
+
+  it('keep freed slots for a weighted waiter, and pass its slots on together (L2)', async () => {
+    const ask = (weight: number): number => one.acquire('api', { permit: { of: 3, weight }, waitMs: 10_000 });
+    const [first = 0, second = 0, heavy = 0, ...light] = [1, 1, 3, 1, 1].map(ask);
+    const granted = async (): Promise<readonly number[]> => settle().then(() => one.all('granted').map(({ id }) => id));
+    expect(await granted()).to.deep.equal([first, second]);
+    one.release(first);
+    expect(await granted()).to.deep.equal([first, second]);
+    one.release(second);
+    expect(await granted()).to.deep.equal([first, second, heavy]);
+    expect(one.answer('granted', heavy).slots).to.deep.equal([0, 1, 2]);
+    one.release(heavy);
+    expect(await granted()).to.deep.equal([first, second, heavy, ...light]);
   });
 
   describe('at two servers', () => {
@@ -273,7 +287,7 @@ describe('core: semaphore permits', () => {
     });
 
     it('go to a larger resizable limit while a smaller one waits, and never beyond a limit (S1)', async () => {
-      const resized = { permit: { of: 3, slot: undefined, isResizable: true } };
+      const resized = { permit: { of: 3, isResizable: true } };
       const [first = 0] = await fill(2, 2);
       const waiter = two.acquire('api', { ...permit(2), ...WAITS });
       await rig.clock.advance(500);

@@ -80,7 +80,7 @@ describe('core: revoked leases', () => {
 
   it('include every holder, even permits with equal tokens', async () => {
     rig.store.tokensByTime = true;
-    for (const client of [holder, waiter]) client.acquire('api', { permit: { of: 2, slot: undefined } });
+    for (const client of [holder, waiter]) client.acquire('api', { permit: { of: 2 } });
     await rig.clock.settle();
     expect(rig.core.revocations.revoke(resource('api'), false)).to.include({ others: 1 });
     expect([holder, waiter].map((client) => client.all('revoke_requested').length)).to.deep.equal([1, 1]);

@@ -343,7 +343,7 @@ async function waitForAttempt({ clock, store }: CoreRig): Promise<void> {
 
 describe('core: a grant that was not delivered before its client moved', () => {
   const WAITS = { waitMs: 60_000 };
-  const PERMIT = { permit: { of: 1, slot: undefined } };
+  const PERMIT = { permit: { of: 1 } };
 
   async function begin() {
     const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
@@ -378,7 +378,7 @@ describe('core: a grant that was not delivered before its client moved', () => {
 
   it('does not block a high slot of a large semaphore until expiry (L1)', async () => {
     const { clock, first, move, mover, waiter } = await begin();
-    const large = { permit: { of: 100, slot: undefined } };
+    const large = { permit: { of: 100 } };
     const holder = await first.client('holder');
     for (let count = 0; count < 99; count += 1) holder.acquire('r', large);
     const id = mover.acquire('r', { ...WAITS, ...large, hash: hash('h1') });

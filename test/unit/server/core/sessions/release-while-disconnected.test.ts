@@ -141,7 +141,7 @@ describe('core: a wait on a large semaphore, cancelled while its client is disco
     const [here, there] = CoreRig.several(2) as [CoreRig, CoreRig];
     const [holder] = [await there.client('holder'), await here.client('of the same number')];
     const leaver = await here.client('leaver');
-    const permit = { of: 1_000, slot: undefined };
+    const permit = { of: 1_000 };
     for (let count = 0; count < 40; count += 1) holder.acquire('api', { permit });
     await there.clock.settle();
     const requestId = leaver.acquire('api', { permit, waitMs: 60_000, hash: hash('h1') });

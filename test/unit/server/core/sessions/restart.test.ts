@@ -218,7 +218,7 @@ describe('core: a resource with several holders after a restart', () => {
     const client = server.client('holder');
     for (const count of ['1', '2']) {
       client.acquire('report', { isShared: true, hash: hash(`report ${count}`) });
-      client.acquire('api', { permit: { of: 3, slot: undefined }, hash: hash(`api ${count}`) });
+      client.acquire('api', { permit: { of: 3 }, hash: hash(`api ${count}`) });
     }
     await server.settle();
     expect(client.all('granted')).to.have.length(4);

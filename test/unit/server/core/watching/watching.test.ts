@@ -74,7 +74,7 @@ class RecordingWatcher {
 }
 
 const AT = { value: '10.0.0.7:80' };
-const PERMIT = { permit: { of: 3, slot: undefined } };
+const PERMIT = { permit: { of: 3 } };
 
 describe('core: watching', () => {
   it('sends the current state and then each change, with holder metadata', async () => {
@@ -117,7 +117,7 @@ describe('core: watching', () => {
 
   it('does not report a prefix match as unlocked because of a permit with that name', async () => {
     const rig = new CoreRig();
-    (await rig.client('ada')).acquire('jobs/1', { permit: { of: 3, slot: undefined } });
+    (await rig.client('ada')).acquire('jobs/1', { permit: { of: 3 } });
     await rig.clock.settle();
     const viewer = new RecordingWatcher(rig.core, 'jobs/', true);
     await rig.clock.advance(0);
@@ -159,7 +159,7 @@ for (const servers of [1, 2]) {
   it(`core: a watch at one of ${servers} reports all readers and permit holders`, async () => {
     const [here = new CoreRig(), there = here] = servers === 1 ? [] : CoreRig.several(servers);
     const [ada, ben, cleo] = [await here.client('ada'), await there.client('ben'), await there.client('cleo')];
-    const permit = { permit: { of: 3, slot: undefined } };
+    const permit = { permit: { of: 3 } };
     const held = [ada.acquire('r', { isShared: true }), ben.acquire('r', { isShared: true })] as const;
     const taken = cleo.acquire('r', permit);
     await here.clock.advance(100);

@@ -6,7 +6,7 @@ import { AdminRig } from '../../../../support/admin-rig.js';
 import { CoreRig, ManualClient } from '../../../../support/core-rig.js';
 
 type Three<T> = [T, T, T];
-const PERMIT = { permit: { of: 3, slot: undefined }, waitMs: 1_000 };
+const PERMIT = { permit: { of: 3 }, waitMs: 1_000 };
 
 describe('admin handlers on three replicas', () => {
   let rigs: Three<CoreRig>;
@@ -205,8 +205,7 @@ describe('admin handlers on three replicas', () => {
   });
 
   it('revoke a large semaphore with one notice, despite a brief store outage', async () => {
-    for (let count = 0; count < 40; count += 1)
-      clients[1].acquire('big', { ...PERMIT, permit: { of: 40, slot: undefined } });
+    for (let count = 0; count < 40; count += 1) clients[1].acquire('big', { ...PERMIT, permit: { of: 40 } });
     await pass();
     const { clock, store } = rigs[0];
     for (const atMs of [100, 300])

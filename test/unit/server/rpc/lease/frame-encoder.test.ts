@@ -134,6 +134,7 @@ describe('The frame encoder', () => {
       heartbeatIntervalMs: 5_000,
       push: 3n,
       slot: undefined,
+      slots: undefined,
     });
   });
 

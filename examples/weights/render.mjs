@@ -1,0 +1,19 @@
+/** Jobs of different sizes that share nine GPUs across processes. Start any number of copies. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '@holdfast/client';
+
+const { HOLDFAST_SERVER = 'localhost:7420' } = process.env;
+const client = await connect(HOLDFAST_SERVER.split(','));
+
+function render(gpus) {
+  return client.using({ name: 'gpus', permits: gpus, of: 9 }, { waitMs: 600_000 }, async ({ signal, slots }) => {
+    process.stdout.write(`a job of size ${gpus} runs on GPUs ${slots.join(',')}\n`);
+    await sleep(300, undefined, { signal });
+  });
+}
+
+try {
+  await Promise.all([4, 1, 1, 9, 2, 4, 1].map(render));
+} finally {
+  await client.close();
+}
