@@ -206,7 +206,7 @@ export interface Holder {
 /** A request is waiting. */
 export interface Queued {
   /**
-   * The one-based position in this server's queue. First sent within 100 ms, unless the request is answered sooner.
+   * The one-based position among all replicas. First sent within 100 ms, unless the request is answered sooner.
    * Then sent for every move within the first eight positions and, further back, for moves of an eighth or more.
    */
   position: number;
