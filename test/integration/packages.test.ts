@@ -19,7 +19,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'client',
-    /^(fetch|index|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.js|((fetch|http|once|postgres|session|unary)\/)?[\w-]+\.d\.ts|package\.json)$/,
+    /^(fetch|index|nestjs|node-cron|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.js|((fetch|http|jobs|nestjs|node-cron|once|postgres|session|unary)\/)?[\w-]+\.d\.ts|package\.json)$/,
   ],
   [
     'server',
