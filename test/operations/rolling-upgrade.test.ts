@@ -93,6 +93,7 @@ for (const [release, storeName, startStore] of UPGRADES) {
 
     afterEach(async () => {
       await Promise.all([...servers].map((server) => server.kill()));
+      servers.clear();
       await store.stop();
     });
 
