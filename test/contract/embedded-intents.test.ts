@@ -44,7 +44,7 @@ describe('intents in a data directory', () => {
     const intent = { ...attempt, fingerprint: '', clientName: '', begunAtMs: 1, end };
     await log.intents.write([{ id, intent, endedAtMs: undefined }]);
     expect(log.intents.read(id)).to.deep.equal(intent);
-    expect(log.contents()).to.deep.include({ lastToken: 0n, resources: [], sessions: new Map() });
+    expect(log.contents()).to.deep.equal({ lastToken: 0n, lostTtlMs: undefined, resources: [], sessions: new Map() });
     await log.close();
     await rm(directory, { recursive: true });
   });
