@@ -48,7 +48,7 @@ export class Lease implements AsyncDisposable {
     if (!(lease instanceof HeldLease)) throw internalConstructorError('Lease', 'client.acquire(name)');
     this.#lease = lease;
     this.#leases = leases;
-    this.#names = names ?? lease.claim.spec.names;
+    this.#names = names ?? lease.request.spec.names;
     lease.listener ??= (state, error) => {
       if (this.#users === undefined) this.#notify(state, error);
       else for (const user of [...this.#users]) user.#notify(state, error);
@@ -57,7 +57,7 @@ export class Lease implements AsyncDisposable {
 
   /** The resource name, or all names separated by commas. */
   get name(): string {
-    const { spec } = this.#lease.claim;
+    const { spec } = this.#lease.request;
     return this.#names === spec.names ? spec.name : this.#names.join(', ');
   }
 
@@ -118,7 +118,7 @@ export class Lease implements AsyncDisposable {
 
   /** Whether the lease locks this name, even if this user did not ask for it. @internal */
   covers(name: string): boolean {
-    return this.#lease.claim.spec.names.includes(name);
+    return this.#lease.request.spec.names.includes(name);
   }
 
   /** Whether the lease belongs to this session. @internal */
@@ -171,7 +171,7 @@ export class Lease implements AsyncDisposable {
 
   /** The lock mode. Other readers can hold the resource of a `shared` lease. */
   get mode(): 'exclusive' | 'shared' {
-    return this.#lease.claim.spec.isShared ? 'shared' : 'exclusive';
+    return this.#lease.request.spec.isShared ? 'shared' : 'exclusive';
   }
 
   /** The semaphore slot, starting at 0; `undefined` for locks. Each slot has its own token sequence. */
@@ -181,7 +181,7 @@ export class Lease implements AsyncDisposable {
 
   /** All semaphore slots of a weighted lease, in ascending order, starting with `slot`; none for locks. */
   get slots(): readonly number[] {
-    return [...(this.#lease.claim.slots ?? [])];
+    return [...(this.#lease.request.slots ?? [])];
   }
 
   /** Returns the remaining validity in milliseconds, or 0 if the lease is lost or released. */

@@ -12,7 +12,7 @@ const (
 	defaultTolerance = 20 * time.Second
 	minTolerance     = 500 * time.Millisecond
 	// Simultaneous requests can split a Redis quorum so that all are refused. A server repeats those that wait.
-	claimWait = time.Second
+	tickLockWait = time.Second
 )
 
 // Tick selects one run of a scheduled job. Set either At or Every.
@@ -91,10 +91,10 @@ func (t Tick) resolve(now time.Time) (Tick, error) {
 	return t, nil
 }
 
-// claim waits for a tick and takes its claim. It returns why the tick must be skipped, if it must.
+// claim waits for a tick and takes its tick lock. It returns why the tick must be skipped, if it must.
 func (c *Client) claim(ctx context.Context, name string, tick Tick) (TickOutcome, error) {
 	target := Exclusive(fmt.Sprintf("%s/tick/%d", name, tick.At.UnixMilli()))
-	// The claim outlasts the window of the slowest clock, with an allowance for drift.
+	// The lock outlasts the window of the slowest clock, with an allowance for drift.
 	ttl := 2*tick.Tolerance + (tick.Tolerance / 10).Truncate(time.Millisecond)
 	isLate := func() bool { return c.wallTime().After(tick.At.Add(tick.Tolerance)) }
 	var outage error
@@ -107,12 +107,12 @@ func (c *Client) claim(ctx context.Context, name string, tick Tick) (TickOutcome
 		} else if isLate() {
 			return TickLate, nil
 		}
-		claim, err := c.Acquire(ctx, target, TTL(ttl), HoldLeast(ttl), Wait(claimWait))
+		tickLock, err := c.Acquire(ctx, target, TTL(ttl), HoldLeast(ttl), Wait(tickLockWait))
 		switch {
 		case err == nil:
 			// The minimum hold keeps the name taken, and the run need not wait for the release.
-			claim.end(ErrReleased)
-			// A request that was delayed may have been granted after another replica's claim had ended.
+			tickLock.end(ErrReleased)
+			// A request that was delayed may have been granted after another replica's tick lock had ended.
 			if isLate() {
 				return TickLate, nil
 			}

@@ -12,13 +12,13 @@ import (
 )
 
 func TestATickIsClaimedAndThenRunUnderTheJobsLock(t *testing.T) {
-	const claim, run = "job/tick/60000 42000 42000 1000", "job 5000 0 0"
+	const tickLock, run = "job/tick/60000 42000 42000 1000", "job 5000 0 0"
 	var f *fixture
 	grant := reply(200, granted)
 	passTolerance := func(then http.HandlerFunc) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) { f.wall.Store(int64(81 * time.Second)); then(w, r) }
 	}
-	heldAfterWait := func(w http.ResponseWriter, r *http.Request) { f.wall.Add(int64(claimWait)); held(w, r) }
+	heldAfterWait := func(w http.ResponseWriter, r *http.Request) { f.wall.Add(int64(tickLockWait)); held(w, r) }
 	for _, c := range []struct {
 		now        time.Duration
 		claim, run http.HandlerFunc
@@ -26,12 +26,12 @@ func TestATickIsClaimedAndThenRunUnderTheJobsLock(t *testing.T) {
 		err        error
 		calls      string
 	}{
-		{time.Minute, grant, grant, TickRan, ErrHeld, claim + ", " + run},
-		{time.Minute, heldAfterWait, nil, TickClaimed, nil, claim},
-		{time.Minute, grant, held, TickOverlap, nil, claim + ", " + run},
+		{time.Minute, grant, grant, TickRan, ErrHeld, tickLock + ", " + run},
+		{time.Minute, heldAfterWait, nil, TickClaimed, nil, tickLock},
+		{time.Minute, grant, held, TickOverlap, nil, tickLock + ", " + run},
 		{81 * time.Second, nil, nil, TickLate, nil, ""},
-		{time.Minute, passTolerance(grant), nil, TickLate, nil, claim},
-		{time.Minute, passTolerance(reply(502, "")), nil, "", ErrUnavailable, claim},
+		{time.Minute, passTolerance(grant), nil, TickLate, nil, tickLock},
+		{time.Minute, passTolerance(reply(502, "")), nil, "", ErrUnavailable, tickLock},
 	} {
 		var mutex sync.Mutex
 		var calls []string

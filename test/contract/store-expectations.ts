@@ -9,7 +9,7 @@ export interface Expectation<Kind extends string> {
 
 type Certainty = 'yes' | 'perhaps' | 'no';
 
-interface Claim {
+interface Match {
   readonly certainty: Certainty;
   readonly lease: ExpectedLease | undefined;
 }
@@ -22,7 +22,7 @@ export class StoreExpectations {
   ) {}
 
   acquire(name: string, own: Hash, earlier: readonly Hash[]): Expectation<'granted' | 'held' | 'mine'> {
-    const { certainty, lease } = this.#claim(name, this.traits.repeatsAnswers ? [own, ...earlier] : earlier, undefined);
+    const { certainty, lease } = this.#match(name, this.traits.repeatsAnswers ? [own, ...earlier] : earlier, undefined);
     const unsure = this.guarantees.maybe(name).length > 0;
     const found = lease?.unproven ? 'granted' : 'mine';
     if (certainty === 'yes') return { kinds: unsure ? [found, 'held'] : [found], lease };
@@ -35,17 +35,17 @@ export class StoreExpectations {
   }
 
   extend(name: string, hash: Hash, token: bigint): Expectation<'renewed' | 'lost'> {
-    const { certainty, lease } = this.#claim(name, [hash], token);
+    const { certainty, lease } = this.#match(name, [hash], token);
     return { kinds: either(certainty, 'renewed', 'lost'), lease };
   }
 
   adopt(name: string, hashes: readonly Hash[], token: bigint): Expectation<'adopted' | 'lost'> {
-    const { certainty, lease } = this.#claim(name, hashes, token);
+    const { certainty, lease } = this.#match(name, hashes, token);
     return { kinds: either(certainty, 'adopted', 'lost'), lease };
   }
 
   handOff(name: string, from: Hash, token: bigint, to: Hash): Expectation<'granted' | 'lost'> {
-    const { certainty, lease } = this.#claim(name, [from], token);
+    const { certainty, lease } = this.#match(name, [from], token);
     const presence = this.#presence(name);
     // The store may or may not have noticed the expiry, provided that the resource has no other holder.
     const expired = this.guarantees.expired(name).some((other) => matches(other, [from], token) !== 'no');
@@ -58,7 +58,7 @@ export class StoreExpectations {
   }
 
   release(name: string, hashes: readonly Hash[], token: bigint | undefined): Expectation<'released' | 'gone'> {
-    const { certainty, lease } = this.#claim(name, hashes, token);
+    const { certainty, lease } = this.#match(name, hashes, token);
     return { kinds: either(certainty, 'released', 'gone'), lease };
   }
 
@@ -68,7 +68,7 @@ export class StoreExpectations {
   }
 
   /** Determines from past results whether the current lease matches these credentials. */
-  #claim(name: string, hashes: readonly Hash[], token: bigint | undefined): Claim {
+  #match(name: string, hashes: readonly Hash[], token: bigint | undefined): Match {
     const currentLease = this.guarantees.currentLease(name);
     if (currentLease !== undefined) {
       const match = matches(currentLease, hashes, token);

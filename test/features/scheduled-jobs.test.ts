@@ -31,12 +31,16 @@ feature('scheduled jobs', (deployment) => {
     expect(await ben.runScheduled('jobs/failed', { at }, () => 1)).to.deep.equal({ ran: false, at, reason: 'claimed' });
   });
 
-  it('do not repeat a tick after its claim has ended', async () => {
+  it('do not repeat a tick after its tick lock has ended', async () => {
     const [ada, ben] = replicas;
     const options = { at: new Date(), toleranceMs: 1_000 };
     expect(await ada.runScheduled('jobs/late', options, () => 1)).to.include({ ran: true });
-    const claim = `jobs/late/tick/${options.at.getTime()}`;
-    await eventually(20_000, 'the end of the claim', async () => (await ben.holders(claim)).length === 0 || undefined);
+    const tickLock = `jobs/late/tick/${options.at.getTime()}`;
+    await eventually(
+      20_000,
+      'the end of the tick lock',
+      async () => (await ben.holders(tickLock)).length === 0 || undefined,
+    );
     expect(await ben.runScheduled('jobs/late', options, () => 1)).to.include({ ran: false, reason: 'late' });
   });
 

@@ -98,7 +98,7 @@ feature('NestJS', (deployment) => {
       ];
       await eventually(30_000, `three runs of ${name}`, () => runs >= 3 || undefined);
       await Promise.all(started.map(({ app }) => app.close()));
-      await eventually(10_000, `a claim for each run of ${name}`, () => ticks.length >= runs || undefined);
+      await eventually(10_000, `a tick lock for each run of ${name}`, () => ticks.length >= runs || undefined);
       for (const tick of ticks) expect(tick).to.match(/000$/);
       watching.abort();
       await watched;

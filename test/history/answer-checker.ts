@@ -54,9 +54,9 @@ function heard(requests: Map<number, TrackedRequest>, frame: ClientFrame): void 
     requests.set(frame.id, { resource: frame.request.names.join('+'), state: 'unanswered' });
   }
   if (frame.kind !== 'resume') return;
-  for (const { claim, request, requestId } of frame.entries) {
-    if (claim === 'given_up') continue;
-    const state = claim === 'held' ? 'listed as held' : 'unanswered';
+  for (const { stage, request, requestId } of frame.entries) {
+    if (stage === 'given_up') continue;
+    const state = stage === 'held' ? 'listed as held' : 'unanswered';
     requests.set(requestId, { resource: request.names.join('+'), state });
   }
 }

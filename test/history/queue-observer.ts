@@ -164,8 +164,8 @@ export class QueueObserver {
         for (const id of [...this.#waits(server, stream).keys()]) this.#left(server, stream, id);
         return;
       case 'resume':
-        for (const { claim, request, requestId } of frame.entries) {
-          if (claim !== 'open' || request.permit) continue;
+        for (const { stage, request, requestId } of frame.entries) {
+          if (stage !== 'open' || request.permit) continue;
           const names = request.names.join('+');
           this.#waits(server, stream).set(requestId, request.isShared ? `${SHARING}+${names}` : names);
         }

@@ -106,10 +106,10 @@ export class WaitObserver {
         return;
       case 'resume':
         for (const entry of frame.entries) {
-          if (entry.claim === 'held') {
+          if (entry.stage === 'held') {
             const { request } = entry;
             this.#holds(stream, entry.requestId, { request, stream, lease: entry.leaseId, isKnown: false });
-          } else if (entry.claim === 'open') this.#waits(stream, entry.requestId, entry.request);
+          } else if (entry.stage === 'open') this.#waits(stream, entry.requestId, entry.request);
           else this.#over(sessionId, entry.requestId);
         }
         if (frame.last) this.#keepListed(stream);

@@ -242,7 +242,7 @@ export class SimClient {
       if (leftMs <= 0 && !lease.isLive) mostMs = leftMs;
       return leftMs;
     };
-    const { slots, spec } = lease.claim;
+    const { slots, spec } = lease.request;
     if (spec.permitsOf !== undefined && new Set(slots).size !== operations.length) {
       this.history.violated('S1', `${this.process.name} asked for ${operations.length} permits, and got ${slots}`);
     }
@@ -254,7 +254,7 @@ export class SimClient {
     });
     if (remainingMs() <= 0) {
       const what = `${this.process.name} was given a lease whose validity was over`;
-      this.history.violated('I4', what, lease.claim.spec.names[0]);
+      this.history.violated('I4', what, lease.request.spec.names[0]);
     }
     this.#hearsExtensions(lease, grants);
     this.#held.set(lease, grants);
@@ -263,7 +263,7 @@ export class SimClient {
       // At the abort margin the application may still wind down. Any other loss ends the hold at once.
       if (!(error instanceof LeaseLostError) || error.how === 'deadline') return;
       // After a move, `maxHoldMs` uses the client's count, which starts before the grant, so the lease may end early.
-      const isBounded = lease.claim.spec.maxHoldMs !== undefined;
+      const isBounded = lease.request.spec.maxHoldMs !== undefined;
       if (!this.#wasTooLong(lease) && !isBounded && leftMs > 0) this.#mustBeOver(lease, 'lost');
       for (const grant of grants) this.history.over(grant, 'lost', this.#wasTooLong(lease) ? 'released' : 'notified');
     };
@@ -274,11 +274,11 @@ export class SimClient {
   }
 
   /** Reports each extension to the checker before it takes effect. */
-  #hearsExtensions({ claim, deadline }: HeldLease, grants: readonly Grant[]): void {
+  #hearsExtensions({ request, deadline }: HeldLease, grants: readonly Grant[]): void {
     const raise = deadline.raise.bind(deadline);
     deadline.raise = (anchor, durationMs) => {
       for (const [index, grant] of grants.entries()) {
-        this.history.extended(this.process, claim.spec.names[index] ?? claim.spec.name, grant);
+        this.history.extended(this.process, request.spec.names[index] ?? request.spec.name, grant);
       }
       raise(anchor, durationMs);
     };
@@ -324,12 +324,12 @@ export class SimClient {
   }
 
   /** Checks that a lease reported as ended is gone from the store (S6), unless its secret may have been dropped. */
-  #mustBeOver({ claim, tokens }: HeldLease, how: string): void {
+  #mustBeOver({ request, tokens }: HeldLease, how: string): void {
     const [token = 0n] = tokens;
-    if (claim.secrets.earlier.length + 1 >= MOST_SECRETS) return;
+    if (request.secrets.earlier.length + 1 >= MOST_SECRETS) return;
     // The key may belong to another reader.
-    if (claim.spec.isShared) return;
-    for (const name of usedNames({ claim }).filter((each) => this.stands(each, token))) {
+    if (request.spec.isShared) return;
+    for (const name of usedNames({ request }).filter((each) => this.stands(each, token))) {
       const what = `${this.process.name} was told that ${name} with token ${token} is ${how}, but the store still has it`;
       this.history.violated('S6', what, name);
     }
@@ -345,7 +345,7 @@ function codeOf(error: unknown): string {
 }
 
 /** Lists the resources that a holder writes to. Readers write nothing. */
-function usedNames({ claim: { slots, spec } }: Pick<HeldLease, 'claim'>): readonly string[] {
+function usedNames({ request: { slots, spec } }: Pick<HeldLease, 'request'>): readonly string[] {
   if (spec.isShared) return [];
   return slots?.map((slot) => slotName(spec.name, slot)) ?? spec.names;
 }

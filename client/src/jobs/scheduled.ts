@@ -8,7 +8,7 @@ import { type JobHost, pause } from './host.js';
 export const DEFAULT_TOLERANCE_MS = 20_000;
 const MIN_TOLERANCE_MS = 500;
 /** Simultaneous requests can split a Redis quorum so that all are refused. A server repeats those that wait. */
-const CLAIM_WAIT_MS = 1_000;
+const TICK_LOCK_WAIT_MS = 1_000;
 const RETRY_MS = 250;
 /** A wait for a tick reads the wall clock this often, because that clock can be set. */
 const CLOCK_CHECK_MS = 1_000;
@@ -91,7 +91,7 @@ function timeOfTick({ at, everyMs }: TickOptions, nowMs: number): number {
   return atMs;
 }
 
-/** Waits for a tick and takes its claim. Returns why the tick must be skipped, if it must. */
+/** Waits for a tick and takes its tick lock. Returns why the tick must be skipped, if it must. */
 async function claimTick(
   host: JobHost,
   name: string,
@@ -103,9 +103,9 @@ async function claimTick(
   let outage: HoldfastError | undefined;
   await waitUntil(host, atMs, signal);
   while (!isLate()) {
-    const answer = await requestClaim(host, `${name}/tick/${atMs}`, toleranceMs, signal);
+    const answer = await requestTickLock(host, `${name}/tick/${atMs}`, toleranceMs, signal);
     if (answer === 'claimed') return answer;
-    // A request that was delayed may have been granted after another replica's claim had ended.
+    // A request that was delayed may have been granted after another replica's tick lock had ended.
     if (answer === 'granted') return isLate() ? 'late' : undefined;
     outage = answer;
     await pause(host, RETRY_MS, signal, host.closing);
@@ -125,18 +125,18 @@ async function waitUntil(host: JobHost, atMs: number, signal: AbortSignal | unde
   }
 }
 
-/** Requests a tick's claim, and returns the error if no server could decide. */
-async function requestClaim(
+/** Requests a tick lock, and returns the error if no server could decide. */
+async function requestTickLock(
   { client }: JobHost,
   name: string,
   toleranceMs: number,
   signal: AbortSignal | undefined,
 ): Promise<'granted' | 'claimed' | HoldfastError> {
-  // The claim outlasts the window of the slowest clock, with an allowance for drift.
+  // The lock outlasts the window of the slowest clock, with an allowance for drift.
   const ttlMs = 2 * toleranceMs + Math.floor(toleranceMs / 10);
   try {
-    const claim = await client.acquire(name, { ttlMs, holdLeastMs: ttlMs, waitMs: CLAIM_WAIT_MS, signal });
-    void claim.release();
+    const lease = await client.acquire(name, { ttlMs, holdLeastMs: ttlMs, waitMs: TICK_LOCK_WAIT_MS, signal });
+    void lease.release();
     return 'granted';
   } catch (error) {
     // A wait also times out while the store is down, but then names no holder.

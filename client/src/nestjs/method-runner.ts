@@ -32,7 +32,7 @@ export class MethodRunner {
     if (signal.aborted) return undefined;
     const skip = (why: string): undefined => void this.#logger.warn(`tick skipped: ${name} ${why}`);
     if (tick === undefined) return skip('was called late, or not by its schedule');
-    // A tick that is due runs to its end, because its claim would keep the other replicas from running it.
+    // A tick that is due runs to its end, because its tick lock would keep the other replicas from running it.
     const running = this.client.runScheduled(name, { ...options, ...tick, ...('everyMs' in tick && { signal }) }, fn);
     this.#ticks.add(running);
     try {

@@ -142,8 +142,8 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     const id: IntentAttempt = { namespace: intent.namespace, key: intent.key, attemptId: randomId(), token: 0n };
     let started: ManagedTransaction | undefined;
     let answer: OnceAnswer<Result> | undefined;
-    const runIfClaimed = async (client: Client, transaction: ManagedTransaction, claim: unknown): Promise<void> => {
-      if (rowsOf<{ claimed: boolean }>(claim)[0]?.claimed === false) return;
+    const runIfClaimed = async (client: Client, transaction: ManagedTransaction, reply: unknown): Promise<void> => {
+      if (rowsOf<{ claimed: boolean }>(reply)[0]?.claimed === false) return;
       started = transaction;
       records.purgeSometimes(id);
       const result = await this.work(client);

@@ -8,7 +8,7 @@ import type { Leases } from './leases.js';
 import { permitSize } from './permit-size.js';
 import type { Failure } from './ports.js';
 import type { Releases } from './releases.js';
-import type { AcquireSink, AcquireSpec, Acquisition, Claim, QueueView } from './request-state.js';
+import type { AcquireSink, AcquireSpec, Acquisition, QueueView, SentRequest } from './request-state.js';
 import { SecretHistory } from './secrets.js';
 import { Timeout } from './timeout.js';
 
@@ -33,7 +33,7 @@ export class Acquisitions {
     private readonly ctx: SessionContext,
     private readonly leases: Leases,
     private readonly releases: Releases,
-    private readonly claimDue: (claim: Claim) => void,
+    private readonly requestDue: (request: SentRequest) => void,
   ) {}
 
   /** Starts an acquire. The sink is called synchronously only if the server does not support the request. */
@@ -49,7 +49,7 @@ export class Acquisitions {
       sink,
       timeout: new Timeout(alarms, clock, () => this.#expire(acquisition)),
       retry: undefined,
-      claim: undefined,
+      request: undefined,
       secrets: undefined,
       view: NO_QUEUE_STATUS,
       refusals: 0,
@@ -72,7 +72,7 @@ export class Acquisitions {
   failUnsupported(): void {
     for (const acquisition of this.#pending.values()) {
       const tooOld = unsupportedError(acquisition.spec, this.ctx.limits);
-      if (tooOld !== undefined && acquisition.claim !== undefined) this.#giveUp(acquisition, tooOld);
+      if (tooOld !== undefined && acquisition.request !== undefined) this.#giveUp(acquisition, tooOld);
     }
   }
 
@@ -80,7 +80,7 @@ export class Acquisitions {
   opened(): void {
     const nowMs = this.ctx.clock.nowMs();
     for (const acquisition of this.#pending.values()) {
-      if (acquisition.claim === undefined && !isPending(acquisition.retry)) this.#send(acquisition, nowMs);
+      if (acquisition.request === undefined && !isPending(acquisition.retry)) this.#send(acquisition, nowMs);
     }
   }
 
@@ -100,13 +100,13 @@ export class Acquisitions {
     acquisition.view = { holder, position, receivedAtMs: this.ctx.clock.nowMs() };
   }
 
-  granted(acquisition: Acquisition, claim: Claim, granted: Granted): void {
-    if (granted.tokens.length !== claim.spec.names.length || !LEASE_ID.test(granted.leaseId)) {
-      this.releases.release(claim, granted.ttlMs);
+  granted(acquisition: Acquisition, request: SentRequest, granted: Granted): void {
+    if (granted.tokens.length !== request.spec.names.length || !LEASE_ID.test(granted.leaseId)) {
+      this.releases.release(request, granted.ttlMs);
       this.#fail(acquisition, new ProtocolError('the server granted a lease without an id and a token'));
       return;
     }
-    const lease = this.leases.begin(claim, granted);
+    const lease = this.leases.begin(request, granted);
     if (lease !== undefined) {
       // The lease takes over the acquire's keep-alive reference.
       this.#remove(acquisition);
@@ -114,14 +114,14 @@ export class Acquisitions {
       return;
     }
     acquisition.secrets = undefined;
-    const error = new UnavailableError(`the grant of ${JSON.stringify(claim.spec.name)} took too long to arrive`);
+    const error = new UnavailableError(`the grant of ${JSON.stringify(request.spec.name)} took too long to arrive`);
     const pauseMs = acquisition.refusals === 0 ? 0 : FIRST_PAUSE_MS * 2 ** acquisition.refusals;
     this.#retry(acquisition, Math.min(pauseMs, MAX_PAUSE_MS), error);
   }
 
-  denied(acquisition: Acquisition, claim: Claim, denied: Denied): void {
+  denied(acquisition: Acquisition, request: SentRequest, denied: Denied): void {
     const { holder, position, suspectedDeadlock, storeProblem } = denied;
-    this.releases.forget(claim, 'released');
+    this.releases.forget(request, 'released');
     const { timeout, view } = acquisition;
     if (holder === undefined && timeout.busyMs > 0 && !acquisition.retriedAfterStall) {
       // Servers skip an unresponsive waiter, so the resource may be free.
@@ -135,8 +135,8 @@ export class Acquisitions {
     acquisition.sink.denied({ ...last, suspectedDeadlock, storeProblem });
   }
 
-  failed(acquisition: Acquisition, claim: Claim, failure: Failure): void {
-    this.releases.forget(claim, 'released');
+  failed(acquisition: Acquisition, request: SentRequest, failure: Failure): void {
+    this.releases.forget(request, 'released');
     const error = errorFromFailure(failure);
     const delayMs = retryDelayMs(failure);
     if (delayMs === undefined) {
@@ -151,7 +151,7 @@ export class Acquisitions {
   }
 
   /** Builds the Acquire message with the remaining wait, for the first send and for each resume. */
-  request(acquisition: Acquisition, secrets: SecretHistory, nowMs = this.ctx.clock.nowMs()): Acquire {
+  message(acquisition: Acquisition, secrets: SecretHistory, nowMs = this.ctx.clock.nowMs()): Acquire {
     const { spec, waitEndsMs } = acquisition;
     // Clamp, because rounding up could exceed the server's maximum wait.
     const waitMs = Math.min(acquisition.waitMs, Math.max(0, Math.ceil(waitEndsMs - nowMs)));
@@ -164,22 +164,22 @@ export class Acquisitions {
       this.#fail(acquisition, tooOld);
       return;
     }
-    const { claims, outbox, secrets: source } = this.ctx;
+    const { requests, outbox, secrets: source } = this.ctx;
     const secret = source.next();
     if (acquisition.secrets === undefined) acquisition.secrets = new SecretHistory(secret);
     else acquisition.secrets.add(secret, nowMs);
     const { secrets, spec } = acquisition;
-    const id = outbox.send({ $case: 'acquire', value: this.request(acquisition, secrets, nowMs) });
-    const claim: Claim = {
+    const id = outbox.send({ $case: 'acquire', value: this.message(acquisition, secrets, nowMs) });
+    const request: SentRequest = {
       id,
       spec,
       secrets,
-      alarm: new Alarm(() => this.claimDue(claim)),
+      alarm: new Alarm(() => this.requestDue(request)),
       stage: { kind: 'open', acquisition },
       releaseId: 0,
     };
-    acquisition.claim = claim;
-    claims.set(id, claim);
+    acquisition.request = request;
+    requests.set(id, request);
   }
 
   /**
@@ -189,7 +189,7 @@ export class Acquisitions {
   #retry(acquisition: Acquisition, delayMs: number, error: Error, isMove = false): void {
     const { clock, outbox } = this.ctx;
     const { timeout, waitEndsMs } = acquisition;
-    acquisition.claim = undefined;
+    acquisition.request = undefined;
     acquisition.refusals += 1;
     acquisition.lastError = error;
     const nowMs = clock.nowMs();
@@ -209,11 +209,11 @@ export class Acquisitions {
   }
 
   #expire(acquisition: Acquisition): void {
-    const { claim, spec, timeout, view, waitMs } = acquisition;
+    const { request, spec, timeout, view, waitMs } = acquisition;
     const isUnexplained = acquisition.lastError === undefined && timeout.busyMs === 0;
-    if (claim !== undefined && this.ctx.outbox.open && waitMs > 0 && (view !== NO_QUEUE_STATUS || isUnexplained)) {
+    if (request !== undefined && this.ctx.outbox.open && waitMs > 0 && (view !== NO_QUEUE_STATUS || isUnexplained)) {
       this.#settle(acquisition);
-      this.releases.cancel(claim);
+      this.releases.cancel(request);
       acquisition.sink.denied(view);
       return;
     }
@@ -227,7 +227,7 @@ export class Acquisitions {
 
   /** Fails an acquire and cancels its request on the server. */
   #giveUp(acquisition: Acquisition, error: unknown): void {
-    if (acquisition.claim !== undefined) this.releases.cancel(acquisition.claim);
+    if (acquisition.request !== undefined) this.releases.cancel(acquisition.request);
     this.#fail(acquisition, error);
   }
 

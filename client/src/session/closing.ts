@@ -65,7 +65,7 @@ export class Closing {
 
   /** Handles a broken stream. Waits for a reconnection only if there is something to release. */
   broken(): void {
-    if (this.ctx.claims.size === 0 || this.events.hasFailed()) this.end('unknown');
+    if (this.ctx.requests.size === 0 || this.events.hasFailed()) this.end('unknown');
   }
 
   end(outcome: ReleaseOutcome): void {
@@ -83,14 +83,14 @@ export class Closing {
 
   #releaseAll(): void {
     if (this.#step !== 'finishing') return;
-    const { claims, options, outbox } = this.ctx;
+    const { requests, options, outbox } = this.ctx;
     this.#step = 'releasing';
     this.ctx.whenIdle = undefined;
     this.#graceTimeout.stop();
     this.ctx.engage();
     this.#releaseTimeout.start(options.closeTimeoutMs);
     if (outbox.open) this.opened();
-    for (const { stage } of claims.values()) if (stage.kind === 'held') this.leases.closed(stage.lease, this.#result);
+    for (const { stage } of requests.values()) if (stage.kind === 'held') this.leases.closed(stage.lease, this.#result);
     if (!outbox.open) this.broken();
   }
 }

@@ -5,7 +5,7 @@ import { Alarms } from './alarms.js';
 import { HeldSet } from './held-set.js';
 import { Outbox } from './outbox.js';
 import type { Clock, Random, SessionPorts } from './ports.js';
-import type { Claim, HeldLease } from './request-state.js';
+import type { HeldLease, SentRequest } from './request-state.js';
 import { SecretSource } from './secrets.js';
 import { SendTimes } from './send-times.js';
 
@@ -29,7 +29,7 @@ export interface SessionOptions {
 
 /** The pending operation that a reply belongs to. */
 export type Reply =
-  | { readonly kind: 'release'; readonly claim: Claim }
+  | { readonly kind: 'release'; readonly request: SentRequest }
   | { readonly kind: 'extend'; readonly lease: HeldLease };
 
 /** Defaults until a server reports its own values. */
@@ -48,7 +48,7 @@ export class SessionContext {
   readonly held = new HeldSet();
   readonly secrets: SecretSource;
   /** Every request that was sent and not forgotten, by the id of its Acquire. */
-  readonly claims = new IdTable<Claim>();
+  readonly requests = new IdTable<SentRequest>();
   /** Operations awaiting a reply on the current stream, by frame id. */
   readonly replies = new IdTable<Reply>();
   limits: Limits | undefined;

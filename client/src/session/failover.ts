@@ -71,7 +71,7 @@ export class Failover {
   /** Returns `Infinity` if the session has no lease to save. */
   #shortestValidityMs(): number {
     let shortestMs = Number.POSITIVE_INFINITY;
-    for (const { stage } of this.ctx.claims.values()) {
+    for (const { stage } of this.ctx.requests.values()) {
       if (stage.kind !== 'held' || !stage.lease.isLive || stage.lease.isRevoked) continue;
       shortestMs = Math.min(shortestMs, stage.lease.deadline.remainingMs(this.ctx.clock));
     }

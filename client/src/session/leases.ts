@@ -3,7 +3,13 @@ import { type LossCause, UnavailableError } from '../errors.js';
 import type { SessionContext } from './context.js';
 import { Deadline } from './deadline.js';
 import type { Releases } from './releases.js';
-import { type Claim, HeldLease, type LeaseState, type PendingExtension, type ReleaseResult } from './request-state.js';
+import {
+  HeldLease,
+  type LeaseState,
+  type PendingExtension,
+  type ReleaseResult,
+  type SentRequest,
+} from './request-state.js';
 
 const MARGIN_SHARE = 0.05;
 const MAX_MARGIN_MS = 500;
@@ -26,7 +32,7 @@ export class Leases {
   }
 
   /** Creates a lease from a grant. If the grant arrived too late to use, releases it and returns `undefined`. */
-  begin(claim: Claim, granted: Granted): HeldLease | undefined {
+  begin(request: SentRequest, granted: Granted): HeldLease | undefined {
     const { clock, held, outbox, options, sendTimes } = this.ctx;
     const { validity } = granted;
     const anchor = validity && sendTimes.find(Number(validity.anchor));
@@ -34,15 +40,15 @@ export class Leases {
     const marginMs = abortMarginMs(granted.ttlMs, options.abortMarginMs);
     const leftMs = deadline === undefined ? 0 : deadline.remainingMs(clock);
     if (anchor === undefined || deadline === undefined || leftMs <= marginMs + ROUNDING_MS) {
-      this.releases.release(claim, granted.ttlMs);
+      this.releases.release(request, granted.ttlMs);
       return undefined;
     }
     // The anchor was sent before the grant was made.
     const sinceMs = anchor.monotonicMs;
-    const lease = new HeldLease(claim, granted.leaseId, granted.tokens, granted.ttlMs, marginMs, deadline, sinceMs);
-    claim.stage = { kind: 'held', lease };
-    if (granted.slot !== undefined) claim.slots = granted.slots?.indexes ?? [granted.slot];
-    held.add(claim.id, granted.leaseId, outbox.lastId);
+    const lease = new HeldLease(request, granted.leaseId, granted.tokens, granted.ttlMs, marginMs, deadline, sinceMs);
+    request.stage = { kind: 'held', lease };
+    if (granted.slot !== undefined) request.slots = granted.slots?.indexes ?? [granted.slot];
+    held.add(request.id, granted.leaseId, outbox.lastId);
     lease.state = this.#liveState(lease, leftMs);
     this.#schedule(lease, leftMs);
     return lease;
@@ -85,7 +91,7 @@ export class Leases {
 
   /** Whether this session holds the lease with this id. */
   isOwn(leaseId: string): boolean {
-    for (const { stage } of this.ctx.claims.values()) {
+    for (const { stage } of this.ctx.requests.values()) {
       if (stage.kind === 'held' && stage.lease.leaseId === leaseId) return true;
     }
     return false;
@@ -108,23 +114,23 @@ export class Leases {
 
   /** Rechecks all leases if the wall clock has jumped ahead, as it does after a suspend. */
   watchWallClock(): void {
-    const { clock, claims } = this.ctx;
+    const { clock, requests } = this.ctx;
     const leadMs = clock.wallMs() - clock.nowMs();
     const ranAhead = leadMs - this.#wallLeadMs > WALL_TOLERANCE_MS;
     if (ranAhead || leadMs < this.#wallLeadMs) this.#wallLeadMs = leadMs;
     if (!ranAhead) return;
-    for (const { stage } of claims.values()) if (stage.kind === 'held') this.due(stage.lease);
+    for (const { stage } of requests.values()) if (stage.kind === 'held') this.due(stage.lease);
   }
 
   /** Handles a loss reported by the server. A single-resource lease then needs no release. */
   lost(lease: HeldLease, how: LossCause): void {
-    const { claim } = lease;
-    this.ctx.held.remove(claim.id, this.ctx.outbox.lastId);
-    if (claim.spec.names.length > 1) {
+    const { request } = lease;
+    this.ctx.held.remove(request.id, this.ctx.outbox.lastId);
+    if (request.spec.names.length > 1) {
       // Keep the other resources locked until the deadline, because the holder may still be working.
       this.#releaseAtDeadline(lease);
     } else {
-      this.releases.forget(claim, 'expired');
+      this.releases.forget(request, 'expired');
       this.ctx.disengage();
     }
     if (lease.isLive) this.#end(lease, 'lost', how);
@@ -153,7 +159,7 @@ export class Leases {
   /** Sends a pending Extend if the lease is attached to the current stream. */
   sendExtend(lease: HeldLease): void {
     const { outbox, held, replies } = this.ctx;
-    const { id } = lease.claim;
+    const { id } = lease.request;
     if (lease.extensions.length === 0 || !outbox.open || !held.has(id)) return;
     replies.set(outbox.send({ $case: 'extend', value: { requestId: BigInt(id) } }), { kind: 'extend', lease });
   }
@@ -171,23 +177,23 @@ export class Leases {
   /** Ends a lease because the client is closing. */
   closed(lease: HeldLease, result: Promise<ReleaseResult>): void {
     this.ctx.disengage();
-    this.ctx.alarms.clear(lease.claim.alarm);
+    this.ctx.alarms.clear(lease.request.alarm);
     const { sinceMs: heldSinceMs } = lease;
-    lease.claim.stage = { kind: 'givenUp', ended: undefined, heldSinceMs, forgetAtMs: Number.POSITIVE_INFINITY };
+    lease.request.stage = { kind: 'givenUp', ended: undefined, heldSinceMs, forgetAtMs: Number.POSITIVE_INFINITY };
     lease.release ??= result;
     if (lease.isLive) this.#end(lease, 'released', 'closed');
   }
 
   #release(lease: HeldLease): Promise<ReleaseResult> {
-    const { claim, ttlMs } = lease;
+    const { request, ttlMs } = lease;
     const leftMs = this.#leftMs(lease);
     if (leftMs === 0) {
       // Already lost. The holder has now stopped, so there is no need to wait for the deadline.
-      if (claim.stage.kind === 'held' && this.ctx.claims.has(claim.id)) this.#releaseLost(lease);
+      if (request.stage.kind === 'held' && this.ctx.requests.has(request.id)) this.#releaseLost(lease);
       return Promise.resolve({ outcome: 'expired' });
     }
     const result = new Promise<ReleaseResult>((resolve) => {
-      this.releases.release(claim, ttlMs, leftMs, (outcome) => {
+      this.releases.release(request, ttlMs, leftMs, (outcome) => {
         this.ctx.disengage();
         resolve({ outcome });
       });
@@ -213,12 +219,12 @@ export class Leases {
   /** Releases a lost lease, but not before its deadline, because the holder may still be working. */
   #releaseAtDeadline(lease: HeldLease): void {
     const leftMs = lease.deadline.remainingMs(this.ctx.clock);
-    if (leftMs > 0) this.ctx.alarms.set(lease.claim.alarm, this.ctx.clock.nowMs() + leftMs + ROUNDING_MS);
+    if (leftMs > 0) this.ctx.alarms.set(lease.request.alarm, this.ctx.clock.nowMs() + leftMs + ROUNDING_MS);
     else this.#releaseLost(lease);
   }
 
   #releaseLost(lease: HeldLease): void {
-    this.releases.release(lease.claim, lease.ttlMs);
+    this.releases.release(lease.request, lease.ttlMs);
     this.ctx.disengage();
   }
 
@@ -238,16 +244,16 @@ export class Leases {
    * Returns the remaining time at which a lease becomes at risk: a third of the TTL, or earlier if the extension due at
    * half the TTL is one heartbeat late.
    */
-  #riskMs({ ttlMs, claim }: HeldLease): number {
+  #riskMs({ ttlMs, request }: HeldLease): number {
     const thirdMs = ttlMs * RISK_SHARE;
-    return claim.spec.manualExtension ? thirdMs : Math.max(thirdMs, ttlMs / 2 - this.ctx.intervalMs);
+    return request.spec.manualExtension ? thirdMs : Math.max(thirdMs, ttlMs / 2 - this.ctx.intervalMs);
   }
 
   /** Schedules the next state change of a live lease. */
   #schedule(lease: HeldLease, leftMs: number): void {
     const { alarms, clock } = this.ctx;
     const thresholdMs = lease.state === 'held' ? this.#riskMs(lease) : lease.marginMs;
-    alarms.set(lease.claim.alarm, clock.nowMs() + leftMs - thresholdMs);
+    alarms.set(lease.request.alarm, clock.nowMs() + leftMs - thresholdMs);
   }
 }
 

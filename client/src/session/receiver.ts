@@ -121,14 +121,14 @@ export class Receiver {
   }
 
   #queued(id: number, queued: Queued): void {
-    const stage = this.ctx.claims.get(id)?.stage;
+    const stage = this.ctx.requests.get(id)?.stage;
     if (stage?.kind === 'open') this.parts.acquisitions.queued(stage.acquisition, queued);
   }
 
   #denied(id: number, denied: Denied): void {
-    const claim = this.ctx.claims.get(id);
-    if (claim?.stage.kind === 'open') this.parts.acquisitions.denied(claim.stage.acquisition, claim, denied);
-    else if (claim?.stage.kind === 'givenUp') this.parts.releases.forget(claim, 'released');
+    const request = this.ctx.requests.get(id);
+    if (request?.stage.kind === 'open') this.parts.acquisitions.denied(request.stage.acquisition, request, denied);
+    else if (request?.stage.kind === 'givenUp') this.parts.releases.forget(request, 'released');
   }
 
   #granted(id: number, granted: Granted): void {
@@ -136,19 +136,19 @@ export class Receiver {
     this.parts.failover.confirm();
     heartbeats.pushSeen = granted.push;
     heartbeats.updateInterval(granted.heartbeatIntervalMs);
-    const claim = this.ctx.claims.get(id);
-    switch (claim?.stage.kind) {
+    const request = this.ctx.requests.get(id);
+    switch (request?.stage.kind) {
       case undefined:
         releases.releaseUnknown(id);
         break;
       case 'open':
-        acquisitions.granted(claim.stage.acquisition, claim, granted);
+        acquisitions.granted(request.stage.acquisition, request, granted);
         break;
       case 'held':
-        this.#grantedAgain(claim.stage.lease, granted);
+        this.#grantedAgain(request.stage.lease, granted);
         break;
       case 'givenUp':
-        if (!this.ctx.replies.has(claim.releaseId)) releases.sendRelease(claim);
+        if (!this.ctx.replies.has(request.releaseId)) releases.sendRelease(request);
         break;
     }
   }
@@ -159,7 +159,7 @@ export class Receiver {
   }
 
   #extended(id: number, { anchor, groups, heartbeatIntervalMs, storeUnavailable }: Extended): void {
-    const { claims, held, replies } = this.ctx;
+    const { requests, held, replies } = this.ctx;
     const { heartbeats, failover, leases } = this.parts;
     if (storeUnavailable) failover.start('outage');
     else if (groups.length > 0) failover.confirm();
@@ -169,7 +169,7 @@ export class Receiver {
     let repliesLease = false;
     for (const { durationMs, requestIds } of groups) {
       for (const requestId of requestIds) {
-        const stage = claims.get(Number(requestId))?.stage;
+        const stage = requests.get(Number(requestId))?.stage;
         if (stage?.kind !== 'held') continue;
         repliesLease ||= reply?.kind === 'extend' && reply.lease === stage.lease;
         leases.raise(stage.lease, Number(anchor), durationMs);
@@ -197,41 +197,41 @@ export class Receiver {
     const reply = this.ctx.replies.get(id);
     if (reply?.kind !== 'release') return;
     this.ctx.replies.delete(id);
-    this.parts.releases.forget(reply.claim, outcome);
+    this.parts.releases.forget(reply.request, outcome);
   }
 
   #lost({ push, reason, requestId }: Lost): void {
     const { heartbeats, leases } = this.parts;
     heartbeats.pushSeen = push;
-    const stage = this.ctx.claims.get(Number(requestId))?.stage;
+    const stage = this.ctx.requests.get(Number(requestId))?.stage;
     if (stage?.kind === 'held') leases.lost(stage.lease, causeOf(reason));
   }
 
   #revokeRequested(requestId: number): void {
-    const stage = this.ctx.claims.get(requestId)?.stage;
+    const stage = this.ctx.requests.get(requestId)?.stage;
     if (stage?.kind === 'held') this.parts.leases.revokeRequested(stage.lease);
   }
 
   #failed(id: number, { status }: Failed): void {
     const { acquisitions, releases, leases } = this.parts;
-    const { claims, replies } = this.ctx;
+    const { requests, replies } = this.ctx;
     const failure = this.#readFailure(status);
     if (failure.reason === 'STORE_UNAVAILABLE') this.parts.storeUnavailable();
-    const claim = claims.get(id);
-    if (claim?.stage.kind === 'open') {
-      acquisitions.failed(claim.stage.acquisition, claim, failure);
+    const request = requests.get(id);
+    if (request?.stage.kind === 'open') {
+      acquisitions.failed(request.stage.acquisition, request, failure);
       return;
     }
-    if (claim?.stage.kind === 'givenUp') {
-      releases.forget(claim, 'released');
+    if (request?.stage.kind === 'givenUp') {
+      releases.forget(request, 'released');
       return;
     }
     const reply = replies.get(id);
     replies.delete(id);
     const isLost = failure.reason === 'LEASE_LOST';
-    if (reply?.kind === 'release') releases.forget(reply.claim, isLost ? 'expired' : 'unknown');
+    if (reply?.kind === 'release') releases.forget(reply.request, isLost ? 'expired' : 'unknown');
     if (reply?.kind !== 'extend') return;
-    if (isLost && reply.lease.claim.stage.kind === 'held') leases.lost(reply.lease, 'expired');
+    if (isLost && reply.lease.request.stage.kind === 'held') leases.lost(reply.lease, 'expired');
     else leases.extendAnswered(reply.lease, false, errorFromFailure(failure));
   }
 }

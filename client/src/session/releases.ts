@@ -1,5 +1,5 @@
 import type { SessionContext } from './context.js';
-import type { Claim, ReleaseOutcome } from './request-state.js';
+import type { ReleaseOutcome, SentRequest } from './request-state.js';
 import { afterReading } from './timeout.js';
 
 /** Releases leases and cancels requests, retrying until the server confirms. */
@@ -7,10 +7,10 @@ export class Releases {
   constructor(private readonly ctx: SessionContext) {}
 
   /** Cancels a pending request. */
-  cancel(claim: Claim): void {
-    this.#giveUp(claim, claim.spec.ttlMs ?? this.ctx.defaultTtlMs, 0, undefined);
+  cancel(request: SentRequest): void {
+    this.#giveUp(request, request.spec.ttlMs ?? this.ctx.defaultTtlMs, 0, undefined);
     const { outbox } = this.ctx;
-    if (outbox.open) outbox.send({ $case: 'cancel', value: { requestId: BigInt(claim.id) } });
+    if (outbox.open) outbox.send({ $case: 'cancel', value: { requestId: BigInt(request.id) } });
   }
 
   /**
@@ -18,23 +18,23 @@ export class Releases {
    * is confirmed, or for one TTL, after which the lease has expired.
    */
   release(
-    claim: Claim,
+    request: SentRequest,
     ttlMs: number,
     answerWithinMs = 0,
     ended: ((outcome: ReleaseOutcome) => void) | undefined = undefined,
   ): void {
     const { held, outbox } = this.ctx;
-    held.remove(claim.id, outbox.lastId);
-    this.#giveUp(claim, ttlMs, answerWithinMs, ended);
-    this.sendRelease(claim);
+    held.remove(request.id, outbox.lastId);
+    this.#giveUp(request, ttlMs, answerWithinMs, ended);
+    this.sendRelease(request);
   }
 
   /** Sends a Release, if there is a stream. */
-  sendRelease(claim: Claim): void {
+  sendRelease(request: SentRequest): void {
     const { outbox, replies } = this.ctx;
     if (!outbox.open) return;
-    claim.releaseId = outbox.send({ $case: 'release', value: { requestId: BigInt(claim.id) } });
-    replies.set(claim.releaseId, { kind: 'release', claim });
+    request.releaseId = outbox.send({ $case: 'release', value: { requestId: BigInt(request.id) } });
+    replies.set(request.releaseId, { kind: 'release', request });
   }
 
   /** Releases a late grant for a request that is no longer tracked. */
@@ -42,41 +42,41 @@ export class Releases {
     this.ctx.outbox.send({ $case: 'release', value: { requestId: BigInt(requestId) } });
   }
 
-  /** Stops tracking a claim and reports the outcome of its release. */
-  forget(claim: Claim, outcome: ReleaseOutcome): void {
-    const { alarms, claims } = this.ctx;
-    alarms.clear(claim.alarm);
-    claims.delete(claim.id);
-    if (claim.stage.kind === 'givenUp') claim.stage.ended?.(outcome);
+  /** Stops tracking a request and reports the outcome of its release. */
+  forget(request: SentRequest, outcome: ReleaseOutcome): void {
+    const { alarms, requests } = this.ctx;
+    alarms.clear(request.alarm);
+    requests.delete(request.id);
+    if (request.stage.kind === 'givenUp') request.stage.ended?.(outcome);
   }
 
   /** Times out a release or cancellation, after reading any reply that has already arrived. */
-  due(claim: Claim): void {
-    afterReading(this.ctx.clock, () => this.#unanswered(claim));
+  due(request: SentRequest): void {
+    afterReading(this.ctx.clock, () => this.#unanswered(request));
   }
 
-  #unanswered(claim: Claim): void {
-    if (claim.stage.kind !== 'givenUp' || this.ctx.claims.get(claim.id) !== claim) return;
-    const { ended, forgetAtMs } = claim.stage;
+  #unanswered(request: SentRequest): void {
+    if (request.stage.kind !== 'givenUp' || this.ctx.requests.get(request.id) !== request) return;
+    const { ended, forgetAtMs } = request.stage;
     if (this.ctx.clock.nowMs() >= forgetAtMs) {
-      this.forget(claim, 'unknown');
+      this.forget(request, 'unknown');
       return;
     }
-    claim.stage = { ...claim.stage, ended: undefined };
-    this.ctx.alarms.set(claim.alarm, forgetAtMs);
+    request.stage = { ...request.stage, ended: undefined };
+    this.ctx.alarms.set(request.alarm, forgetAtMs);
     ended?.('unknown');
   }
 
   #giveUp(
-    claim: Claim,
+    request: SentRequest,
     ttlMs: number,
     answerWithinMs: number,
     ended: ((outcome: ReleaseOutcome) => void) | undefined,
   ): void {
     const nowMs = this.ctx.clock.nowMs();
     const forgetAtMs = nowMs + Math.max(ttlMs, answerWithinMs);
-    const heldSinceMs = claim.stage.kind === 'held' ? claim.stage.lease.sinceMs : undefined;
-    claim.stage = { kind: 'givenUp', ended, heldSinceMs, forgetAtMs };
-    this.ctx.alarms.set(claim.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));
+    const heldSinceMs = request.stage.kind === 'held' ? request.stage.lease.sinceMs : undefined;
+    request.stage = { kind: 'givenUp', ended, heldSinceMs, forgetAtMs };
+    this.ctx.alarms.set(request.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));
   }
 }

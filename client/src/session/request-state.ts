@@ -36,7 +36,7 @@ export class HeldLease {
   #error: LeaseLostError | undefined;
 
   constructor(
-    readonly claim: Claim,
+    readonly request: SentRequest,
     readonly leaseId: string,
     readonly tokens: readonly bigint[],
     readonly ttlMs: number,
@@ -61,15 +61,15 @@ export class HeldLease {
 const NO_EXTENSIONS: readonly PendingExtension[] = [];
 
 function lossError(lease: HeldLease, how: LossCause): LeaseLostError {
-  const { maxHoldMs, name } = lease.claim.spec;
+  const { maxHoldMs, name } = lease.request.spec;
   const isCapped = (how === 'deadline' || how === 'expired') && hasReachedMaxHold(lease);
   const why = isCapped ? `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)` : LOSS_MESSAGES[how];
   return new LeaseLostError(`the lease on ${JSON.stringify(name)} ${why}`, name, lease.leaseId, how);
 }
 
 /** Whether the deadline is at `maxHoldMs`, allowing up to a tenth of the TTL for the clock drift margin. */
-function hasReachedMaxHold({ claim, deadline, sinceMs, ttlMs }: HeldLease): boolean {
-  const { maxHoldMs = Number.POSITIVE_INFINITY } = claim.spec;
+function hasReachedMaxHold({ request, deadline, sinceMs, ttlMs }: HeldLease): boolean {
+  const { maxHoldMs = Number.POSITIVE_INFINITY } = request.spec;
   return deadline.monotonicMs + ttlMs / 10 >= sinceMs + maxHoldMs;
 }
 
@@ -141,7 +141,7 @@ export type Stage =
     };
 
 /** A sent request, tracked from its Acquire until it is denied, released or expired. @internal */
-export interface Claim {
+export interface SentRequest {
   /** The id of the Acquire. */
   readonly id: number;
   readonly spec: AcquireSpec;
@@ -191,7 +191,7 @@ export interface Acquisition {
   /** Schedules the retry after a rejected request. */
   retry: Alarm | undefined;
   /** The request in flight, if any. */
-  claim: Claim | undefined;
+  request: SentRequest | undefined;
   /** The secrets of earlier attempts, which the store may still hold. */
   secrets: SecretHistory | undefined;
   view: QueueView;

@@ -6,7 +6,7 @@ import { resumeEntrySizeBound } from './frame-size.js';
 import type { Leases } from './leases.js';
 import type { FrameKind } from './outbox.js';
 import type { Releases } from './releases.js';
-import type { Claim, HeldLease } from './request-state.js';
+import type { HeldLease, SentRequest } from './request-state.js';
 
 const HELD: ResumeEntry_Claim.CLAIM_HELD = 1;
 const OPEN: ResumeEntry_Claim.CLAIM_OPEN = 2;
@@ -29,14 +29,14 @@ export class Resumption {
     private readonly failover: Failover,
   ) {}
 
-  /** Builds one or more Resume frames, giving every claim a new secret. */
+  /** Builds one or more Resume frames, giving every request a new secret. */
   frames(): readonly FrameKind[] {
     const nowMs = this.ctx.clock.nowMs();
     const chunks: ResumeEntry[][] = [[]];
     let bytes = 0;
-    for (const claim of this.ctx.claims.values()) {
-      claim.secrets.add(this.ctx.secrets.next(), nowMs);
-      const entry = this.#entry(claim, nowMs);
+    for (const request of this.ctx.requests.values()) {
+      request.secrets.add(this.ctx.secrets.next(), nowMs);
+      const entry = this.#entry(request, nowMs);
       const size = resumeEntrySizeBound(entry);
       bytes += size;
       if (bytes > this.ctx.outbox.maxFrameBytes) {
@@ -52,14 +52,14 @@ export class Resumption {
   /** Applies the server's results for held and released leases. */
   resumed({ leases }: Resumed): void {
     for (const result of leases) {
-      const claim = this.ctx.claims.get(Number(result.requestId));
-      if (claim?.stage.kind === 'held') this.#heldResumed(claim, claim.stage.lease, result);
-      else if (claim?.stage.kind === 'givenUp') this.#givenUpResumed(claim, result);
+      const request = this.ctx.requests.get(Number(result.requestId));
+      if (request?.stage.kind === 'held') this.#heldResumed(request, request.stage.lease, result);
+      else if (request?.stage.kind === 'givenUp') this.#givenUpResumed(request, result);
     }
   }
 
-  #entry(claim: Claim, nowMs: number): ResumeEntry {
-    const { id, secrets, spec, stage } = claim;
+  #entry(request: SentRequest, nowMs: number): ResumeEntry {
+    const { id, secrets, spec, stage } = request;
     // Object spreads would dominate the cost of resuming many leases.
     const requestId = BigInt(id);
     switch (stage.kind) {
@@ -67,32 +67,32 @@ export class Resumption {
         return {
           requestId,
           claim: OPEN,
-          acquire: this.acquisitions.request(stage.acquisition, secrets),
+          acquire: this.acquisitions.message(stage.acquisition, secrets),
           leaseId: '',
           tokens: [],
           waitedMs: BigInt(Math.floor(nowMs - stage.acquisition.waitEndsMs + stage.acquisition.waitMs)),
         };
       case 'held': {
         const { leaseId, tokens, ttlMs } = stage.lease;
-        const acquire = acquireMessage(spec, ttlMs, 0, secrets, claim.slots);
+        const acquire = acquireMessage(spec, ttlMs, 0, secrets, request.slots);
         const heldMs = heldFor(nowMs, stage.lease.sinceMs);
         return { requestId, claim: HELD, acquire, leaseId, tokens: [...tokens], heldMs };
       }
       case 'givenUp': {
-        const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, claim.slots);
+        const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, request.slots);
         const heldMs = heldFor(nowMs, stage.heldSinceMs);
         return { requestId, claim: GIVEN_UP, acquire, leaseId: '', tokens: [], heldMs };
       }
     }
   }
 
-  #heldResumed(claim: Claim, lease: HeldLease, { outcome, validity }: ResumedLease): void {
+  #heldResumed(request: SentRequest, lease: HeldLease, { outcome, validity }: ResumedLease): void {
     const { clock, held, outbox } = this.ctx;
     switch (outcome) {
       case IS_HELD:
         this.failover.confirm();
-        claim.secrets.confirmed(clock.nowMs() + OUTDATED_TTLS * lease.ttlMs);
-        held.add(claim.id, lease.leaseId, outbox.lastId);
+        request.secrets.confirmed(clock.nowMs() + OUTDATED_TTLS * lease.ttlMs);
+        held.add(request.id, lease.leaseId, outbox.lastId);
         if (validity !== undefined) this.leases.raise(lease, Number(validity.anchor), validity.durationMs);
         this.leases.sendExtend(lease);
         return;
@@ -102,22 +102,22 @@ export class Resumption {
         return;
       default:
         // Outcome unknown: the current deadline stands, and the server retries on every heartbeat.
-        held.add(claim.id, lease.leaseId, outbox.lastId);
+        held.add(request.id, lease.leaseId, outbox.lastId);
     }
   }
 
-  #givenUpResumed(claim: Claim, { outcome }: ResumedLease): void {
+  #givenUpResumed(request: SentRequest, { outcome }: ResumedLease): void {
     // The lease was released after the Resume was sent, and that Release gets its own reply.
-    if (this.ctx.replies.has(claim.releaseId)) return;
+    if (this.ctx.replies.has(request.releaseId)) return;
     switch (outcome) {
       case IS_RELEASED:
-        this.releases.forget(claim, 'released');
+        this.releases.forget(request, 'released');
         return;
       case IS_LOST:
-        this.releases.forget(claim, 'expired');
+        this.releases.forget(request, 'expired');
         return;
       default:
-        this.releases.forget(claim, 'unknown');
+        this.releases.forget(request, 'unknown');
     }
   }
 }

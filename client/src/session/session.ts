@@ -12,7 +12,7 @@ import { Link } from './link.js';
 import type { Random, SessionPorts, Stream, StreamEnd } from './ports.js';
 import { Receiver } from './receiver.js';
 import { Releases } from './releases.js';
-import type { AcquireSink, AcquireSpec, Acquisition, Claim, ReleaseOutcome } from './request-state.js';
+import type { AcquireSink, AcquireSpec, Acquisition, ReleaseOutcome, SentRequest } from './request-state.js';
 import { Resumption } from './resumption.js';
 
 const PROTOCOL_VERSION = 1;
@@ -71,7 +71,7 @@ export class Session {
     this.#ctx = ctx;
     this.#releases = new Releases(ctx);
     this.leases = new Leases(ctx, this.#releases);
-    this.#acquisitions = new Acquisitions(ctx, this.leases, this.#releases, (claim) => this.#claimDue(claim));
+    this.#acquisitions = new Acquisitions(ctx, this.leases, this.#releases, (request) => this.#requestDue(request));
     this.#disconnectTimer = new DisconnectTimer(ctx, () =>
       this.#acquisitions.failNonWaiting(() => this.#notConnected()),
     );
@@ -148,7 +148,7 @@ export class Session {
 
   /** Tries another server because a call beside the stream failed. Leases and queue places are not put at risk. */
   moveIfIdle(): void {
-    if (this.#ctx.claims.size === 0) this.#failover.start('outage');
+    if (this.#ctx.requests.size === 0) this.#failover.start('outage');
   }
 
   /** Starts an acquire. Check `refusal` first. */
@@ -174,15 +174,15 @@ export class Session {
   #end(outcome: ReleaseOutcome): void {
     this.#link.stop();
     this.#detachStream();
-    for (const claim of this.#ctx.claims.values()) this.#releases.forget(claim, outcome);
+    for (const request of this.#ctx.requests.values()) this.#releases.forget(request, outcome);
     this.#ctx.alarms.stop();
     this.#setState('closed', undefined);
   }
 
   #sendOpen(stream: Stream): void {
-    const { claims, options, outbox } = this.#ctx;
-    // A stream that is still open may gain claims before the new one takes over.
-    this.#resumes = claims.size > 0 || outbox.open;
+    const { requests, options, outbox } = this.#ctx;
+    // A stream that is still open may gain requests before the new one takes over.
+    this.#resumes = requests.size > 0 || outbox.open;
     const value = {
       protocolVersion: PROTOCOL_VERSION,
       sessionId: this.id,
@@ -262,8 +262,8 @@ export class Session {
       return;
     }
     this.#acquisitions.failAll(makeError);
-    for (const claim of this.#ctx.claims.values()) {
-      if (claim.stage.kind === 'givenUp') this.#releases.forget(claim, 'unknown');
+    for (const request of this.#ctx.requests.values()) {
+      if (request.stage.kind === 'givenUp') this.#releases.forget(request, 'unknown');
     }
     this.#endInitialConnect();
     this.#setState('failed', error);
@@ -282,10 +282,10 @@ export class Session {
     this.#connecting = false;
   }
 
-  #claimDue(claim: Claim): void {
-    const { stage } = claim;
+  #requestDue(request: SentRequest): void {
+    const { stage } = request;
     if (stage.kind === 'held') this.leases.due(stage.lease);
-    else this.#releases.due(claim);
+    else this.#releases.due(request);
   }
 
   #notConnected(): UnavailableError {

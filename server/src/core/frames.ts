@@ -42,7 +42,7 @@ export interface ResumeFrame {
 
 export type ResumeEntry =
   | {
-      readonly claim: 'held';
+      readonly stage: 'held';
       readonly requestId: RequestId;
       readonly request: AcquireRequest;
       readonly leaseId: LeaseId;
@@ -50,9 +50,9 @@ export type ResumeEntry =
       /** Time since the grant, by the client's monotonic clock. */
       readonly heldMs?: number;
     }
-  | { readonly claim: 'open'; readonly requestId: RequestId; readonly request: AcquireRequest }
+  | { readonly stage: 'open'; readonly requestId: RequestId; readonly request: AcquireRequest }
   | {
-      readonly claim: 'given_up';
+      readonly stage: 'given_up';
       readonly requestId: RequestId;
       readonly request: AcquireRequest;
       /** Time since the grant; `undefined` if the client received none. */

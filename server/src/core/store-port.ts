@@ -202,7 +202,7 @@ export interface SessionMemory {
   /** Records that the session has ended at this server. */
   ended(id: SessionId): void;
   earlier(id: SessionId): EarlierSession | undefined;
-  /** Leases that nobody has claimed since the server started, in the order of their resources, from `start` on. */
+  /** Leases that nobody has resumed since the server started, in the order of their resources, from `start` on. */
   unclaimed(start: string): Iterable<StoredLease>;
   /** Returns the unclaimed lease on a resource, provided that no other client can have been its last holder. */
   onlyUnclaimed(resource: ResourceKey): StoredLease | undefined;

@@ -50,7 +50,7 @@ describe('a scheduled tick', () => {
     expect(results).to.include.members(['claimed', 'late']);
   });
 
-  it('does not run again for a request that arrives after the first claim has ended', async () => {
+  it('does not run again for a request that arrives after the first tick lock has ended', async () => {
     const [first, delayed] = [await replica(), await replica()];
     const options = { at: new Date(clock.wallMs()), toleranceMs: 500 };
     expect(await first.client.runScheduled('job', options, () => 1)).to.include({ ran: true });

@@ -27,9 +27,9 @@ class StreamByHand {
     this.#handler.receive([{ kind: 'acquire', id, request: request('r') }], 0);
   }
 
-  lists(claim: 'held' | 'open' | 'given_up', requestId: number): void {
+  lists(stage: 'held' | 'open' | 'given_up', requestId: number): void {
     const entry = { requestId, request: request('r'), leaseId: '' as LeaseId, token: 1n };
-    this.#handler.receive([{ kind: 'resume', id: 9, entries: [{ claim, ...entry }], last: true }], 0);
+    this.#handler.receive([{ kind: 'resume', id: 9, entries: [{ stage, ...entry }], last: true }], 0);
   }
 
   isDenied(id: number): void {

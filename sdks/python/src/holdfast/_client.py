@@ -26,7 +26,7 @@ from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from ._partition_work import run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
-from ._schedule import Claim, Reason, Tick
+from ._schedule import Reason, Tick, TickLock
 from ._servers import Servers
 from ._watch import AsyncWatch, Feed, Watch
 from ._watch_state import NameHolder, NameState
@@ -182,10 +182,10 @@ class BaseClient(Generic[B]):
         return Feed(self._background(), request, time_limit("resync_timeout", resync_timeout))
 
     @contextlib.contextmanager
-    def _taking(self, claim: Claim) -> Iterator[Future[Reason | None]]:
-        """Takes the claim of a tick in the background, and stops if the caller is interrupted."""
+    def _taking(self, tick_lock: TickLock) -> Iterator[Future[Reason | None]]:
+        """Takes a tick lock in the background, and stops if the caller is interrupted."""
         background = self._background()
-        task = background.submit(lambda _: claim.take(background.closing))
+        task = background.submit(lambda _: tick_lock.take(background.closing))
         try:
             yield task.outcome
         finally:
@@ -263,18 +263,19 @@ class Client(BaseClient[Lock]):
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
         """
         _check_blocking(work)
-        lock, claim = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold), Claim(self.lock, name, at, every, tolerance)
-        with self._taking(claim) as outcome:
+        lock = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold)
+        tick_lock = TickLock(self.lock, name, at, every, tolerance)
+        with self._taking(tick_lock) as outcome:
             if reason := outcome.result():
-                return Tick(claim.at, reason=reason)
+                return Tick(tick_lock.at, reason=reason)
         lease = None
         try:
             with lock as lease:
-                return Tick(claim.at, refuse_deferred(work(lease, claim.at)))
+                return Tick(tick_lock.at, refuse_deferred(work(lease, tick_lock.at)))
         except HeldError:
             if lease is not None:
                 raise
-            return Tick(claim.at, reason="overlap")
+            return Tick(tick_lock.at, reason="overlap")
 
     def run_partitions(
         self,
@@ -396,18 +397,19 @@ class AsyncClient(BaseClient[AsyncLock]):
 
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
         """
-        lock, claim = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold), Claim(self.lock, name, at, every, tolerance)
-        with self._taking(claim) as outcome:
+        lock = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold)
+        tick_lock = TickLock(self.lock, name, at, every, tolerance)
+        with self._taking(tick_lock) as outcome:
             if reason := await _result_of(outcome):
-                return Tick(claim.at, reason=reason)
+                return Tick(tick_lock.at, reason=reason)
         lease = None
         try:
             async with lock as lease:
-                return Tick(claim.at, await work(lease, claim.at))
+                return Tick(tick_lock.at, await work(lease, tick_lock.at))
         except HeldError:
             if lease is not None:
                 raise
-            return Tick(claim.at, reason="overlap")
+            return Tick(tick_lock.at, reason="overlap")
 
     async def run_partitions(
         self,

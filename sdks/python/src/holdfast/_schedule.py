@@ -21,7 +21,7 @@ EPOCH = datetime.fromtimestamp(0, UTC)
 MILLISECOND = timedelta(milliseconds=1)
 MIN_TOLERANCE_MS = 500
 # Simultaneous requests can split a Redis quorum so that all are refused. A server repeats those that wait.
-CLAIM_WAIT = 1.0
+TICK_LOCK_WAIT = 1.0
 RETRY_INTERVAL = 0.25
 # A wait for a tick reads the wall clock this often, because that clock can be set.
 CLOCK_CHECK_INTERVAL = 1.0
@@ -40,7 +40,7 @@ class Tick(Generic[T]):
         return self.reason is None
 
 
-class Claim:
+class TickLock:
     """The right to run one tick. Its minimum hold outlasts the time in which any other replica may start that tick."""
 
     def __init__(
@@ -62,7 +62,7 @@ class Claim:
             raise ValueError("invalid tick: give either `at`, a datetime with a time zone, or `every`")
         self.at = EPOCH + self._at_ms * MILLISECOND
         hold = (2 * self._tolerance_ms + self._tolerance_ms // 10) * MILLISECOND
-        self._lock = lock(f"{name}/tick/{self._at_ms}", ttl=hold, hold_least=hold, wait=CLAIM_WAIT)
+        self._lock = lock(f"{name}/tick/{self._at_ms}", ttl=hold, hold_least=hold, wait=TICK_LOCK_WAIT)
 
     async def take(self, closing: Future[None]) -> Reason | None:
         """Waits for the tick, and returns why it must be skipped, if it must. Runs on the client's loop."""
@@ -82,7 +82,7 @@ class Claim:
             finally:
                 state.give_up()
             if error is None:
-                # A request that was delayed may have been granted after another replica's claim had ended.
+                # A request that was delayed may have been granted after another replica's tick lock had ended.
                 return "late" if self._is_late() else None
             if isinstance(error, HeldError):
                 return "claimed"

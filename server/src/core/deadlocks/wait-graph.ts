@@ -153,7 +153,7 @@ function isUnder(request: LeaseRequest, leaseId: LeaseId, identity: string, edge
   return request.owner.identity === identity && enclosingLeases(request, edges).includes(leaseId);
 }
 
-/** Keys a lease by id and identity, so that other identities cannot claim to wait under it. */
+/** Keys a lease by id and identity, so that other identities cannot declare a wait under it. */
 export function leaseKey(leaseId: LeaseId, identity: string): string {
   return `${leaseId} ${identity}`;
 }

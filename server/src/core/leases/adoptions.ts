@@ -31,10 +31,10 @@ export class Adoptions {
     this.#grants = new Grants(ctx);
   }
 
-  /** Records which lease a request claims to be. Only `adopt` confirms that. */
-  present(request: LeaseRequest, { heldMs: claimedMs = 0, leaseId, token }: PresentedLease): void {
+  /** Records which lease a request presents. Only `adopt` confirms that. */
+  present(request: LeaseRequest, { heldMs: reportedMs = 0, leaseId, token }: PresentedLease): void {
     const [nowMs, wallMs] = [this.ctx.nowMs(), this.ctx.clock.wallMs()];
-    const heldMs = Math.min(claimedMs, wallMs);
+    const heldMs = Math.min(reportedMs, wallMs);
     request.leaseId = leaseId;
     request.heldSinceMs ??= nowMs - heldMs;
     request.lease ??= { leaseId, token, grantedAtMs: nowMs - heldMs, grantedAtWallMs: wallMs - heldMs };
@@ -56,7 +56,7 @@ export class Adoptions {
     for (const { resource } of places) {
       resource.forgetUnadopted(request);
       resource.beginCall(request);
-      resource.claimant = request;
+      resource.adopter = request;
     }
     const entry = {
       claims: request.claims(),
@@ -67,7 +67,7 @@ export class Adoptions {
     this.#adoptInStore(request, entry, (answer, calledAtMs) => {
       this.ctx.telemetry.resumed(answer.kind);
       this.ctx.recordStoreStatus(answer.kind === 'unknown' ? answer.message : undefined);
-      for (const { resource } of places) if (resource.claimant === request) resource.claimant = undefined;
+      for (const { resource } of places) if (resource.adopter === request) resource.adopter = undefined;
       if (request.hasEnded) {
         this.#releaseAbandoned(request, answer);
         done({ kind: 'lost' }, calledAtMs);

@@ -225,7 +225,7 @@ export class LeaseRequest {
     return first.resource;
   }
 
-  /** Claims semaphore slots locally for the next attempt. */
+  /** Takes semaphore slots locally for the next attempt. */
   takeSlots(slots: readonly number[]): void {
     this.slots = slots;
     for (const slot of slots) this.resource.permits.take(slot, this);

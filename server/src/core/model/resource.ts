@@ -87,7 +87,7 @@ export class ResourceState<Request extends ResourceUser> {
     return this.#unadopted ?? NONE;
   }
   /** A resumed lease that is being confirmed. Non-waiting requests are denied meanwhile. */
-  claimant: Request | undefined;
+  adopter: Request | undefined;
   /** Store calls in flight that may change the holders. Conflicting requests wait for them. */
   callsInFlight = 0;
   /** How many of those calls are for readers or permits. */
@@ -304,7 +304,7 @@ export class ResourceState<Request extends ResourceUser> {
 
   /** Describes the holder, as far as this server knows it. */
   describeHolder(nowMs: number): Holder | undefined {
-    const holder = this.holder ?? this.claimant;
+    const holder = this.holder ?? this.adopter;
     if (holder?.lease !== undefined) {
       const heldMs = Math.max(0, Math.round(nowMs - holder.lease.grantedAtMs));
       const { clientName, detachedAtMs } = holder.owner;

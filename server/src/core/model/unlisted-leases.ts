@@ -27,7 +27,7 @@ export class UnlistedLeases {
   }
 
   /** Marks an entry's records as listed. The store still decides whether the client holds them. */
-  listed({ claim, request, requestId }: ResumeEntry): void {
+  listed({ stage, request, requestId }: ResumeEntry): void {
     if (this.#rest.size === 0) return;
     const hashes = [...request.earlierHashes, request.hash];
     // Include leases revoked before the restart. They cannot be resumed, but the client may rely on them until
@@ -35,7 +35,7 @@ export class UnlistedLeases {
     for (const hash of [...hashes, ...hashes.map(sealedHash)]) {
       const leases = this.#rest.get(hash) ?? [];
       this.#rest.delete(hash);
-      if (claim === 'open') this.#awaited.push(...leases.map((lease) => ({ requestId, lease })));
+      if (stage === 'open') this.#awaited.push(...leases.map((lease) => ({ requestId, lease })));
     }
   }
 }

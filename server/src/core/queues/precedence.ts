@@ -13,8 +13,8 @@ export interface AnnouncedWaiter {
   readonly waitedMs: number;
   /** The start of the wait on the sender's clock, which identifies the waiter. */
   readonly arrival?: number | undefined;
-  /** See `claimOf`. */
-  readonly claim: number;
+  /** See `demandOf`. */
+  readonly demand: number;
   /** The position in the sender's queue. */
   readonly position: number;
 }
@@ -50,7 +50,7 @@ export class Precedence {
   /** Follows a topic that announces one waiter per resource and server. */
   follow(topic: Topic<PriorityWaiter>): this {
     this.ctx.peers.on(topic, ({ arrival, key, waits, waitedMs }, server) => {
-      if (waits) this.update(key, server, [{ waitedMs, arrival, claim: 0, position: 1 }], SILENCE_MS, 0);
+      if (waits) this.update(key, server, [{ waitedMs, arrival, demand: 0, position: 1 }], SILENCE_MS, 0);
       else this.#end(key, server);
     });
     return this;
@@ -71,9 +71,9 @@ export class Precedence {
     // The allowance for drift grows with the wait, so the first estimate for a waiter is usually the best.
     const estimates = new Map(known?.waiters.map(({ arrival, sinceMs }) => [arrival, sinceMs]));
     estimates.delete(undefined);
-    const remote = waiters.map(({ arrival, claim, position, waitedMs }) => {
+    const remote = waiters.map(({ arrival, demand, position, waitedMs }) => {
       const sinceMs = nowMs - waitedMs * (1 - this.ctx.settings.clockRateDrift);
-      return { arrival, claim, position, waitedMs, sinceMs: Math.min(sinceMs, estimates.get(arrival) ?? sinceMs) };
+      return { arrival, demand, position, waitedMs, sinceMs: Math.min(sinceMs, estimates.get(arrival) ?? sinceMs) };
     });
     const lapse = known?.lapse ?? new Deadline(key, () => this.#onLapse(key, server));
     queues.set(server, { waiters: remote, sequence, validUntilMs: nowMs + validMs, lapse });
@@ -98,11 +98,11 @@ export class Precedence {
     return false;
   }
 
-  /** Returns the largest claim among the waiters since before this time, or 0. */
-  largestOlderClaim(key: ResourceKey, sinceMs: number): number {
+  /** Returns the largest demand among the waiters since before this time, or 0. */
+  largestOlderDemand(key: ResourceKey, sinceMs: number): number {
     let largest = 0;
     for (const { waiters } of this.#queues.get(key)?.values() ?? []) {
-      for (const waiter of waiters) if (waiter.sinceMs < sinceMs) largest = Math.max(largest, waiter.claim);
+      for (const waiter of waiters) if (waiter.sinceMs < sinceMs) largest = Math.max(largest, waiter.demand);
     }
     return largest;
   }

@@ -23,25 +23,25 @@ export const WRITER = 0;
 export const READER = -1;
 
 /** Encodes what a waiter needs: the whole lock, a share of it, or a slot below its semaphore's limit. */
-export function claimOf(use: LockKind): number {
+export function demandOf(use: LockKind): number {
   if (use === EXCLUSIVE) return WRITER;
   return use === SHARED ? READER : use.of;
 }
 
-type Row = readonly [waitedMs: number, claim: number, position: number];
+type Row = readonly [waitedMs: number, demand: number, position: number];
 type Queue = readonly [key: ResourceKey, sequence: number, clockMs: number, validMs: number, waiters: readonly Row[]];
 
 const isRow = tupleOf<Row>(isNumber, isNumber, isNumber);
 
-/** The sender's waiters for a resource: the first of each claim, and a sample of the others. */
+/** The sender's waiters for a resource: the first of each demand, and a sample of the others. */
 export const QUEUE: Topic<Queue> = {
   ...jsonTopic('queue', tupleOf<Queue>(isString, isNumber, isNumber, isNumber, arrayOf(isRow))),
   isThrottled: true,
 };
 
-/** The oldest waiter with a claim. */
+/** The oldest waiter with a demand. */
 interface Head {
-  readonly claim: number;
+  readonly demand: number;
   readonly sinceMs: number;
 }
 
@@ -129,13 +129,13 @@ export class QueueAnnouncer {
   ): boolean {
     if (heads.length !== known.length) return true;
     return heads.some((head, index) => {
-      const { claim, sinceMs } = known[index] as Head;
-      if (claim !== claimOf(head.use) || head.queuedSinceMs < sinceMs) return true;
-      if (claim === WRITER && !namesWriter && hasReaders(resource)) return true;
+      const { demand, sinceMs } = known[index] as Head;
+      if (demand !== demandOf(head.use) || head.queuedSinceMs < sinceMs) return true;
+      if (demand === WRITER && !namesWriter && hasReaders(resource)) return true;
       if (head.queuedSinceMs === sinceMs) return false;
-      if (heads.length > 1 || claim === READER || !this.rules.mayProceed(resource, head)) return true;
+      if (heads.length > 1 || demand === READER || !this.rules.mayProceed(resource, head)) return true;
       // Other servers could hand their permits on meanwhile.
-      return claim !== WRITER && head.queuedSinceMs - sinceMs > YOUNG_MS;
+      return demand !== WRITER && head.queuedSinceMs - sinceMs > YOUNG_MS;
     });
   }
 
@@ -164,7 +164,7 @@ export class QueueAnnouncer {
     const validMs = heads.length === 0 ? EMPTY_VALID_MS : SILENCE_MS + 2 * rounds * ANNOUNCE_EVERY_MS;
     const rows = heads.length === 0 ? [] : this.#rowsOf(resource, heads, clockMs);
     this.ctx.peers.send(QUEUE, [key, ++this.#sequence, clockMs, validMs, rows]);
-    announcement.heads = heads.map(({ queuedSinceMs, use }) => ({ claim: claimOf(use), sinceMs: queuedSinceMs }));
+    announcement.heads = heads.map(({ queuedSinceMs, use }) => ({ demand: demandOf(use), sinceMs: queuedSinceMs }));
 
     const writer = hasReaders(resource) ? heads.find(({ use }) => use === EXCLUSIVE) : undefined;
     if (writer !== undefined) {
@@ -183,22 +183,23 @@ export class QueueAnnouncer {
       const isDue = position > listed * SAMPLING || position === waiters.size || heads.includes(request);
       if (!isDue || !isAnnounced(request, clockMs)) continue;
       listed = position;
-      rows.push([clockMs - Math.ceil(request.queuedSinceMs), claimOf(request.use), position]);
+      rows.push([clockMs - Math.ceil(request.queuedSinceMs), demandOf(request.use), position]);
     }
     return rows;
   }
 
-  /** Returns the first waiter of each claim, oldest first. Returns none if this server could not serve them. */
+  /** Returns the first waiter of each demand, oldest first. Returns none if this server could not serve them. */
   #headsOf(resource: Resource): readonly LeaseRequest[] {
     const nowMs = this.ctx.nowMs();
     const { exclusiveWaiters, holder, slots, storeProblem, waiters } = resource;
     // This server would not notice that a holder which has moved releases the resource.
     if (storeProblem !== undefined || (holder?.owner.recipient !== undefined && hasMoved(holder))) return [];
-    const claims = slots?.waitersByLimit.size ?? Number(exclusiveWaiters > 0) + Number(exclusiveWaiters < waiters.size);
+    const demands =
+      slots?.waitersByLimit.size ?? Number(exclusiveWaiters > 0) + Number(exclusiveWaiters < waiters.size);
     const heads: LeaseRequest[] = [];
     waiters.find(({ request }) => {
-      const isFirst = isAnnounced(request, nowMs) && !heads.some(({ use }) => claimOf(use) === claimOf(request.use));
-      return isFirst && heads.push(request) === claims;
+      const isFirst = isAnnounced(request, nowMs) && !heads.some(({ use }) => demandOf(use) === demandOf(request.use));
+      return isFirst && heads.push(request) === demands;
     });
     const isStuck = heads.some(
       ({ attemptedAtMs, state }) => state === 'attempting' && nowMs - attemptedAtMs > STUCK_MS,

@@ -18,7 +18,7 @@ const TIE_MS = 5;
 const UNDECIDED_MS = SILENCE_MS + 50;
 
 const NONE: readonly LeaseRequest[] = [];
-const isWriter = ({ claim }: RemoteWaiter): boolean => claim === WRITER;
+const isWriter = ({ demand }: RemoteWaiter): boolean => demand === WRITER;
 
 /**
  * Serves requests by age across all servers (L2). Each server announces its waiters, and holds back the requests that
@@ -55,9 +55,9 @@ export class ServiceOrder {
       },
     });
     ctx.peers.on(QUEUE, ([key, sequence, clockMs, validMs, rows], server) => {
-      const waiters = rows.map(([waitedMs, claim, position]) => ({
+      const waiters = rows.map(([waitedMs, demand, position]) => ({
         waitedMs,
-        claim,
+        demand,
         position,
         arrival: clockMs - waitedMs,
       }));
@@ -97,7 +97,7 @@ export class ServiceOrder {
 
   /** Returns the lowest slot of a semaphore that no older waiter at another server can use. */
   lowestSlot({ key }: Resource, { queuedSinceMs }: LeaseRequest): number {
-    return this.#waiters.largestOlderClaim(key, queuedSinceMs - SLACK_MS);
+    return this.#waiters.largestOlderDemand(key, queuedSinceMs - SLACK_MS);
   }
 
   /** Counts the waiters at other servers that are ahead of the request. */

@@ -136,7 +136,7 @@ export class WaitQueues {
 
   /** Whether no local request can get the resource until something changes. */
   isHeldForNow(resource: Resource): boolean {
-    if (resource.bypass?.isYielding || resource.claimant !== undefined) return true;
+    if (resource.bypass?.isYielding || resource.adopter !== undefined) return true;
     return this.isHeld(resource) && resource.holder?.state !== 'releasing';
   }
 

@@ -10,8 +10,8 @@ import { PERMIT_ABANDONED } from '../peers/topics.js';
 import { MAX_BLIND_RELEASES, OrphanedGrants } from './orphaned-grants.js';
 import type { ResumeReply } from './resume-reply.js';
 
-type HeldEntry = Extract<ResumeEntry, { claim: 'held' }>;
-type GivenUpEntry = Extract<ResumeEntry, { claim: 'given_up' }>;
+type HeldEntry = Extract<ResumeEntry, { stage: 'held' }>;
+type GivenUpEntry = Extract<ResumeEntry, { stage: 'given_up' }>;
 
 /**
  * Reconciles the requests of a session that may have used another server. That server may have granted, extended or

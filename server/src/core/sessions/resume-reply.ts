@@ -22,7 +22,7 @@ export class ResumeReply {
   ) {
     this.anchor = attachment.anchor;
     this.#frameId = frame.id;
-    this.#pending = 1 + frame.entries.filter(({ claim }) => claim !== 'open').length;
+    this.#pending = 1 + frame.entries.filter(({ stage }) => stage !== 'open').length;
   }
 
   /** Adds the result of a `held` or `given_up` entry. */

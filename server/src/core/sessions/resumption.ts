@@ -13,8 +13,8 @@ import type { AdoptAnswer } from '../ports.js';
 import { MovedRequests } from './moved-requests.js';
 import { ResumeReply } from './resume-reply.js';
 
-type HeldEntry = Extract<ResumeEntry, { claim: 'held' }>;
-type OpenEntry = Extract<ResumeEntry, { claim: 'open' }>;
+type HeldEntry = Extract<ResumeEntry, { stage: 'held' }>;
+type OpenEntry = Extract<ResumeEntry, { stage: 'open' }>;
 
 /** Resumes a session after a reconnect: adopts its leases, requeues its waiters and releases everything unlisted. */
 export class Resumption {
@@ -84,11 +84,11 @@ export class Resumption {
   #resumeEntry(reply: ResumeReply, entry: ResumeEntry): void {
     const failure = this.#requests.check(entry.request);
     if (failure !== undefined) {
-      if (entry.claim === 'open') this.#ctx.fail(reply.session, entry.requestId, failure);
+      if (entry.stage === 'open') this.#ctx.fail(reply.session, entry.requestId, failure);
       else reply.result({ requestId: entry.requestId, outcome: 'lost' });
       return;
     }
-    switch (entry.claim) {
+    switch (entry.stage) {
       case 'held':
         this.#resumeHeld(reply, entry);
         return;

@@ -250,7 +250,7 @@ function resumeEntry(wire: WireResumeEntry, caller: Caller): ResumeEntry {
   switch (wire.claim) {
     case WireClaim.CLAIM_HELD:
       return {
-        claim: 'held',
+        stage: 'held',
         requestId,
         request,
         leaseId: leaseId(wire.leaseId, 'lease_id'),
@@ -258,10 +258,10 @@ function resumeEntry(wire: WireResumeEntry, caller: Caller): ResumeEntry {
         heldMs: Math.max(0, Number(wire.heldMs ?? 0n)),
       };
     case WireClaim.CLAIM_OPEN:
-      return { claim: 'open', requestId, request: { ...request, waitedMs: Math.max(0, Number(wire.waitedMs ?? 0n)) } };
+      return { stage: 'open', requestId, request: { ...request, waitedMs: Math.max(0, Number(wire.waitedMs ?? 0n)) } };
     case WireClaim.CLAIM_GIVEN_UP:
       return {
-        claim: 'given_up',
+        stage: 'given_up',
         requestId,
         request,
         ...(wire.heldMs !== undefined && { heldMs: Math.max(0, Number(wire.heldMs)) }),

@@ -159,7 +159,7 @@ export class EmbeddedStore implements LeaseStore {
 
   /**
    * Responds from memory and defers the delete to the next commit. A crash before that commit revives the lease for one
-   * TTL, which is safe because no client claims it.
+   * TTL, which is safe because no client resumes it.
    */
   release(requests: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
     this.#scheduleFlush();

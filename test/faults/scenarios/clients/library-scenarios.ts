@@ -15,9 +15,9 @@ const A7: ProcessScenario = {
       {
         file: 'client/src/session/releases.ts',
         original:
-          'this.ctx.alarms.set(claim.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));',
+          'this.ctx.alarms.set(request.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));',
         replacement:
-          'this.ctx.alarms.set(claim.alarm, ended === undefined ? forgetAtMs : nowMs + 3_600_000 + answerWithinMs);',
+          'this.ctx.alarms.set(request.alarm, ended === undefined ? forgetAtMs : nowMs + 3_600_000 + answerWithinMs);',
       },
     ],
     breaks: /^A7: the disposal/,

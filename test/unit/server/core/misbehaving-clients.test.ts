@@ -65,7 +65,7 @@ class Chaos {
   #entry(): ResumeEntry {
     const granted = this.#clients.flatMap((client) => client.all('granted'));
     const requestId = this.#id();
-    const claimed = request(this.#random.pick(NAMES), {
+    const presented = request(this.#random.pick(NAMES), {
       waitMs: Math.floor(this.#random.between(0, 5_000)),
       ttlMs: 10_000,
       hash: this.#hash(),
@@ -75,13 +75,19 @@ class Chaos {
     const dice = this.#random.unit();
     if (dice < 0.4 && lease !== undefined) {
       const own = this.#random.chance(0.7) ? lease.id : requestId;
-      return { claim: 'held', requestId: own, leaseId: lease.leaseId, token: lease.tokens[0] ?? 0n, request: claimed };
+      return {
+        stage: 'held',
+        requestId: own,
+        leaseId: lease.leaseId,
+        token: lease.tokens[0] ?? 0n,
+        request: presented,
+      };
     }
     if (dice < 0.45) {
       const leaseId = '01890000-0000-7000-8000-00000000ffff' as LeaseId;
-      return { claim: 'held', requestId, leaseId, token: 7n, request: claimed };
+      return { stage: 'held', requestId, leaseId, token: 7n, request: presented };
     }
-    return { claim: dice < 0.8 ? 'open' : 'given_up', requestId, request: claimed };
+    return { stage: dice < 0.8 ? 'open' : 'given_up', requestId, request: presented };
   }
 
   #anything(): Said {
@@ -165,8 +171,10 @@ describe('core: misbehaving clients', () => {
     const { leaseId, tokens } = first.answer('granted', id);
     const second = await rig.client('second');
     second.open(true);
-    const claim = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] });
-    const resume = second.resume([{ claim: 'held', requestId: 1, leaseId, token: tokens[0] ?? 0n, request: claim }]);
+    const presented = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] });
+    const resume = second.resume([
+      { stage: 'held', requestId: 1, leaseId, token: tokens[0] ?? 0n, request: presented },
+    ]);
     await rig.clock.settle();
     expect(second.answer('resumed', resume).leases[0]).to.include({ requestId: 1, outcome: 'held' });
     expect(first.all('lost').map(({ reason }) => reason)).to.deep.equal(['displaced']);
@@ -182,10 +190,10 @@ describe('core: misbehaving clients', () => {
     rig.store.answerDelayMs = () => 100;
     const again = { hash: hash('s2'), earlierHashes: [hash('s1')], waitMs: 5_000 };
     client.open(true);
-    client.resume([{ claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: request('r', again) }]);
+    client.resume([{ stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: request('r', again) }]);
     client.open(true);
     const third = { hash: hash('s3'), earlierHashes: [hash('s1'), hash('s2')], waitMs: 5_000 };
-    client.resume([{ claim: 'open', requestId: id, request: request('r', third) }]);
+    client.resume([{ stage: 'open', requestId: id, request: request('r', third) }]);
     await rig.clock.advance(1_000);
     expect(client.all('granted').filter((frame) => frame.id === id)).to.have.length(2);
     expect(rig.core.sizes()).to.include({ leases: 1, resources: 1 });

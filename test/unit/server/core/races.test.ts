@@ -11,7 +11,7 @@ function held(name: string, id: number, granted: Granted, ...secrets: readonly s
   const hashes = secrets.map(hash);
   const newest = hashes.at(-1) ?? hash('none');
   return {
-    claim: 'held' as const,
+    stage: 'held' as const,
     requestId: id,
     leaseId: granted.leaseId,
     token: granted.tokens[0] ?? 0n,
@@ -92,8 +92,8 @@ describe('core: races', () => {
     waiter.acquire('r', { waitMs: 25_000 });
     await rig.clock.settle();
     gone.open(true);
-    const claim = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] });
-    gone.resume([{ claim: 'given_up', requestId: id, request: claim }]);
+    const presented = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] });
+    gone.resume([{ stage: 'given_up', requestId: id, request: presented }]);
     await rig.clock.settle();
     expect(waiter.all('granted')).to.have.length(1);
   });
@@ -132,7 +132,7 @@ describe('core: races', () => {
     next.acquire('r', { waitMs: 25_000 });
     client.open(true);
     const again = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')], waitMs: 5_000 });
-    client.resume([{ claim: 'open', requestId: id, request: again }]);
+    client.resume([{ stage: 'open', requestId: id, request: again }]);
     client.cut();
     await rig.clock.advance(1_000);
     expect(next.all('granted')).to.have.length(1);
@@ -148,7 +148,7 @@ describe('core: races', () => {
     for (let round = 0; round < 20; round += 1) {
       client.open(true);
       const entries = Array.from({ length: 10 }, (_, index) => ({
-        claim: 'open' as const,
+        stage: 'open' as const,
         requestId: 2 + round * 10 + index,
         request: request('r', { waitMs: 80_000_000, hash: hash(`x${round}.${index}`) }),
       }));

@@ -51,7 +51,7 @@ export interface RecoveredSlot {
 /** A resource held in shared mode. Each shared lease has its own slot; this slot blocks exclusive requests. */
 export interface SharedSlot {
   readonly kind: 'shared';
-  /** A placeholder record that no client can claim. */
+  /** A placeholder record that no client can resume. */
   readonly holder: LeaseRecord;
   /** No earlier than the expiry of any shared lease. */
   readonly expiresAtMs: number;
@@ -128,8 +128,8 @@ export function durableOf(slot: Slot): DurableResource | undefined {
   return { holder, planned: alone ? NO_RECORDS : [...later, ...plan.map(({ record }) => record)] };
 }
 
-export function proves(record: LeaseRecord, claim: { readonly hash: Hash; readonly token: bigint }): boolean {
-  return record.hash === claim.hash && record.token === claim.token;
+export function proves(record: LeaseRecord, proof: { readonly hash: Hash; readonly token: bigint }): boolean {
+  return record.hash === proof.hash && record.token === proof.token;
 }
 
 /** Whether the lease was released but is kept for its minimum hold time, without a session. */

@@ -326,12 +326,12 @@ export class LeaseTable {
   }
 
   /** Returns the slot as held by the caller, or `undefined` if the hash and token do not prove ownership. */
-  #provenBy(resource: ResourceKey, claim: { readonly hash: Hash; readonly token: bigint }): HeldSlot | undefined {
+  #provenBy(resource: ResourceKey, proof: { readonly hash: Hash; readonly token: bigint }): HeldSlot | undefined {
     const slot = this.#slots.get(resource);
     if (slot === undefined) return undefined;
     if (slot.kind === 'shared') return undefined;
-    if (slot.kind === 'held') return proves(slot.holder, claim) ? slot : undefined;
-    const candidate = slot.candidates.find((record) => proves(record, claim));
+    if (slot.kind === 'held') return proves(slot.holder, proof) ? slot : undefined;
+    const candidate = slot.candidates.find((record) => proves(record, proof));
     return candidate === undefined ? undefined : settle(slot, candidate);
   }
 

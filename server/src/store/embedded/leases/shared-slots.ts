@@ -1,7 +1,7 @@
 import type { Hash, ResourceKey, SessionId } from '../../../core/names.js';
 import type { LeaseRecord } from '../log/commit-log.js';
 
-/** No secret has this hash, so no client can claim a placeholder record. 0.1.0 servers wait for it to expire. */
+/** No secret has this hash, so no client can resume a placeholder record. 0.1.0 servers wait for it to expire. */
 const PLACEHOLDER_HASH = '~' as Hash;
 const PLACEHOLDER_SESSION = 'all who share it' as SessionId;
 

@@ -20,7 +20,7 @@ export class Slots {
   readonly #slots = new OrderedMap<ResourceKey, Slot>();
   #changed = new Set<ResourceKey>();
   readonly #round = new SweepCursor(this.#slots);
-  /** Keys of recovered leases that no client has claimed yet. */
+  /** Keys of recovered leases that no client has resumed yet. */
   readonly #recovered = new OrderedKeys<ResourceKey>();
   #recoveredCount = 0;
   /** Whether any shared lease has existed. */
@@ -54,7 +54,7 @@ export class Slots {
     return this.#slots.size;
   }
 
-  /** Whether any recovered lease has been neither claimed nor removed. */
+  /** Whether any recovered lease has been neither resumed nor removed. */
   get haveRecovered(): boolean {
     return this.#recoveredCount > 0;
   }

@@ -6,7 +6,7 @@ import type { Slots } from './slots.js';
 
 /**
  * Persists sessions, so that a client resuming after a restart can give up leases that it no longer holds. A record is
- * kept while its session is open, or while any of its recovered leases can still be claimed.
+ * kept while its session is open, or while any of its recovered leases can still be resumed.
  */
 export class StoredSessions implements SessionMemory {
   readonly #records: Map<SessionId, SessionRecord>;
@@ -18,7 +18,7 @@ export class StoredSessions implements SessionMemory {
   /** The resources on which each session had leases or nominations at startup. */
   readonly #found = new Map<SessionId, ResourceKey[]>();
   /** When the last recovered lease expires. */
-  readonly #claimableUntilMs: number;
+  readonly #resumableUntilMs: number;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
@@ -34,7 +34,7 @@ export class StoredSessions implements SessionMemory {
       untilMs = Math.max(untilMs, slot.expiresAtMs);
       for (const { sessionId } of slot.candidates) this.#note(sessionId, resource);
     }
-    this.#claimableUntilMs = untilMs;
+    this.#resumableUntilMs = untilMs;
   }
 
   opened(id: SessionId, secretHash: Hash): void {
@@ -102,7 +102,7 @@ export class StoredSessions implements SessionMemory {
 
   /** Deletes sessions that were not resumed, once all recovered leases have expired. */
   #forgetAbsent(): void {
-    if (this.#absent.size === 0 || this.clock.nowMs() < this.#claimableUntilMs) return;
+    if (this.#absent.size === 0 || this.clock.nowMs() < this.#resumableUntilMs) return;
     for (const id of this.#absent) this.#forget(id);
     this.#absent.clear();
     this.#found.clear();

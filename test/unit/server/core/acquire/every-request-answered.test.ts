@@ -8,7 +8,7 @@ describe('core: every request is answered (S5)', () => {
   let rig: CoreRig;
   let client: ManualClient;
   let id: number;
-  let held: Extract<ResumeEntry, { claim: 'held' }>;
+  let held: Extract<ResumeEntry, { stage: 'held' }>;
 
   /** A client holds `r`, and the store is slow from then on. */
   beforeEach(async () => {
@@ -18,7 +18,7 @@ describe('core: every request is answered (S5)', () => {
     await rig.clock.settle();
     const { leaseId, tokens } = client.answer('granted', id);
     const again = request('r', { hash: hash('s2'), earlierHashes: [hash('s1')], waitMs: 5_000 });
-    held = { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: again };
+    held = { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: again };
     rig.store.answerDelayMs = () => 100;
   });
 
@@ -34,7 +34,7 @@ describe('core: every request is answered (S5)', () => {
     };
   };
 
-  const open = (): ResumeEntry => ({ claim: 'open', requestId: id, request: held.request });
+  const open = (): ResumeEntry => ({ stage: 'open', requestId: id, request: held.request });
 
   it('when it is released during adoption', async () => {
     client.open(true);
@@ -90,7 +90,7 @@ describe('core: every request is answered (S5)', () => {
     hasty.open(true);
     patient.acquire('other', { waitMs: 60_000 });
     await rig.clock.settle();
-    hasty.resume([{ claim: 'open', requestId: 1, request: request('other', { hash: hash('hasty') }) }]);
+    hasty.resume([{ stage: 'open', requestId: 1, request: request('other', { hash: hash('hasty') }) }]);
     await rig.clock.advance(1);
     expect(hasty.answer('denied', 1).reason).to.equal('wait_expired');
     expect(elsewhere.answer('denied', elsewhere.acquire('other')).reason).to.equal('held');

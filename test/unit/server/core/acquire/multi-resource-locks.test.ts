@@ -127,7 +127,7 @@ describe('a multi-resource lease', () => {
     one.open(true);
     const request = { names: ['a', 'b'], ttlMs: undefined, waitMs: 0, manualExtension: false, trace: undefined };
     const hashes = { hash: `${'0'.repeat(31)}1` as never, earlierHashes: rig.store.hashesOf('a') };
-    one.resume([{ claim: 'held', requestId: id, leaseId, token, request: { ...request, ...hashes } }]);
+    one.resume([{ stage: 'held', requestId: id, leaseId, token, request: { ...request, ...hashes } }]);
     await settle();
     expect(one.all('resumed').at(-1)?.leases[0]?.outcome).to.equal('held');
     expect(rig.store.hashesOf('a')).to.deep.equal(rig.store.hashesOf('b'));
@@ -364,7 +364,7 @@ describe('deadlocks', () => {
     one.open(true);
     const request = { names: ['a'], ttlMs: undefined, waitMs: 60_000, manualExtension: false, trace: undefined };
     const mine = { hash: `${'0'.repeat(31)}1` as never, earlierHashes: [], under: [leaseId as never] };
-    one.resume([{ claim: 'open', requestId: id + 1, request: { ...request, ...mine } }]);
+    one.resume([{ stage: 'open', requestId: id + 1, request: { ...request, ...mine } }]);
     await settle();
     expect(one.all('failed')).to.deep.equal([]);
     expect(one.answer('granted', id + 1).tokens).to.have.length(1);
@@ -412,7 +412,7 @@ describe('a lease with a maximum hold time', () => {
           client.open(true);
           const again = request('a', { ...bound, earlierHashes: rig.store.hashesOf('a') });
           client.resume([
-            { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, heldMs: second * 1_000, request: again },
+            { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, heldMs: second * 1_000, request: again },
           ]);
         } else client.heartbeat();
         await rig.clock.settle();

@@ -102,7 +102,7 @@ describe('core: the order of waiters across servers (L2)', function () {
       const again = { ...WAIT, hash: hash('m2'), earlierHashes: [hash('m1')], waitedMs: sendsAge ? 202 : 0 };
       moving.client.cut();
       if (sendsAge) rigs[1].restart();
-      moving.client.moveTo(rigs[2], [{ claim: 'open', requestId: moving.id, request: request('r', again) }]);
+      moving.client.moveTo(rigs[2], [{ stage: 'open', requestId: moving.id, request: request('r', again) }]);
       await passes(50);
       expect(await serve(holder, [first, moving, last])).to.deep.equal([[0], [1], [2]]);
     });

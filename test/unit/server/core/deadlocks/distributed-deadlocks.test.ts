@@ -222,13 +222,13 @@ describe('distributed deadlocks', function () {
       request(name, { hash: hash(`${secret}, newer`), earlierHashes: [hash(secret)] });
     a.client.moveTo(rigs[2] as CoreRig, [
       {
-        claim: 'held',
+        stage: 'held',
         requestId: id,
         leaseId: a.leaseId as never,
         token: tokens[0] ?? 0n,
         request: again('a', `one ${id}`),
       },
-      { claim: 'given_up', requestId: waiting, request: again('b', `one ${waiting}`) },
+      { stage: 'given_up', requestId: waiting, request: again('b', `one ${waiting}`) },
     ]);
     await passes(50);
     waits(b.client, 'a', b.leaseId);

@@ -158,7 +158,7 @@ describe('a lease with a minimum hold time', () => {
       server.crash();
       quick.open(true);
       const again = request('report', { holdLeastMs: LEAST_MS, hash: hash('second'), earlierHashes: [hash('first')] });
-      const entry = { claim: 'given_up', requestId: id, request: again } as const;
+      const entry = { stage: 'given_up', requestId: id, request: again } as const;
       const resume = quick.resume([heldMs === undefined ? entry : { ...entry, heldMs }]);
       await server.settle();
       expect(quick.answer('resumed', resume).leases).to.deep.equal([{ requestId: id, outcome: 'released' }]);

@@ -54,7 +54,7 @@ describe('core: revoked leases', () => {
     holder.open(true);
     const { leaseId, tokens } = holder.answer('granted', lease);
     const again = request('r', { ttlMs: TTL_MS, hash: hash('new'), earlierHashes: [hash('holder 2')] });
-    const entry: ResumeEntry = { claim: 'held', requestId: lease, leaseId, token: tokens[0] ?? 0n, request: again };
+    const entry: ResumeEntry = { stage: 'held', requestId: lease, leaseId, token: tokens[0] ?? 0n, request: again };
     holder.resume([entry]);
     await rig.clock.settle();
     expect(holder.all('resumed')[0]?.leases[0]?.outcome).to.equal('held');
@@ -119,7 +119,7 @@ describe('core: revoked leases', () => {
     await first.clock.settle();
     client.cut();
     const again = request('r', { ttlMs: TTL_MS, hash: hash('2'), earlierHashes: [hash('1')] });
-    client.moveTo(second, [{ claim: 'held', requestId: held, leaseId, token: tokens[0] ?? 0n, request: again }]);
+    client.moveTo(second, [{ stage: 'held', requestId: held, leaseId, token: tokens[0] ?? 0n, request: again }]);
     await first.clock.settle();
     expect(client.all('resumed')[0]?.leases[0]?.outcome).to.equal('lost');
     expect([...first.store.storedLeases()]).to.have.length(1);
@@ -142,7 +142,7 @@ describe('core: revoked leases', () => {
       moveTo = (server, secret, ...earlier) => {
         const again = request('r', { ttlMs: TTL_MS, hash: hash(secret), earlierHashes: earlier.map(hash) });
         client.cut();
-        client.moveTo(server, [{ claim: 'held', requestId, leaseId, token: tokens[0] ?? 0n, request: again }]);
+        client.moveTo(server, [{ stage: 'held', requestId, leaseId, token: tokens[0] ?? 0n, request: again }]);
       };
       second.store.answerDelayMs = () => 500;
       moveTo(second, '2', '1');
@@ -193,7 +193,7 @@ describe('core: revoked leases', () => {
     expect(client.all('revoke_requested')).to.have.length(1);
     client.cut();
     const again = request('r', { ttlMs: TTL_MS, hash: hash('2'), earlierHashes: [hash('1')] });
-    client.moveTo(third, [{ claim: 'held', requestId: held, leaseId, token, request: again }]);
+    client.moveTo(third, [{ stage: 'held', requestId: held, leaseId, token, request: again }]);
     await first.clock.settle();
     expect(client.all('revoke_requested')).to.have.length(2);
     for (let passedMs = 0; passedMs < 12_000; passedMs += 1_000) {

@@ -22,7 +22,7 @@ describe('core: adoption for a client that has disconnected', () => {
     const again = request('r', { ttlMs: TTL_MS, hash: hash('h2'), earlierHashes: [hash('h1')] });
     second.store.answerDelayMs = () => ADOPTION_MS;
     holder.cut();
-    holder.moveTo(second, [{ claim: 'held', requestId: lease, leaseId, token: tokens[0] ?? 0n, request: again }]);
+    holder.moveTo(second, [{ stage: 'held', requestId: lease, leaseId, token: tokens[0] ?? 0n, request: again }]);
     await clock.advance(ADOPTION_MS / 2);
     holder.cut();
     await clock.advance(ADOPTION_MS);

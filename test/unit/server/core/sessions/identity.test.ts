@@ -48,8 +48,8 @@ describe('a session with an identity', () => {
     const wanted = client.acquire('wanted', { waitMs: 1_000 });
     client.cut();
     client.moveTo(second, [
-      { claim: 'held', requestId: held, request: now, leaseId, token: tokens[0] ?? 0n },
-      { claim: 'open', requestId: wanted, request: request('wanted', { hash: hash('w'), waitMs: 1_000 }) },
+      { stage: 'held', requestId: held, request: now, leaseId, token: tokens[0] ?? 0n },
+      { stage: 'open', requestId: wanted, request: request('wanted', { hash: hash('w'), waitMs: 1_000 }) },
     ]);
     await first.clock.settle();
     expect(client.all('resumed').flatMap(({ leases }) => leases.map(({ outcome }) => outcome))).to.deep.equal(['held']);

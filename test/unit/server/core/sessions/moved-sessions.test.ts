@@ -34,13 +34,13 @@ class Move {
   }
 
   /** Builds the holder's resume entry with one more secret. */
-  claim(): Extract<ResumeEntry, { claim: 'held' }> {
+  heldEntry(): Extract<ResumeEntry, { stage: 'held' }> {
     const secret = `h${this.#secrets.length + 1}`;
     const earlierHashes = this.#secrets.map(hash);
     this.#secrets.push(secret);
     const { leaseId } = this.holder.answer('granted', this.lease);
     return {
-      ...{ claim: 'held', requestId: this.lease, leaseId, token: this.token },
+      ...{ stage: 'held', requestId: this.lease, leaseId, token: this.token },
       request: request('r', { ttlMs: TTL_MS, hash: hash(secret), earlierHashes }),
     };
   }
@@ -69,7 +69,7 @@ describe('core: a session that moves between servers', () => {
     it(`B4b: keeps its lease against waiters at the previous server, ${how}, until it releases (L1)`, async () => {
       const move = await Move.begin();
       if (cut) move.holder.cut();
-      move.holder.moveTo(move.second, [move.claim()]);
+      move.holder.moveTo(move.second, [move.heldEntry()]);
       await move.pass(3 * TTL_MS);
       expect(move.waiter.all('granted'), 'held all the while').to.have.length(0);
       expect(move.stored?.token).to.equal(move.token);
@@ -86,7 +86,7 @@ describe('core: a session that moves between servers', () => {
   it('B4b: unblocks waiters at the previous server on release, before the old deadline (L1)', async () => {
     const move = await Move.begin();
     move.holder.cut();
-    move.holder.moveTo(move.second, [move.claim()]);
+    move.holder.moveTo(move.second, [move.heldEntry()]);
     await move.first.clock.settle();
     move.holder.release(move.lease);
     await move.first.clock.advance(250);
@@ -102,7 +102,7 @@ describe('core: a session that moves between servers', () => {
     const early = move.waiter.acquire('r');
     await move.first.clock.settle();
     expect(move.waiter.answer('denied', early).reason).to.equal('held');
-    move.holder.moveTo(move.second, [move.claim()]);
+    move.holder.moveTo(move.second, [move.heldEntry()]);
     await move.first.clock.settle();
     move.holder.release(move.lease);
     await move.first.clock.settle();
@@ -114,11 +114,11 @@ describe('core: a session that moves between servers', () => {
   it('keeps its lease at a server that remembers an older, undelivered grant of the request (S6)', async () => {
     const move = await Move.begin(false);
     const { first, holder, lease: requestId, second, token: undelivered } = move;
-    const [atSecond, atFirst] = [move.claim(), move.claim()];
+    const [atSecond, atFirst] = [move.heldEntry(), move.heldEntry()];
     holder.cut();
     // Release the orphaned grant, as the second server does while the request is queued there.
     second.store.release([{ resource: resource('r'), hashes: [hash('h1')], token: undefined }], () => undefined);
-    holder.moveTo(second, [{ claim: 'open', requestId, request: atSecond.request }]);
+    holder.moveTo(second, [{ stage: 'open', requestId, request: atSecond.request }]);
     await first.clock.settle();
     const { leaseId, tokens } = holder.all('granted')[1] ?? expect.fail('no second grant');
     const [token = 0n] = tokens;
@@ -135,7 +135,7 @@ describe('core: a session that moves between servers', () => {
     move.first.store.answerDelayMs = () => 20;
     move.holder.cut();
     await move.first.clock.advance(5);
-    move.holder.moveTo(move.first, [move.claim()]);
+    move.holder.moveTo(move.first, [move.heldEntry()]);
     await move.pass(2 * TTL_MS);
     expect(move.holder.all('resumed').flatMap(({ leases }) => leases.map(({ outcome }) => outcome))).to.deep.equal([
       'held',
@@ -150,12 +150,12 @@ describe('core: a session that moves between servers', () => {
     const move = await Move.begin();
     const { first, holder, waiter } = move;
     holder.cut();
-    holder.moveTo(move.second, [move.claim()]);
+    holder.moveTo(move.second, [move.heldEntry()]);
     await first.clock.settle();
     first.store.answerDelayMs = () => 20;
     holder.release(move.lease);
     await first.clock.advance(1);
-    holder.moveTo(first, [move.claim()]);
+    holder.moveTo(first, [move.heldEntry()]);
     await first.clock.advance(40);
     expect(waiter.answer('granted', move.waiting).tokens[0]).to.not.equal(move.token);
     expect(holder.all('resumed').at(-1)?.leases[0]?.outcome).to.equal('unknown');
@@ -169,7 +169,7 @@ describe('core: a session that moves between servers', () => {
   it('keeps a lease granted elsewhere while still queued at the first server', async () => {
     const move = await Move.begin();
     const { waiter, holder, first, second } = move;
-    const open = { claim: 'open', requestId: move.waiting } as const;
+    const open = { stage: 'open', requestId: move.waiting } as const;
     const wants = { ttlMs: TTL_MS, waitMs: 600_000, hash: hash('w2'), earlierHashes: [hash('waiter 2')] };
     waiter.cut();
     waiter.moveTo(second, [{ ...open, request: request('r', wants) }]);
@@ -180,7 +180,7 @@ describe('core: a session that moves between servers', () => {
     waiter.cut();
     waiter.moveTo(first, [
       {
-        ...{ claim: 'held', requestId: move.waiting, leaseId, token: tokens[0] ?? 0n },
+        ...{ stage: 'held', requestId: move.waiting, leaseId, token: tokens[0] ?? 0n },
         request: request('r', { ttlMs: TTL_MS, hash: hash('w3'), earlierHashes: [hash('waiter 2'), hash('w2')] }),
       },
     ]);
@@ -194,11 +194,11 @@ describe('core: a session that moves between servers', () => {
   it("keeps a lease extended elsewhere just after the first server's deadline has passed", async () => {
     const move = await Move.begin(false);
     move.holder.cut();
-    move.holder.moveTo(move.second, [move.claim()]);
+    move.holder.moveTo(move.second, [move.heldEntry()]);
     await move.pass(TTL_MS - 500);
     await move.first.clock.advance(520);
     move.holder.cut();
-    move.holder.moveTo(move.first, [move.claim()]);
+    move.holder.moveTo(move.first, [move.heldEntry()]);
     await move.first.clock.settle();
     expect(move.holder.all('resumed').at(-1)?.leases[0]?.outcome).to.equal('held');
     expect(move.stored?.hash).to.equal(hash('h3'));
@@ -213,7 +213,7 @@ describe('core: a session that moves between servers', () => {
     second.store.extend([extended], () => undefined);
     holder.open(true);
     await first.clock.advance(1_500);
-    holder.resume([move.claim()]);
+    holder.resume([move.heldEntry()]);
     await first.clock.settle();
     expect(holder.all('lost')).to.have.length(0);
     expect(holder.all('resumed').at(-1)?.leases[0]?.outcome).to.equal('held');
@@ -230,7 +230,7 @@ describe('core: a session that moves between servers', () => {
     await first.clock.advance(200);
     expect(waiter.all('denied')).to.have.length(0);
     const still = request('r', { ...wants, waitMs: 0, hash: hash('w2'), earlierHashes: [hash('w1')] });
-    waiter.resume([{ claim: 'open', requestId: waiting, request: still }]);
+    waiter.resume([{ stage: 'open', requestId: waiting, request: still }]);
     await first.clock.advance(1);
     expect(waiter.answer('denied', waiting).reason).to.equal('wait_expired');
   });
@@ -239,7 +239,7 @@ describe('core: a session that moves between servers', () => {
     const move = await Move.begin(false);
     const { holder, first, second } = move;
     holder.cut();
-    holder.moveTo(second, [move.claim()]);
+    holder.moveTo(second, [move.heldEntry()]);
     await first.clock.settle();
     await resumeAndRelease(move);
   });
@@ -251,7 +251,7 @@ describe('core: a session that moves between servers', () => {
     second.store.release([{ resource: resource('r'), hashes: [hash('h1')], token }], () => undefined);
     await first.clock.settle();
     const wants = { ttlMs: TTL_MS, waitMs: 600_000, hash: hash('h2'), earlierHashes: [hash('h1')] };
-    holder.moveTo(second, [{ claim: 'open', requestId: move.lease, request: request('r', wants) }]);
+    holder.moveTo(second, [{ stage: 'open', requestId: move.lease, request: request('r', wants) }]);
     await first.clock.settle();
     expect(move.stored?.token).to.not.equal(token);
     await resumeAndRelease(move);
@@ -268,7 +268,7 @@ describe('core: a session that moves between servers', () => {
     await first.clock.settle();
     holder.cut();
     const wants = { ttlMs: TTL_MS, waitMs: 600_000, hash: hash('h2'), earlierHashes: [hash('h1')] };
-    holder.moveTo(second, [{ claim: 'open', requestId: move.lease, request: request('r', wants) }]);
+    holder.moveTo(second, [{ stage: 'open', requestId: move.lease, request: request('r', wants) }]);
     await first.clock.settle();
     other.release(others);
     await first.clock.settle();
@@ -281,7 +281,7 @@ async function resumeAndRelease(move: Move): Promise<void> {
   expect(move.stored?.hash).to.equal(hash('h2'));
   move.holder.cut();
   const givenUp = request('r', { ttlMs: TTL_MS, hash: hash('h3'), earlierHashes: [hash('h1'), hash('h2')] });
-  move.holder.moveTo(move.first, [{ claim: 'given_up', requestId: move.lease, request: givenUp }]);
+  move.holder.moveTo(move.first, [{ stage: 'given_up', requestId: move.lease, request: givenUp }]);
   await move.first.clock.settle();
   expect(move.holder.all('resumed').at(-1)?.leases[0]?.outcome).to.equal('released');
   expect(move.stored?.hash, 'released').to.equal(undefined);
@@ -351,7 +351,7 @@ describe('core: a grant that was not delivered before its client moved', () => {
     waiter.moveTo(second, []);
     const move = (requestId: number, asked: object): void => {
       const again = request('r', { ...WAITS, ...asked, hash: hash('h2'), earlierHashes: [hash('h1')] });
-      mover.moveTo(second, [{ claim: 'open', requestId, request: again }]);
+      mover.moveTo(second, [{ stage: 'open', requestId, request: again }]);
     };
     return { clock: first.clock, first, move, mover, waiter };
   }
@@ -419,7 +419,7 @@ describe('core: a grant that was not delivered before its client moved', () => {
     const move = await Move.begin(false);
     for (const server of [move.second, move.first]) {
       move.holder.cut();
-      move.holder.moveTo(server, [move.claim()]);
+      move.holder.moveTo(server, [move.heldEntry()]);
       await move.pass(1_000);
     }
     move.holder.cut();

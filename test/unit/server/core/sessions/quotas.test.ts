@@ -122,11 +122,11 @@ describe('per-identity quotas', () => {
     const entries = held.map((requestId, index) => {
       const { leaseId, tokens } = client.answer('granted', requestId);
       const now = request(String(index + 1), { hash: hash(`new ${index}`), earlierHashes: [hash(String(index + 1))] });
-      return { claim: 'held' as const, requestId, request: now, leaseId, token: tokens[0] ?? 0n };
+      return { stage: 'held' as const, requestId, request: now, leaseId, token: tokens[0] ?? 0n };
     });
     const wanted = client.acquire('3', { waitMs: 1_000 });
     const open = {
-      claim: 'open' as const,
+      stage: 'open' as const,
       requestId: wanted,
       request: request('3', { hash: hash('w'), waitMs: 1_000 }),
     };

@@ -29,7 +29,7 @@ class DisconnectedHolder {
     const earlierHashes = this.#secrets.map(hash);
     this.#secrets.push(secret);
     const given = request('r', { ttlMs: TTL_MS, hash: hash(secret), earlierHashes });
-    const entry: ResumeEntry = { claim: 'given_up', requestId: this.lease, request: given };
+    const entry: ResumeEntry = { stage: 'given_up', requestId: this.lease, request: given };
     this.client.cut();
     this.client.moveTo(this.rig, [entry]);
   }
@@ -98,7 +98,7 @@ describe('core: a lease released while its client is disconnected', () => {
     rig.store.answerDelayMs = () => STORE_MS;
     leaver.client.cut();
     const again = request('r', { ttlMs: TTL_MS, hash: hash('h2'), earlierHashes: [hash('h1')] });
-    const held = { claim: 'held', requestId: leaver.lease, leaseId, token: tokens[0] ?? 0n, request: again } as const;
+    const held = { stage: 'held', requestId: leaver.lease, leaseId, token: tokens[0] ?? 0n, request: again } as const;
     leaver.client.moveTo(rig, [held]);
     await rig.clock.advance(STORE_MS / 2);
     leaver.comesBack();
@@ -121,7 +121,7 @@ describe('core: a lease released while its client is disconnected', () => {
     await first.clock.settle();
     client.cut();
     const open = request('r', { ...wants, hash: hash('h2'), earlierHashes: [hash('h1')] });
-    client.moveTo(second, [{ claim: 'open', requestId: id, request: open }]);
+    client.moveTo(second, [{ stage: 'open', requestId: id, request: open }]);
     await first.clock.settle();
     other.release(others);
     await first.clock.settle();
@@ -129,7 +129,7 @@ describe('core: a lease released while its client is disconnected', () => {
     client.cut();
     first.store.unavailable = true;
     const given = request('r', { ttlMs: TTL_MS, hash: hash('h3'), earlierHashes: [hash('h1'), hash('h2')] });
-    client.moveTo(first, [{ claim: 'given_up', requestId: id, request: given }]);
+    client.moveTo(first, [{ stage: 'given_up', requestId: id, request: given }]);
     await first.clock.settle();
     expect(client.all('denied'), 'which would say that nothing is left of it').to.have.length(0);
     expect(client.all('resumed').at(-1)?.leases).to.deep.equal([{ requestId: id, outcome: 'unknown' }]);
@@ -155,7 +155,7 @@ describe('core: a wait on a large semaphore, cancelled while its client is disco
       release(entries, answered);
     };
     const again = request('api', { permit, hash: hash('h2'), earlierHashes: [hash('h1')] });
-    leaver.moveTo(there, [{ claim: 'given_up', requestId, request: again }]);
+    leaver.moveTo(there, [{ stage: 'given_up', requestId, request: again }]);
     await there.clock.advance(100);
     expect(leaver.all('resumed')[0]?.leases[0]?.outcome).to.equal('unknown');
     expect(released).to.be.lessThan(50);

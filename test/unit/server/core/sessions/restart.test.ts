@@ -7,9 +7,9 @@ import { AdminRig } from '../../../../support/admin-rig.js';
 import { hash, ManualClient, request } from '../../../../support/core-rig.js';
 import { RestartableServer } from '../../../../support/restartable-server.js';
 
-function again(claim: 'open' | 'given_up', requestId: number, secret: string, waitMs = 50_000): ResumeEntry {
+function again(stage: 'open' | 'given_up', requestId: number, secret: string, waitMs = 50_000): ResumeEntry {
   const options = { waitMs, hash: hash(`${secret}, newer`), earlierHashes: [hash(secret)] };
-  return { claim, requestId, request: request('hot', options) };
+  return { stage, requestId, request: request('hot', options) };
 }
 
 /** Resumes the session with these entries. */
@@ -72,8 +72,8 @@ describe('core: a contended resource after a restart', () => {
     server.crash();
     resumeWaiters();
     await server.settle();
-    const claim = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
-    resumeSession(holder, { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim });
+    const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
+    resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.settle();
     expect(holder.all('resumed')[0]?.leases[0]).to.include({ outcome: 'held' });
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
@@ -83,8 +83,8 @@ describe('core: a contended resource after a restart', () => {
     const { leaseId, tokens } = holder.answer('granted', id);
     server.crash();
     const hasty = server.client('hasty');
-    const claim = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
-    resumeSession(holder, { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim });
+    const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
+    resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.clock.settle();
     expect(holder.all('resumed')).to.deep.equal([]);
     expect(hasty.answer('denied', hasty.acquire('hot'))).to.deep.include({ reason: 'held' });
@@ -95,12 +95,12 @@ describe('core: a contended resource after a restart', () => {
   it('is refused to a self-deadlocked holder that missed the first refusal (L5)', async () => {
     const { leaseId, tokens } = holder.answer('granted', id);
     server.crash();
-    const claim = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
+    const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
     const own = { ...request('hot', { waitMs: 50_000, hash: hash('own') }), under: [leaseId] };
     resumeSession(
       holder,
-      { claim: 'open', requestId: id + 1, request: own },
-      { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim },
+      { stage: 'open', requestId: id + 1, request: own },
+      { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented },
     );
     await server.settle();
     await server.clock.advance(100);
@@ -139,8 +139,8 @@ describe('core: a contended resource after a restart', () => {
     const { leaseId, tokens } = holder.answer('granted', id);
     server.crash();
     resumeWaiters();
-    const claim = request('hot', { ttlMs: 5, hash: hash('h2'), earlierHashes: [hash('h')] });
-    resumeSession(holder, { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim });
+    const presented = request('hot', { ttlMs: 5, hash: hash('h2'), earlierHashes: [hash('h')] });
+    resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.settle();
     expect(holder.all('resumed')[0]?.leases).to.deep.equal([{ requestId: id, outcome: 'lost' }]);
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
@@ -152,8 +152,8 @@ describe('core: a contended resource after a restart', () => {
     await server.settle();
     server.crash();
     resumeWaiters();
-    const claim = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
-    resumeSession(holder, { claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim });
+    const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
+    resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.settle();
     expect(holder.all('resumed')[0]?.leases).to.deep.equal([{ requestId: id, outcome: 'lost' }]);
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);

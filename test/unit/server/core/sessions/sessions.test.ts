@@ -11,7 +11,7 @@ describe('core: sessions and resume', () => {
     client.open(true);
     const resume = client.resume([
       {
-        claim: 'held',
+        stage: 'held',
         requestId: id,
         leaseId,
         token: tokens[0] ?? 0n,
@@ -37,7 +37,7 @@ describe('core: sessions and resume', () => {
     waiter.open(true);
     waiter.resume([
       {
-        claim: 'open',
+        stage: 'open',
         requestId: waiting,
         request: request('r', { waitMs: 50_000, hash: hash('w2'), earlierHashes: [hash('w1')] }),
       },
@@ -47,7 +47,7 @@ describe('core: sessions and resume', () => {
     holder.open(true);
     const resume = holder.resume([
       {
-        claim: 'held',
+        stage: 'held',
         requestId: id,
         leaseId,
         token: tokens[0] ?? 0n,
@@ -72,8 +72,10 @@ describe('core: sessions and resume', () => {
     rig.restart();
     client.open(true);
     expect(client.all('opened').at(-1)?.heartbeatIntervalMs).to.equal(5_000);
-    const claim = request('r', { ttlMs: 3_000, hash: hash('s2'), earlierHashes: [hash('s1')] });
-    const resume = client.resume([{ claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: claim }]);
+    const presented = request('r', { ttlMs: 3_000, hash: hash('s2'), earlierHashes: [hash('s1')] });
+    const resume = client.resume([
+      { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented },
+    ]);
     await rig.clock.settle();
     expect(client.answer('resumed', resume).heartbeatIntervalMs).to.equal(500);
   });
@@ -88,7 +90,7 @@ describe('core: sessions and resume', () => {
     client.open(true);
     client.resume([
       {
-        claim: 'open',
+        stage: 'open',
         requestId: id,
         request: request('r', { waitMs: 4_000, hash: hash('s2'), earlierHashes: [hash('s1')] }),
       },
@@ -108,7 +110,7 @@ describe('core: sessions and resume', () => {
     client.open(true);
     client.resume([
       {
-        claim: 'open',
+        stage: 'open',
         requestId: id,
         request: request('r', { waitMs: 4_000, hash: hash('s2'), earlierHashes: [hash('s1')] }),
       },
@@ -138,7 +140,7 @@ describe('core: sessions and resume', () => {
     rig.restart();
     client.open(true);
     const resume = client.resume([
-      { claim: 'given_up', requestId: id, request: request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] }) },
+      { stage: 'given_up', requestId: id, request: request('r', { hash: hash('s2'), earlierHashes: [hash('s1')] }) },
     ]);
     await rig.clock.settle();
     expect(client.answer('resumed', resume).leases).to.deep.equal([{ requestId: id, outcome: 'released' }]);
@@ -167,7 +169,7 @@ describe('core: sessions and resume', () => {
     await rig.clock.advance(29_000);
     expect(rig.core.sizes().waiters).to.equal(1);
     waiter.open(true);
-    waiter.resume([{ claim: 'open', requestId: id, request: request('r', { waitMs: 60_000, hash: hash('w2') }) }]);
+    waiter.resume([{ stage: 'open', requestId: id, request: request('r', { waitMs: 60_000, hash: hash('w2') }) }]);
     await rig.clock.advance(1);
     expect(waiter.all('queued').at(-1)).to.include({ id, position: 1 });
     waiter.cut();

@@ -70,7 +70,7 @@ describe('core: a store outage', () => {
     const { leaseId, tokens } = client.answer('granted', id);
     const resumed = request('r', { ttlMs: TTL_MS, hash: hash('second'), earlierHashes: [hash('first')] });
     second.store.unavailable = true;
-    client.moveTo(second, [{ claim: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: resumed }]);
+    client.moveTo(second, [{ stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: resumed }]);
     await second.clock.settle();
     expect(client.all('resumed').at(-1)).to.include({ heartbeatIntervalMs: TTL_MS / 6 });
   });

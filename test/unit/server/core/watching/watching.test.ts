@@ -231,7 +231,7 @@ for (const servers of [1, 2]) {
     const { leaseId, tokens } = ada.answer('granted', held);
     const request = { ...AT, names: ['r'], ttlMs: undefined, waitMs: 0, earlierHashes: here.store.hashesOf('r') };
     const entry = { ...request, hash: 'f'.repeat(32) as never, manualExtension: false, trace: undefined };
-    ada.moveTo(here, [{ claim: 'held', requestId: held, request: entry, leaseId, token: tokens[0] ?? 0n }]);
+    ada.moveTo(here, [{ stage: 'held', requestId: held, request: entry, leaseId, token: tokens[0] ?? 0n }]);
     await here.clock.advance(10_000);
     expect(received).to.deep.equal(['attached', 'detached', 'attached'].map((state) => `default r: ada ${state}`));
     expect(others.received).to.deep.equal(['r: ada (10.0.0.7:80)']);
@@ -387,7 +387,7 @@ describe('core: watching from another server', () => {
     const { leaseId, tokens } = ada.answer('granted', first);
     const request = { ...AT, names: ['r'], ttlMs: undefined, waitMs: 0, earlierHashes: here.store.hashesOf('r') };
     const entry = { ...request, hash: 'f'.repeat(32) as never, manualExtension: false, trace: undefined };
-    ada.moveTo(here, [{ claim: 'held', requestId: first, request: entry, leaseId, token: tokens[0] ?? 0n }]);
+    ada.moveTo(here, [{ stage: 'held', requestId: first, request: entry, leaseId, token: tokens[0] ?? 0n }]);
     await here.clock.advance(90_000);
     expect(viewer.received[0]).to.equal('r: ada (10.0.0.7:80)');
     expect(viewer.received.slice(1)).to.deep.equal(['r: nobody']);

@@ -99,7 +99,7 @@ describe('The frame decoder', () => {
       { $case: 'close', value: {} },
     );
     expect(frames[0]).to.deep.include({ kind: 'open', secretHash: hashOf(SECRET), resume: true });
-    expect(frames[1]).to.deep.nested.include({ 'entries[0].claim': 'held', 'entries[0].token': 9n, last: true });
+    expect(frames[1]).to.deep.nested.include({ 'entries[0].stage': 'held', 'entries[0].token': 9n, last: true });
     expect(frames[2]).to.include({ pushSeen: 4, heldCount: 2, heldHash: 2n ** 64n - 1n });
     expect(frames[3]).to.deep.include({ heartbeatId: 5, requestIds: [1, 2], last: true });
     expect(frames.slice(4)).to.deep.equal([

@@ -171,9 +171,9 @@ export class EmbeddedModel {
   #passOn(from: Request, to: Request): void {
     to.state = 'asked';
     const fast = this.#log.appends;
-    const claim = { secret: from.secrets.at(-1) ?? from.id, token: from.token };
+    const proof = { secret: from.secrets.at(-1) ?? from.id, token: from.token };
     this.#send(
-      () => this.#batches.handOff([handOffEntry(NAME, claim, this.#requests.grantee(to))]),
+      () => this.#batches.handOff([handOffEntry(NAME, proof, this.#requests.grantee(to))]),
       ([answer], calledAtMs) => {
         this.#count(`hand-off ${answer?.kind}${this.#log.appends === fast ? ' without a commit' : ''}`);
         if (answer?.kind === 'granted') this.#deliver(to, answer.token, calledAtMs);
