@@ -67,7 +67,7 @@ describe('faults: locks that outlast every lease, and servers that do not belong
     const problem = 'redis-2 and redis-4 are one and the same Redis: each node must be a process of its own';
     await eventually(PATIENCE_MS, 'the verdict', () => twice.fatal.length > 0 || undefined);
     expect(twice.fatal).to.deep.equal([problem]);
-    expect(await rig.attempt(twice, 'r')).to.deep.equal({ kind: 'unavailable', message: problem });
+    expect(await rig.tryAcquire(twice, 'r')).to.deep.equal({ kind: 'unavailable', message: problem });
     await rig.hold(first, 'r');
   });
 
@@ -87,7 +87,7 @@ describe('faults: locks that outlast every lease, and servers that do not belong
       const stranger = await rig.server(changes);
       await rig.refusal(stranger, 'other', words);
       for (let round = 0; round < 10; round += 1) {
-        expect((await rig.attempt(stranger, `r${round}`)).kind).to.equal('unavailable');
+        expect((await rig.tryAcquire(stranger, `r${round}`)).kind).to.equal('unavailable');
       }
       expect(stranger.events.some(({ kind }) => kind === 'configuration_conflict')).to.equal(true);
       expect(await holding.extend()).to.equal('renewed');
@@ -99,9 +99,9 @@ describe('faults: locks that outlast every lease, and servers that do not belong
   it('B9: two servers started at once on empty nodes with different windows: at most one of them grants', async () => {
     const servers = [await rig.server(), await rig.server({ windowMs: 2 * WINDOW_MS })];
     const granting = await eventually(2 * PATIENCE_MS, 'one that grants, or two that refuse', async () => {
-      const attempts = await Promise.all(servers.map((server, index) => rig.attempt(server, `r${index}`)));
-      const granted = attempts.filter(({ kind }) => kind === 'granted').length;
-      const refused = attempts.filter(
+      const answers = await Promise.all(servers.map((server, index) => rig.tryAcquire(server, `r${index}`)));
+      const granted = answers.filter(({ kind }) => kind === 'granted').length;
+      const refused = answers.filter(
         (each) => each.kind === 'unavailable' && /^the cluster has --redis-window/.test(each.message),
       );
       return granted + refused.length === servers.length ? granted : undefined;
@@ -114,7 +114,7 @@ describe('faults: locks that outlast every lease, and servers that do not belong
     const longTtlMs = 2 * MAX_TTL_MS;
     const second = await rig.nextServer({ maxTtlMs: longTtlMs, nodeDeadlineMs: 200 }, ALL);
     const holding = await rig.hold(second, 'r', longTtlMs);
-    expect((await rig.attempt(first, 'r')).kind).to.equal('held');
+    expect((await rig.tryAcquire(first, 'r')).kind).to.equal('held');
     expect(await holding.release()).to.equal('released');
     await rig.hold(first, 'r');
     // Only the nodes still know the longer TTL.

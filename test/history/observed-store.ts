@@ -76,7 +76,7 @@ export class ObservedStore implements LeaseStore {
     return this.store.nodes;
   }
 
-  acquire(attempts: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
+  acquire(entries: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
     const result = ({ grantee }: AcquireEntry, answer: AcquireAnswer): StoreResult => {
       switch (answer.kind) {
         case 'granted':
@@ -89,29 +89,29 @@ export class ObservedStore implements LeaseStore {
           return NOTHING;
       }
     };
-    this.store.acquire(attempts, this.#observe(attempts, answered, result));
+    this.store.acquire(entries, this.#observe(entries, answered, result));
   }
 
-  handOff(attempts: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
+  handOff(entries: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
     const result = ({ from, to }: HandOffEntry, answer: HandOffAnswer): StoreResult => {
       if (answer.kind === 'granted') return { kind: 'granted', grantee: to, token: answer.token };
       return { kind: 'over', token: from.token, isUnknown: answer.kind === 'unavailable' };
     };
-    this.store.handOff(attempts, this.#observe(attempts, answered, result));
+    this.store.handOff(entries, this.#observe(entries, answered, result));
   }
 
-  adopt(attempts: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
+  adopt(entries: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
     const result = ({ grantee, token }: AdoptEntry, { kind }: AdoptAnswer): StoreResult => {
       if (kind === 'adopted') return { kind: 'granted', grantee, token };
       return kind === 'unknown' ? UNKNOWN : NOTHING;
     };
-    this.store.adopt(attempts, this.#observe(attempts, answered, result));
+    this.store.adopt(entries, this.#observe(entries, answered, result));
   }
 
-  release(attempts: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
+  release(entries: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
     this.store.release(
-      attempts,
-      this.#observe(attempts, answered, ({ token }) => ({ kind: 'over', token, isUnknown: false })),
+      entries,
+      this.#observe(entries, answered, ({ token }) => ({ kind: 'over', token, isUnknown: false })),
     );
   }
 
@@ -122,12 +122,12 @@ export class ObservedStore implements LeaseStore {
     });
   }
 
-  extend(attempts: readonly ExtendEntry[], answered: Answered<ExtendAnswer>): void {
-    this.store.extend(attempts, (index, answer) => {
-      const attempt = attempts[index];
-      if (attempt !== undefined && answer === 'renewed') {
-        this.listening.noted(attempt.resource, { kind: 'renewed', token: attempt.token, ttlMs: attempt.ttlMs });
-      } else if (attempt !== undefined && answer === 'unknown') this.listening.noted(attempt.resource, UNKNOWN);
+  extend(entries: readonly ExtendEntry[], answered: Answered<ExtendAnswer>): void {
+    this.store.extend(entries, (index, answer) => {
+      const entry = entries[index];
+      if (entry !== undefined && answer === 'renewed') {
+        this.listening.noted(entry.resource, { kind: 'renewed', token: entry.token, ttlMs: entry.ttlMs });
+      } else if (entry !== undefined && answer === 'unknown') this.listening.noted(entry.resource, UNKNOWN);
       answered(index, answer);
     });
   }
@@ -168,19 +168,19 @@ export class ObservedStore implements LeaseStore {
     return this.store.close();
   }
 
-  #observe<Attempt extends About, Answer>(
-    attempts: readonly Attempt[],
+  #observe<Entry extends About, Answer>(
+    entries: readonly Entry[],
     answered: Answered<Answer>,
-    result: (attempt: Attempt, answer: Answer) => StoreResult,
+    result: (entry: Entry, answer: Answer) => StoreResult,
   ): Answered<Answer> {
-    for (const attempt of attempts) {
-      const isShared = 'claims' in attempt && attempt.claims.some(({ mode }) => mode === 'shared');
-      for (const resource of resourcesOf(attempt)) this.listening.called(resource, isShared);
+    for (const entry of entries) {
+      const isShared = 'claims' in entry && entry.claims.some(({ mode }) => mode === 'shared');
+      for (const resource of resourcesOf(entry)) this.listening.called(resource, isShared);
     }
     return (index, answer) => {
-      const attempt = attempts[index];
-      if (attempt !== undefined) {
-        for (const resource of resourcesOf(attempt)) this.listening.answered(resource, result(attempt, answer));
+      const entry = entries[index];
+      if (entry !== undefined) {
+        for (const resource of resourcesOf(entry)) this.listening.answered(resource, result(entry, answer));
       }
       answered(index, answer);
     };
@@ -190,6 +190,6 @@ export class ObservedStore implements LeaseStore {
 /** The resources of a store request. */
 type About = { readonly resource: ResourceKey } | { readonly claims: readonly Claim[] };
 
-function resourcesOf(attempt: About): readonly ResourceKey[] {
-  return 'claims' in attempt ? attempt.claims.map(({ resource }) => resource) : [attempt.resource];
+function resourcesOf(entry: About): readonly ResourceKey[] {
+  return 'claims' in entry ? entry.claims.map(({ resource }) => resource) : [entry.resource];
 }

@@ -1,14 +1,14 @@
 /*
- * The ballot protocol of the Redis store: three nodes, one resource and a few acquire attempts.
+ * The ballot protocol of the Redis store: three nodes, one resource and a few acquire calls.
  *
  * A single process takes any enabled step: a script on a node, a server's decision, or a client receiving it. The
  * network is a set, so messages may be delayed, reordered, duplicated or lost. A reply counts when its server
  * decides, which may be late or never.
  *
- * Sizes are given on the command line (-DATTEMPTS=3 …), and so is the rule that is left out (-DBREAK_…).
+ * Sizes are given on the command line (-DCALLS=3 …), and so is the rule that is left out (-DBREAK_…).
  */
-#ifndef ATTEMPTS
-#define ATTEMPTS 2 /* at most 4 */
+#ifndef CALLS
+#define CALLS 2 /* at most 4 */
 #endif
 #ifndef HORIZON
 #define HORIZON 5 /* the clock stops here */
@@ -29,13 +29,13 @@
 #define WIPES 1
 #endif
 #ifndef MOVES
-#define MOVES 0 /* 1: the client of the first attempt may go on at another server */
+#define MOVES 0 /* 1: the client of the first call may go on at another server */
 #endif
 #ifndef UNHEARD
 #define UNHEARD 1 /* it may do so before it has heard of a grant */
 #endif
 #ifndef ROUNDS
-#define ROUNDS 0 /* extensions by each server of the first attempt */
+#define ROUNDS 0 /* extensions by each server of the first call */
 #endif
 #ifndef STALE
 #define STALE 1 /* an extension may arrive when its round is long over */
@@ -47,7 +47,7 @@
 #define REPAIR 1 /* does nothing without rounds */
 #endif
 
-/* Values at a node. Only the first attempt may be adopted, by the second server of its client. */
+/* Values at a node. Only the first call may be adopted, by the second server of its client. */
 #define FREE 0
 #define VALUE(b) ((b) + 2)
 #ifdef BREAK_RESUME_KEEPS_VALUE
@@ -55,10 +55,10 @@
 #else
 #define ADOPTED 1
 #endif
-#define ATTEMPT_OF(value) ((value) == ADOPTED -> 1 : (value) - 1)
+#define CALL_OF(value) ((value) == ADOPTED -> 1 : (value) - 1)
 #define CAPPED(time) ((time) > HORIZON -> HORIZON + 1 : (time))
 
-/* A node's state and its replies in flight, with one bit per attempt or per extending server. */
+/* A node's state and its replies in flight, with one bit per call or per extending server. */
 typedef Node {
   unsigned lock : 4; /* a value, or FREE */
   unsigned until : 4;
@@ -75,13 +75,13 @@ typedef Node {
 #define FAILED 1
 #define GRANTED 2
 
-/* One acquire attempt and its client. */
-typedef Attempt {
+/* One acquire call and its client. */
+typedef Call {
   unsigned token : 5; /* 0: not begun */
   unsigned until : 4; /* the server's own deadline */
   unsigned belief : 4; /* the client holds it until then; 0: it does not */
   unsigned state : 2;
-  unsigned from : 3; /* handed on by this attempt, counted from 1 */
+  unsigned from : 3; /* handed on by this call, counted from 1 */
   bit heard;
   bit released;
   bit moved; /* the client has gone to another server, with a new secret */
@@ -96,8 +96,8 @@ typedef Round {
 };
 
 Node node[3];
-Attempt attempt[ATTEMPTS];
-#define KEPT attempt[0]
+Call call[CALLS];
+#define KEPT call[0]
 #if ROUNDS > 0
 Round round[2];
 #endif
@@ -118,8 +118,8 @@ init {
   }
   do
   :: tick()
-  EACH_ATTEMPT(ATTEMPT_STEPS)
-  EACH_ATTEMPT(SCRIPTS)
+  EACH_CALL(CALL_STEPS)
+  EACH_CALL(SCRIPTS)
   KEEPING
   MOVING
   FREEING

@@ -30,7 +30,7 @@ typedef Memory {
   unsigned left : 2;
 };
 
-/* A server, and the client for which it calls: an attempt, or an extension of what the client has. */
+/* A server, and the client for which it calls: an acquire, or an extension of what the client has. */
 typedef Server {
   unsigned by : 2; /* the record it goes by */
   unsigned accepted : 4; /* bits of memories */

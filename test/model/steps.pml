@@ -1,16 +1,16 @@
 /* The steps of ballot.pml: one inline each, its guard first. */
 #include "order.pml"
 
-#if ATTEMPTS == 2
-#define EACH_ATTEMPT(F) F(0) F(1)
-#define OTHERS_BELIEVE(b) (attempt[1 - (b)].belief != 0)
-#elif ATTEMPTS == 3
-#define EACH_ATTEMPT(F) F(0) F(1) F(2)
-#define OTHERS_BELIEVE(b) (attempt[((b) + 1) % 3].belief != 0 || attempt[((b) + 2) % 3].belief != 0)
+#if CALLS == 2
+#define EACH_CALL(F) F(0) F(1)
+#define OTHERS_BELIEVE(b) (call[1 - (b)].belief != 0)
+#elif CALLS == 3
+#define EACH_CALL(F) F(0) F(1) F(2)
+#define OTHERS_BELIEVE(b) (call[((b) + 1) % 3].belief != 0 || call[((b) + 2) % 3].belief != 0)
 #else
-#define EACH_ATTEMPT(F) F(0) F(1) F(2) F(3)
+#define EACH_CALL(F) F(0) F(1) F(2) F(3)
 #define OTHERS_BELIEVE(b) \
-  (attempt[((b) + 1) % 4].belief != 0 || attempt[((b) + 2) % 4].belief != 0 || attempt[((b) + 3) % 4].belief != 0)
+  (call[((b) + 1) % 4].belief != 0 || call[((b) + 2) % 4].belief != 0 || call[((b) + 3) % 4].belief != 0)
 #endif
 
 #define QUORUM(bits, place) \
@@ -75,32 +75,32 @@ inline forgetAccepts(b) {
   node[2].accepted = node[2].accepted & ~(1 << (b))
 }
 
-inline lapseAttempt(b) {
+inline lapseCall(b) {
   if
-  :: attempt[b].belief != 0 && attempt[b].belief <= now ->
-    attempt[b].belief = 0;
-    printf("@ the client of attempt %d no longer believes: its deadline has passed\n", (b) + 1)
+  :: call[b].belief != 0 && call[b].belief <= now ->
+    call[b].belief = 0;
+    printf("@ the client of call %d no longer believes: its deadline has passed\n", (b) + 1)
   :: else
   fi;
   if
-  :: attempt[b].until != 0 && attempt[b].until <= now ->
-    attempt[b].until = 0;
+  :: call[b].until != 0 && call[b].until <= now ->
+    call[b].until = 0;
     if
-    :: attempt[b].state == OPEN -> attempt[b].state = FAILED; forgetAccepts(b)
+    :: call[b].state == OPEN -> call[b].state = FAILED; forgetAccepts(b)
     :: else
     fi
   :: else
   fi
 }
 
-#define LAPSE(b) lapseAttempt(b);
+#define LAPSE(b) lapseCall(b);
 
 inline tick() {
   d_step {
     now < HORIZON ->
     now++;
     printf("@ time is %d\n", now);
-    EACH_ATTEMPT(LAPSE)
+    EACH_CALL(LAPSE)
 #if ROUNDS > 0
     lapseRound(0);
     lapseRound(1);
@@ -136,20 +136,20 @@ inline wipe(n) {
 
 /* ---- servers and clients ---- */
 
-/* Attempts start in order, except for the first if it is the one that gets extended. */
-#define BEFORE(b) ((b) == 0 || ((b) == 1 && ROUNDS > 0) || attempt[(b) - ((b) > 0)].token != 0)
+/* Calls start in order, except for the first if it is the one that gets extended. */
+#define BEFORE(b) ((b) == 0 || ((b) == 1 && ROUNDS > 0) || call[(b) - ((b) > 0)].token != 0)
 
-/* Attempt b begins with token t; a > 0: it is handed on by the holder of attempt a - 1, which has released. */
+/* Call b begins with token t; a > 0: it is handed on by the holder of call a - 1, which has released. */
 inline begin(b, t, a) {
   d_step {
-    attempt[b].token == 0 && BEFORE(b) && (t) > 0 &&
-      ((a) == 0 || attempt[(a) - ((a) > 0)].released) ->
-    attempt[b].token = t;
-    attempt[b].from = a;
-    attempt[b].until = CAPPED(now + TTL);
+    call[b].token == 0 && BEFORE(b) && (t) > 0 &&
+      ((a) == 0 || call[(a) - ((a) > 0)].released) ->
+    call[b].token = t;
+    call[b].from = a;
+    call[b].until = CAPPED(now + TTL);
     if
-    :: (a) == 0 -> printf("@ a server makes attempt %d with token %d, and asks all nodes\n", (b) + 1, t)
-    :: else -> printf("@ a server makes attempt %d with token %d, handed off by attempt %d\n", (b) + 1, t, a)
+    :: (a) == 0 -> printf("@ a server makes call %d with token %d, and asks all nodes\n", (b) + 1, t)
+    :: else -> printf("@ a server makes call %d with token %d, handed off by call %d\n", (b) + 1, t, a)
     fi;
     settle()
   }
@@ -158,13 +158,13 @@ inline begin(b, t, a) {
 /* The client receives a grant or an extension. */
 inline believe(b, end) {
   if
-  :: attempt[b].heard -> printf("@ the client of attempt %d hears that its lease is extended until %d\n", (b) + 1, end)
+  :: call[b].heard -> printf("@ the client of call %d hears that its lease is extended until %d\n", (b) + 1, end)
   :: else ->
-    printf("@ the client of attempt %d gets the lease with token %d, until %d\n", (b) + 1, attempt[b].token, end)
+    printf("@ the client of call %d gets the lease with token %d, until %d\n", (b) + 1, call[b].token, end)
   fi;
   if
-  :: !attempt[b].heard && attempt[b].token <= highest ->
-    printf("@ VIOLATED: token %d is granted after token %d was\n", attempt[b].token, highest);
+  :: !call[b].heard && call[b].token <= highest ->
+    printf("@ VIOLATED: token %d is granted after token %d was\n", call[b].token, highest);
     assert(false)
   :: else
   fi;
@@ -174,40 +174,40 @@ inline believe(b, end) {
     assert(false)
   :: else
   fi;
-  attempt[b].heard = 1;
-  highest = (attempt[b].token > highest -> attempt[b].token : highest);
-  attempt[b].belief = end
+  call[b].heard = 1;
+  highest = (call[b].token > highest -> call[b].token : highest);
+  call[b].belief = end
 }
 
 inline grant(b) {
   d_step {
-    attempt[b].state == OPEN && attempt[b].until > now && QUORUM(accepted, b) ->
-    attempt[b].state = GRANTED;
+    call[b].state == OPEN && call[b].until > now && QUORUM(accepted, b) ->
+    call[b].state = GRANTED;
     forgetAccepts(b);
-    printf("@ its server has two accepts of attempt %d and grants it\n", (b) + 1);
+    printf("@ its server has two accepts of call %d and grants it\n", (b) + 1);
     settle()
   }
 }
 
 inline giveUp(b) {
   d_step {
-    attempt[b].token != 0 && attempt[b].state == OPEN ->
-    attempt[b].state = FAILED;
-    attempt[b].until = 0;
+    call[b].token != 0 && call[b].state == OPEN ->
+    call[b].state = FAILED;
+    call[b].until = 0;
     forgetAccepts(b);
-    printf("@ its server gives up attempt %d, and asks all nodes to abort it\n", (b) + 1);
+    printf("@ its server gives up call %d, and asks all nodes to abort it\n", (b) + 1);
     settle()
   }
 }
 
 inline hear(b) {
   d_step {
-    attempt[b].state == GRANTED && !attempt[b].moved && !attempt[b].released && attempt[b].until > now &&
-      attempt[b].belief < attempt[b].until && (!attempt[b].heard || attempt[b].belief > 0) ->
+    call[b].state == GRANTED && !call[b].moved && !call[b].released && call[b].until > now &&
+      call[b].belief < call[b].until && (!call[b].heard || call[b].belief > 0) ->
 #ifdef BREAK_DEADLINE_FROM_ANSWER
     believe(b, CAPPED(now + TTL));
 #else
-    believe(b, attempt[b].until);
+    believe(b, call[b].until);
 #endif
     settle()
   }
@@ -215,10 +215,10 @@ inline hear(b) {
 
 inline letGo(b) {
   d_step {
-    attempt[b].belief > 0 ->
-    attempt[b].released = 1;
-    attempt[b].belief = 0;
-    printf("@ the client of attempt %d releases it, and its server notifies all nodes\n", (b) + 1);
+    call[b].belief > 0 ->
+    call[b].released = 1;
+    call[b].belief = 0;
+    printf("@ the client of call %d releases it, and its server notifies all nodes\n", (b) + 1);
     settle()
   }
 }
@@ -230,13 +230,13 @@ inline move() {
   d_step {
     KEPT.token != 0 && !KEPT.moved && !KEPT.released && (UNHEARD && !KEPT.heard || KEPT.belief > 0) ->
     KEPT.moved = 1;
-    printf("@ the client of attempt 1 goes on at a second server\n");
+    printf("@ the client of call 1 goes on at a second server\n");
 #ifdef BREAK_FREED_WHEN_STREAM_ENDS
     if
     :: KEPT.state == GRANTED ->
       KEPT.state = FAILED;
       KEPT.until = 0;
-      printf("@ the first server of attempt 1 frees it, since its stream has ended\n")
+      printf("@ the first server of call 1 frees it, since its stream has ended\n")
     :: else
     fi;
 #endif
@@ -248,7 +248,7 @@ inline freeEarly() {
   d_step {
     KEPT.state == GRANTED && KEPT.moved && KEPT.until == 0 ->
     KEPT.state = FAILED;
-    printf("@ the first server of attempt 1 frees it at the deadline that it knows\n");
+    printf("@ the first server of call 1 frees it at the deadline that it knows\n");
     settle()
   }
 }
@@ -264,8 +264,8 @@ inline ask(s) {
     round[s].since = now;
     forgetAnswers(s);
     if
-    :: (s) == 0 -> printf("@ the server of attempt 1 asks all nodes to extend it\n")
-    :: else -> printf("@ the second server of attempt 1 asks all nodes to adopt it\n")
+    :: (s) == 0 -> printf("@ the server of call 1 asks all nodes to extend it\n")
+    :: else -> printf("@ the second server of call 1 asks all nodes to adopt it\n")
     fi;
     settle()
   }
@@ -279,8 +279,8 @@ inline count(s) {
     if
     :: (s) == 0 ->
       KEPT.until = CAPPED(round[0].since + TTL);
-      printf("@ the server of attempt 1 has two nodes that extended it\n")
-    :: else -> printf("@ the second server of attempt 1 has two nodes that adopted it\n")
+      printf("@ the server of call 1 has two nodes that extended it\n")
+    :: else -> printf("@ the second server of call 1 has two nodes that adopted it\n")
     fi;
     settle()
   }
@@ -295,38 +295,38 @@ inline hearAdopted() {
   }
 }
 
-/* ---- scripts: message of an attempt, at a node ---- */
+/* ---- scripts: message of a call, at a node ---- */
 
 inline accept(b, n) {
   node[n].lock = VALUE(b);
   node[n].until = CAPPED(now + TTL);
   if
-  :: attempt[b].state == OPEN -> node[n].accepted = node[n].accepted | (1 << (b))
+  :: call[b].state == OPEN -> node[n].accepted = node[n].accepted | (1 << (b))
   :: else
   fi
 }
 
-#define HANDED_ON(b, n) (attempt[b].from != 0 && node[n].lock != FREE && ATTEMPT_OF(node[n].lock) == attempt[b].from)
+#define HANDED_ON(b, n) (call[b].from != 0 && node[n].lock != FREE && CALL_OF(node[n].lock) == call[b].from)
 
 inline acquire(b, n) {
   d_step {
-    attempt[b].token != 0 && node[n].barred == 0 && IN_WINDOW(attempt[b].token) && ABOVE_BALLOT(attempt[b].token, n) &&
+    call[b].token != 0 && node[n].barred == 0 && IN_WINDOW(call[b].token) && ABOVE_BALLOT(call[b].token, n) &&
       (node[n].lock == FREE || HANDED_ON(b, n)) ->
-    node[n].ballot = attempt[b].token;
+    node[n].ballot = call[b].token;
     accept(b, n);
-    printf("@ node %d accepts attempt %d: its ballot is %d now\n", name[n], (b) + 1, attempt[b].token);
+    printf("@ node %d accepts call %d: its ballot is %d now\n", name[n], (b) + 1, call[b].token);
     settle()
   }
 }
 
 #ifdef BREAK_ACQUIRE_ADOPTS
-/* An attempt that was given up is one of the same request. */
+/* A call that was given up is one of the same request. */
 inline acquireAdopts(b, a, n) {
   d_step {
-    attempt[b].token != 0 && node[n].lock == VALUE(a) && attempt[a].state == FAILED &&
-      attempt[a].token < attempt[b].token ->
+    call[b].token != 0 && node[n].lock == VALUE(a) && call[a].state == FAILED &&
+      call[a].token < call[b].token ->
     accept(b, n);
-    printf("@ node %d has attempt %d, of the same request, and accepts attempt %d; its ballot stays %d\n",
+    printf("@ node %d has call %d, of the same request, and accepts call %d; its ballot stays %d\n",
       name[n], (a) + 1, (b) + 1, node[n].ballot);
     settle()
   }
@@ -338,22 +338,22 @@ inline acquireAdopts(b, a, n) {
 #else
 #define MINE(b, n) (node[n].lock == VALUE(b) || ((b) == 0 && KEPT.released && KEPT.moved && node[n].lock == ADOPTED))
 #endif
-#define TOMBSTONE(b) (attempt[b].token < now + WINDOW -> attempt[b].token + 1 : now + WINDOW)
+#define TOMBSTONE(b) (call[b].token < now + WINDOW -> call[b].token + 1 : now + WINDOW)
 
 /* Release or abort. */
 inline release(b, n) {
   d_step {
-    (attempt[b].released || (attempt[b].token != 0 && attempt[b].state == FAILED)) &&
+    (call[b].released || (call[b].token != 0 && call[b].state == FAILED)) &&
       (MINE(b, n) || node[n].ballot < TOMBSTONE(b)) ->
     if
     :: MINE(b, n) ->
-      printf("@ node %d ends attempt %d and deletes attempt %d\n", name[n], (b) + 1, ATTEMPT_OF(node[n].lock));
+      printf("@ node %d ends call %d and deletes call %d\n", name[n], (b) + 1, CALL_OF(node[n].lock));
       node[n].lock = FREE;
       node[n].until = 0
     :: else ->
 #ifndef BREAK_NO_TOMBSTONE
       node[n].ballot = TOMBSTONE(b);
-      printf("@ node %d ends attempt %d, which it lacks; its ballot is %d\n", name[n], (b) + 1, node[n].ballot);
+      printf("@ node %d ends call %d, which it lacks; its ballot is %d\n", name[n], (b) + 1, node[n].ballot);
 #endif
       skip
     fi;
@@ -386,9 +386,9 @@ inline extend(s, n) {
     if
     :: PRESENTED(s, n) || EXTENSION_CREATES ->
       if
-      :: node[n].lock == FREE -> printf("@ node %d misses attempt 1, and creates it again\n", name[n])
-      :: node[n].lock != FREE && (s) == 0 -> printf("@ node %d extends attempt 1\n", name[n])
-      :: else -> printf("@ node %d adopts attempt 1 for its second server\n", name[n])
+      :: node[n].lock == FREE -> printf("@ node %d misses call 1, and creates it again\n", name[n])
+      :: node[n].lock != FREE && (s) == 0 -> printf("@ node %d extends call 1\n", name[n])
+      :: else -> printf("@ node %d adopts call 1 for its second server\n", name[n])
       fi;
       node[n].lock = SECRET_OF(s);
       node[n].until = CAPPED(now + TTL);
@@ -399,7 +399,7 @@ inline extend(s, n) {
     :: else ->
       node[n].missing = node[n].missing | (1 << (s));
       round[s].read = node[n].ballot;
-      printf("@ node %d says that it misses attempt 1, and that its ballot is %d\n", name[n], node[n].ballot)
+      printf("@ node %d says that it misses call 1, and that its ballot is %d\n", name[n], node[n].ballot)
     fi;
     settle()
   }
@@ -412,7 +412,7 @@ inline repair(s, n) {
     node[n].lock = SECRET_OF(s);
     node[n].until = CAPPED(round[s].since + TTL);
     node[n].ballot = (KEPT.token > node[n].ballot -> KEPT.token : node[n].ballot);
-    printf("@ node %d is repaired: it has attempt 1 again, its ballot is %d\n", name[n], node[n].ballot);
+    printf("@ node %d is repaired: it has call 1 again, its ballot is %d\n", name[n], node[n].ballot);
     settle()
   }
 }
@@ -428,10 +428,10 @@ inline repair(s, n) {
 #define BEGIN(b, a) :: begin(b, now, a)
 #endif
 #if HANDOFFS
-#if ATTEMPTS == 2
+#if CALLS == 2
 #define BEGINNINGS(b) BEGIN(b, 0) BEGIN(b, 2 - (b))
 #else
-#define BEGINNINGS(b) BEGIN(b, 0) BEGIN(b, ((b) + 1) % ATTEMPTS + 1) BEGIN(b, ((b) + 2) % ATTEMPTS + 1)
+#define BEGINNINGS(b) BEGIN(b, 0) BEGIN(b, ((b) + 1) % CALLS + 1) BEGIN(b, ((b) + 2) % CALLS + 1)
 #endif
 #else
 #define BEGINNINGS(b) BEGIN(b, 0)
@@ -452,7 +452,7 @@ inline repair(s, n) {
 #else
 #define FREEING
 #endif
-#define ATTEMPT_STEPS(b) BEGINNINGS(b) :: grant(b) :: giveUp(b) :: hear(b) :: letGo(b)
+#define CALL_STEPS(b) BEGINNINGS(b) :: grant(b) :: giveUp(b) :: hear(b) :: letGo(b)
 
 #ifdef BREAK_ACQUIRE_ADOPTS
 #define ADOPT_EARLIER(b) \

@@ -14,26 +14,26 @@ export interface Variant {
 
 type Sizes = Variant['sizes'];
 
-const KEPT: Sizes = { ATTEMPTS: 2, HORIZON: 4, WIPES: 1, ROUNDS: 1, SKEW: 0 };
-const MOVED: Sizes = { ATTEMPTS: 2, HORIZON: 3, WIPES: 0, ROUNDS: 1, MOVES: 1, SKEW: 0 };
+const KEPT: Sizes = { CALLS: 2, HORIZON: 4, WIPES: 1, ROUNDS: 1, SKEW: 0 };
+const MOVED: Sizes = { CALLS: 2, HORIZON: 3, WIPES: 0, ROUNDS: 1, MOVES: 1, SKEW: 0 };
 const GROWN: Sizes = { GROWS: 1 };
 
 /** The real protocol. Each search must be exhaustive and find no violation. */
 const SOUND: readonly Variant[] = [
-  sound('attempts', 'three attempts, handed on or not, one wipe', {
-    ATTEMPTS: 3,
+  sound('calls', 'three calls, handed on or not, one wipe', {
+    CALLS: 3,
     HORIZON: 4,
     WIPES: 1,
     HANDOFFS: 1,
     SKEW: 0,
   }),
-  sound('skew', 'two attempts whose tokens are off the clock, two wipes', {
-    ATTEMPTS: 2,
+  sound('skew', 'two calls whose tokens are off the clock, two wipes', {
+    CALLS: 2,
     HORIZON: 6,
     WIPES: 2,
     HANDOFFS: 1,
   }),
-  sound('kept', 'a lease extended and repaired while another attempt comes, one wipe', KEPT),
+  sound('kept', 'a lease extended and repaired while another call comes, one wipe', KEPT),
   sound('moved', 'the same lease adopted by a second server, heard of or not', MOVED),
   { ...sound('replaced', 'a node is replaced while the old one goes on', {}), model: 'members' },
   { ...sound('grown', 'one node becomes three', GROWN), model: 'members' },
@@ -60,17 +60,17 @@ const BROKEN: readonly Variant[] = [
   ),
   broken('quarantine-2w', 'a quarantine of exactly 2w', { HORIZON: 4, QUARANTINE: 2 }),
   broken('quarantine-ttl', 'a quarantine longer than 2w, shorter than a lease', { HORIZON: 5, QUARANTINE: 3, TTL: 4 }),
-  broken('window-off', 'a node takes tokens far from its clock', { ATTEMPTS: 3, HORIZON: 4 }, 'NO_WINDOW'),
+  broken('window-off', 'a node takes tokens far from its clock', { CALLS: 3, HORIZON: 4 }, 'NO_WINDOW'),
   broken(
     'release-anybody',
     'a release deletes whatever it finds',
-    { ATTEMPTS: 3, HORIZON: 3, WIPES: 0, SKEW: 0 },
+    { CALLS: 3, HORIZON: 3, WIPES: 0, SKEW: 0 },
     'RELEASE_ANYBODY',
   ),
   broken(
     'acquire-adopts',
     'an acquire takes what the request left at a node for an accept',
-    { ATTEMPTS: 3, HORIZON: 3, WIPES: 0 },
+    { CALLS: 3, HORIZON: 3, WIPES: 0 },
     'ACQUIRE_ADOPTS',
   ),
   broken(
@@ -88,7 +88,7 @@ const BROKEN: readonly Variant[] = [
   ),
   broken('freed-when-stream-ends', 'a server frees what a stream that ends held', MOVED, 'FREED_WHEN_STREAM_ENDS'),
   broken('repair-without-quorum', 'a node is repaired whatever the others say', MOVED, 'REPAIR_WITHOUT_QUORUM'),
-  members('record-off', 'nodes do not ask by which record an attempt is made', {}, 'NO_RECORD'),
+  members('record-off', 'nodes do not ask by which record a call is made', {}, 'NO_RECORD'),
   members('replaced-at-once', 'a new node takes the membership of the old one without a vacancy', {}, 'NO_VACANCY'),
   members('vacancy-not-waited', 'a vacant membership is filled before leases are over', {}, 'NO_WAIT'),
   members('waited-too-early', 'the wait begins before a quorum holds the vacancy', {}, 'WAIT_FROM_AGREEMENT'),
@@ -103,7 +103,7 @@ const HARMLESS: readonly Variant[] = [
   },
   {
     ...sound('tombstone-off', 'a release leaves no ballot', {
-      ATTEMPTS: 3,
+      CALLS: 3,
       HORIZON: 4,
       WIPES: 1,
       HANDOFFS: 1,

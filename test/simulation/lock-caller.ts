@@ -141,7 +141,7 @@ export class LockCaller {
     return base.calls.hasWeights ? permitOf(WEIGHTED_PERMITS, false, random.pick(WEIGHTS)) : permitOf(PERMITS);
   }
 
-  /** Retries the same Acquire until it is answered or the attempts run out. */
+  /** Retries the same Acquire until it is answered or the tries run out. */
   async #acquire(lock: Lock, terms: Terms, operations: readonly Operation[]): Promise<CallerLease | undefined> {
     const { history } = this;
     const isAbandoned = this.random.chance(ABANDONED);

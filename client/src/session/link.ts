@@ -21,7 +21,7 @@ export interface LinkEvents {
   received(frames: readonly ServerFrame[]): void;
   /** The stream is gone and another will be tried. */
   broken(end: StreamEnd): void;
-  /** An attempt failed before a server accepted it. */
+  /** A connection attempt failed before a server accepted it. */
   unreachable(end: StreamEnd): void;
   /** All targets, or the server that had accepted the session, rejected it permanently. */
   refused(end: StreamEnd): void;
@@ -55,7 +55,7 @@ export class Link {
   #wasAccepted = false;
   #stopped = false;
   readonly #retry = new Alarm(() => this.#dial());
-  readonly #attempt: Timeout;
+  readonly #attemptTimeout: Timeout;
   readonly #transport: Transport;
 
   constructor(
@@ -64,7 +64,7 @@ export class Link {
     private readonly events: LinkEvents,
   ) {
     this.#transport = transport;
-    this.#attempt = new Timeout(ctx.alarms, ctx.clock, () => this.#giveUpAttempt());
+    this.#attemptTimeout = new Timeout(ctx.alarms, ctx.clock, () => this.#giveUpAttempt());
   }
 
   start(): void {
@@ -73,7 +73,7 @@ export class Link {
 
   /** The server has answered `Open` on the current stream. */
   opened(): void {
-    this.#attempt.stop();
+    this.#attemptTimeout.stop();
     this.#refusing.clear();
     this.#wasAccepted = true;
     if (this.#current !== undefined) this.#current.openedAtMs = this.ctx.clock.nowMs();
@@ -112,7 +112,7 @@ export class Link {
   stop(): void {
     this.#stopped = true;
     this.ctx.alarms.clear(this.#retry);
-    this.#attempt.stop();
+    this.#attemptTimeout.stop();
     this.#dialing?.stream?.end();
     this.#current?.stream?.end();
     this.#dialing = undefined;
@@ -127,7 +127,7 @@ export class Link {
       openedAtMs: undefined,
     };
     this.#dialing = connection;
-    this.#attempt.start(this.ctx.options.attemptTimeoutMs);
+    this.#attemptTimeout.start(this.ctx.options.attemptTimeoutMs);
     connection.stream = this.#transport.open(connection.target, {
       ready: () => this.#ready(connection),
       receive: (frames) => {
@@ -152,7 +152,7 @@ export class Link {
   #ready(connection: Connection): void {
     if (connection !== this.#dialing || connection.stream === undefined) return;
     connection.hasSentOpen = true;
-    this.#attempt.start(this.ctx.options.attemptTimeoutMs);
+    this.#attemptTimeout.start(this.ctx.options.attemptTimeoutMs);
     this.events.connected(connection.stream);
   }
 
@@ -167,7 +167,7 @@ export class Link {
     old?.stream?.end();
   }
 
-  /** Abandons an attempt whose connection or `Open` timed out. */
+  /** Abandons a connection attempt that timed out while connecting or waiting for the reply to `Open`. */
   #giveUpAttempt(): void {
     const connection = this.#dialing ?? this.#current;
     if (connection === undefined) return;
@@ -193,7 +193,7 @@ export class Link {
     } else {
       this.#dialing = undefined;
     }
-    if (this.#dialing === undefined) this.#attempt.stop();
+    if (this.#dialing === undefined) this.#attemptTimeout.stop();
     if (this.#current === undefined && isPermanent(end, this.#wasAccepted) && this.#recordRejection(connection)) {
       this.events.refused(end);
       return;

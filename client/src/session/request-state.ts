@@ -82,7 +82,7 @@ const LOSS_MESSAGES: Readonly<Record<LossCause, string>> = {
   closed: 'ended because its client was closed',
 };
 
-/** The parameters of an acquire, identical in every attempt. @internal */
+/** The parameters of an acquire, identical in each of its requests. @internal */
 export interface AcquireSpec {
   readonly names: readonly string[];
   /** All names joined, for messages. */
@@ -192,7 +192,7 @@ export interface Acquisition {
   retry: Alarm | undefined;
   /** The request in flight, if any. */
   request: SentRequest | undefined;
-  /** The secrets of earlier attempts, which the store may still hold. */
+  /** The secrets of earlier requests, which the store may still hold. */
   secrets: SecretHistory | undefined;
   view: QueueView;
   refusals: number;

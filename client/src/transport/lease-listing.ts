@@ -56,7 +56,7 @@ const SESSION_STATES: ReadonlyMap<LeaseInfo_SessionState, ListedLease['sessionSt
   [LeaseInfo_SessionState.SESSION_STATE_UNKNOWN, 'unknown'],
 ]);
 const PAGE_SIZE = 1_000;
-const PAGE_ATTEMPTS = 3;
+const PAGE_TRIES = 3;
 const MS_PER_S = 1_000;
 const NS_PER_MS = 1_000_000;
 
@@ -97,14 +97,14 @@ async function readPage(
   request: ListLeasesRequest,
   deadline: () => number,
 ): Promise<ListLeasesResponse> {
-  for (let attempt = 1; ; attempt += 1) {
+  for (let tries = 1; ; tries += 1) {
     try {
       return await client.query<ListLeasesResponse>(deadline(), (service, metadata, options, done) =>
         service.listLeases(request, metadata, options, done),
       );
     } catch (error) {
       const isStoreDown = error instanceof UnavailableError && error.reason === 'STORE_UNAVAILABLE';
-      if (!isStoreDown || attempt === PAGE_ATTEMPTS) throw error;
+      if (!isStoreDown || tries === PAGE_TRIES) throw error;
     }
   }
 }

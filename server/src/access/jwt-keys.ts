@@ -26,7 +26,7 @@ export class JwtKeys {
 export interface JwtKeySource {
   /** The last keys that loaded; `undefined` before the first load. */
   readonly current: JwtKeys | undefined;
-  /** Why the latest attempt to load the keys failed, if it did. */
+  /** Why the latest load of the keys failed, if it did. */
   readonly problem?: string | undefined;
   /** Reloads the keys. Absent if the source detects changes itself. Never rejects. */
   refresh?(): Promise<void>;

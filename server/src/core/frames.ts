@@ -96,8 +96,8 @@ export interface AcquireRequest {
   readonly hash: Hash;
   readonly earlierHashes: readonly Hash[];
   /**
-   * For a unary lock on a shared store: the hash to which a grant must be moved before it is delivered. No attempt uses
-   * this hash, because a failed attempt deletes the records under its own.
+   * For a unary lock on a shared store: the hash to which a grant must be moved before it is delivered. No acquire uses
+   * this hash, because a failed acquire deletes the records under its own.
    */
   readonly stableHash?: Hash | undefined;
   /** How long the request has already waited, at another server or in earlier calls. */

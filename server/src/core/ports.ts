@@ -13,7 +13,7 @@ export type * from './store-port.js';
 
 /** The span of one acquire, from its arrival to its answer. */
 export interface AcquireSpan {
-  /** Starts a child span for a store attempt and returns the function that ends it; `undefined` if not recorded. */
+  /** Starts a child span for a grant call and returns the function that ends it; `undefined` if not recorded. */
   asks(hash: Hash): ((answer: string) => void) | undefined;
   end(outcome: AcquireOutcome): void;
 }

@@ -197,7 +197,7 @@ function requestDue(request: LeaseRequest, scheduler: Scheduler, leaseEnds: Leas
       scheduler.minimumHold.outlive(request);
       leaseEnds.remove(request, 'expired');
       return;
-    case 'attempting':
+    case 'acquiring':
     case 'adopting':
     case 'unadopted':
     case 'releasing':

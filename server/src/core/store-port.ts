@@ -38,7 +38,7 @@ export interface Claim {
   readonly mode: ClaimMode;
 }
 
-/** One attempt to acquire all resources of a request atomically. */
+/** Acquires all resources of a request atomically. */
 export interface AcquireEntry {
   /** Each resource once, in the order of their keys. */
   readonly claims: readonly Claim[];
@@ -152,7 +152,7 @@ export interface ReleaseEntry extends Retirement {
   readonly token: bigint | undefined;
   /**
    * Set when this server still has waiters but yields to other servers. Their hand-offs must then report `wanted`, as
-   * after a refused attempt with `waits`.
+   * after a refused acquire with `waits`.
    */
   readonly waits?: true;
 }

@@ -23,9 +23,9 @@ export const NO_FENCE: Control = {
   unfenced: true,
 };
 
-/** The server does not clean up failed attempts on the nodes. */
+/** The server does not clean up failed acquires on the nodes. */
 export const NO_DELETION: Control = {
-  without: 'the cleanup of failed attempts on silent or slow nodes',
+  without: 'the cleanup of failed acquires on silent or slow nodes',
   edits: [...guard('abort-silent'), ...guard('abort-late')],
   breaks: /^I6: all keys freed/,
 };

@@ -243,7 +243,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'several-freed-meanwhile',
-    title: 'a release notification during an attempt is remembered',
+    title: 'a release notification during a grant call is remembered',
     edits: [
       {
         file: 'server/src/core/policies/exclusive-policy.ts',
@@ -251,7 +251,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
-    test: 'triggers an immediate retry if the attempt is denied',
+    test: 'triggers an immediate retry if the call is refused',
     unseen: 'polling every 200 ms already satisfies L1',
   },
   {
@@ -417,7 +417,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     unseen: 'needs a reply that is over a second late, and a wait that ends meanwhile',
   },
   {
-    id: 'deadlock-during-attempt',
+    id: 'deadlock-during-grant-call',
     title: 'a deadlock victim with a store call in flight fails once the store refuses it',
     edits: [
       {
@@ -539,7 +539,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   {
     id: 'key-stays-released',
     title: 'the store refuses to confirm a grant for a released key',
-    edits: [{ file: 'server/src/core/acquire/attempts.ts', original: 'unlessRetired: true', replacement: '' }],
+    edits: [{ file: 'server/src/core/acquire/grant-calls.ts', original: 'unlessRetired: true', replacement: '' }],
     tests: ['test/simulation/unary.test.ts'],
     unseen: 'only the scenarios for unary calls delay an Acquire past its Release',
   },
@@ -548,7 +548,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'an undelivered unary grant is not released, because another server may have delivered it',
     edits: [
       {
-        file: 'server/src/core/acquire/attempts.ts',
+        file: 'server/src/core/acquire/grant-calls.ts',
         original: 'request.owner.rules.isSoleServer ? request.allHashes() : [hash]',
         replacement: '[hash, request.stableHash ?? hash]',
       },

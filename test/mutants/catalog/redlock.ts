@@ -4,7 +4,7 @@ import { lines, type Mutant } from '../mutant.js';
 export const REDLOCK_MUTANTS: readonly Mutant[] = [
   {
     id: 'abort-late',
-    title: 'a late accept of a failed attempt is deleted',
+    title: 'a late accept of a failed acquire is deleted',
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/calls/acquire-call.ts',
@@ -42,7 +42,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'abort-silent',
-    title: 'a failed attempt is deleted from nodes that did not reply',
+    title: 'a failed acquire is deleted from nodes that did not reply',
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/calls/acquire-call.ts',
@@ -54,7 +54,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'abort-every-name',
-    title: 'a failed attempt is deleted for each of its resources',
+    title: 'a failed acquire is deleted for each of its resources',
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/calls/acquire-call.ts',
@@ -130,7 +130,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'deadline-second-round',
-    title: 'the second round of an attempt also counts from the call',
+    title: 'the second round of an acquire also counts from the call',
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/granter.ts',

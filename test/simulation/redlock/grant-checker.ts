@@ -18,9 +18,9 @@ export interface GrantCheckerPorts {
   violated(guarantee: string, what: string, lock: string): void;
 }
 
-type AttemptEntry = Pick<NodeAcquireEntry, 'key' | 'value'>;
+type SentEntry = Pick<NodeAcquireEntry, 'key' | 'value'>;
 
-interface Attempt {
+interface Call {
   /** When the first node was asked. */
   readonly sentMs: number;
   /** The nodes that accepted while they were voters. */
@@ -30,7 +30,7 @@ interface Attempt {
 /** A reply that the server is processing. */
 interface PendingReply {
   readonly node: NodeId;
-  readonly attempts: readonly Attempt[];
+  readonly calls: readonly Call[];
 }
 
 /** Larger than any simulated offset between node clocks and tokens. */
@@ -43,17 +43,17 @@ const FAR_US = 1_800_000_000;
  * - proposed tokens stay near the nodes' time, whatever ballots a node reports (S2).
  */
 export class GrantChecker {
-  readonly #attempts = new Map<string, Attempt>();
+  readonly #calls = new Map<string, Call>();
   #reply: PendingReply | undefined;
 
   constructor(private readonly ports: GrantCheckerPorts) {}
 
-  /** Records an attempt that is sent to a node. */
-  sent(entries: readonly AttemptEntry[]): void {
+  /** Records an acquire call that is sent to a node. */
+  sent(entries: readonly SentEntry[]): void {
     for (const { key, value } of entries) {
-      const attempt = valueAt(key, value);
-      if (this.#attempts.has(attempt)) continue;
-      this.#attempts.set(attempt, { sentMs: this.ports.nowMs(), voters: new Set() });
+      const call = valueAt(key, value);
+      if (this.#calls.has(call)) continue;
+      this.#calls.set(call, { sentMs: this.ports.nowMs(), voters: new Set() });
       const aheadUs = Number(value.slice(value.lastIndexOf(':') + 1)) - this.ports.nodesUs();
       if (Math.abs(aheadUs) < FAR_US) continue;
       this.ports.violated('S2', `${value} is proposed, ${aheadUs.toFixed()} µs ahead of the nodes`, key);
@@ -63,31 +63,31 @@ export class GrantChecker {
   /** Delivers a reply through `take`. Counts it afterwards, because its timestamp may disqualify the node. */
   deliver(
     node: NodeId,
-    entries: readonly AttemptEntry[],
+    entries: readonly SentEntry[],
     votes: readonly { readonly kind: string }[],
     take: () => void,
   ): void {
     const accepted = entries.filter((_, index) => votes[index]?.kind === 'ok');
-    const attempts = accepted.flatMap(({ key, value }) => this.#attempts.get(valueAt(key, value)) ?? []);
+    const calls = accepted.flatMap(({ key, value }) => this.#calls.get(valueAt(key, value)) ?? []);
     // Reentrant: a call that this reply triggers may fail synchronously.
-    if (attempts.length > 0) this.#reply = { node, attempts };
+    if (calls.length > 0) this.#reply = { node, calls };
     take();
-    if (attempts.length > 0) this.#count();
+    if (calls.length > 0) this.#count();
   }
 
   /** Checks a grant. */
   granted(key: string, value: LockValue, ttlMs: number): void {
     this.#count();
-    const attempt = this.#attempts.get(valueAt(key, value));
-    this.#attempts.delete(valueAt(key, value));
+    const call = this.#calls.get(valueAt(key, value));
+    this.#calls.delete(valueAt(key, value));
     const { quorum, settings } = this.ports;
-    const votes = attempt?.voters.size ?? 0;
+    const votes = call?.voters.size ?? 0;
     if (votes < quorum) {
       const what = `${value} was granted on the votes of ${votes} nodes that may vote`;
       this.ports.violated('I10', `${what}, where a quorum is ${quorum}`, key);
     }
     const validMs = ttlMs * (1 - settings.clockRateDrift) - settings.clockMarginMs;
-    const takenMs = this.ports.nowMs() - (attempt?.sentMs ?? 0);
+    const takenMs = this.ports.nowMs() - (call?.sentMs ?? 0);
     if (takenMs < validMs) return;
     const what = `${value} was granted after ${takenMs.toFixed(1)} ms, and was valid for ${validMs.toFixed(1)} ms`;
     this.ports.violated('S3', what, key);
@@ -96,7 +96,7 @@ export class GrantChecker {
   #count(): void {
     const reply = this.#reply;
     this.#reply = undefined;
-    if (reply === undefined || reply.attempts.length === 0 || !this.ports.mayVote(reply.node)) return;
-    for (const { voters } of reply.attempts) voters.add(reply.node);
+    if (reply === undefined || reply.calls.length === 0 || !this.ports.mayVote(reply.node)) return;
+    for (const { voters } of reply.calls) voters.add(reply.node);
   }
 }

@@ -29,7 +29,7 @@ export interface LeftoverCheckerPorts {
 }
 
 /**
- * Checks I6 for one server process: failed attempts and released leases leave no key on a reachable node. A node is
+ * Checks I6 for one server process: failed acquires and released leases leave no key on a reachable node. A node is
  * reachable if it answered a much later call and nothing was lost in between.
  *
  * Repairs by another server are exempt. That server may process an old extension before a quorum has seen the release,
@@ -40,7 +40,7 @@ export class LeftoverChecker {
   readonly #leftSinceMs = new Map<string, number>();
   /** Every key ever requested. Much cheaper to scan than the values. */
   readonly #locks = new Set<string>();
-  /** Granted values. Sending one to a slow node after the grant is not a new attempt. */
+  /** Granted values. Sending one to a slow node after the grant is not a new acquire. */
   readonly #held = new Set<string>();
   /** Values that are allowed to remain. */
   readonly #excused = new Set<string>();
@@ -60,7 +60,7 @@ export class LeftoverChecker {
     private readonly ports: LeftoverCheckerPorts,
   ) {
     this.#keys = new LockKeys(settings.keyTemplate);
-    // Two rounds, each with the longest time that an attempt waits for its nodes.
+    // Two rounds, each with the longest time that an acquire waits for its nodes.
     this.#graceMs = 2 * Math.min(settings.nodeDeadlineMs, settings.maxTtlMs / 10) + RELEASE_DELAY_MS;
     this.#deadlineMs = settings.nodeDeadlineMs;
     this.#keptMs = 3 * settings.maxTtlMs;

@@ -2,7 +2,7 @@ import type { LockValue, NodeId } from '../../../server/src/store/redlock/coordi
 
 /**
  * Checks that a server process never proposes a token twice for one lock (S2). Otherwise a delayed abort of the first
- * attempt could delete the lease from the second.
+ * acquire could delete the lease from the second.
  */
 export class ProposalChecker {
   /** The last token that each node was asked to take for each lock. */
@@ -10,7 +10,7 @@ export class ProposalChecker {
 
   constructor(private readonly violated: (guarantee: string, what: string, lock: string) => void) {}
 
-  /** Checks an attempt that is sent to a node. Each node receives an attempt once. */
+  /** Checks an acquire that is sent to a node. Each node receives an acquire once. */
   sent(node: NodeId, entries: readonly { readonly key: string; readonly value: LockValue }[]): void {
     if (entries.length === 0) return;
     const last = this.#last.get(node) ?? new Map<string, string>();

@@ -200,7 +200,7 @@ const PROFILES: Readonly<Record<string, Profile<Chosen>>> = {
   overtime: [
     8,
     (random, chosen) => {
-      // Longer TTLs let an attempt wait longer for its nodes.
+      // Longer TTLs let an acquire wait longer for its nodes.
       const maxTtlMs = Math.round(random.between(800, 1_500));
       const graceMs = random.pick([50, 300]);
       const late = { ...chosen, minTtlMs: 500, maxTtlMs, graceMs, isMixed: false, nodeDeadlineMs: 300 };

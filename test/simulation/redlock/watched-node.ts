@@ -73,20 +73,20 @@ export class WatchedNode extends ModelNode {
     const { redis } = this;
     const { adopted, grants, extensionChecker, leftovers, proposals } = this.watches;
     const sentMs = redis.world.nowMs();
-    const attempts = takes(batch) ? splitByKey(batch.entries) : [];
-    leftovers.asked(attempts);
-    grants.sent(attempts);
-    proposals.sent(this.id, attempts);
+    const entries = takes(batch) ? splitByKey(batch.entries) : [];
+    leftovers.asked(entries);
+    grants.sent(entries);
+    proposals.sent(this.id, entries);
     if (keeps(batch)) extensionChecker.sent(splitByKey(batch.entries), adopted, this.watches.process);
     const putBack = repairs(batch) ? splitByKey(batch.entries) : undefined;
     for (const { key, value } of putBack ?? []) this.watches.putBack.set(valueAt(key, value), leftovers);
-    this.#sending = putBack ?? attempts;
+    this.#sending = putBack ?? entries;
     const settled =
       batch.operation === 'introduce' || batch.operation === 'forget' ? leftovers.questioned() : undefined;
     super.batch(batch, (reply) => {
       settled?.();
-      if (attempts.length === 0) answered(reply);
-      else grants.deliver(this.id, attempts, votesByKey(batch.entries, votesOf(reply)), () => answered(reply));
+      if (entries.length === 0) answered(reply);
+      else grants.deliver(this.id, entries, votesByKey(batch.entries, votesOf(reply)), () => answered(reply));
       this.#observe(reply, sentMs);
       if (reply.kind === 'votes' && reply.votes.some(({ kind }) => kind === 'fault')) leftovers.failed(redis);
     });
@@ -152,51 +152,50 @@ export class WatchedStore extends RedlockStore {
     this.#keys = new LockKeys(parts[0].keyTemplate);
   }
 
-  override acquire(attempts: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
-    super.acquire(attempts, (index, answer) => {
-      const attempt = attempts[index];
-      if (answer.kind === 'granted' && attempt !== undefined) {
-        for (const { resource } of attempt.claims) this.#granted(resource, attempt.grantee, answer.token);
+  override acquire(entries: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
+    super.acquire(entries, (index, answer) => {
+      const entry = entries[index];
+      if (answer.kind === 'granted' && entry !== undefined) {
+        for (const { resource } of entry.claims) this.#granted(resource, entry.grantee, answer.token);
       }
       answered(index, answer);
     });
   }
 
-  override handOff(attempts: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
-    for (const { from, resource } of attempts) {
+  override handOff(entries: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
+    for (const { from, resource } of entries) {
       this.watches.leftovers.released({ resource, hashes: [from.hash], token: from.token });
     }
-    super.handOff(attempts, (index, answer) => {
-      const attempt = attempts[index];
-      if (answer.kind === 'granted' && attempt !== undefined) this.#granted(attempt.resource, attempt.to, answer.token);
+    super.handOff(entries, (index, answer) => {
+      const entry = entries[index];
+      if (answer.kind === 'granted' && entry !== undefined) this.#granted(entry.resource, entry.to, answer.token);
       answered(index, answer);
     });
   }
 
-  override extend(attempts: readonly ExtendEntry[], answered: Answered<ExtendAnswer>): void {
+  override extend(entries: readonly ExtendEntry[], answered: Answered<ExtendAnswer>): void {
     const calledMs = this.watches.extensionChecker.nowMs;
-    super.extend(attempts, (index, answer) => {
-      const attempt = attempts[index];
-      if (answer === 'lost' && attempt !== undefined)
-        this.#lost(attempt.resource, attempt.hash, attempt.token, calledMs);
+    super.extend(entries, (index, answer) => {
+      const entry = entries[index];
+      if (answer === 'lost' && entry !== undefined) this.#lost(entry.resource, entry.hash, entry.token, calledMs);
       answered(index, answer);
     });
   }
 
-  override adopt(attempts: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
+  override adopt(entries: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
     const calledMs = this.watches.extensionChecker.nowMs;
-    super.adopt(attempts, (index, answer) => {
-      const attempt = attempts[index];
-      if (answer.kind === 'lost' && attempt !== undefined) {
-        for (const { resource } of attempt.claims) this.#lost(resource, attempt.grantee.hash, attempt.token, calledMs);
+    super.adopt(entries, (index, answer) => {
+      const entry = entries[index];
+      if (answer.kind === 'lost' && entry !== undefined) {
+        for (const { resource } of entry.claims) this.#lost(resource, entry.grantee.hash, entry.token, calledMs);
       }
       answered(index, answer);
     });
   }
 
-  override release(attempts: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
-    for (const attempt of attempts) this.watches.leftovers.released(attempt);
-    super.release(attempts, answered);
+  override release(entries: readonly ReleaseEntry[], answered: Answered<ReleaseAnswer>): void {
+    for (const entry of entries) this.watches.leftovers.released(entry);
+    super.release(entries, answered);
   }
 
   #granted(resource: ResourceKey, { hash, ttlMs }: Grantee, token: bigint): void {

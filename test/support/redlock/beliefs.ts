@@ -103,7 +103,7 @@ export class Holding {
 }
 
 /** The result of an acquire. */
-export type Attempt =
+export type AcquireResult =
   | { readonly kind: 'granted'; readonly holding: Holding }
   | { readonly kind: 'held' }
   | { readonly kind: 'unavailable'; readonly message: string };
@@ -124,7 +124,7 @@ export class Beliefs {
     return `request-${this.#requests}`;
   }
 
-  async attempt(on: StoreOperations, name: string, who: string, ttlMs: number): Promise<Attempt> {
+  async tryAcquire(on: StoreOperations, name: string, who: string, ttlMs: number): Promise<AcquireResult> {
     this.#operations += 1;
     const operation = `acquire ${this.#operations}`;
     const acquire = { client: who, operation };

@@ -8,7 +8,7 @@ import type { KeyLeft } from '../../history/leftover-keys.js';
 import { eventually } from '../deadline.js';
 import type { RedisOptions, RedisServer } from '../redis-server.js';
 import { TcpProxy } from '../tcp-proxy.js';
-import { type Attempt, Beliefs, CLOCK_MARGIN_MS, CLOCK_RATE_DRIFT, type Holding } from './beliefs.js';
+import { type AcquireResult, Beliefs, CLOCK_MARGIN_MS, CLOCK_RATE_DRIFT, type Holding } from './beliefs.js';
 import { RealCluster, type StoreChanges } from './real-cluster.js';
 
 export const WINDOW_MS = 300;
@@ -123,8 +123,13 @@ export class FaultRig {
     return server;
   }
 
-  attempt(server: FaultServer, name: string, ttlMs = MAX_TTL_MS, who = this.beliefs.request()): Promise<Attempt> {
-    return this.beliefs.attempt(server.on, name, who, ttlMs);
+  tryAcquire(
+    server: FaultServer,
+    name: string,
+    ttlMs = MAX_TTL_MS,
+    who = this.beliefs.request(),
+  ): Promise<AcquireResult> {
+    return this.beliefs.tryAcquire(server.on, name, who, ttlMs);
   }
 
   /** Retries an acquire until it is granted. */
@@ -132,9 +137,9 @@ export class FaultRig {
     const who = this.beliefs.request();
     let last = '';
     return eventually(withinMs, `a grant of ${name}`, async () => {
-      const attempt = await this.attempt(server, name, ttlMs, who);
-      if (attempt.kind === 'granted') return attempt.holding;
-      last = attempt.kind === 'unavailable' ? attempt.message : attempt.kind;
+      const result = await this.tryAcquire(server, name, ttlMs, who);
+      if (result.kind === 'granted') return result.holding;
+      last = result.kind === 'unavailable' ? result.message : result.kind;
       return undefined;
     }).catch((error: unknown) => {
       throw new Error(`${error instanceof Error ? error.message : error}; in the end: ${last}`);
@@ -146,11 +151,11 @@ export class FaultRig {
     const who = this.beliefs.request();
     const seen = new Set<string>();
     return eventually(withinMs, `a refusal in the words ${words}`, async () => {
-      const attempt = await this.attempt(server, name, MAX_TTL_MS, who);
-      if (attempt.kind === 'granted') throw new Error(`${name} was granted; before: ${[...seen].join(' | ')}`);
-      const said = attempt.kind === 'unavailable' ? attempt.message : attempt.kind;
+      const result = await this.tryAcquire(server, name, MAX_TTL_MS, who);
+      if (result.kind === 'granted') throw new Error(`${name} was granted; before: ${[...seen].join(' | ')}`);
+      const said = result.kind === 'unavailable' ? result.message : result.kind;
       seen.add(said);
-      return attempt.kind === 'unavailable' && words.test(said) ? said : undefined;
+      return result.kind === 'unavailable' && words.test(said) ? said : undefined;
     }).catch((error: unknown) => {
       throw new Error(`${error instanceof Error ? error.message : error}; instead: ${[...seen].join(' | ')}`);
     });
@@ -158,7 +163,7 @@ export class FaultRig {
 
   /** Acquires and releases through a server until it is stopped. */
   load(server: FaultServer, name: string, ttlMs: number): Load {
-    return new Load(() => this.attempt(server, name, ttlMs));
+    return new Load(() => this.tryAcquire(server, name, ttlMs));
   }
 
   /** Returns a lock's value on each node, or `null`. */
@@ -215,7 +220,7 @@ export class Load {
   #stopped = false;
   readonly #running: Promise<void>;
 
-  constructor(private readonly attempt: () => Promise<Attempt>) {
+  constructor(private readonly tryAcquire: () => Promise<AcquireResult>) {
     this.#running = this.#run();
   }
 
@@ -230,9 +235,9 @@ export class Load {
 
   async #run(): Promise<void> {
     while (!this.#stopped) {
-      const attempt = await this.attempt();
-      if (attempt.kind === 'granted') {
-        await attempt.holding.release();
+      const result = await this.tryAcquire();
+      if (result.kind === 'granted') {
+        await result.holding.release();
         this.#grants += 1;
       }
       // Paces the load; no assertion depends on it.

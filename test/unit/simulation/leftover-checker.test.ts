@@ -47,7 +47,7 @@ describe('Redis leftover checker', () => {
     for (const endMs = nowMs + forMs; nowMs < endMs; nowMs += 10) watch.answered(redis, nowMs);
   };
 
-  it('reports the key of a failed attempt', () => {
+  it('reports the key of a failed acquire', () => {
     asked();
     answers(LATER_MS);
     expect(found[0]).to.equal(`redis-1 still has ${VALUE}, which was aborted or released`);

@@ -9,7 +9,7 @@ import { type ResourceKey, type SessionId, slotOf } from '../names.js';
 import { LockPolicies } from '../policies/lock-policies.js';
 import type { ReleaseAnswer } from '../ports.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
-import { Attempts } from './attempts.js';
+import { GrantCalls } from './grant-calls.js';
 
 /** Pause after the store was unavailable: this long, plus up to as much again at random. */
 const STORE_RETRY_MS = 250;
@@ -22,7 +22,7 @@ const NO_REQUESTS: readonly LeaseRequest[] = [];
  */
 export class Scheduler {
   readonly #ctx: CoreContext;
-  readonly #attempts: Attempts;
+  readonly #grantCalls: GrantCalls;
   readonly #waiting: WaitQueues;
   readonly #policies: LockPolicies;
   readonly deadlocks: Deadlocks;
@@ -32,7 +32,7 @@ export class Scheduler {
     this.#ctx = ctx;
     this.#waiting = waiting;
     this.#policies = new LockPolicies(ctx, waiting, {
-      attempt: (request) => this.#attempt(request),
+      tryGrant: (request) => this.#tryGrant(request),
       pumpKey: (key) => this.#pumpKey(key),
       pumpAll: (request) => this.pumpAll(request),
       waitOrDeny: (request, resource) => this.#waitOrDeny(request, resource),
@@ -47,7 +47,7 @@ export class Scheduler {
       (reader) => this.#policies.exemptReader(reader),
     );
     this.minimumHold = new MinimumHold(ctx, (key) => this.onKeyFreed(key));
-    this.#attempts = new Attempts(ctx, waiting, {
+    this.#grantCalls = new GrantCalls(ctx, waiting, {
       granted: (request) => this.#onGranted(request),
       refused: (request, resource, retryAfterMs) =>
         this.#policies.of(request).onRefused(request, { resource, retryAfterMs }),
@@ -78,7 +78,7 @@ export class Scheduler {
     this.#waiting.enter(request);
     if (request.isNested) this.deadlocks.track(request);
     if (request.waitMs > 0) this.#ctx.timers.set(request.deadline, request.waitUntilMs);
-    if (this.#isUncontended(request)) this.#attempt(request);
+    if (this.#isUncontended(request)) this.#tryGrant(request);
     else this.pumpAll(request);
     if (request.state !== 'waiting') return;
     for (const { resource } of request.places) this.#waiting.schedulePositionUpdates(resource);
@@ -203,13 +203,13 @@ export class Scheduler {
   /** Cancels a request that has no answer yet. */
   cancel(request: LeaseRequest): void {
     if (request.state === 'waiting') this.deny(request, 'cancelled');
-    else if (request.state === 'attempting') request.defer({ isCancelled: true });
+    else if (request.state === 'acquiring') request.defer({ isCancelled: true });
   }
 
   /** Fails a waiting request that is no longer allowed. */
   forbid(request: LeaseRequest, failure: Failure): void {
     if (request.state === 'waiting') this.#fail(request, failure);
-    else if (request.state === 'attempting') request.defer({ refusal: failure });
+    else if (request.state === 'acquiring') request.defer({ refusal: failure });
   }
 
   /** Cancels many requests, then pumps each affected resource once. */
@@ -312,7 +312,7 @@ export class Scheduler {
     const canPass = !mustYield && holder.revokedUntilMs === undefined;
     if (successor !== undefined && canPass && this.#canHandOff(holder, successor)) {
       const vacate = (): void => this.#vacate(holder, resource);
-      if (this.#attempts.handOff(holder, place, retires, successor, vacate, done)) return;
+      if (this.#grantCalls.handOff(holder, place, retires, successor, vacate, done)) return;
     }
     const entries = place.releaseEntries(holder.allHashes(), holder.heldLease().token);
     this.#ctx.store.releaseAll(
@@ -340,9 +340,9 @@ export class Scheduler {
     return successor.ownerKey === undefined && this.#policies.of(successor).acceptsHandOffFrom(holder, successor);
   }
 
-  #attempt(request: LeaseRequest): void {
-    this.#policies.of(request).beforeAttempt?.(request);
-    this.#attempts.acquire(request);
+  #tryGrant(request: LeaseRequest): void {
+    this.#policies.of(request).beforeGrantCall?.(request);
+    this.#grantCalls.acquire(request);
   }
 
   /** Finishes a granted request and serves the waiters behind it. */
@@ -440,7 +440,7 @@ export class Scheduler {
     this.#dropIfNobodyWaits(resource);
   }
 
-  /** Gives a refused request another attempt, even if its wait has expired meanwhile. */
+  /** Gives a refused request another grant call, even if its wait has expired meanwhile. */
   #retryNow(request: LeaseRequest): void {
     this.#waiting.requeue(request);
     if (request.deferred.isCancelled) this.deny(request, 'cancelled');

@@ -37,7 +37,7 @@ export class LeaseEnds {
     if (listener !== undefined) request.releaseListeners = others.length === 0 ? [listener] : [...others, listener];
     switch (request.state) {
       case 'waiting':
-      case 'attempting':
+      case 'acquiring':
         this.#answer(request, 'released');
         this.scheduler.cancel(request);
         return;

@@ -51,9 +51,9 @@ export class LeaseRequest {
   readonly stableHash: Hash | undefined;
   /** When the request began to wait, here or elsewhere. Queues are ordered by this time. */
   queuedSinceMs: number;
-  /** When its latest attempt was sent to the store. */
-  attemptedAtMs = 0;
-  /** Whether its next attempt overrides the store's record of who has waited longest, which can be outdated. */
+  /** When its latest grant call was sent to the store. */
+  acquiringSinceMs = 0;
+  /** Whether its next grant call overrides the store's record of who has waited longest, which can be outdated. */
   isNext = false;
   /** The wait timeout, counted from the arrival or from the last resume. */
   waitMs: number;
@@ -64,7 +64,7 @@ export class LeaseRequest {
   span: AcquireSpan | undefined;
 
   lease: Lease | undefined;
-  /** Generated with the request, so that every attempt uses the same id. */
+  /** Generated with the request, so that every grant call uses the same id. */
   leaseId: LeaseId;
   deadlines: Deadlines = NO_DEADLINES;
   /** When the store was called for the grant or the latest extension. */
@@ -193,7 +193,7 @@ export class LeaseRequest {
 
   /** Records what must happen when the store call in flight is answered. */
   defer(change: Partial<Deferred>): void {
-    const isInFlight = this.#state === 'attempting' || this.#state === 'adopting';
+    const isInFlight = this.#state === 'acquiring' || this.#state === 'adopting';
     invariant(isInFlight, 'S5', () => `request ${this.id} is ${this.#state}, and has no store call to wait for`);
     this.#deferred = { ...this.#deferred, ...change };
   }
@@ -225,13 +225,13 @@ export class LeaseRequest {
     return first.resource;
   }
 
-  /** Takes semaphore slots locally for the next attempt. */
+  /** Takes semaphore slots locally for the next grant call. */
   takeSlots(slots: readonly number[]): void {
     this.slots = slots;
     for (const slot of slots) this.resource.permits.take(slot, this);
   }
 
-  /** Gives up the slots after an attempt that was not granted. */
+  /** Gives up the slots after a grant call that did not succeed. */
   leaveSlots(): void {
     for (const slot of this.slots) this.resource.permits.leave(slot, this);
     this.slots = NO_SLOTS;

@@ -8,7 +8,7 @@ import type { Anchor, GrantTiming } from './validity.js';
 export interface OwnerRules {
   /**
    * Whether the client relies only on what this server delivers. If so, this server may adopt or release a record under
-   * any of the request's hashes. If not, it may release only the record that its own attempt wrote.
+   * any of the request's hashes. If not, it may release only the record that its own grant call wrote.
    */
   readonly isSoleServer: boolean;
   /**
@@ -60,7 +60,7 @@ export interface OwnerState<Request, Resource> {
   readonly identity: string;
   readonly quota: Quota;
   readonly rules: OwnerRules;
-  /** `undefined` while nothing can be delivered. A grant is delivered only to the recipient that its attempt began with. */
+  /** `undefined` while nothing can be delivered. A grant goes only to the recipient that its call began with. */
   readonly recipient: Recipient | undefined;
   /** When the client disconnected; `undefined` while it is connected or needs no connection. */
   readonly detachedAtMs: number | undefined;

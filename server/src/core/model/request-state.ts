@@ -3,7 +3,7 @@ import type { Failure } from '../failure.js';
 /**
  * The life cycle of a request. Only `LeaseRequest.transitionTo` changes the state.
  * - waiting: queued at each of its resources.
- * - attempting: still queued, with a store call in flight that may grant it.
+ * - acquiring: still queued, with a store call in flight that may grant it.
  * - held: granted; the request is now a lease.
  * - lapsed: lost to its client, but the store's record may last a little longer. It can only be released.
  * - adopting: its client has presented it, and the store is being asked to move the lease to the newest secret.
@@ -13,7 +13,7 @@ import type { Failure } from '../failure.js';
  */
 export type RequestState =
   | 'waiting'
-  | 'attempting'
+  | 'acquiring'
   | 'held'
   | 'lapsed'
   | 'adopting'
@@ -26,8 +26,8 @@ export type RequestState =
  * several resources lapses in any state when it loses one of them.
  */
 export const TRANSITIONS: Readonly<Record<RequestState, readonly RequestState[]>> = {
-  waiting: ['attempting', 'adopting', 'ended'],
-  attempting: ['waiting', 'held', 'ended'],
+  waiting: ['acquiring', 'adopting', 'ended'],
+  acquiring: ['waiting', 'held', 'ended'],
   held: ['adopting', 'lapsed', 'releasing', 'ended'],
   lapsed: ['releasing', 'ended'],
   adopting: ['held', 'unadopted', 'lapsed', 'ended'],
@@ -36,7 +36,7 @@ export const TRANSITIONS: Readonly<Record<RequestState, readonly RequestState[]>
   ended: [],
 };
 
-/** What happened to a request in the state `attempting` or `adopting`. It takes effect when the store has answered. */
+/** What happened to a request in the state `acquiring` or `adopting`. It takes effect when the store has answered. */
 export interface Deferred {
   /** The client cancelled or released the request, so a resulting lease is released instead of delivered. */
   readonly isCancelled: boolean;
@@ -50,5 +50,5 @@ export const NOTHING_DEFERRED: Deferred = { isCancelled: false, isOutdated: fals
 
 /** Whether the request has no answer yet. */
 export function isPending({ state }: { readonly state: RequestState }): boolean {
-  return state === 'waiting' || state === 'attempting';
+  return state === 'waiting' || state === 'acquiring';
 }

@@ -35,13 +35,13 @@ export class ExclusivePolicy implements LockPolicy {
     return holder.use === EXCLUSIVE;
   }
 
-  /** Schedules the next attempt. With several servers a release hint may be lost, so the retry comes before expiry. */
+  /** Schedules the retry. With several servers a release hint may be lost, so the retry comes before expiry. */
   onRefused(request: LeaseRequest, { resource, retryAfterMs }: Refusal): void {
     resource.storeProblem = undefined;
     resource.refusals += 1;
     const maxMs = this.#sharesStore ? backOffMs(resource.refusals, this.ctx.ports.random.unit()) : Infinity;
     const untilMs = this.ctx.nowMs() + Math.max(1, Math.min(retryAfterMs, maxMs));
-    // If the resource was freed during the call, the next attempt follows without back-off.
+    // If the resource was freed during the call, the next one follows without back-off.
     if (!resource.freedMeanwhile) this.ctx.timers.set(resource.retry, untilMs);
     this.scheduler.waitOrDeny(request, resource);
   }

@@ -35,7 +35,7 @@ export class LockPolicies {
     return this.#multiResource.nextWaiter(resource, except, leaving);
   }
 
-  /** Starts an attempt for every waiter that could have the resource now. */
+  /** Starts a grant call for every waiter that could have the resource now. */
   serve(resource: Resource): void {
     if (resource.slots !== undefined) {
       const nowMs = this.ctx.nowMs();
@@ -63,7 +63,7 @@ export class LockPolicies {
       const next = this.nextWaiter(resource, skipped);
       if (next === undefined || !this.of(next).isAvailable(resource, next)) return;
       if (this.waiting.order.holdsBack(resource, next)) return;
-      if (!next.isMultiResource) this.scheduler.attempt(next);
+      if (!next.isMultiResource) this.scheduler.tryGrant(next);
       else if (!this.#multiResource.serve(next)) {
         skipped ??= new Set();
         skipped.add(next);

@@ -2,7 +2,7 @@ import type { Failure } from '../failure.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import type { ResourceKey } from '../names.js';
 
-/** The store's refusal of an attempt. */
+/** The store's refusal of a grant call. */
 export interface Refusal {
   /** The resource that was taken. */
   readonly resource: Resource;
@@ -20,7 +20,7 @@ export interface LockPolicy {
   /** Whether the successor can take over from the holder in one store call, without a release first. */
   acceptsHandOffFrom(holder: LeaseRequest, successor: LeaseRequest): boolean;
   /** Called just before the request is sent to the store. */
-  beforeAttempt?(request: LeaseRequest): void;
+  beforeGrantCall?(request: LeaseRequest): void;
   /** Decides when to try again, and returns the request to the scheduler through one of the `SchedulerActions`. */
   onRefused(request: LeaseRequest, refusal: Refusal): void;
   /** Called when the request is granted, denied or failed. */
@@ -30,13 +30,13 @@ export interface LockPolicy {
 /** What a policy can ask the scheduler to do. */
 export interface SchedulerActions {
   /** Sends the request to the store. */
-  attempt(request: LeaseRequest): void;
+  tryGrant(request: LeaseRequest): void;
   /** Serves the waiters of a resource, if it is still in use. */
   pumpKey(key: ResourceKey): void;
   pumpAll(request: LeaseRequest): void;
   /** Returns a refused request to its queue, unless it does not wait or is the victim of a deadlock. */
   waitOrDeny(request: LeaseRequest, resource: Resource): void;
-  /** Gives a refused request another attempt, even if its wait has expired meanwhile. */
+  /** Gives a refused request another grant call, even if its wait has expired meanwhile. */
   retryNow(request: LeaseRequest): void;
   onStoreUnavailable(request: LeaseRequest, message: string): void;
   /** Fails a waiting request. */

@@ -76,7 +76,7 @@ export class MultiResourcePolicy implements LockPolicy {
       if (!this.serve(rival, [...before, request])) return hasServed;
       hasServed = true;
     }
-    this.scheduler.attempt(request);
+    this.scheduler.tryGrant(request);
     return true;
   }
 

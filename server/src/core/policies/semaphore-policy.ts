@@ -8,7 +8,7 @@ import { SlotScans } from './slot-scans.js';
 /** Limits are compared with other servers at the first refusal, and then once per this many. */
 const COMPARE_LIMITS_EVERY = 16;
 /** A request backs off after losing this many free slots in a row to other servers. */
-const MAX_SLOT_ATTEMPTS = 8;
+const MAX_SLOT_TRIES = 8;
 
 /**
  * Semaphores: a permit is an exclusive lock on one numbered slot, and this policy chooses the slots to try. A weighted
@@ -50,7 +50,7 @@ export class SemaphorePolicy implements LockPolicy {
     return holder.use.weight === 1 && successor.use.weight === 1;
   }
 
-  beforeAttempt(request: LeaseRequest): void {
+  beforeGrantCall(request: LeaseRequest): void {
     const { resource, use } = request;
     const lowest = this.waiting.order.lowestSlot(resource, request);
     request.takeSlots(this.#findFreeSlots(resource, use.of, use.weight, lowest) ?? []);
@@ -70,7 +70,7 @@ export class SemaphorePolicy implements LockPolicy {
       request.leaveSlots();
       request.permitsRefused += 1;
       const hasRoom = this.#findFreeSlots(resource, use.of, use.weight) !== undefined;
-      if (hasRoom && request.permitsRefused < MAX_SLOT_ATTEMPTS) {
+      if (hasRoom && request.permitsRefused < MAX_SLOT_TRIES) {
         this.scheduler.retryNow(request);
         return;
       }
@@ -94,7 +94,7 @@ export class SemaphorePolicy implements LockPolicy {
       const { of } = request.use;
       return limits.includes(of) && (of === largest || this.#mayUse(request, slot));
     });
-    return next !== undefined && this.#mayUse(next, slot) && !followsWeightedAttempt(next) ? next : undefined;
+    return next !== undefined && this.#mayUse(next, slot) && !followsWeightedCall(next) ? next : undefined;
   }
 
   /** Schedules a retry for the waiters that found every slot taken at `servedAtMs`. */
@@ -127,9 +127,9 @@ export class SemaphorePolicy implements LockPolicy {
 }
 
 /** Whether a weighted request further ahead has a store call in flight. If refused, it needs the slots freed meanwhile. */
-function followsWeightedAttempt(waiter: LeaseRequest): boolean {
+function followsWeightedCall(waiter: LeaseRequest): boolean {
   if (waiter.resource.permits.weightedWaiters === 0) return false;
   const isFirst = (request: LeaseRequest): boolean =>
-    request === waiter || (request.state === 'attempting' && request.use.weight > 1);
+    request === waiter || (request.state === 'acquiring' && request.use.weight > 1);
   return waiter.resource.waiters.find(({ request }) => isFirst(request))?.request !== waiter;
 }

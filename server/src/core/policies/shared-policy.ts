@@ -48,7 +48,7 @@ export class SharedPolicy implements LockPolicy {
   serveExemptReaders(resource: Resource): void {
     for (const reader of this.waiting.order.exemptReaders(resource)) {
       const isFree = reader.places.every((place) => this.isAvailable(place.resource, reader));
-      if (isFree && this.waiting.isListening(reader)) this.scheduler.attempt(reader);
+      if (isFree && this.waiting.isListening(reader)) this.scheduler.tryGrant(reader);
     }
   }
 }

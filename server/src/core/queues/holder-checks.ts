@@ -16,7 +16,7 @@ interface Check {
 }
 
 /**
- * Reads who holds a resource for requests that wait for another server. They make no attempts, so no refusal tells
+ * Reads who holds a resource for requests that wait for another server. They make no grant calls, so no refusal tells
  * them.
  */
 export class HolderChecks {

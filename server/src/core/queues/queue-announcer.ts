@@ -202,7 +202,7 @@ export class QueueAnnouncer {
       return isFirst && heads.push(request) === demands;
     });
     const isStuck = heads.some(
-      ({ attemptedAtMs, state }) => state === 'attempting' && nowMs - attemptedAtMs > STUCK_MS,
+      ({ acquiringSinceMs, state }) => state === 'acquiring' && nowMs - acquiringSinceMs > STUCK_MS,
     );
     return isStuck ? [] : heads;
   }

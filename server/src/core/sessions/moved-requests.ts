@@ -41,7 +41,7 @@ export class MovedRequests {
     if (known === undefined || !this.#mayHaveMoved) return;
     switch (known.state) {
       case 'waiting':
-      case 'attempting':
+      case 'acquiring':
         this.#leaveQueue(session, known);
         return;
       case 'lapsed':

@@ -25,7 +25,7 @@ interface Sweep {
 }
 
 /**
- * Releases grants that another server made while their client was leaving it. The request's next attempt would find
+ * Releases grants that another server made while their client was leaving it. The request's next grant call would find
  * such a grant, but the waiters ahead of it would be blocked for a whole TTL. Releasing under the earlier secrets is
  * safe: by listing the request as open the client declares that it relies on none of them, and it receives grants under
  * its newest secret only.
@@ -77,9 +77,9 @@ export class OrphanedGrants {
     let permits = 0;
     for (const [request, hashes] of sweep.replaced) {
       const { lease, state, use } = request;
-      if (state !== 'waiting' && state !== 'attempting') sweep.replaced.delete(request);
-      // The request's own attempt finds an orphan, unless that is in another semaphore slot.
-      if (state === 'attempting' || (lease !== undefined && use.kind !== 'permit')) continue;
+      if (state !== 'waiting' && state !== 'acquiring') sweep.replaced.delete(request);
+      // The request's own grant call finds an orphan, unless that is in another semaphore slot.
+      if (state === 'acquiring' || (lease !== undefined && use.kind !== 'permit')) continue;
       if (use.kind === 'permit') permits = Math.max(permits, Math.min(use.of, MAX_BLIND_RELEASES));
       (use === SHARED ? shared : exclusive).push(...hashes);
     }

@@ -178,7 +178,7 @@ export class Resumption {
       case 'waiting':
         this.#scheduler.resumeWait(known, entry.request.waitMs);
         return;
-      case 'attempting':
+      case 'acquiring':
         known.defer({ isOutdated: true, isCancelled: false });
         this.#scheduler.resumeWait(known, entry.request.waitMs);
         return;

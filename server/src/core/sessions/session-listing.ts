@@ -60,7 +60,7 @@ function unaryClients(keys: Iterable<KeyOwner>): ReadonlyMap<SessionId, ListedSe
 
 /** A waiter that has moved is counted by its new server. */
 function isWaitingHere({ hasMoved, state }: LeaseRequest): boolean {
-  return (state === 'waiting' || state === 'attempting') && !hasMoved;
+  return (state === 'waiting' || state === 'acquiring') && !hasMoved;
 }
 
 function describeSession(session: Session, nowMs: number): ListedSession {

@@ -76,7 +76,7 @@ export class Sessions {
     );
     let waiters = 0;
     for (const request of session.requests.values()) {
-      if (request.state === 'waiting' || request.state === 'attempting') waiters += 1;
+      if (request.state === 'waiting' || request.state === 'acquiring') waiters += 1;
     }
     const leases = session.requests.size - waiters;
     ctx.telemetry.event({ kind: 'session_detached', sessionId: session.id, leases, waiters });

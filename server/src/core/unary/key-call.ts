@@ -85,8 +85,8 @@ export class KeyCall implements OpenCall {
     this.#isSearching = true;
     void this.search().then((found) => {
       this.#isSearching = false;
-      // While this server's own attempt is in flight, the record is most likely that attempt's.
-      const isOwn = this.owner.request.state === 'attempting' && found.kind === 'found';
+      // While this server's own grant call is in flight, the record is most likely that call's.
+      const isOwn = this.owner.request.state === 'acquiring' && found.kind === 'found';
       if (this.#resolve === undefined) return;
       if (found.kind === 'unknown' || isOwn) {
         this.ctx.timers.set(this.#timer, Math.min(this.deadlineMs, this.ctx.nowMs() + 2 * SEARCH_AFTER_MS));

@@ -7,7 +7,7 @@ import type { Row, SqlCall } from './sql-call.js';
 
 /** SQLSTATEs worth retrying: serialization failure, deadlock and lock timeout. */
 const RETRYABLE = /^(40001|40P01|55P03)$/;
-const MAX_ATTEMPTS = 5;
+const MAX_TRIES = 5;
 
 /** A queue of calls that the dispatcher polls. */
 export interface CallSource {
@@ -129,11 +129,11 @@ export class Dispatcher {
 }
 
 async function answered(connection: Connection, call: SqlCall): Promise<readonly Row[]> {
-  for (let attempt = 1; ; attempt += 1) {
+  for (let tries = 1; ; tries += 1) {
     try {
       return await connection.ask(call);
     } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !RETRYABLE.test(connectionError(error).code ?? '')) throw error;
+      if (tries === MAX_TRIES || !RETRYABLE.test(connectionError(error).code ?? '')) throw error;
     }
   }
 }

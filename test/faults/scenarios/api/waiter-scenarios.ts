@@ -86,7 +86,7 @@ const J16: ProcessScenario = {
   title: `a resource with ${CROWD} waiters is released`,
   kind: 'played',
   control: {
-    without: 'attempts for the head of the queue only, and sparse position updates',
+    without: 'grant calls for the head of the queue only, and sparse position updates',
     edits: [
       {
         file: 'server/src/core/acquire/scheduler.ts',
@@ -95,9 +95,9 @@ const J16: ProcessScenario = {
       },
       {
         file: 'server/src/core/acquire/scheduler.ts',
-        original: '    this.#attempts.acquire(request);',
+        original: '    this.#grantCalls.acquire(request);',
         replacement:
-          "    for (const place of [...request.resource.waiters.owners()]) if (place.request.state === 'waiting') this.#attempts.acquire(place.request);",
+          "    for (const place of [...request.resource.waiters.owners()]) if (place.request.state === 'waiting') this.#grantCalls.acquire(place.request);",
       },
       {
         file: 'server/src/core/queues/wait-queues.ts',

@@ -12,7 +12,7 @@ const MAJORITY = [1, 2, 3];
 
 export const D8B: ProcessScenario = {
   id: 'D8b',
-  title: 'half-closed connections: to three nodes during an attempt, and to the holder',
+  title: 'half-closed connections: to three nodes during an acquire, and to the holder',
   kind: 'played',
   control: NO_DELETION,
   play: async (stage) => {

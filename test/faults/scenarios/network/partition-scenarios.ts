@@ -67,10 +67,10 @@ async function waitForDelivery(deployment: Deployment, nodes: readonly number[])
 
 export const D4: ProcessScenario = {
   id: 'D4',
-  title: 'requests to three nodes arrive after the attempt was abandoned, before and after a disconnect',
+  title: 'requests to three nodes arrive after the acquire was abandoned, before and after a disconnect',
   kind: 'played',
   control: {
-    without: 'the marker that rejects late requests of a failed attempt, and the token window',
+    without: 'the marker that rejects late requests of a failed acquire, and the token window',
     edits: [...guard('tombstone-script'), ...guard('window-script')],
     breaks: /^I6: a late request took/,
   },

@@ -73,10 +73,10 @@ const CLEAN_WITHIN_MS = 3_000;
 
 const C3: ProcessScenario = {
   id: 'C3',
-  title: 'two nodes are paused during a failed attempt and several leases, then process their backlog',
+  title: 'two nodes are paused during a failed acquire and several leases, then process their backlog',
   kind: 'played',
   control: {
-    without: 'the deferred cleanup of failed attempts and released leases on stalled nodes',
+    without: 'the deferred cleanup of failed acquires and released leases on stalled nodes',
     edits: [
       ...NO_DELETION.edits,
       {

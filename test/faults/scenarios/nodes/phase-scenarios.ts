@@ -42,7 +42,7 @@ async function pauseEachNode(stage: Stage, deployment: Deployment): Promise<void
   }
 }
 
-/** Waits until these nodes have voted on an attempt. The ballot remains whatever the outcome. */
+/** Waits until these nodes have voted on an acquire. The ballot remains whatever the outcome. */
 async function votedFor(deployment: Deployment, name: string, nodes: readonly number[]): Promise<void> {
   const ballot = `${lockKey(name)}\0b`;
   await eventually(STEP_TIMEOUT_MS, `votes of nodes ${nodes} for ${name}`, async () => {
@@ -51,7 +51,7 @@ async function votedFor(deployment: Deployment, name: string, nodes: readonly nu
   });
 }
 
-/** Delays an attempt at a stalled node, or its vote, until another client holds the lease. */
+/** Delays an acquire at a stalled node, or its vote, until another client holds the lease. */
 async function votesLate(stage: Stage, deployment: Deployment, phase: string, direction: Direction): Promise<number> {
   const [late, other] = [deployment.client(1), deployment.client(2)];
   const node = deployment.redis(DECIDING);

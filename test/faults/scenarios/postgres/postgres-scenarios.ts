@@ -68,7 +68,7 @@ export const POSTGRES_SCENARIOS: readonly Scenario[] = [
   ]),
   tested('F9', DATABASE, 'calls are rolled back by transaction conflicts', [
     'retries',
-    edit('dispatcher.ts', 'attempt === MAX_ATTEMPTS ||', 'attempt > 0 ||'),
+    edit('dispatcher.ts', 'tries === MAX_TRIES ||', 'tries > 0 ||'),
     /F9: /,
   ]),
   tested('F10', LOCKS, 'two names have the same hash of 32 bits', [

@@ -103,9 +103,9 @@ async function handedOn(stage: Stage, deployment: Deployment): Promise<void> {
 }
 
 /**
- * An attempt reaches one node before its server becomes unreachable, and the other nodes during and after the lease.
+ * An acquire reaches one node before its server becomes unreachable, and the other nodes during and after the lease.
  */
-async function raceAttemptWithRetry(stage: Stage, deployment: Deployment): Promise<void> {
+async function raceAcquireWithRetry(stage: Stage, deployment: Deployment): Promise<void> {
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   onlyAt(deployment, 1);
   await holder.acquire('at the first server', LASTING_TTL_MS, STEP_TIMEOUT_MS);
@@ -137,7 +137,7 @@ async function raceAttemptWithRetry(stage: Stage, deployment: Deployment): Promi
 
 const C26: ProcessScenario = {
   id: 'C26',
-  title: 'two servers adopt one lease concurrently, or one late; a partial attempt races with its retry',
+  title: 'two servers adopt one lease concurrently, or one late; a partial acquire races with its retry',
   kind: 'played',
   control: {
     without: 'the owner check of an adoption, on the nodes',
@@ -158,7 +158,7 @@ const C26: ProcessScenario = {
     ]);
     const tookMs = await crossed(stage, deployment);
     await handedOn(stage, deployment);
-    await raceAttemptWithRetry(stage, deployment);
+    await raceAcquireWithRetry(stage, deployment);
     await stage.noLocksLeft([FIRST, SECOND, THIRD], SLACK_MS, LASTING_TTL_MS);
     return (figures) => `one value at all nodes ${seconds(tookMs)} after; ${measured(figures)}, 0 keys left`;
   },

@@ -84,12 +84,12 @@ const GRANTED_IN_TIME = 'granted in time';
 /** Two stall points: between the node replies and the clock check, and between that check and the response. */
 export const STALL_POINTS: readonly Edit[] = [
   {
-    file: 'server/src/core/acquire/attempts.ts',
+    file: 'server/src/core/acquire/grant-calls.ts',
     original: '    const timing = this.#grants.deliverableValidity(',
     replacement: `    ${suspendCode(COUNTED_LATE)}\n    const timing = this.#grants.deliverableValidity(`,
   },
   {
-    file: 'server/src/core/acquire/attempts.ts',
+    file: 'server/src/core/acquire/grant-calls.ts',
     original: '    this.#grants.deliver(',
     replacement: `    ${suspendCode(GRANTED_LATE)} ${suspendCode(GRANTED_IN_TIME)}\n    this.#grants.deliver(`,
   },

@@ -18,23 +18,23 @@ export interface Login {
 }
 
 /**
- * Calls `attempt` with a login that uses the current secrets. With `sslmode` `prefer` or `allow`, calls it again with
+ * Calls `use` with a login that uses the current secrets. With `sslmode` `prefer` or `allow`, calls it again with
  * the other kind of transport if the database refuses the first. Rejects with a `ConnectionError`.
  */
 export async function withLogin<T>(
   configured: PostgresAddress,
   host: PostgresHost,
-  attempt: (login: Login) => Promise<T>,
+  use: (login: Login) => Promise<T>,
 ): Promise<T> {
   const address = configured.reload?.() ?? configured;
   const mode = host.host.startsWith('/') ? 'disable' : address.tls.mode;
   const encrypted = mode !== 'disable' && mode !== 'allow';
   try {
-    return await attempt(newLogin(address, host, encrypted));
+    return await use(newLogin(address, host, encrypted));
   } catch (error) {
     const first = connectionError(error);
     if ((mode !== 'prefer' && mode !== 'allow') || !(lacksTls(first) || first.code === NOT_AUTHORIZED)) throw first;
-    return await attempt(newLogin(address, host, !encrypted)).catch((again: unknown) => {
+    return await use(newLogin(address, host, !encrypted)).catch((again: unknown) => {
       throw lacksTls(first) ? connectionError(again) : first;
     });
   }

@@ -6,15 +6,15 @@ import type { ResourceSequencer, Turn } from './resource-sequencer.js';
 
 /** Maximum requests per call. Splitting lets the database run one batch while the server handles another's results. */
 const MAX_BATCH = 128;
-/** Maximum attempts for a request that the database rejects as late, because of a delay or a clock jump. */
-const MAX_ATTEMPTS = 5;
+/** Maximum tries for a request that the database rejects as late, because of a delay or a clock jump. */
+const MAX_TRIES = 5;
 
 interface Entry<Request, Answer> {
   readonly request: Request;
   readonly index: number;
   readonly answered: Answered<Answer>;
   turn: Turn | undefined;
-  attempts: number;
+  tries: number;
   /** How many times another transaction had the row locked. */
   timesBusy: number;
 }
@@ -57,7 +57,7 @@ export class OperationQueue<Request, Answer> {
       answered(index, this.operation.failed(problem));
       return;
     }
-    const entry: Entry<Request, Answer> = { request, index, answered, turn: undefined, attempts: 0, timesBusy: 0 };
+    const entry: Entry<Request, Answer> = { request, index, answered, turn: undefined, tries: 0, timesBusy: 0 };
     entry.turn = this.ports.sequencer.enter(this.operation.resources(request), () => void this.#ready.push(entry));
   }
 
@@ -71,7 +71,7 @@ export class OperationQueue<Request, Answer> {
     if (this.#ready.length === 0) return undefined;
     const entries = this.#ready.splice(0, MAX_BATCH);
     const requests = entries.map(({ request }) => request);
-    if (this.#isSlow || entries.some(({ attempts }) => attempts > 0)) return this.#slowCall(entries, requests);
+    if (this.#isSlow || entries.some(({ tries }) => tries > 0)) return this.#slowCall(entries, requests);
     return {
       call: this.operation.call(requests, this.ports.caller),
       answered: (rows) => this.#read(entries, rows),
@@ -138,11 +138,11 @@ export class OperationQueue<Request, Answer> {
 
   /** Retries requests that had no effect, after a heartbeat has refreshed the estimate of the database's clock. */
   #retryLate(entries: readonly Entry<Request, Answer>[]): void {
-    for (const entry of entries) entry.attempts += 1;
-    const lasting = entries.filter(({ attempts }) => attempts < MAX_ATTEMPTS);
+    for (const entry of entries) entry.tries += 1;
+    const lasting = entries.filter(({ tries }) => tries < MAX_TRIES);
     this.ports.afterHeartbeat(() => void this.#ready.unshift(...lasting));
     this.#fail(
-      entries.filter(({ attempts }) => attempts >= MAX_ATTEMPTS),
+      entries.filter(({ tries }) => tries >= MAX_TRIES),
       'database too slow: the call repeatedly started after its deadline; check its load and clock',
     );
   }

@@ -7,7 +7,7 @@ import type {
   ReleaseAnswer,
   ReleaseEntry,
 } from '../../../core/ports.js';
-import { AcquireCall, type AcquireCallPorts, type AttemptParams } from './calls/acquire-call.js';
+import { AcquireCall, type AcquireCallPorts, type AcquireParams } from './calls/acquire-call.js';
 import { HandOffCall } from './calls/hand-off-call.js';
 import { TokenSource } from './clocks/token-source.js';
 import type { CoordinatorContext } from './coordinator-context.js';
@@ -15,14 +15,14 @@ import { encodeMetadata } from './inspection/metadata.js';
 import { ttlProblem } from './lease-timing.js';
 import { keysOf, type LeaseLocks, lockValue, type NodeToken } from './nodes/redis-node.js';
 
-/** Starts acquires and hand-offs, proposing a new fencing token for each attempt. */
+/** Starts acquires and hand-offs, proposing a new fencing token for each call. */
 export class Granter {
   readonly #tokens: TokenSource;
   readonly #ports: AcquireCallPorts;
 
   constructor(
     private readonly ctx: CoordinatorContext,
-    /** Releases a lease whose hand-off could not be attempted. */
+    /** Releases a lease whose hand-off could not be started. */
     private readonly release: (request: ReleaseEntry, answered: (answer: ReleaseAnswer) => void) => void,
     /** Delays a call until a new cluster record has probably reached the nodes. */
     private readonly settled: (call: () => void) => void,
@@ -79,17 +79,17 @@ export class Granter {
     locks: LeaseLocks,
     medianUs: number,
     answered: (answer: AcquireAnswer) => void,
-    first: { readonly calledAtMs: number; readonly above: NodeToken; readonly attempt: number } | undefined = undefined,
+    first: { readonly calledAtMs: number; readonly above: NodeToken; readonly round: number } | undefined = undefined,
   ): AcquireCall {
     const calledAtMs = first?.calledAtMs ?? this.ctx.actions.nowMs();
     // Copied field by field: an object spread would dominate the cost of this hot path.
     const { expiryMs, leftoverUntilMs, grantUntilMs } = this.ctx.terms.of(calledAtMs, request.grantee.ttlMs);
-    const terms: AttemptParams = {
+    const terms: AcquireParams = {
       locks,
       waitingSinceUs: request.waits ? this.ctx.waitTimes.rankOf(locks, request.rank, medianUs, calledAtMs) : 0,
       token: this.#tokens.next(medianUs, first?.above),
       highestBallot: this.#highestBallot(medianUs),
-      attempt: (first?.attempt ?? 0) + 1,
+      round: (first?.round ?? 0) + 1,
       expiryMs,
       leftoverUntilMs,
       grantUntilMs,
@@ -103,7 +103,7 @@ export class Granter {
     const second = this.#createAcquire(request, terms.locks, medianUs, answered, {
       calledAtMs,
       above,
-      attempt: terms.attempt,
+      round: terms.round,
     });
     this.ctx.dispatcher.put('acquire', [second]);
   }
@@ -136,7 +136,7 @@ export class Granter {
       const acquire: AcquireEntry = { claims, grantee: to, earlierHashes: [], waits: true };
       const done = (answer: AcquireAnswer): void => answered(asHandOff(answer));
       this.ctx.dispatcher.put('acquire', [
-        this.#createAcquire(acquire, { key }, medianUs, done, { calledAtMs, above, attempt: 1 }),
+        this.#createAcquire(acquire, { key }, medianUs, done, { calledAtMs, above, round: 1 }),
       ]);
     };
     const ports = { voters: this.ctx.voters, actions: this.ctx.actions, answered, acquireInstead };

@@ -5,11 +5,11 @@ const LEFTOVER_GRACE_MS = 60_000;
 /** A longer TTL is a bug in the caller. */
 const MAX_TTL_MS = 24 * 3_600_000;
 
-/** The timing of one attempt. Deadlines are on the server's monotonic clock. */
-export interface AttemptTiming {
+/** The timing of one call. Deadlines are on the server's monotonic clock. */
+export interface CallTiming {
   /** The key's TTL on a node. */
   readonly expiryMs: number;
-  /** When any stale value of the attempt has expired on every node. */
+  /** When any stale value of the call has expired on every node. */
   readonly leftoverUntilMs: number;
   /** The deadline for reporting a grant. */
   readonly grantUntilMs: number;
@@ -20,7 +20,7 @@ export class LeaseTiming {
   constructor(private readonly settings: Pick<RedlockSettings, 'clockRateDrift' | 'clockMarginMs'>) {}
 
   /** Deadlines count from `calledAtMs`, not from when the nodes receive or answer the request. */
-  of(calledAtMs: number, ttlMs: number): AttemptTiming {
+  of(calledAtMs: number, ttlMs: number): CallTiming {
     const { clockRateDrift, clockMarginMs } = this.settings;
     return {
       expiryMs: this.expiryMs(ttlMs),

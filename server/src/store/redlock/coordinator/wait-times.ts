@@ -1,7 +1,7 @@
 import type { AcquireEntry } from '../../../core/store-port.js';
 import type { LeaseLocks } from './nodes/redis-node.js';
 
-/** A wait that is not refreshed for this long is abandoned. Exceeds the longest delay between two attempts. */
+/** A wait that is not refreshed for this long is abandoned. Exceeds the longest delay between two acquires. */
 const ABANDONED_MS = 1_000;
 /** Abandoned waits are swept once the table exceeds this size. */
 const SWEEP_ABOVE = 4_096;
@@ -47,7 +47,7 @@ export class WaitTimes {
    * Like `since`, for all keys of a request that states no rank. The most recent wait counts.
    *
    * Nodes reserve a free lock for the longest waiter, but a multi-resource request often cannot use it. Such a request
-   * therefore first reports a time after all real ones, and before those of earlier multi-resource attempts. Its
+   * therefore first reports a time after all real ones, and before those of earlier multi-resource acquires. Its
    * server is then notified of releases without blocking later requests.
    */
   rankOf({ key, others }: LeaseLocks, rank: AcquireEntry['rank'], medianUs: number, nowMs: number): number {

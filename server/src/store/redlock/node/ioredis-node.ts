@@ -90,7 +90,7 @@ export class IoredisNode implements RedisNode {
       answered({ kind: 'fault', fault: { kind: 'overloaded', message } });
       return;
     }
-    const payload = attempt(() => payloadOf(batch));
+    const payload = tryCodec(() => payloadOf(batch));
     if (payload.kind === 'fault') {
       answered(payload);
       return;
@@ -98,7 +98,7 @@ export class IoredisNode implements RedisNode {
     const { entries, longestMs } = payload.value;
     const args = [entries, this.#options.serverId, batch.expectedStamps?.[this.id] ?? '', longestMs];
     this.#run(batch.operation, args, (outcome) => {
-      answered(outcome.kind === 'fault' ? outcome : flat(attempt(() => readBatchReply(batch, outcome.reply))));
+      answered(outcome.kind === 'fault' ? outcome : flat(tryCodec(() => readBatchReply(batch, outcome.reply))));
     });
   }
 
@@ -280,9 +280,11 @@ function uncertainOutcome({ message }: NodeFault): Outcome {
   return { kind: 'fault', fault: { kind: 'error', message: `answered while unverified: ${message}` } };
 }
 
-type Attempt<T> = { readonly kind: 'value'; readonly value: T } | { readonly kind: 'fault'; readonly fault: NodeFault };
+type CodecResult<T> =
+  | { readonly kind: 'value'; readonly value: T }
+  | { readonly kind: 'fault'; readonly fault: NodeFault };
 
-function attempt<T>(act: () => T): Attempt<T> {
+function tryCodec<T>(act: () => T): CodecResult<T> {
   try {
     return { kind: 'value', value: act() };
   } catch (error) {
@@ -291,6 +293,6 @@ function attempt<T>(act: () => T): Attempt<T> {
   }
 }
 
-function flat<V extends BatchOperation>(read: Attempt<BatchReply<V>>): BatchReply<V> {
+function flat<V extends BatchOperation>(read: CodecResult<BatchReply<V>>): BatchReply<V> {
   return read.kind === 'value' ? read.value : read;
 }

@@ -103,9 +103,9 @@ describe('core: several servers on one store', () => {
     await first.clock.settle();
     second.store.unavailable = false;
     await first.clock.advance(500);
-    const attempt = waiter?.acquire('r') ?? 0;
+    const id = waiter?.acquire('r') ?? 0;
     await first.clock.settle();
-    expect(waiter?.answer('denied', attempt).reason).to.equal('held');
+    expect(waiter?.answer('denied', id).reason).to.equal('held');
   });
 
   it('names the holder in denials at another server', async () => {
@@ -149,9 +149,9 @@ describe('core: several servers on one store', () => {
     for (const id of ids.slice(9)) a.say({ kind: 'cancel', requestId: id });
     b.release(other);
     await first.clock.settle();
-    const attempt = a.acquire('r');
+    const id = a.acquire('r');
     await first.clock.settle();
-    expect(a.answer('denied', attempt).reason).to.equal('held');
+    expect(a.answer('denied', id).reason).to.equal('held');
     await first.clock.advance(1_200);
     expect(first.core.sizes()).to.include({ resources: 0, timers: 0 });
     expect(second.core.sizes()).to.include({ resources: 0, timers: 0 });
@@ -193,9 +193,9 @@ describe('core: several servers on one store', () => {
     first.store.answerDelayMs = () => 10;
     a.release(ids[8] ?? 0);
     a.say({ kind: 'cancel', requestId: ids[9] ?? 0 });
-    const attempt = a.acquire('r');
+    const id = a.acquire('r');
     await first.clock.advance(10);
-    expect(a.answer('denied', attempt).reason).to.equal('held');
+    expect(a.answer('denied', id).reason).to.equal('held');
   });
 
   describe('with long queues and no announcements gives every server its turn (L2)', () => {

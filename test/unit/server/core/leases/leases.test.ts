@@ -178,10 +178,10 @@ describe('core: leases', () => {
     const rig = new CoreRig();
     const client = await rig.client('a');
     rig.store.unavailable = true;
-    const attempt = client.acquire('r');
+    const id = client.acquire('r');
     const patient = client.acquire('s', { waitMs: 10_000 });
     await rig.clock.settle();
-    expect(client.answer('failed', attempt).failure).to.include({ reason: 'STORE_UNAVAILABLE', retryAfterMs: 1_000 });
+    expect(client.answer('failed', id).failure).to.include({ reason: 'STORE_UNAVAILABLE', retryAfterMs: 1_000 });
     rig.store.unavailable = false;
     await rig.clock.advance(500);
     expect(client.answer('granted', patient)).to.not.equal(undefined);
@@ -195,9 +195,9 @@ describe('core: leases', () => {
     rig.store.unavailable = true;
     const patient = client.acquire('r', { waitMs: 10_000 });
     await rig.clock.settle();
-    const attempt = client.acquire('r');
+    const id = client.acquire('r');
     await rig.clock.settle();
-    expect(client.answer('failed', attempt).failure).to.include({
+    expect(client.answer('failed', id).failure).to.include({
       reason: 'STORE_UNAVAILABLE',
       message: 'store unavailable: switched off',
     });

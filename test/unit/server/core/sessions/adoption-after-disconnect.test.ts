@@ -28,14 +28,14 @@ describe('core: adoption for a client that has disconnected', () => {
     await clock.advance(ADOPTION_MS);
     second.store.answerDelayMs = () => 0;
     await clock.settle();
-    const entries = countAttempts(second);
+    const entries = countAcquires(second);
     await clock.advance(PACE_MS);
     expect(entries()).to.be.greaterThan(0);
   });
 });
 
-/** Counts a server's store attempts from now on. */
-function countAttempts({ store }: CoreRig): () => number {
+/** Counts a server's acquires in the store from now on. */
+function countAcquires({ store }: CoreRig): () => number {
   const { acquire } = store;
   let count = 0;
   store.acquire = (...args) => {

@@ -130,7 +130,7 @@ describe('core: a session that moves between servers', () => {
     expect(move.stored?.token).to.equal(token);
   });
 
-  it('keeps its lease on returning to the first server, with or without a competing attempt', async () => {
+  it('keeps its lease on returning to the first server, with or without a competing request', async () => {
     const move = await Move.begin();
     move.first.store.answerDelayMs = () => 20;
     move.holder.cut();
@@ -287,8 +287,8 @@ async function resumeAndRelease(move: Move): Promise<void> {
   expect(move.stored?.hash, 'released').to.equal(undefined);
 }
 
-describe('core: a release hint that arrives during a store attempt', () => {
-  it('triggers an immediate retry if the attempt is denied', async () => {
+describe('core: a release hint that arrives during a grant call', () => {
+  it('triggers an immediate retry if the call is refused', async () => {
     const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
     const holder = await first.client('holder');
     const waiter = await second.client('waiter');
@@ -299,7 +299,7 @@ describe('core: a release hint that arrives during a store attempt', () => {
     waiter.heartbeat();
     second.store.answerDelayMs = () => 50;
     first.store.servers.hints = false;
-    await waitForAttempt(second);
+    await waitForGrantCall(second);
     holder.release(held);
     await first.clock.settle();
     second.store.listener?.released(resource('r'));
@@ -316,21 +316,21 @@ describe('core: a release hint that arrives during a store attempt', () => {
     await first.clock.settle();
     second.store.answerDelayMs = () => 50;
     first.store.servers.hints = false;
-    const attempt = trier.acquire('r');
+    const id = trier.acquire('r');
     const waiting = waiter.acquire('r', { waitMs: 60_000 });
     await first.clock.advance(10);
     holder.release(held);
     await first.clock.settle();
     second.store.listener?.released(resource('r'));
     await first.clock.advance(40);
-    expect(trier.answer('denied', attempt).reason).to.equal('held');
+    expect(trier.answer('denied', id).reason).to.equal('held');
     await first.clock.advance(50);
     expect(waiter.answer('granted', waiting)).to.not.equal(undefined);
   });
 });
 
 /** Advances time until the server sends an acquire to its store. */
-async function waitForAttempt({ clock, store }: CoreRig): Promise<void> {
+async function waitForGrantCall({ clock, store }: CoreRig): Promise<void> {
   const { acquire } = store;
   let begun = false;
   store.acquire = (...args) => {

@@ -268,7 +268,7 @@ describe('UnaryLocks', () => {
         there = new UnaryLockCaller(second.core, clock);
         first.store.answerDelayMs = () => 1_000;
         expect(await answered(here.acquire('a', 'k1', { waitMs: 9_000, withinMs: 100 }))).to.equal('ASK_AGAIN');
-        // The retry cannot look the lock up, so it waits for the attempt that is in flight.
+        // The retry cannot look the lock up, so it waits for the grant call that is in flight.
         first.store.unavailable = true;
         const retry = here.acquire('a', 'k1', { waitMs: 9_000, withinMs });
         await clock.advance(50);

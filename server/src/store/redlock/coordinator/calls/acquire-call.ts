@@ -1,7 +1,7 @@
 import { type ResourceKey, readHolderText } from '../../../../core/names.js';
 import type { AcquireAnswer, AcquireEntry, Random, StoredHolder } from '../../../../core/ports.js';
 import { decodeMetadata, encodeMetadata } from '../inspection/metadata.js';
-import type { AttemptTiming } from '../lease-timing.js';
+import type { CallTiming } from '../lease-timing.js';
 import {
   type AcquireVote,
   isSharedValue,
@@ -18,30 +18,30 @@ import type { TrackedLeases } from '../tracked-leases.js';
 import type { Voters } from '../voters.js';
 import { type Actions, QuorumCall } from './quorum-call.js';
 
-/** The maximum retry delay after a split vote: concurrent attempts left the lock without a holder. */
+/** The maximum retry delay after a split vote: concurrent acquires left the lock without a holder. */
 const CONTENDED_RETRY_MS = 20;
-/** A reader that loses the ballot to another reader can still have the lock, so it gets more than two attempts. */
-const READER_ATTEMPTS = 16;
+/** A reader that loses the ballot to another reader can still have the lock, so it gets more than two rounds. */
+const READER_ROUNDS = 16;
 
-/** A shared empty array, because most attempts see only accepts. */
+/** A shared empty array, because most calls see only accepts. */
 const NOTHING: readonly never[] = [];
 
 type HeldVote = Extract<AcquireVote, { kind: 'held' }>;
 type MineVote = Extract<AcquireVote, { kind: 'mine' }>;
 
-/** The parameters of one acquire attempt. */
-export interface AttemptParams extends AttemptTiming {
+/** The parameters of one acquire call. */
+export interface AcquireParams extends CallTiming {
   readonly locks: LeaseLocks;
   readonly token: NodeToken;
   /** No correct clock explains a higher ballot, so one counts as a node fault and is not used for the next token. */
   readonly highestBallot: NodeToken;
   /** See `NodeAcquireEntry`. */
   readonly waitingSinceUs: number;
-  /** 1 for the first attempt. Retries follow a token that was too low, or a membership change. */
-  readonly attempt: number;
+  /** 1 for the first round of votes. Retries follow a token that was too low, or a membership change. */
+  readonly round: number;
 }
 
-/** Dependencies shared by all acquire attempts. */
+/** Dependencies shared by all acquire calls. */
 export interface AcquireCallPorts {
   readonly voters: Voters;
   readonly actions: Actions;
@@ -54,7 +54,7 @@ export interface AcquireCallPorts {
 }
 
 /**
- * One attempt to acquire a lease, with one token. For a multi-resource lock each node sets all keys or none, so the
+ * One call to acquire a lease, with one token. For a multi-resource lock each node sets all keys or none, so the
  * granting quorum stores every key under this token.
  *
  * Only accepts of this token count. A value left by an older secret of the same request is reported as `mine` if a
@@ -77,7 +77,7 @@ export class AcquireCall extends QuorumCall<'acquire'> {
   constructor(
     private readonly ports: AcquireCallPorts,
     readonly request: AcquireEntry,
-    readonly terms: AttemptParams,
+    readonly terms: AcquireParams,
     calledAtMs: number,
     readonly answered: (answer: AcquireAnswer) => void,
   ) {
@@ -94,7 +94,7 @@ export class AcquireCall extends QuorumCall<'acquire'> {
       waitingSinceUs: terms.waitingSinceUs,
       metadata: encodeMetadata(request.grantee),
     };
-    // Avoids the spread for single-resource locks, where it would dominate the cost of an attempt.
+    // Avoids the spread for single-resource locks, where it would dominate the cost of a call.
     this.entry = others === undefined ? entry : { ...entry, others };
   }
 
@@ -128,7 +128,7 @@ export class AcquireCall extends QuorumCall<'acquire'> {
     }
   }
 
-  /** Deletes a value left by another attempt of this request, which would block every client on that node. */
+  /** Deletes a value left by another call of this request, which would block every client on that node. */
   #abortOwn(node: number, value: string): void {
     const own = `${this.request.grantee.hash}:`;
     if (!value.startsWith(own)) return;
@@ -191,8 +191,8 @@ export class AcquireCall extends QuorumCall<'acquire'> {
     this.#abortMine();
     const refusal = this.#higherTokenHelps() ? undefined : this.#refusal();
     const isOutdated = this.outdated && refusal?.kind === 'unavailable';
-    const maxAttempts = isReader(this.request) && refusal === undefined ? READER_ATTEMPTS : 2;
-    if (this.terms.attempt < maxAttempts && (refusal === undefined || isOutdated)) {
+    const maxRounds = isReader(this.request) && refusal === undefined ? READER_ROUNDS : 2;
+    if (this.terms.round < maxRounds && (refusal === undefined || isOutdated)) {
       this.ports.retryAcquire(this, Math.max(this.terms.token, ...this.#ballots), isOutdated);
     } else this.answered(refusal ?? this.#refusal());
     return true;
@@ -217,7 +217,7 @@ export class AcquireCall extends QuorumCall<'acquire'> {
     for (const node of this.#silent) this.#abort(node);
   }
 
-  /** Deletes this attempt's value, or another stale value of the request, from one node. */
+  /** Deletes this call's value, or another stale value of the request, from one node. */
   #abort(
     node: number,
     value: Pick<MineVote, 'hash' | 'token'> = { hash: this.request.grantee.hash, token: this.terms.token },

@@ -1,15 +1,15 @@
 import type { HandOffAnswer } from '../../../../core/ports.js';
-import type { AttemptTiming } from '../lease-timing.js';
+import type { CallTiming } from '../lease-timing.js';
 import type { HandOffVote, LockValue, NodeHandOffEntry, NodeToken } from '../nodes/redis-node.js';
 import { FAR_BALLOT, refusalText } from '../refusal-text.js';
 import type { Voters } from '../voters.js';
 import { type Actions, QuorumCall } from './quorum-call.js';
 
-export interface HandOffParams extends Omit<AttemptTiming, 'expiryMs'> {
+export interface HandOffParams extends Omit<CallTiming, 'expiryMs'> {
   readonly ttlMs: number;
   readonly oldToken: NodeToken;
   readonly newToken: NodeToken;
-  /** As in `AttemptParams`. */
+  /** As in `AcquireParams`. */
   readonly highestBallot: NodeToken;
 }
 

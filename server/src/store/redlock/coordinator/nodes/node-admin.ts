@@ -116,7 +116,7 @@ export class NodeAdmin implements StoreNodes {
     shared: readonly RegExpMatchArray[],
     leftMs: number,
   ): Promise<'sealed' | 'gone' | 'unknown'> {
-    // Keep each hash's greatest token. Lower ones are stale values of earlier attempts.
+    // Keep each hash's greatest token. Lower ones are stale values of earlier acquires.
     const byToken = shared.toSorted((one, other) => Number(one[2]) - Number(other[2]));
     const leases = new Map(byToken.map(([, hash = '', token = '']) => [hash as Hash, BigInt(token)]));
     const claims = [{ resource, mode: 'shared' as const }];

@@ -133,7 +133,7 @@ export type HandOffVote =
   | { readonly kind: 'ahead' | 'behind' }
   | EntryFault;
 
-/** Releases a lease, or aborts an acquire attempt. */
+/** Releases a lease, or aborts an acquire call. */
 export interface NodeReleaseEntry extends Retirement {
   readonly key: string;
   readonly values: readonly LockValue[];

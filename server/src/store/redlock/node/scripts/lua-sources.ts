@@ -84,7 +84,7 @@ local function acquireShared(key, request)
       return MINE
     end
   end
-  -- The server must abort what a failed attempt with the same secret left behind.
+  -- The server must abort what a failed acquire with the same secret left behind.
   local leftover = isIndexed and findReader(key, secretPrefix(request.value))
   if leftover then return held(leftover.value, call('PTTL', key)) end
   if isIndexed and countReaders(key) >= MAX_READERS then return refuse(key, current, request) end
@@ -773,7 +773,7 @@ local function release(key, values, tombstone, since)
 end
 `,
   'release': String.raw`
--- Releases leases and aborts failed attempts, whether or not this node has a vote. The fields of an entry are:
+-- Releases leases and aborts failed acquires, whether or not this node has a vote. The fields of an entry are:
 --   key        the lock key
 --   values     the value to delete, or an array of them; "hash:" matches any token of that secret
 --   tombstone  a token to refuse from now on if none of the values is found, or 0

@@ -217,7 +217,7 @@ describe('an acquire on a quorum of nodes', () => {
     await begin(3);
     await granted('a', 'older');
     await rig.pass(10);
-    // Another attempt briefly holds one node and one is down, so only the third can identify the holder.
+    // Another acquire briefly holds one node and one is down, so only the third can identify the holder.
     rig.redis(1).keys.set('holdfast:default:lock:a', `${hashOf('other')}:17`, 5_000);
     rig.redis(3).stop();
     await rig.pass(1);
@@ -243,7 +243,7 @@ describe('an acquire on a quorum of nodes', () => {
     expect(rig.values('a')).to.deep.equal([confirmed, undefined, confirmed]);
   });
 
-  it('deletes values left by another attempt with the same secret', async () => {
+  it('deletes values left by another acquire with the same secret', async () => {
     await begin(5);
     const key = 'holdfast:default:lock:a';
     for (const number of [1, 2, 3]) rig.redis(number).keys.set(key, `${hashOf('h')}:17`, 5_000);

@@ -94,7 +94,7 @@ describe('a lease on a quorum of nodes', () => {
       rig.slowReplies(server, 5, 20);
       const asked = server.on.extend('a', 'h', token);
       await rig.pass(5);
-      // Another attempt sets and deletes the lock between the vote and the repair.
+      // Another acquire sets and deletes the lock between the vote and the repair.
       rig.redis(5).keys.set(`\u0000ballot ${KEY}`, String(Number(token) + 1), 600_000);
       expect(await rig.during(asked)).to.equal('renewed');
       await rig.pass(100);
@@ -124,7 +124,7 @@ describe('a lease on a quorum of nodes', () => {
     it('does not repair a lease that is released before its quorum arrives', async () => {
       const token = await granted('h');
       rig.redis(5).keys.delete(KEY);
-      // Another attempt has already raised the ballot, so the tombstone changes nothing.
+      // Another acquire has already raised the ballot, so the tombstone changes nothing.
       rig.redis(5).keys.set(`\u0000ballot ${KEY}`, String(Number(token) + 10), 600_000);
       const extended = server.on.extend('a', 'h', token);
       const released = server.on.releaseLease('a', 'h', token);
@@ -322,7 +322,7 @@ describe('a lease on a quorum of nodes', () => {
       for (const node of other.nodes) node.reconnect();
       await rig.pass(300);
       expect(rig.values('a').slice(0, 2)).to.deep.equal([value('h', token), value('h', token)]);
-      // A hand-off that cannot be attempted becomes a release, and only the store knows the older secrets.
+      // A hand-off that cannot be started becomes a release, and only the store knows the older secrets.
       const impossible = other.on.handOff('a', { secret: 'h2', token }, grantee('n', { ttlMs: 0 }));
       expect((await rig.during(impossible)).kind).to.equal('unavailable');
       await rig.pass(20);

@@ -73,7 +73,7 @@ local function acquireShared(key, request)
       return MINE
     end
   end
-  -- The server must abort what a failed attempt with the same secret left behind.
+  -- The server must abort what a failed acquire with the same secret left behind.
   local leftover = isIndexed and findReader(key, secretPrefix(request.value))
   if leftover then return held(leftover.value, call('PTTL', key)) end
   if isIndexed and countReaders(key) >= MAX_READERS then return refuse(key, current, request) end

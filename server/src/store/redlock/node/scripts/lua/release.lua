@@ -1,4 +1,4 @@
--- Releases leases and aborts failed attempts, whether or not this node has a vote. The fields of an entry are:
+-- Releases leases and aborts failed acquires, whether or not this node has a vote. The fields of an entry are:
 --   key        the lock key
 --   values     the value to delete, or an array of them; "hash:" matches any token of that secret
 --   tombstone  a token to refuse from now on if none of the values is found, or 0

@@ -26,9 +26,9 @@ describe('while the cluster record changes', () => {
     await world.advance(1_500);
     redises[2]?.wipe();
     const refusals: string[] = [];
-    for (let attempt = 0; attempt < 3_000; attempt += 1) {
+    for (let round = 0; round < 3_000; round += 1) {
       stores.forEach((store, index) => {
-        const name = `${index} ${attempt}`;
+        const name = `${index} ${round}`;
         store.acquire([acquireEntry(name, grantee(name, { ttlMs: settings.maxTtlMs }))], (_, answer) => {
           if (answer.kind !== 'granted') refusals.push(`${name}: ${JSON.stringify(answer)}`);
         });

@@ -12,8 +12,8 @@ import { Grants } from './grants.js';
 
 const NONE: readonly Hash[] = [];
 
-/** One store attempt for a request, with the recipient and the anchor that were current when it began. */
-interface Attempt {
+/** One store call that may grant a request, with the recipient and the anchor that were current when it began. */
+interface GrantCall {
   readonly request: LeaseRequest;
   readonly recipient: Recipient;
   readonly anchor: Anchor;
@@ -21,8 +21,8 @@ interface Attempt {
   readonly hash: Hash;
 }
 
-/** Receives the outcome of an attempt. */
-export interface AttemptOutcomes {
+/** Receives the outcome of a grant call. */
+export interface GrantCallOutcomes {
   /** The request was granted, and the grant was sent to the client. */
   granted(request: LeaseRequest): void;
   /** Another lease holds the resource; retry after `retryAfterMs`. */
@@ -37,18 +37,18 @@ export interface AttemptOutcomes {
   displaced(holder: LeaseRequest, from: Resource): void;
   /** The grant arrived with too little validity left, and was released. */
   tooLate(request: LeaseRequest): void;
-  /** The attempt ended with neither a grant nor a refusal. */
+  /** The call ended with neither a grant nor a refusal. */
   inconclusive(request: LeaseRequest): void;
 }
 
-/** Sends acquire, hand-off and adopt attempts to the store for waiting requests, and interprets the answers. */
-export class Attempts {
+/** Sends acquire, hand-off and adopt calls to the store for waiting requests, and interprets the answers. */
+export class GrantCalls {
   readonly #ctx: CoreContext;
   readonly #grants: Grants;
   readonly #waiting: WaitQueues;
-  readonly #outcomes: AttemptOutcomes;
+  readonly #outcomes: GrantCallOutcomes;
 
-  constructor(ctx: CoreContext, waiting: WaitQueues, outcomes: AttemptOutcomes) {
+  constructor(ctx: CoreContext, waiting: WaitQueues, outcomes: GrantCallOutcomes) {
     this.#ctx = ctx;
     this.#grants = new Grants(ctx);
     this.#waiting = waiting;
@@ -57,8 +57,8 @@ export class Attempts {
 
   /** Tries to acquire the request's resources. */
   acquire(request: LeaseRequest): void {
-    const attempt = this.#begin(request);
-    if (attempt === undefined) return;
+    const call = this.#begin(request);
+    if (call === undefined) return;
     for (const { resource } of request.places) {
       resource.beginCall(request);
       resource.freedMeanwhile = false;
@@ -80,7 +80,7 @@ export class Attempts {
           if (answer.kind === 'granted') this.#supersede(resource, request);
           resource.endCall(request);
         }
-        this.#onAcquireAnswer(attempt, answer, calledAtMs);
+        this.#onAcquireAnswer(call, answer, calledAtMs);
       },
     );
   }
@@ -97,15 +97,15 @@ export class Attempts {
     vacate: () => void,
     done: (answer: ReleaseAnswer) => void,
   ): boolean {
-    const attempt = this.#begin(successor);
-    if (attempt === undefined) return false;
+    const call = this.#begin(successor);
+    if (call === undefined) return false;
     successor.takeSlots(holder.slots);
     const from = { hash: holder.hash, token: holder.heldLease().token };
     const answered = successor.span?.asks(successor.hash);
     this.#ctx.store.handOff({ resource: key, from, to: successor.grantee(), retires }, (answer, calledAtMs) => {
       answered?.(answer.kind);
       vacate();
-      this.#onHandOffAnswer(attempt, answer, calledAtMs);
+      this.#onHandOffAnswer(call, answer, calledAtMs);
       done(toReleaseAnswer(answer));
     });
     return true;
@@ -120,7 +120,7 @@ export class Attempts {
     use,
   }: LeaseRequest): AcquireEntry['rank'] {
     // A server stays registered for a waiter that has left, and for the slots that it did not get. The announcements know
-    // better, but the first attempt leaves their turn to servers that make none.
+    // better, but the first call leaves their turn to servers that make none.
     if ((isNext || permitsRefused > 0) && this.#waiting.order.isContended(resource.key)) return 'next';
     return isMultiResource || use.kind === 'permit' ? undefined : this.#ctx.nowMs() - queuedSinceMs;
   }
@@ -141,7 +141,7 @@ export class Attempts {
         case 'releasing':
           break;
         case 'waiting':
-        case 'attempting':
+        case 'acquiring':
         case 'unadopted':
         case 'ended':
           invariant(
@@ -153,46 +153,46 @@ export class Attempts {
     }
   }
 
-  #begin(request: LeaseRequest): Attempt | undefined {
+  #begin(request: LeaseRequest): GrantCall | undefined {
     const { recipient } = request.owner;
     if (recipient === undefined) return undefined;
-    request.transitionTo('attempting');
-    request.attemptedAtMs = this.#ctx.nowMs();
+    request.transitionTo('acquiring');
+    request.acquiringSinceMs = this.#ctx.nowMs();
     return { request, recipient, anchor: recipient.anchor, hash: request.hash };
   }
 
-  #onAcquireAnswer(attempt: Attempt, answer: AcquireAnswer, calledAtMs: number): void {
+  #onAcquireAnswer(call: GrantCall, answer: AcquireAnswer, calledAtMs: number): void {
     switch (answer.kind) {
       case 'granted':
         this.#ctx.recordStoreStatus(undefined);
-        this.#onGranted(attempt, answer.token, calledAtMs);
+        this.#onGranted(call, answer.token, calledAtMs);
         return;
       case 'mine':
         this.#ctx.recordStoreStatus(undefined);
         // An adoption would overwrite the terms of a lease that another server has delivered.
-        if (attempt.request.owner.rules.isSoleServer) this.#adopt(attempt, answer.token);
-        else this.#outcomes.keyInUse(attempt.request);
+        if (call.request.owner.rules.isSoleServer) this.#adopt(call, answer.token);
+        else this.#outcomes.keyInUse(call.request);
         return;
       case 'held': {
         this.#ctx.recordStoreStatus(undefined);
-        if (answer.resource === attempt.request.ownerKey) {
-          this.#outcomes.keyInUse(attempt.request);
+        if (answer.resource === call.request.ownerKey) {
+          this.#outcomes.keyInUse(call.request);
           return;
         }
         const { holder } = answer;
         const learnedAtMs = this.#ctx.nowMs();
-        const { resource } = attempt.request.places.find(({ key }) => key === answer.resource) ?? attempt.request;
+        const { resource } = call.request.places.find(({ key }) => key === answer.resource) ?? call.request;
         resource.storedHolder = holder && { holder, learnedAtMs };
         resource.hasStoredReaders = answer.isShared === true;
         this.#dropReplacedHolder(resource, holder?.leaseId);
-        const { request } = attempt;
+        const { request } = call;
         const mayOverride = answer.isKept === true && !request.isNext && !request.isMultiResource;
         request.isNext = mayOverride && this.#waiting.order.isContended(resource.key);
         this.#outcomes.refused(request, resource, request.isNext ? 1 : answer.retryAfterMs);
         return;
       }
       case 'unavailable':
-        this.#outcomes.unavailable(attempt.request, answer.message);
+        this.#outcomes.unavailable(call.request, answer.message);
         return;
     }
   }
@@ -204,18 +204,18 @@ export class Attempts {
     if (storedLeaseId && storedLeaseId !== holder.leaseId) this.#outcomes.displaced(holder, resource);
   }
 
-  #onHandOffAnswer(attempt: Attempt, answer: HandOffAnswer, calledAtMs: number): void {
+  #onHandOffAnswer(call: GrantCall, answer: HandOffAnswer, calledAtMs: number): void {
     switch (answer.kind) {
       case 'granted':
         this.#ctx.recordStoreStatus(undefined);
-        this.#noteBypass(attempt.request.resource, answer.wanted);
-        this.#onGranted(attempt, answer.token, calledAtMs);
+        this.#noteBypass(call.request.resource, answer.wanted);
+        this.#onGranted(call, answer.token, calledAtMs);
         return;
       case 'lost':
-        this.#outcomes.inconclusive(attempt.request);
+        this.#outcomes.inconclusive(call.request);
         return;
       case 'unavailable':
-        this.#outcomes.unavailable(attempt.request, answer.message);
+        this.#outcomes.unavailable(call.request, answer.message);
         return;
     }
   }
@@ -227,20 +227,20 @@ export class Attempts {
   }
 
   /** Handles a grant from the store. Adopts it first if it is not stored under the hash that the client relies on. */
-  #onGranted(attempt: Attempt, token: bigint, calledAtMs: number): void {
-    const { request } = attempt;
+  #onGranted(call: GrantCall, token: bigint, calledAtMs: number): void {
+    const { request } = call;
     const { isCancelled, isOutdated } = request.deferred;
     for (const { resource } of request.places) resource.recordToken(token, request);
-    if ((isOutdated || request.stableHash !== undefined) && !isCancelled) this.#adopt(attempt, token);
-    else this.#deliverOrDiscard(attempt, token, calledAtMs);
+    if ((isOutdated || request.stableHash !== undefined) && !isCancelled) this.#adopt(call, token);
+    else this.#deliverOrDiscard(call, token, calledAtMs);
   }
 
-  #deliverOrDiscard(attempt: Attempt, token: bigint, calledAtMs: number): void {
-    const { request } = attempt;
-    const timing = this.#grants.deliverableValidity(request, attempt.recipient, attempt.anchor, calledAtMs);
+  #deliverOrDiscard(call: GrantCall, token: bigint, calledAtMs: number): void {
+    const { request } = call;
+    const timing = this.#grants.deliverableValidity(request, call.recipient, call.anchor, calledAtMs);
     if (request.deferred.isCancelled || timing === undefined) {
-      this.#discard(attempt, token, () => {
-        if (request.owner.recipient === attempt.recipient) this.#outcomes.tooLate(request);
+      this.#discard(call, token, () => {
+        if (request.owner.recipient === call.recipient) this.#outcomes.tooLate(request);
         else this.#outcomes.inconclusive(request);
       });
       return;
@@ -252,7 +252,7 @@ export class Attempts {
   }
 
   /** Releases what this server may release of a grant that it never delivered. */
-  #discard({ hash, request }: Attempt, token: bigint, done: () => void): void {
+  #discard({ hash, request }: GrantCall, token: bigint, done: () => void): void {
     this.#release(request, token, request.owner.rules.isSoleServer ? request.allHashes() : [hash], done);
   }
 
@@ -272,10 +272,10 @@ export class Attempts {
   }
 
   /** Moves a grant to the hash that the client relies on, then delivers it. */
-  #adopt(granted: Attempt, token: bigint): void {
+  #adopt(granted: GrantCall, token: bigint): void {
     const { request } = granted;
-    const attempt = this.#begin(request);
-    if (attempt === undefined || this.#ctx.nowMs() > (attempt.recipient.listensUntilMs ?? Infinity)) {
+    const call = this.#begin(request);
+    if (call === undefined || this.#ctx.nowMs() > (call.recipient.listensUntilMs ?? Infinity)) {
       this.#discard(granted, token, () => this.#outcomes.inconclusive(request));
       return;
     }
@@ -292,23 +292,23 @@ export class Attempts {
         }
         resource.endCall(request);
       }
-      this.#onAdoptAnswer(attempt, token, answer, calledAtMs);
+      this.#onAdoptAnswer(call, token, answer, calledAtMs);
     });
   }
 
-  #onAdoptAnswer(attempt: Attempt, token: bigint, answer: AdoptAnswer, calledAtMs: number): void {
-    const { request } = attempt;
+  #onAdoptAnswer(call: GrantCall, token: bigint, answer: AdoptAnswer, calledAtMs: number): void {
+    const { request } = call;
     switch (answer.kind) {
       case 'adopted':
         for (const { resource } of request.places) resource.recordAdoptedToken(token, request);
-        if (request.deferred.isOutdated && !request.deferred.isCancelled) this.#adopt(attempt, token);
-        else this.#deliverOrDiscard(attempt, token, calledAtMs);
+        if (request.deferred.isOutdated && !request.deferred.isCancelled) this.#adopt(call, token);
+        else this.#deliverOrDiscard(call, token, calledAtMs);
         return;
       case 'lost':
         if (answer.isRetired)
           this.#release(request, token, request.allHashes(), () => this.#outcomes.keyRetired(request));
         // Part of the grant may remain, such as the slot of a permit whose owner record was overwritten.
-        else if (request.stableHash) this.#discard(attempt, token, () => this.#outcomes.inconclusive(request));
+        else if (request.stableHash) this.#discard(call, token, () => this.#outcomes.inconclusive(request));
         else this.#outcomes.inconclusive(request);
         return;
       case 'unknown':
