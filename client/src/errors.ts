@@ -37,7 +37,7 @@ export type ErrorCode =
   | 'AFTER_COMMIT'
   | 'FINAL';
 
-/** Tags each error prototype with its class name. All copies of this library in a process share the symbol. */
+/** Brands each error prototype with its class name. All copies of this library in a process share the symbol. */
 const CLASS = Symbol.for('@holdfast/client.error');
 
 const DETAILS = ['reason', 'field', 'value', 'limit', 'retryAfterMs', 'resource'] as const;
@@ -63,7 +63,7 @@ export class HoldfastError extends Error {
 
   constructor(code: ErrorCode, message: string, retryable: boolean, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? {} : { cause: details.cause });
-    // Minifiers rename classes, so prefer the tag.
+    // Minifiers rename classes, so prefer the brand.
     this.name = ownClass(new.target.prototype) ?? new.target.name;
     this.code = code;
     this.retryable = retryable;
@@ -310,7 +310,7 @@ Object.defineProperty(HoldfastError, Symbol.hasInstance, { value: isInstance });
 /** Implements `instanceof` by class name, so that it also matches errors from another copy of this library. */
 function isInstance(this: { readonly prototype: object }, value: unknown): boolean {
   const wanted = ownClass(this.prototype);
-  // An application's subclass has no tag.
+  // An application's subclass has no brand.
   if (wanted === undefined) return Function.prototype[Symbol.hasInstance].call(this, value);
   for (let each = value; typeof each === 'object' && each !== null; each = Object.getPrototypeOf(each)) {
     if (ownClass(each) === wanted) return true;

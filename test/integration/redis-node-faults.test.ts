@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { expect } from 'chai';
-import { incarnationTag } from '../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import { nodeTag } from '../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type { NodeFault } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { lockValue } from '../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { eventually } from '../support/deadline.js';
@@ -63,7 +63,7 @@ describe('a failing Redis node', () => {
     expect(again).not.to.deep.equal(before);
     if (again.kind !== 'verified') throw new Error('not verified');
     const { v1Identity } = again.facts;
-    const tag = incarnationTag('later', again.facts);
+    const tag = nodeTag('later', again.facts);
     await rig.command({ kind: 'poll', tag, v1Identity, maxTtlMs: 1, server: 's', sees: [] });
     expect(await rig.batch('acquire', nodeEntry(KEY, nextValue()))).to.deep.include({ kind: 'not_member' });
   });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import {
-  incarnationTag,
   type MembershipStamp,
+  nodeTag,
   tagOf,
 } from '../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type {
@@ -42,7 +42,7 @@ describe('the control scripts of a Redis node', () => {
   const outcomeOf = async (command: ControlCommand): Promise<ControlOutcome> => (await done(command)).outcome;
   const poll = (nonce: string, changed: Partial<Extract<ControlCommand, { kind: 'poll' }>> = {}) =>
     done({
-      ...{ kind: 'poll', tag: incarnationTag(nonce, facts), v1Identity: facts.v1Identity, maxTtlMs: 60_000 },
+      ...{ kind: 'poll', tag: nodeTag(nonce, facts), v1Identity: facts.v1Identity, maxTtlMs: 60_000 },
       ...{ server: 's1', sees: [], ...changed },
     });
 
@@ -56,15 +56,15 @@ describe('the control scripts of a Redis node', () => {
 
   it('keep the first poll’s tag, and retag data that came from disk or another node', async () => {
     const first = tagOf((await poll('one')).status.stamp);
-    expect(first).to.equal(incarnationTag('one', facts));
+    expect(first).to.equal(nodeTag('one', facts));
     expect(tagOf((await poll('two')).status.stamp)).to.equal(first);
     expect(await redis.client.pttl(bookkeeping('seat'))).to.be.within(SETTINGS.stampTtlMs - 5_000, SETTINGS.stampTtlMs);
     await redis.client.set(bookkeeping('seat'), 'record one//another-process');
-    expect(tagOf((await poll('three')).status.stamp)).to.equal(incarnationTag('three', facts));
-    const promoted = incarnationTag('four', { ...facts, promotion: 'abcdefgh' });
+    expect(tagOf((await poll('three')).status.stamp)).to.equal(nodeTag('three', facts));
+    const promoted = nodeTag('four', { ...facts, promotion: 'abcdefgh' });
     expect(tagOf((await poll('four', { tag: promoted })).status.stamp)).to.equal(promoted);
-    await done({ kind: 'retag', tag: incarnationTag('five', facts) });
-    expect(tagOf((await poll('six')).status.stamp)).to.equal(incarnationTag('five', facts));
+    await done({ kind: 'retag', tag: nodeTag('five', facts) });
+    expect(tagOf((await poll('six')).status.stamp)).to.equal(nodeTag('five', facts));
   });
 
   it('renew a stamp that expired without polls, unless the server must check the clock first', async () => {
@@ -99,7 +99,7 @@ describe('the control scripts of a Redis node', () => {
 
   it('promise and accept only with a matching stamp, and never below a promised number', async () => {
     const { stamp } = (await poll('one')).status;
-    const record = recordOf({ 'redis-1': { tag: incarnationTag('one', facts), at: 'é' } });
+    const record = recordOf({ 'redis-1': { tag: nodeTag('one', facts), at: 'é' } });
     const prepare = (number: number, as = stamp) => outcomeOf({ kind: 'prepare', stamp: as, number });
     const accept = (number: number, as = stamp) => outcomeOf({ kind: 'accept', stamp: as, number, record });
     expect(await prepare(5, 'another' as MembershipStamp)).to.deep.equal({
@@ -117,7 +117,7 @@ describe('the control scripts of a Redis node', () => {
 
   it('install the newest record that lists the node, and reset the Paxos state', async () => {
     const { stamp } = (await poll('one')).status;
-    const seats = { 'redis-1': { tag: incarnationTag('one', facts), at: '' } };
+    const seats = { 'redis-1': { tag: nodeTag('one', facts), at: '' } };
     await outcomeOf({ kind: 'prepare', stamp, number: 5 });
     const install = (changed: Parameters<typeof recordOf>[1], of: Parameters<typeof recordOf>[0] = seats) =>
       done({ kind: 'install', record: recordOf(of, changed), earlier: CONFIGURATION });
@@ -126,9 +126,7 @@ describe('the control scripts of a Redis node', () => {
     expect(await held({ key: 'a', generation: 2 })).to.equal('a');
     expect(await redis.client.exists(bookkeeping('next'))).to.equal(0);
     expect(await held({ key: 'b', generation: 2 })).to.equal('a');
-    expect(
-      await held({ key: 'c', generation: 3 }, { 'redis-1': { tag: incarnationTag('x', facts), at: '' } }),
-    ).to.equal('a');
+    expect(await held({ key: 'c', generation: 3 }, { 'redis-1': { tag: nodeTag('x', facts), at: '' } })).to.equal('a');
     expect(await held({ key: 'd', generation: 1, foundedUs: 2 })).to.equal('d');
     expect((await poll('two')).outcome).to.deep.nested.include({ 'record.key': 'd', 'record.foundedUs': 2 });
   });

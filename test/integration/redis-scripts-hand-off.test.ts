@@ -196,7 +196,7 @@ describe('hand-offs and waiters on a Redis node', () => {
   });
 
   describe('a node with an unexpected stamp', () => {
-    it('refuses grants and extensions under another record or incarnation, but runs releases', async () => {
+    it('refuses grants and extensions under another record or tag, but runs releases', async () => {
       const value = nextValue();
       await rig.vote('acquire', nodeEntry(KEY, value));
       const [stamp = ''] = Object.values(rig.expectedStamps);

@@ -14,7 +14,7 @@ export interface ListedNode {
   readonly version: string;
   readonly clockOffsetMs: number | undefined;
   readonly roundTripMs: number | undefined;
-  /** Identifies the node's incarnation, which changes when it loses its data; empty if unknown. */
+  /** The node's tag, which changes when it loses its data; empty if unknown. */
   readonly memory: string;
   /** Set if the node is out of memory, and so votes for no grant. */
   readonly full?: true;

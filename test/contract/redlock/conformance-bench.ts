@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
-import { incarnationTag } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import { nodeTag } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import { Connection } from '../../../server/src/store/redlock/node/connection.js';
 import { within } from '../../support/deadline.js';
 import { parseNodeAddress } from '../../support/parse-node-address.js';
@@ -145,7 +145,7 @@ async function takeStep(step: Step, model: ModelSide, real: RealSide): Promise<[
 /** Returns the steps that bootstrap a cluster. */
 function declaration(model: ModelSide): readonly Step[] {
   const { configuration, maxTtlMs } = model.settings(0);
-  const tag = incarnationTag('the first', { identity: model.identity, promotion: '' });
+  const tag = nodeTag('the first', { identity: model.identity, promotion: '' });
   const poll = { kind: 'poll', tag, v1Identity: 'none', maxTtlMs, server: 'server-1', sees: [] } as const;
   const record = recordOf({ [NODE]: { tag, at: '' } });
   return [

@@ -1,8 +1,8 @@
 import type { Hash } from '../../../server/src/core/names.js';
 import {
   type ClusterRecord,
-  incarnationTag,
   type MembershipStamp,
+  nodeTag,
   tagOf,
 } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import {
@@ -163,7 +163,7 @@ export class Chooser {
     const context = this.model.context(server);
     const there = stampOf(context);
     const facts = { identity: context.identity, promotion: more % 16 === 15 ? 'promotion' : '' };
-    const tag = incarnationTag(`nonce-${token}`, facts);
+    const tag = nodeTag(`nonce-${token}`, facts);
     // Usually the node's real stamp, and a higher proposal number than before.
     const stamp = more % 8 === 7 ? ('another one' as MembershipStamp) : there;
     const number = more % 4 === 3 ? 1 : this.#nextNumber();

@@ -182,7 +182,7 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
         replacement: 'if false then return',
       },
     ],
-    test: 'refuses grants and extensions under another record or incarnation, but runs releases',
+    test: 'refuses grants and extensions under another record or tag, but runs releases',
   },
   {
     id: 'window-script',

@@ -82,7 +82,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     title: 'a membership stamp expired by a clock jump is not renewed',
     edits: [
       {
-        file: 'server/src/store/redlock/coordinator/members/incarnation-tracker.ts',
+        file: 'server/src/store/redlock/coordinator/members/tag-tracker.ts',
         original: 'isClockSuspect || Boolean(this.#stamp)',
         replacement: 'false',
       },

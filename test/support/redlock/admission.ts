@@ -1,7 +1,4 @@
-import type {
-  ClusterRecord,
-  IncarnationTag,
-} from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import type { ClusterRecord, NodeTag } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type {
   ClusterConfiguration,
   ControlCommand,
@@ -23,12 +20,12 @@ export function recordOf(seats: ClusterRecord['seats'], changed: Partial<Cluster
 /** The server's functions for building tags and stamps. */
 export type TagFunctions = Pick<
   typeof import('../../../server/src/store/redlock/coordinator/members/cluster-record.js'),
-  'membershipStamp' | 'incarnationTag' | 'tagOf'
+  'membershipStamp' | 'nodeTag' | 'tagOf'
 >;
 
 /** Tags the nodes and installs a record, skipping Paxos. Returns the stamps that batches must carry. */
 export async function admitNodesWith(
-  { membershipStamp, incarnationTag, tagOf }: TagFunctions,
+  { membershipStamp, nodeTag, tagOf }: TagFunctions,
   nodes: readonly {
     readonly id: NodeId;
     readonly facts: AdmittedFacts;
@@ -37,10 +34,10 @@ export async function admitNodesWith(
   earlier: ClusterConfiguration,
   changed: Partial<ClusterRecord> = {},
 ): Promise<ExpectedStamps> {
-  const seats: Record<NodeId, { tag: IncarnationTag; at: string }> = {};
+  const seats: Record<NodeId, { tag: NodeTag; at: string }> = {};
   for (const { id, facts, command } of nodes) {
     const { v1Identity } = facts;
-    const tag = incarnationTag('test', facts);
+    const tag = nodeTag('test', facts);
     const reply = await command({ kind: 'poll', tag, v1Identity, maxTtlMs: 60_000, server: 'test', sees: [] });
     const there = reply.kind === 'done' ? tagOf(reply.status.stamp) : undefined;
     if (there === undefined) throw new Error(`${id} has no memory: ${JSON.stringify(reply)}`);

@@ -1,6 +1,6 @@
 import {
-  incarnationTag,
   membershipStamp,
+  nodeTag,
   tagOf,
 } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import { admitNodesWith } from './admission.js';
@@ -11,4 +11,4 @@ type AdmitArguments = Parameters<typeof admitNodesWith> extends [unknown, ...inf
 
 /** Calls `admitNodesWith` with the tag functions from the server's sources. */
 export const admitNodes = (...args: AdmitArguments): ReturnType<typeof admitNodesWith> =>
-  admitNodesWith({ membershipStamp, incarnationTag, tagOf }, ...args);
+  admitNodesWith({ membershipStamp, nodeTag, tagOf }, ...args);

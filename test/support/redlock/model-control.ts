@@ -1,6 +1,6 @@
 import {
-  type IncarnationTag,
   type MembershipStamp,
+  type NodeTag,
   recordKeyOf,
   tagEnd,
   tagOf,
@@ -55,12 +55,12 @@ function outcomeOf(ctx: ScriptContext, command: ControlCommand): ControlOutcome 
 }
 
 /** Returns the stored tag if it belongs to this process. */
-function currentTag(ctx: ScriptContext): IncarnationTag | undefined {
+function currentTag(ctx: ScriptContext): NodeTag | undefined {
   const tag = tagOf(stampOf(ctx));
   return tag?.endsWith(tagEnd(ctx.identity)) ? tag : undefined;
 }
 
-function bear({ clockUs, keys, settings }: ScriptContext, record: string, tag: IncarnationTag): void {
+function bear({ clockUs, keys, settings }: ScriptContext, record: string, tag: NodeTag): void {
   keys.set(BOOKKEEPING.stamp, `${record} ${tag}`, settings.stampTtlMs);
   keys.set(BOOKKEEPING.memory, `${clockUs} ${record} ${tag}`);
 }
@@ -82,7 +82,7 @@ const NOTHING_FOUND: PollResult = {
   otherDatabase: undefined,
 };
 
-const promotionOf = (tag: IncarnationTag): string => tag.split('/')[1] ?? '';
+const promotionOf = (tag: NodeTag): string => tag.split('/')[1] ?? '';
 
 function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll' }>): PollResult {
   const { keys } = ctx;

@@ -521,7 +521,7 @@ export interface NodeInfo {
   roundTripMs?:
     | number
     | undefined;
-  /** The node's incarnation id, which changes after a restart, wipe or clock jump. Empty while unknown. */
+  /** The node's tag, which changes after a restart, wipe or clock jump. Empty while unknown. */
   memory: string;
   /** Set if the node is out of memory. It then extends and releases leases, but votes for no grant. */
   full?: boolean | undefined;

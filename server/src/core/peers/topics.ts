@@ -27,13 +27,13 @@ function prefixed<Message>(
 }
 
 /** Defines a topic whose messages are JSON objects with the extra fields `kind` and `server`. */
-function tagged<Message extends object>(kind: string, shape: Shape<Message>): Topic<Message> {
-  const tag = `"kind":"${kind}"`;
-  const isTagged = objectOf<{ kind: string; server: string }>({ kind: oneOf(kind), server: isString });
+function topicOfKind<Message extends object>(kind: string, shape: Shape<Message>): Topic<Message> {
+  const marker = `"kind":"${kind}"`;
+  const isOfKind = objectOf<{ kind: string; server: string }>({ kind: oneOf(kind), server: isString });
   return {
     encode: (message, server) => [JSON.stringify({ kind, server, ...message })],
     decoder: () => (text) => {
-      const message = text.includes(tag) ? parseAs(isTagged, text) : undefined;
+      const message = text.includes(marker) ? parseAs(isOfKind, text) : undefined;
       return message !== undefined && shape(message) ? { server: message.server, message } : undefined;
     },
   };
@@ -47,19 +47,19 @@ export interface RevocationNotice {
 }
 
 /** An operator revoked a lease. */
-export const LEASE_REVOKED: Topic<RevocationNotice> = tagged(
+export const LEASE_REVOKED: Topic<RevocationNotice> = topicOfKind(
   'revoke',
   objectOf<RevocationNotice>({ resource: isString, token: isTokenText, leftMs: isNumber, now: isBoolean }),
 );
 
 /** A session resumed at the sender, so other servers' view of its requests may be outdated. */
 export const SESSION_MOVED: Topic<{ readonly session: SessionId }> = {
-  ...tagged('moved', objectOf<{ session: SessionId }>({ session: isString })),
+  ...topicOfKind('moved', objectOf<{ session: SessionId }>({ session: isString })),
   isThrottled: true,
 };
 
 /** Identifies the database in which the sender keeps intents. */
-export const INTENTS_DATABASE: Topic<{ readonly place: string }> = tagged(
+export const INTENTS_DATABASE: Topic<{ readonly place: string }> = topicOfKind(
   'intents',
   objectOf<{ place: string }>({ place: isString }),
 );

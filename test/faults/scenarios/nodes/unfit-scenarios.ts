@@ -260,7 +260,7 @@ const C18: ProcessScenario = {
         replacement: "  down(fault: NodeFault): void {\n    if (fault.kind === 'unverified') this.distrust();\n",
       },
       {
-        file: 'server/src/store/redlock/coordinator/members/incarnation-tracker.ts',
+        file: 'server/src/store/redlock/coordinator/members/tag-tracker.ts',
         original: '    this.#facts = facts;\n    this.#distrusted = false;',
         replacement: '    this.#facts = facts;',
       },

@@ -24,7 +24,7 @@ export interface Voters {
   reachable(node: number): boolean;
   /** Whether the node's grants count: it is a connected voting member with a trusted clock. */
   mayVote(node: number): boolean;
-  /** Whether the node is the voting incarnation in the record, so that its answers about leases count. */
+  /** Whether the node's tag votes in the record, so that its answers about leases count. */
   isMember(node: number): boolean;
   /** Why nothing can be granted now; `undefined` when it can. */
   blockingReason(): string | undefined;

@@ -24,7 +24,7 @@ export type Absence = Pick<NodeFault, 'kind' | 'message'>;
 
 /** The node's clock may have jumped, or the node may have lost data. */
 export const UNVERIFIED: Absence = { kind: 'unverified', message: 'is being checked' };
-/** The node has a different cluster record or incarnation than this server expects. Compared by identity. */
+/** The node has a different cluster record or tag than this server expects. Compared by identity. */
 export const STAMP_MISMATCH: Absence = { ...UNVERIFIED };
 
 /** A shared empty array, because most calls get a vote from every node. */

@@ -35,7 +35,7 @@ export async function declareNew({ members, view, recovery }: AdminCommandPorts)
     return found === undefined ? [] : [`${member.node.id} ${found}`];
   });
   if (problems.length > 0) return refused(problems.join('; '));
-  // The proposal names the incarnations that were checked, so a node that loses data from now on invalidates it.
+  // The proposal names the tags that were checked, so a node that loses data from now on invalidates it.
   for (let tries = 0; tries < TRIES && view.record === undefined; tries += 1) {
     if (await recovery.bootstrap())
       return done(`${members.length === 1 ? '1 node' : `${members.length} nodes`} began as a new cluster`);
@@ -66,7 +66,7 @@ export async function replaceNode(ports: AdminCommandPorts, nodeId: string): Pro
   const { addressOf, recovery, members } = ports;
   const member = members.find(({ node }) => node.id === nodeId);
   if (member === undefined) return refused(`there is no node ${nodeId}; there are ${names(members)}`);
-  const tag = member.reachable ? member.incarnation.tag : undefined;
+  const tag = member.reachable ? member.tracker.tag : undefined;
   if (tag === undefined) return refused(`${nodeId} ${member.problem() ?? 'is being checked'}`);
   const address = addressOf(member.index);
   if (recovery.approveReplacement(member)) {

@@ -26,27 +26,25 @@ export function bootstrapProblem(
   { isInPlace, isSeenElsewhere }: LocationChecks,
 ): string | undefined {
   const hasMatchingServer = nodes.some(
-    ({ incarnation }) => incarnation.lastPoll?.seenByOthers.includes(SETTINGS_MATCH) === true,
+    ({ tracker }) => tracker.lastPoll?.seenByOthers.includes(SETTINGS_MATCH) === true,
   );
   const conflict = hasMatchingServer || view.unknownMembers().length > 0 ? view.conflict() : undefined;
   if (conflict !== undefined) return conflict;
-  const absent = nodes.filter(({ incarnation, reachable }) => !reachable || incarnation.tag === undefined);
+  const absent = nodes.filter(({ tracker, reachable }) => !reachable || tracker.tag === undefined);
   if (absent.length > 0) return `${names(absent)} must answer as well: bootstrapping a cluster needs all its nodes`;
   if (view.record !== undefined) return relocationProblem(nodes, view.record, { isInPlace, isSeenElsewhere });
   return nodes
-    .map(
-      ({ incarnation, node }) => incarnation.lastPoll && foreignClusterProblem(node.id, incarnation.lastPoll, settings),
-    )
+    .map(({ tracker, node }) => tracker.lastPoll && foreignClusterProblem(node.id, tracker.lastPoll, settings))
     .find(Boolean);
 }
 
-/** Returns why the record's missing incarnations may still exist elsewhere, or `undefined` if they are lost. */
+/** Returns why the record's missing tags may still exist elsewhere, or `undefined` if they are lost. */
 export function relocationProblem(
   nodes: readonly Member[],
   { seats }: ClusterRecord,
   { isInPlace, isSeenElsewhere }: LocationChecks,
 ): string | undefined {
-  const lost = nodes.filter(({ incarnation, node }) => seats[node.id]?.tag !== incarnation.tag);
+  const lost = nodes.filter(({ tracker, node }) => seats[node.id]?.tag !== tracker.tag);
   const moved = lost.filter((member) => {
     const entry = seats[member.node.id];
     return entry !== undefined && !isInPlace(member, entry);
@@ -91,12 +89,11 @@ export function bootstrapEndMs(
   before: SharedSettings | undefined,
 ): number | undefined {
   const windowMs = (settings.windowMs + (before?.windowMs ?? settings.windowMs)) / 2;
-  const greatestTtlMs = Math.max(...nodes.map(({ incarnation }) => incarnation.lastPoll?.greatestTtlMs ?? 0));
-  const waiting = nodes.filter(({ incarnation }) => incarnation.lastPoll?.earlier.admission !== 'voter');
+  const greatestTtlMs = Math.max(...nodes.map(({ tracker }) => tracker.lastPoll?.greatestTtlMs ?? 0));
+  const waiting = nodes.filter(({ tracker }) => tracker.lastPoll?.earlier.admission !== 'voter');
   if (waiting.length === 0) return Number.NEGATIVE_INFINITY;
   const endMs =
-    Math.max(...waiting.map(({ incarnation }) => incarnation.sinceMs)) +
-    quarantineMs({ ...settings, windowMs }, greatestTtlMs);
+    Math.max(...waiting.map(({ tracker }) => tracker.sinceMs)) + quarantineMs({ ...settings, windowMs }, greatestTtlMs);
   return Number.isFinite(endMs) ? endMs : undefined;
 }
 

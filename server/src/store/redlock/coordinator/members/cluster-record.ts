@@ -2,11 +2,8 @@ import type { MembershipStamp, NodeFacts, NodeId } from '../nodes/node-state.js'
 
 export type { MembershipStamp };
 
-/**
- * Identifies an incarnation: one Redis process with its data intact. A node gets a new, unique tag whenever it may have
- * lost data.
- */
-export type IncarnationTag = string & { readonly __brand: 'IncarnationTag' };
+/** Identifies one Redis process with its data intact. A node gets a new, unique tag whenever it may have lost data. */
+export type NodeTag = string & { readonly __brand: 'NodeTag' };
 
 /** Prefix lengths that suffice to distinguish one node's run ids and promotion ids. */
 const PROCESS_CHARACTERS = 16;
@@ -18,20 +15,17 @@ export function tagEnd(identity: string): string {
 }
 
 /** Formats a tag as `nonce/promotion/process`. Tags contain no spaces. */
-export function incarnationTag(
-  nonce: string,
-  { identity, promotion }: Pick<NodeFacts, 'identity' | 'promotion'>,
-): IncarnationTag {
-  return `${nonce}/${promotion.slice(0, PROMOTION_CHARACTERS)}${tagEnd(identity)}` as IncarnationTag;
+export function nodeTag(nonce: string, { identity, promotion }: Pick<NodeFacts, 'identity' | 'promotion'>): NodeTag {
+  return `${nonce}/${promotion.slice(0, PROMOTION_CHARACTERS)}${tagEnd(identity)}` as NodeTag;
 }
 
-export function membershipStamp(recordKey: string, tag: IncarnationTag): MembershipStamp {
+export function membershipStamp(recordKey: string, tag: NodeTag): MembershipStamp {
   return `${recordKey} ${tag}` as MembershipStamp;
 }
 
 /** Returns the stamp's tag, or `undefined` if the node has none yet. */
-export function tagOf(of: MembershipStamp): IncarnationTag | undefined {
-  return (of.slice(of.indexOf(' ') + 1) || undefined) as IncarnationTag | undefined;
+export function tagOf(of: MembershipStamp): NodeTag | undefined {
+  return (of.slice(of.indexOf(' ') + 1) || undefined) as NodeTag | undefined;
 }
 
 export function recordKeyOf(of: MembershipStamp): string {
@@ -42,7 +36,7 @@ export function recordKeyOf(of: MembershipStamp): string {
 export type MemberEntry = VotingEntry | QuarantinedEntry;
 
 export interface VotingEntry {
-  readonly tag: IncarnationTag;
+  readonly tag: NodeTag;
   /** The node's address on the server that admitted it. A new process at this address replaces it automatically. */
   readonly at: string;
 }
@@ -51,10 +45,10 @@ export interface QuarantinedEntry {
   readonly tag: undefined;
   /** The generation in which the quarantine began. */
   readonly since: number;
-  /** The address at which the next incarnation is expected. */
+  /** The address at which the next tag is expected. */
   readonly at: string;
-  /** The previous voting incarnation, unless the node has moved. */
-  readonly was?: IncarnationTag;
+  /** The previous voting tag, unless the node has moved. */
+  readonly was?: NodeTag;
 }
 
 /** Settings that all servers of a cluster must share. */
@@ -96,6 +90,6 @@ export function memberEntries({ seats }: ClusterRecord): readonly (readonly [id:
 }
 
 /** Returns the tags of the voting members. */
-export function tagsOf(record: ClusterRecord): readonly IncarnationTag[] {
+export function tagsOf(record: ClusterRecord): readonly NodeTag[] {
   return memberEntries(record).flatMap(([, { tag }]) => tag ?? []);
 }

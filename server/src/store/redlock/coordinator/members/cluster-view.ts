@@ -60,7 +60,7 @@ export class ClusterView {
     return true;
   }
 
-  /** Whether the stamp names the current record and the node's voting incarnation. */
+  /** Whether the stamp names the current record and the node's voting tag. */
   holds(id: NodeId, of: MembershipStamp | undefined): boolean {
     return of !== undefined && this.#voterSet.stamps[id] === of;
   }

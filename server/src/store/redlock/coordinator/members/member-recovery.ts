@@ -11,10 +11,10 @@ import {
 } from './bootstrap.js';
 import {
   type ClusterRecord,
-  type IncarnationTag,
   isNewer,
   type MemberEntry,
   memberEntries,
+  type NodeTag,
   type VotingEntry,
 } from './cluster-record.js';
 import type { ClusterView } from './cluster-view.js';
@@ -52,8 +52,8 @@ export class MemberRecovery {
   #isBusy = false;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #lastNumber = 0;
-  /** Incarnations that an operator has approved as replacements for the next bootstrap. */
-  readonly #successors = new Map<NodeId, IncarnationTag>();
+  /** Tags that an operator has approved as replacements for the next bootstrap. */
+  readonly #successors = new Map<NodeId, NodeTag>();
 
   readonly #locationChecks: LocationChecks = {
     isInPlace: (member, entry) => this.isInPlace(member, entry),
@@ -66,7 +66,7 @@ export class MemberRecovery {
 
   /** Counts a polled node towards the start of the record's quarantines, if the node stores that record. */
   held(member: Member, record: ClusterRecord, receivedMs: number): void {
-    const { stamp, lastPoll } = member.incarnation;
+    const { stamp, lastPoll } = member.tracker;
     if (lastPoll === undefined || !this.ports.view.holds(member.node.id, stamp)) return;
     this.#quarantines.held(record, member.node.id, lastPoll.longestLeaseMs, receivedMs);
   }
@@ -101,7 +101,7 @@ export class MemberRecovery {
     }
     if (Object.keys(seats).length < nodes.length || nowUs === undefined) return false;
     const record = bootstrapRecord(view, seats, nowUs, this.#newKey());
-    // Ignore an accepted bootstrap record whose incarnations are mostly lost, or Paxos would propose it forever.
+    // Ignore an accepted bootstrap record whose tags are mostly lost, or Paxos would propose it forever.
     const isLost = (other: ClusterRecord): boolean =>
       isNewer(record, other) &&
       this.#isLost(other) &&
@@ -112,9 +112,7 @@ export class MemberRecovery {
   /** Proposes the next record to the voting members. Returns false if no record or a different one was chosen. */
   change(record: ClusterRecord, change: RecordChange): Promise<boolean> {
     const { members, view } = this.ports;
-    const acceptors = this.#acceptors(
-      members.filter(({ node, incarnation }) => view.holds(node.id, incarnation.stamp)),
-    );
+    const acceptors = this.#acceptors(members.filter(({ node, tracker }) => view.holds(node.id, tracker.stamp)));
     return this.#agree(acceptors, record.quorum, nextRecord(record, change, this.#newKey()));
   }
 
@@ -122,7 +120,7 @@ export class MemberRecovery {
   #mayBootstrap(): boolean {
     const endMs = this.#bootstrapEndMs();
     if (endMs === undefined || endMs > this.ports.clock.nowMs() || this.bootstrapProblem() !== undefined) return false;
-    return this.#bootstrapNodes().filter(({ incarnation }) => !incarnation.polledSince(endMs)).length === 0;
+    return this.#bootstrapNodes().filter(({ tracker }) => !tracker.polledSince(endMs)).length === 0;
   }
 
   /** Returns the time left in a node's quarantine. */
@@ -147,7 +145,7 @@ export class MemberRecovery {
 
   /** Returns a refusal while servers of wire version 1 are present. They ignore the record, so it must not change. */
   v1ServersProblem(): string | undefined {
-    const isThere = this.ports.members.some(({ incarnation }) => hasV1Servers(incarnation.lastPoll));
+    const isThere = this.ports.members.some(({ tracker }) => hasV1Servers(tracker.lastPoll));
     if (!isThere) return undefined;
     return 'servers of an earlier version have used these nodes within the last five minutes: stop them first, and wait that long';
   }
@@ -157,9 +155,9 @@ export class MemberRecovery {
     return endMs === undefined ? undefined : Math.max(0, endMs - this.ports.clock.nowMs());
   }
 
-  /** Returns a voting entry for the node's current incarnation. */
+  /** Returns a voting entry for the node's current tag. */
   votingEntryFor(member: Member): VotingEntry | undefined {
-    const { tag } = member.incarnation;
+    const { tag } = member.tracker;
     return tag === undefined || !member.reachable ? undefined : { tag, at: this.ports.addressOf(member.index) };
   }
 
@@ -173,11 +171,11 @@ export class MemberRecovery {
     return bootstrapEndMs(this.#bootstrapNodes(), this.ports.settings, this.ports.view.record?.terms);
   }
 
-  /** Whether fewer than a quorum of the record's incarnations remain. */
+  /** Whether fewer than a quorum of the record's tags remain. */
   #isLost(record: ClusterRecord): boolean {
-    const gone = this.ports.members.filter(({ node, incarnation }) => {
+    const gone = this.ports.members.filter(({ node, tracker }) => {
       const entry = record.seats[node.id];
-      return entry !== undefined && incarnation.tag !== undefined && incarnation.tag !== entry.tag;
+      return entry !== undefined && tracker.tag !== undefined && tracker.tag !== entry.tag;
     });
     return memberEntries(record).length - gone.length < record.quorum;
   }
@@ -216,23 +214,23 @@ export class MemberRecovery {
     return this.leftMs(id) === 0 && !isBeingRemoved ? withMemberEntry(record, id, now) : undefined;
   }
 
-  /** Approves the node's current incarnation for the next bootstrap. Returns false if a record change would suffice. */
-  approveReplacement({ node, incarnation }: Member): boolean {
+  /** Approves the node's current tag for the next bootstrap. Returns false if a record change would suffice. */
+  approveReplacement({ node, tracker }: Member): boolean {
     const { record } = this.ports.view;
     const entry = record?.seats[node.id];
-    if (record === undefined || entry === undefined || incarnation.tag === undefined) return false;
-    if (entry.tag === incarnation.tag || !this.#isLost(record)) return false;
-    this.#successors.set(node.id, incarnation.tag);
+    if (record === undefined || entry === undefined || tracker.tag === undefined) return false;
+    if (entry.tag === tracker.tag || !this.#isLost(record)) return false;
+    this.#successors.set(node.id, tracker.tag);
     return true;
   }
 
   /** Whether the process at this address may succeed the member: the address is unchanged, or an operator approved. */
   isInPlace(member: Member, entry: MemberEntry): boolean {
-    const { node, incarnation } = member;
-    if (incarnation.tag !== undefined && this.#successors.get(node.id) === incarnation.tag) return true;
+    const { node, tracker } = member;
+    if (tracker.tag !== undefined && this.#successors.get(node.id) === tracker.tag) return true;
     if (entry.at === this.ports.addressOf(member.index)) return true;
     const before = entry.tag ?? entry.was;
-    return before !== undefined && member.incarnation.has(before);
+    return before !== undefined && member.tracker.has(before);
   }
 
   /**
@@ -241,14 +239,14 @@ export class MemberRecovery {
    */
   #isSeenElsewhere(id: NodeId): boolean {
     const { clock, members } = this.ports;
-    const isSeen = members.some(({ incarnation }) => incarnation.lastPoll?.seenByOthers.includes(id) === true);
-    if (isSeen) for (const { incarnation } of members) incarnation.polledSince(clock.nowMs() - REACHABILITY_RECHECK_MS);
+    const isSeen = members.some(({ tracker }) => tracker.lastPoll?.seenByOthers.includes(id) === true);
+    if (isSeen) for (const { tracker } of members) tracker.polledSince(clock.nowMs() - REACHABILITY_RECHECK_MS);
     return isSeen;
   }
 
   #acceptors(members: readonly Member[]): readonly Acceptor[] {
     return members.flatMap((member) => {
-      const { stamp } = member.incarnation;
+      const { stamp } = member.tracker;
       return stamp === undefined || !member.reachable ? [] : [{ member, stamp }];
     });
   }

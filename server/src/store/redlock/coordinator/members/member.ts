@@ -11,8 +11,8 @@ import {
   type RedisNode,
 } from '../nodes/redis-node.js';
 import type { RedlockSettings } from '../settings.js';
-import { IncarnationTracker, type PollReport } from './incarnation-tracker.js';
 import type { MembershipEvents } from './membership-events.js';
+import { type PollReport, TagTracker } from './tag-tracker.js';
 
 /** A connection that is silent for this long is considered dead. */
 const SILENCE_MS = 3_000;
@@ -52,7 +52,7 @@ interface QueuedCommand {
 
 /** Tracks one node's connection and voting status, and schedules its control commands. */
 export class Member {
-  readonly incarnation: IncarnationTracker;
+  readonly tracker: TagTracker;
   readonly #sender: ControlSender;
   #facts: NodeFacts | undefined;
   #identity: string | undefined;
@@ -71,7 +71,7 @@ export class Member {
     readonly node: RedisNode,
     private readonly ports: MemberPorts,
   ) {
-    this.incarnation = new IncarnationTracker(ports.random, ports.settings.stampTtlMs);
+    this.tracker = new TagTracker(ports.random, ports.settings.stampTtlMs);
     this.#sender = new ControlSender(node, ports.clock);
   }
 
@@ -121,7 +121,7 @@ export class Member {
     this.#facts = facts;
     if (this.#identity !== facts.identity) clockMonitor.forget(this.index);
     this.#identity = facts.identity;
-    if (!this.#connected || before === undefined || !isSameProcess(before, facts)) this.incarnation.begin(facts);
+    if (!this.#connected || before === undefined || !isSameProcess(before, facts)) this.tracker.begin(facts);
     if (this.#connected) return false;
     this.#connected = true;
     this.#activeFault = undefined;
@@ -153,7 +153,7 @@ export class Member {
       this.#activeFault = undefined;
       this.ports.events.event({ kind: 'node_up', node: this.node.id, version: this.#facts?.version ?? '' });
     }
-    if (this.incarnation.seen(status, receivedMs)) this.pump(Number.POSITIVE_INFINITY);
+    if (this.tracker.seen(status, receivedMs)) this.pump(Number.POSITIVE_INFINITY);
     this.#reportState();
   }
 
@@ -170,7 +170,7 @@ export class Member {
 
   /** Retags the node after a clock jump, which may have expired its keys early. */
   distrust(): void {
-    this.incarnation.distrust();
+    this.tracker.distrust();
     this.#reportedState = undefined;
     this.pump(Number.POSITIVE_INFINITY);
   }
@@ -223,7 +223,7 @@ export class Member {
       version: this.#facts?.version ?? '',
       clockOffsetMs: known ? offsetMs - medianOffsetMs : undefined,
       roundTripMs: this.ports.clockMonitor.clockOf(this.index).roundTripMs,
-      memory: this.incarnation.tag?.split('/')[0],
+      memory: this.tracker.tag?.split('/')[0],
       ...(this.reachable && this.#facts?.isFull === true && { isFull: true }),
     };
   }
@@ -248,8 +248,7 @@ export class Member {
 
   #next(nowMs: number, paceMs: number): ControlCommand | undefined {
     const isSuspect = this.ports.clockMonitor.suspects(this.index);
-    const command =
-      this.incarnation.next(nowMs, () => this.ports.pollReport(), isSuspect) ?? this.ports.recordFor(this);
+    const command = this.tracker.next(nowMs, () => this.ports.pollReport(), isSuspect) ?? this.ports.recordFor(this);
     if (command !== undefined) return command;
     const isUrgent = this.#measure || (this.needsMeasuring && !isSuspect);
     return isUrgent || nowMs - this.#askedMs >= paceMs ? { kind: 'pulse' } : undefined;
@@ -269,9 +268,9 @@ export class Member {
   }
 
   #onReply({ outcome, status }: Extract<ControlReply, { kind: 'done' }>, sentMs: number, receivedMs: number): void {
-    this.incarnation.done(outcome, status, receivedMs);
+    this.tracker.done(outcome, status, receivedMs);
     this.ports.answered(this.index, status, sentMs, receivedMs);
-    if (outcome === this.incarnation.lastPoll) this.ports.onPolled(this, receivedMs);
+    if (outcome === this.tracker.lastPoll) this.ports.onPolled(this, receivedMs);
   }
 
   #onTimeout(): void {

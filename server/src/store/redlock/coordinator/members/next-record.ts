@@ -2,9 +2,9 @@ import type { NodeId } from '../nodes/redis-node.js';
 import { quorum } from '../quorum.js';
 import {
   type ClusterRecord,
-  type IncarnationTag,
   type MemberEntry,
   memberEntries,
+  type NodeTag,
   type SharedSettings,
 } from './cluster-record.js';
 
@@ -26,13 +26,13 @@ export function withMemberEntry(record: ClusterRecord, id: NodeId, entry: Member
   return { seats: { ...record.seats, [id]: entry } };
 }
 
-/** Returns an entry without a vote. `at` is the address of the next incarnation. */
-export function quarantinedEntry(record: ClusterRecord, at: string, was?: IncarnationTag): MemberEntry {
+/** Returns an entry without a vote. `at` is where the next tag is expected. */
+export function quarantinedEntry(record: ClusterRecord, at: string, was?: NodeTag): MemberEntry {
   return { tag: undefined, since: record.generation + 1, at, ...(was !== undefined && { was }) };
 }
 
 export interface NodeLookup {
-  /** Returns an entry for the node's current incarnation, or `undefined` if the node is unusable. */
+  /** Returns an entry for the node's current tag, or `undefined` if the node is unusable. */
   readonly votingEntryFor: (id: NodeId) => MemberEntry | undefined;
   /** Whether the node's quarantine has ended. */
   readonly isOver: (id: NodeId) => boolean;
@@ -40,7 +40,7 @@ export interface NodeLookup {
 
 /**
  * Returns the next step towards the target node list, or `undefined` if none is possible yet. Quorums before and after
- * a step always share an incarnation. When two nodes join an odd-sized cluster, one votes at once; other additions and
+ * a step always share a tag. When two nodes join an odd-sized cluster, one votes at once; other additions and
  * removals wait for a quarantine. An even-sized cluster changes by one node at a time.
  */
 export function towardsGoal(record: ClusterRecord, { votingEntryFor, isOver }: NodeLookup): RecordChange | undefined {

@@ -5,10 +5,10 @@ import type { VoterSet } from '../voters.js';
 import { SETTINGS_MATCH } from './bootstrap.js';
 import { type ClusterRecord, memberEntries, recordKeyOf, tagsOf } from './cluster-record.js';
 import { ClusterView } from './cluster-view.js';
-import type { PollReport } from './incarnation-tracker.js';
 import type { Member, VotingStatus } from './member.js';
 import { MemberRecovery } from './member-recovery.js';
 import type { MembershipEvents } from './membership-events.js';
+import type { PollReport } from './tag-tracker.js';
 
 export interface RecordSyncPorts {
   readonly settings: RedlockSettings;
@@ -73,7 +73,7 @@ export class RecordSync {
   reconcile(): void {
     const sees = this.pollReport().sees.join(' ');
     if (sees !== this.#sees)
-      for (const { incarnation } of this.ports.members) incarnation.polledSince(this.ports.clock.nowMs());
+      for (const { tracker } of this.ports.members) tracker.polledSince(this.ports.clock.nowMs());
     this.#sees = sees;
     this.recovery.reconcile();
   }
@@ -94,19 +94,19 @@ export class RecordSync {
     const { record } = this.view;
     if (record === undefined) return false;
     let [there, holding] = [0, 0];
-    for (const { incarnation, node, reachable } of this.ports.members) {
-      if (!reachable || incarnation.tag === undefined || record.seats[node.id]?.tag !== incarnation.tag) continue;
+    for (const { tracker, node, reachable } of this.ports.members) {
+      if (!reachable || tracker.tag === undefined || record.seats[node.id]?.tag !== tracker.tag) continue;
       there += 1;
-      if (this.view.holds(node.id, incarnation.stamp)) holding += 1;
+      if (this.view.holds(node.id, tracker.stamp)) holding += 1;
     }
     return holding < record.quorum && there >= record.quorum;
   }
 
   votingStatusOf(member: Member): VotingStatus {
     const { id } = member.node;
-    if (this.view.holds(id, member.incarnation.stamp)) return VOTES;
+    if (this.view.holds(id, member.tracker.stamp)) return VOTES;
     const { record } = this.view;
-    const { tag } = member.incarnation;
+    const { tag } = member.tracker;
     if (tag === undefined) return without('is being checked');
     if (record === undefined) return this.#bootstrapStatus();
     const entry = record.seats[id];
@@ -126,7 +126,7 @@ export class RecordSync {
     const { members, settings } = this.ports;
     const sees = members.filter((member) => {
       const entry = this.view.memberEntry(member.node.id);
-      return member.reachable && entry?.tag !== undefined && entry.tag === member.incarnation.tag;
+      return member.reachable && entry?.tag !== undefined && entry.tag === member.tracker.tag;
     });
     const follows = this.view.record !== undefined && this.view.conflict() === undefined ? [SETTINGS_MATCH] : [];
     const ids = sees.map(({ node }) => node.id);
@@ -134,9 +134,9 @@ export class RecordSync {
   }
 
   /** Returns an `install` command for a voting member that does not store the current record yet. */
-  recordFor({ incarnation }: Member): ControlCommand | undefined {
+  recordFor({ tracker }: Member): ControlCommand | undefined {
     const { record } = this.view;
-    const { stamp, tag } = incarnation;
+    const { stamp, tag } = tracker;
     if (record === undefined || stamp === undefined || tag === undefined) return undefined;
     if (recordKeyOf(stamp) === record.key || !tagsOf(record).includes(tag)) return undefined;
     const earlier =
@@ -145,7 +145,7 @@ export class RecordSync {
   }
 
   onPolled(member: Member, receivedMs: number): void {
-    const { lastPoll } = member.incarnation;
+    const { lastPoll } = member.tracker;
     if (lastPoll === undefined) return;
     if (lastPoll.record !== undefined) this.#learn(lastPoll.record);
     const { record } = this.view;

@@ -1,4 +1,4 @@
-import type { ClusterRecord, IncarnationTag, MembershipStamp } from '../members/cluster-record.js';
+import type { ClusterRecord, MembershipStamp, NodeTag } from '../members/cluster-record.js';
 import type { ClusterConfiguration, NodeFault, NodeId, NodeReplyStatus } from './node-state.js';
 
 /** A command that reads or changes one node's membership state. */
@@ -9,7 +9,7 @@ export type ControlCommand =
   | {
       readonly kind: 'poll';
       /** The tag to assign if the node has none, or has one from another process or promotion. */
-      readonly tag: IncarnationTag;
+      readonly tag: NodeTag;
       /** The node's identity under wire version 1. */
       readonly v1Identity: string;
       readonly maxTtlMs: number;
@@ -22,8 +22,8 @@ export type ControlCommand =
        */
       readonly skipIfExpired?: boolean;
     }
-  /** Starts a new incarnation, because the node may have lost data. */
-  | { readonly kind: 'retag'; readonly tag: IncarnationTag }
+  /** Assigns a new tag, because the node may have lost data. */
+  | { readonly kind: 'retag'; readonly tag: NodeTag }
   /** Paxos phase 1: the node promises to reject lower proposal numbers. */
   | { readonly kind: 'prepare'; readonly stamp: MembershipStamp; readonly number: number }
   /** Paxos phase 2. */
@@ -33,7 +33,7 @@ export type ControlCommand =
       readonly number: number;
       readonly record: ClusterRecord;
     }
-  /** Stores a chosen record, if it is newer than the node's and lists the node's incarnation. */
+  /** Stores a chosen record, if it is newer than the node's and lists the node's tag. */
   | { readonly kind: 'install'; readonly record: ClusterRecord; readonly earlier: ClusterConfiguration }
   /** Scans for keys of an existing cluster. */
   | { readonly kind: 'census' }
@@ -49,7 +49,7 @@ export interface PollResult {
   readonly record: ClusterRecord | undefined;
   /** The time until every lease that the node has accepted expires, on the node's clock. */
   readonly longestLeaseMs: number;
-  /** The greatest maximum TTL of the servers that polled this incarnation before it had a record. */
+  /** The greatest maximum TTL of the servers that polled the node under this tag before it had a record. */
   readonly greatestTtlMs: number;
   /** State written by servers of wire version 1. */
   readonly earlier: V1State;
@@ -61,7 +61,7 @@ export interface PollResult {
 
 export interface V1State {
   readonly configuration: ClusterConfiguration | undefined;
-  /** `voter`: those servers admitted this incarnation. `present`: some used the node in the last few minutes. */
+  /** `voter`: those servers admitted the node's current data. `present`: some used it in the last few minutes. */
   readonly admission: 'voter' | 'present' | 'none';
 }
 

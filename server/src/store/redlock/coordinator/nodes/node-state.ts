@@ -2,7 +2,7 @@
 export type NodeId = string;
 
 /**
- * `recordKey tag`: a node's cluster record, if any, and its incarnation. Calls carry the stamp that the server expects.
+ * `recordKey tag`: a node's cluster record, if any, and its tag. Calls carry the stamp that the server expects.
  */
 export type MembershipStamp = string & { readonly __brand: 'MembershipStamp' };
 

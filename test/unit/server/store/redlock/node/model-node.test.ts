@@ -151,7 +151,7 @@ describe('the model of a Redis node', () => {
     expect(rig.redis.keys.expiresInMs(KEY)).to.be.within(495, 500);
   });
 
-  it('votes only as the expected incarnation: not after a wipe, nor after a restart with its data', async () => {
+  it('votes only under the expected tag: not after a wipe, nor after a restart with its data', async () => {
     const rig = await new Rig().open();
     const request = () => rig.acquire(lockValue(ONE, rig.now()));
     expect(await request()).to.equal(undefined);

@@ -118,7 +118,7 @@ describe('the clock monitor', () => {
     });
   }
 
-  it('admits the current incarnation after a clock was set back during the quarantine', async () => {
+  it('admits the current tag after a clock was set back during the quarantine', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
     rig.redis(0).wipe();

@@ -44,9 +44,9 @@ describe('the next cluster record', () => {
       const command = (what: ControlCommand) => new Promise<ControlReply>((resolve) => node.command(what, resolve));
       return { id: node.id, facts: node.redis.facts, command };
     });
-    const seats = await during(admitNodes(asked, settings.configuration));
+    const stamps = await during(admitNodes(asked, settings.configuration));
     acceptors = asked.map(({ id, command }) => {
-      const stamp = seats[id];
+      const stamp = stamps[id];
       if (stamp === undefined) throw new Error(`${id} is not a member`);
       return { member: { sendCommand: command } as unknown as Member, stamp };
     });

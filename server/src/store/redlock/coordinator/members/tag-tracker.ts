@@ -1,7 +1,7 @@
 import type { Random } from '../../../../core/ports.js';
 import type { ControlCommand, ControlOutcome, PollResult } from '../nodes/control-command.js';
 import type { NodeFacts, NodeReplyStatus } from '../nodes/redis-node.js';
-import { type IncarnationTag, incarnationTag, type MembershipStamp, tagOf } from './cluster-record.js';
+import { type MembershipStamp, type NodeTag, nodeTag, tagOf } from './cluster-record.js';
 
 /** A node is polled at least this often, and at least `POLLS_PER_STAMP_TTL` times before its stamp would expire. */
 const POLL_MS = 2_000;
@@ -15,12 +15,12 @@ const MAX_KNOWN = 16;
 /** What a server reports about itself in each poll. */
 export type PollReport = Pick<Extract<ControlCommand, { readonly kind: 'poll' }>, 'maxTtlMs' | 'server' | 'sees'>;
 
-/** Tracks which incarnation is behind one node's address, and decides when to poll or retag it. */
-export class IncarnationTracker {
+/** Tracks the tag and the stamp of the Redis at one node's address, and decides when to poll or retag it. */
+export class TagTracker {
   #facts: NodeFacts | undefined;
   #stamp: MembershipStamp | undefined;
   /** The tag in the current stamp. */
-  #tag: IncarnationTag | undefined;
+  #tag: NodeTag | undefined;
   #lastPoll: PollResult | undefined;
   #polledMs = Number.NEGATIVE_INFINITY;
   #askedMs = Number.NEGATIVE_INFINITY;
@@ -28,7 +28,7 @@ export class IncarnationTracker {
   #sinceMs = Number.POSITIVE_INFINITY;
   /** Whether the node must be retagged before its stamp is trusted again. */
   #distrusted = false;
-  #known: readonly IncarnationTag[] = [];
+  #known: readonly NodeTag[] = [];
 
   readonly #pollEveryMs: number;
 
@@ -40,7 +40,7 @@ export class IncarnationTracker {
   }
 
   /** The current tag; `undefined` until the connected process has been polled, and while it is distrusted. */
-  get tag(): IncarnationTag | undefined {
+  get tag(): NodeTag | undefined {
     return this.#lastPoll === undefined || this.#distrusted ? undefined : this.#tag;
   }
 
@@ -48,7 +48,7 @@ export class IncarnationTracker {
     return this.tag === undefined ? undefined : this.#stamp;
   }
 
-  /** When this server first saw the current incarnation; infinity if there is none. */
+  /** When this server first saw the current tag; infinity if there is none. */
   get sinceMs(): number {
     return this.tag === undefined ? Number.POSITIVE_INFINITY : this.#sinceMs;
   }
@@ -62,7 +62,7 @@ export class IncarnationTracker {
   }
 
   /** Whether this server has seen the tag at this address. */
-  has(tag: IncarnationTag): boolean {
+  has(tag: NodeTag): boolean {
     return this.#known.includes(tag);
   }
 
@@ -121,9 +121,9 @@ export class IncarnationTracker {
     return { kind: 'poll', tag: this.#newTag(facts), v1Identity: facts.v1Identity, skipIfExpired, ...terms() };
   }
 
-  /** Tags are unique, so that a node that lost data is never mistaken for its previous incarnation. */
-  #newTag(facts: NodeFacts): IncarnationTag {
+  /** Tags are unique, so that a node that lost data is never mistaken for one that still has it. */
+  #newTag(facts: NodeFacts): NodeTag {
     const bytes = this.random.bytes(NONCE_BYTES);
-    return incarnationTag([...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join(''), facts);
+    return nodeTag([...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join(''), facts);
   }
 }
