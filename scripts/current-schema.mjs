@@ -12,8 +12,8 @@ const LEADING_COMMENTS = /^(?:\s|--.*|\/\*[\s\S]*?\*\/)*/;
 /** Statements that define no object. */
 const IGNORED = /^(set local|do|insert into|update)\s/;
 /**
- * The statements that define objects. Each is listed with the table, view or function in `object`, and replaces an
- * earlier statement with the same `key`.
+ * The statements that define objects. Each is listed with the table, view, function or trigger in `object`, and replaces
+ * an earlier statement with the same `key`.
  */
 const DEFINITIONS = [
   /^(?<key>create (?:unlogged )?table if not exists (?<object>holdfast\.\w+))/,
@@ -21,7 +21,7 @@ const DEFINITIONS = [
   /^(?<key>create (?:unique )?index if not exists \w+ on (?<object>holdfast\.\w+))/,
   /^(?<key>comment on \w+ (?<object>holdfast\.\w+)\S*)/,
   /^(?<key>create or replace (?:function|view) (?<object>holdfast\.\w+))/,
-  /^(?<key>create or replace trigger \w+) [^;]*?\bon (?<object>holdfast\.\w+)/,
+  /^create or replace trigger (?<key>\w+) [^;]*?\b(?<object>on holdfast\.\w+)/,
 ];
 
 /**
@@ -53,9 +53,13 @@ const definitions = [...objects.keys()].sort().map((name) => [...(objects.get(na
 /** @param {string} kind */
 const ofKind = (kind) =>
   definitions.filter((text) => new RegExp(`^create (unlogged |or replace )?${kind} `, 'm').test(text));
-const header = `-- The schema holdfast at version ${Number.parseInt(files.at(-1) ?? '', 10)}: its tables, views and functions.
--- Generated from server/sql by scripts/current-schema.mjs, for reading. To install it, run holdfast-server migrate.`;
-const text = `${[header, ...['table', 'view', 'function'].flatMap(ofKind)].join('\n\n')}\n`;
+const header = `-- The schema holdfast at version ${Number.parseInt(files.at(-1) ?? '', 10)}: its tables, views, functions and triggers.
+-- Generated from server/sql by scripts/current-schema.mjs, for reading. To install it, run holdfast-server migrate.
+
+create schema if not exists holdfast;
+-- The functions are in alphabetical order, so some call later ones.
+set check_function_bodies = off;`;
+const text = `${[header, ...['table', 'view', 'function', 'trigger'].flatMap(ofKind)].join('\n\n')}\n`;
 
 if (!process.argv.includes('--check')) writeFileSync(OUTPUT, text);
 else if (readFileSync(OUTPUT, 'utf8') !== text) {

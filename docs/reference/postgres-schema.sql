@@ -1,5 +1,9 @@
--- The schema holdfast at version 16: its tables, views and functions.
+-- The schema holdfast at version 16: its tables, views, functions and triggers.
 -- Generated from server/sql by scripts/current-schema.mjs, for reading. To install it, run holdfast-server migrate.
+
+create schema if not exists holdfast;
+-- The functions are in alphabetical order, so some call later ones.
+set check_function_bodies = off;
 
 create table if not exists holdfast.floors (
   namespace text collate "C" primary key,
@@ -25,8 +29,6 @@ comment on column holdfast.intents.lease_id is 'The lease of the latest attempt,
 comment on column holdfast.intents.outcome is 'What repetitions are told, as JSON.';
 create index if not exists intents_unfinished on holdfast.intents (namespace, key) where finished_at is null;
 create index if not exists intents_finished on holdfast.intents (finished_at) where finished_at is not null;
-create or replace trigger show_warnings before insert or update or delete on holdfast.intents
-  when (current_setting('client_min_messages') = 'error') execute function holdfast.show_warnings();
 
 create table if not exists holdfast.leases (
   namespace text collate "C" not null,
@@ -44,8 +46,6 @@ create table if not exists holdfast.leases (
 comment on table holdfast.leases is 'One row for each resource that was ever leased; taken while expires_at lies ahead.';
 comment on column holdfast.leases.token is 'The greatest fencing token granted so far.';
 comment on column holdfast.leases.hash is 'Of the secret that proves the lease; null when it was given back.';
-create or replace trigger show_warnings before update on holdfast.leases
-  when (current_setting('client_min_messages') = 'error') execute function holdfast.show_warnings();
 
 create table if not exists holdfast.lock_keys (
   namespace text collate "C" not null,
@@ -1536,3 +1536,9 @@ exception when lock_not_available then
   return null;
 end
 $function$;
+
+create or replace trigger show_warnings before insert or update or delete on holdfast.intents
+  when (current_setting('client_min_messages') = 'error') execute function holdfast.show_warnings();
+
+create or replace trigger show_warnings before update on holdfast.leases
+  when (current_setting('client_min_messages') = 'error') execute function holdfast.show_warnings();

@@ -5,6 +5,7 @@ import {
   missingMigrations,
 } from '../../server/src/store/postgres/schema/manual-migration.js';
 import { MIGRATIONS } from '../../server/src/store/postgres/schema/migrations.js';
+import { pageText } from '../support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { addressOn, defaults, openStoreOn } from '../support/postgres/postgres-stores.js';
 import { runServer } from '../support/server-process.js';
@@ -28,6 +29,17 @@ create table holdfast.migrations (
   version integer primary key, needs_server integer not null, applied_at timestamptz not null default now()
 );
 insert into holdfast.migrations (version, needs_server) values (1, 1);`;
+/** Every definition in the schema, as PostgreSQL prints it. */
+const DEFINITIONS = `
+with relations as (select * from pg_class where relnamespace = 'holdfast'::regnamespace)
+select pg_get_functiondef(oid) as text from pg_proc where pronamespace = 'holdfast'::regnamespace
+union all select concat_ws(' ', relname, relkind, relpersistence, reloptions, pg_get_indexdef(oid), pg_get_viewdef(oid),
+  obj_description(oid, 'pg_class')) from relations
+union all select concat_ws(' ', table_name, column_name, ordinal_position, udt_name, collation_name, is_nullable,
+  column_default, is_identity) from information_schema.columns where table_schema = 'holdfast'
+union all select pg_get_constraintdef(c.oid) from pg_constraint c join relations r on r.oid = conrelid
+union all select pg_get_triggerdef(t.oid) from pg_trigger t join relations r on r.oid = tgrelid where not tgisinternal
+order by 1`;
 const LATEST = MIGRATIONS.at(-1)?.version ?? 0;
 
 describe('the PostgreSQL store schema', function () {
@@ -58,6 +70,15 @@ describe('the PostgreSQL store schema', function () {
     expect(await missingMigrations(options())).to.deep.equal([]);
     const again = await runServer({ args: ['migrate', '--postgres-url', database.url, '--postgres-without-fsync'] });
     expect(again.stdout).to.match(/^the schema holdfast of postgres:.* was up to date\n$/);
+  });
+
+  it('is the one that the reference shows', async () => {
+    await database.client.query(pageText('docs/reference/postgres-schema.sql'));
+    const shown = await database.client.query(DEFINITIONS);
+    await database.client.query('drop schema holdfast cascade');
+    await applyMigrations(options());
+    expect(shown.rows).to.have.length.greaterThan(100);
+    expect(shown.rows).to.deep.equal((await database.client.query(DEFINITIONS)).rows);
   });
 
   it('preserves leases, token order and role privileges when migrated (S1, S2)', async () => {
