@@ -95,6 +95,14 @@ describe('docs/reference/errors.md', () => {
       ['server/src/config/redis-values.ts', /problem: [`']([^`'$]+)[`']/g],
       ['server/src/config/checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
       ['server/src/config/redis-checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
+      ['server/src/config/check.ts', /message: `([^`]+)`/g],
+      ['server/src/config/access-checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
+      ['server/src/config/postgres-checks.ts', /message: `([^`]+)`/g],
+      ['server/src/config/postgres-values.ts', /problem: '([^']+)'/g],
+      ['server/src/config/libpq-syntax.ts', /problem: `([^`]+)`/g],
+      ['server/src/access/jwt-keys.ts', /InvalidFileError\(\s*`([^`]+)`/g],
+      ['server/src/process/security/access.ts', /refuseStart\(`([^`]+)`/g],
+      ['server/src/process/security/jwt-access.ts', /refuseStart\(`([^`]+)`/g],
     ] as const;
     for (const [path, pattern] of refusals) {
       const lines = [...source(path).matchAll(pattern)].map((match) => match[1] ?? match[2] ?? match[3] ?? '');
