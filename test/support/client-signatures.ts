@@ -6,6 +6,8 @@ const ENTRY_POINTS = [
   ['@holdfast/client', 'client/src/index.ts'],
   ['@holdfast/client/postgres', 'client/src/postgres/index.ts'],
   ['@holdfast/client/fetch', 'client/src/fetch/index.ts'],
+  ['@holdfast/client/nestjs', 'client/src/nestjs/index.ts'],
+  ['@holdfast/client/node-cron', 'client/src/node-cron/index.ts'],
 ] as const;
 
 const seen = new Set<string>();
