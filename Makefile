@@ -50,7 +50,7 @@ run: export HOLDFAST_HTTP_LISTEN := $(HOLDFAST_HTTP_LISTEN)
 run: $(GENERATED) ## start a server with its HTTP API and console; STORE=redlock or postgres also starts that store
 	@scripts/build
 ifneq ($(filter redlock postgres,$(STORE)),)
-	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source demo/run-$(STORE).ts $(ARGS)
+	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source demo/run-server.ts $(STORE) $(ARGS)
 else
 	@exec node server/dist/main.js --store $(STORE) --log-format pretty $(ARGS)
 endif

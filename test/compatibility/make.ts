@@ -13,6 +13,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import type { Redis } from 'ioredis';
+import { redisFlags } from '../support/deployment.js';
 import { ROOT } from '../support/project-root.js';
 import { type RedisServer, startRedisServers } from '../support/redis-server.js';
 import { acquire, WireClient, type WireStream } from '../wire/support/wire-client.js';
@@ -62,8 +63,7 @@ async function keptInDirectory(): Promise<Kept['embedded']> {
 async function keptByRedis(): Promise<{ readonly keys: Kept['keys']; readonly leases: Kept['redis'] }> {
   const redises = await startRedisServers(3);
   try {
-    const nodes = redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
-    const server = await serve(['--store', 'redlock', '--redis-cluster', 'test', '--redis-nodes', nodes]);
+    const server = await serve([...redisFlags(redises.map(({ url }) => url)), '--redis-cluster', 'test']);
     execFileSync(process.execPath, [
       join(checkout, 'client/dist/cli/main.js'),
       '--server',

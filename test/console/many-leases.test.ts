@@ -1,6 +1,6 @@
 import type { Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { Deployment } from '../features/support/deployment.js';
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
 import { rowsOf, useBrowser } from './browser.js';
 
 const CLIENTS = 10;
@@ -9,7 +9,7 @@ const BATCH = 1_000;
 
 describe('the console with 100,000 leases at three replicas on PostgreSQL', function () {
   this.timeout(600_000);
-  const deployment = new Deployment('postgres');
+  const deployment = new FeatureDeployment('postgres');
   const openPage = useBrowser();
   before(() => deployment.start(['--max-ttl', '5m']));
   after(async () => {

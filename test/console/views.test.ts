@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import type { Page } from 'playwright-core';
 import { makeToken } from '../../server/src/access/tokens.js';
 import { startWorkload } from '../demo/workload.js';
-import { Deployment } from '../features/support/deployment.js';
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
 import { eventually } from '../support/deadline.js';
 import { rowsOf, useBrowser } from './browser.js';
 
@@ -15,7 +15,7 @@ const HTML = '<img src=x onerror="document.title=1"></td><script>a=1</script>&am
 
 describe('the console at three replicas on Redis', function () {
   this.timeout(120_000);
-  const deployment = new Deployment('redis', ADMIN.token);
+  const deployment = new FeatureDeployment('redis', ADMIN.token);
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-console-'));
   const openPage = useBrowser();
   const connect = (name: string) => deployment.connect({ name, token: ADMIN.token });

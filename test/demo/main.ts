@@ -39,11 +39,15 @@ async function play(chosen: StageOptions): Promise<void> {
   narrator.chapter('Holdfast: workers contend for a resource that checks fencing tokens');
   const stage = await Stage.set(chosen);
   try {
-    const { redis, postgres, server } = stage;
-    if (postgres !== undefined) narrator.narrate('postgres', `a temporary database, pid ${postgres.pid}`);
-    if (redis !== undefined) {
-      const nodes = redis.nodes.map(({ id, pid }) => `${id} (${pid})`).join(', ');
-      narrator.narrate('redis', `${redis.nodes.length} independent processes, initialised as a new cluster: ${nodes}`);
+    const { deployment, server } = stage;
+    if (chosen.store === 'postgres')
+      narrator.narrate('postgres', `a temporary database, pid ${deployment.postgres.pid}`);
+    if (chosen.store === 'redlock') {
+      const nodes = deployment.redises.map(({ pid }, index) => `redis-${index + 1} (${pid})`);
+      narrator.narrate(
+        'redis',
+        `${nodes.length} independent processes, initialised as a new cluster: ${nodes.join(', ')}`,
+      );
     }
     narrator.narrate('server', `ready at ${server.address}, pid ${server.pid}`);
     const checks = chosen.resourceArgs.length === 0;

@@ -1,8 +1,8 @@
 /** `make demo MODE=console`: keeps a workload running to look at in the web console. Ctrl-C stops everything. */
-import { Deployment } from '../features/support/deployment.js';
-import { startWorkload } from './workload.js';
 
-const STORES = { embedded: 'embedded', postgres: 'postgres', redlock: 'redis' } as const;
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
+import { STORES } from './stores.js';
+import { startWorkload } from './workload.js';
 
 const [store = 'embedded'] = process.argv.slice(2);
 if (!Object.hasOwn(STORES, store)) {
@@ -12,7 +12,7 @@ if (!Object.hasOwn(STORES, store)) {
 // The exit handlers of the support code stop the servers.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(0));
 
-const deployment = new Deployment(STORES[store as keyof typeof STORES]);
+const deployment = new FeatureDeployment(STORES[store as keyof typeof STORES].store);
 await deployment.start();
 await startWorkload((options) => deployment.connect(options));
 process.stdout.write(

@@ -2,12 +2,12 @@ import type { LeaseInfo } from '@holdfast/protocol';
 import { PLAIN_ACCESS } from '../../client/src/transport/access.js';
 import { listNodes } from '../../client/src/transport/admin-calls.js';
 import { eventually } from '../support/deadline.js';
+import { Deployment } from '../support/deployment.js';
 import { listed } from '../support/listed.js';
-import { PostgresServer } from '../support/postgres/postgres-server.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
+import type { ServerProcess } from '../support/server-process.js';
 import { Actor } from './actor.js';
-import { RedisCluster } from './redis-cluster.js';
 import type { ResourceEvent, Write } from './resource-protocol.js';
+import { STORES } from './stores.js';
 import type { WorkerCommand, WorkerEvent } from './worker-protocol.js';
 
 export type Worker = Actor<WorkerCommand, WorkerEvent>;
@@ -19,7 +19,7 @@ const SEEN_DEADLINE_MS = 10_000;
 const SERVER_FLAGS = ['--min-ttl', '500ms', '--metrics-listen', 'off'];
 
 export interface StageOptions {
-  readonly store: 'embedded' | 'postgres' | 'redlock';
+  readonly store: keyof typeof STORES;
   /** Arguments of the resource process. */
   readonly resourceArgs: readonly string[];
 }
@@ -29,35 +29,23 @@ export class Stage {
   readonly #actors: { kill(): Promise<void> }[] = [];
 
   private constructor(
-    private running: ServerProcess,
-    private readonly first: ServerProcess,
+    readonly deployment: Deployment,
     private readonly resourceUrl: string,
     resource: Actor<never, ResourceEvent>,
-    /** The server's nodes; `undefined` where it has none. */
-    readonly redis: RedisCluster | undefined,
-    /** The server's database; `undefined` where it has none. */
-    readonly postgres: PostgresServer | undefined,
-    private readonly flags: readonly string[],
   ) {
     this.#actors.push(resource);
-    if (redis !== undefined) this.#actors.push(redis);
-    if (postgres !== undefined) this.#actors.push({ kill: () => postgres.stop() });
   }
 
   /** Starts the server, in a temporary directory and on a free port, and the resource. */
   static async set({ store, resourceArgs }: StageOptions): Promise<Stage> {
-    const redis = store === 'redlock' ? await RedisCluster.start() : undefined;
-    const postgres = store === 'postgres' ? await PostgresServer.start({ durable: true }) : undefined;
-    const ofDatabase = postgres && ['--store', 'postgres', '--postgres-url', postgres.url()];
-    const flags = [...SERVER_FLAGS, ...(redis?.flags ?? ofDatabase ?? [])];
+    const deployment = new Deployment({ ...STORES[store], servers: 1, args: SERVER_FLAGS });
     const resource = new Actor<never, ResourceEvent>('resource', './resource-main.ts', resourceArgs);
-    const [{ url }, server] = await Promise.all([resource.next('ready'), startServer({ args: flags })]);
-    await redis?.declareNew(server.address);
-    return new Stage(server, server, url, resource, redis, postgres, flags);
+    const [{ url }] = await Promise.all([resource.next('ready'), deployment.start()]);
+    return new Stage(deployment, url, resource);
   }
 
   get server(): ServerProcess {
-    return this.running;
+    return this.deployment.server();
   }
 
   /** Starts a worker and waits until it is connected. */
@@ -72,12 +60,6 @@ export class Stage {
   /** Kills the server as a power cut would. */
   async cutServer(): Promise<void> {
     await this.server.kill('SIGKILL');
-  }
-
-  /** Restarts the server with the same address and data. */
-  async restartServer(): Promise<void> {
-    const { address, dataDir } = this.first;
-    this.running = await startServer({ args: [...this.flags, '--listen', address], dataDir });
   }
 
   /** Waits until the server lists a matching lease. */
@@ -108,8 +90,6 @@ export class Stage {
   /** Stops all processes. */
   async strike(): Promise<void> {
     await Promise.all(this.#actors.map((actor) => actor.kill()));
-    await this.running.kill('SIGKILL');
-    // The first server owns the temporary directory, and removes it on stop.
-    await this.first.stop();
+    await this.deployment.stop();
   }
 }

@@ -2,7 +2,6 @@ import { connect, WaitTimeoutError } from '@holdfast/client';
 import { LeaseInfo_SessionState } from '@holdfast/protocol';
 import { ClaimFailed, type Narrator } from './narrator.js';
 import { narratePartitions } from './partition-story.js';
-import type { RedisCluster } from './redis-cluster.js';
 import { RESOURCE, type Stage, type Worker } from './stage.js';
 import { sharedNowMs } from './worker-protocol.js';
 
@@ -44,7 +43,7 @@ export class Story {
     await this.#crash(ben, cleo, cleosGrant);
     await this.#restart(cleo, ada);
     await this.#pause(ada, await stage.worker('dora'));
-    if (stage.redis !== undefined) await this.#loseNodes(stage.redis, ada, cleo);
+    if (stage.deployment.config.store === 'redis') await this.#loseNodes(ada, cleo);
     await this.#checkHistory();
     await narratePartitions(stage.server.address, narrator);
   }
@@ -125,7 +124,7 @@ export class Story {
     await away;
     narrator.narrate('server', 'was killed (SIGKILL); cleo holds on, for as long as her lease is valid');
     const back = cleo.next('state', ({ state }) => state === 'connected');
-    await stage.restartServer();
+    await stage.deployment.restart(1);
     await back;
     narrator.narrate('server', `is back: pid ${stage.server.pid}, same address, same data`);
     const after = await cleo.ask({ kind: 'check' }, 'view');
@@ -165,7 +164,7 @@ export class Story {
   }
 
   /** Kills two nodes, the most that five tolerate, while one client holds and another waits. */
-  async #loseNodes(redis: RedisCluster, ada: Worker, cleo: Worker): Promise<void> {
+  async #loseNodes(ada: Worker, cleo: Worker): Promise<void> {
     const { stage, narrator } = this;
     narrator.chapter('Two of the five Redis nodes die');
     await this.#granted('ada', ada.ask({ kind: 'acquire', ttlMs: TTL_MS }, 'granted'));
@@ -173,11 +172,12 @@ export class Story {
     await stage.listing('cleo in line', ({ waiters }) => waiters === 1);
     narrator.narrate('cleo', 'waits, 1st in line');
     const before = await ada.ask({ kind: 'check' }, 'view');
-    const victims = redis.nodes.slice(0, 2).map(({ id }) => id);
-    await Promise.all(victims.map((id) => redis.killNode(id)));
-    narrator.narrate('redis', `${victims.join(' and ')} were killed (SIGKILL), and lost their data`);
-    const voting = await stage.votingNodes(redis.nodes.length - victims.length);
-    narrator.narrate('server', `${voting} of ${redis.nodes.length} nodes vote; ${QUORUM} must agree`);
+    const { redises } = stage.deployment;
+    const victims = redises.slice(0, 2);
+    await Promise.all(victims.map((redis) => redis.kill()));
+    narrator.narrate('redis', 'redis-1 and redis-2 were killed (SIGKILL), and lost their data');
+    const voting = await stage.votingNodes(redises.length - victims.length);
+    narrator.narrate('server', `${voting} of ${redises.length} nodes vote; ${QUORUM} must agree`);
     const { fromMs, toMs } = await ada.ask({ kind: 'watch' }, 'extended');
     narrator.claim(`ada's lease is extended by the others: ${seconds(fromMs)}, then ${seconds(toMs)}`, toMs > fromMs);
     const after = await ada.ask({ kind: 'check' }, 'view');

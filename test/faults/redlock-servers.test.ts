@@ -3,7 +3,7 @@ import { formatFigures } from '../history/history.js';
 import { ClientProcess, nowUs } from '../support/client-process.js';
 import { ClientRecord } from '../support/client-record.js';
 import { eventually } from '../support/deadline.js';
-import { ServerCluster } from '../support/server-cluster.js';
+import { Deployment } from '../support/deployment.js';
 import type { ServerProcess } from '../support/server-process.js';
 
 /** Long enough for a client on a loaded machine to notice that its server is silent, and to go elsewhere in time. */
@@ -14,7 +14,7 @@ const PATIENCE_MS = 10_000;
 
 describe('faults: several servers on five Redis nodes', function () {
   this.timeout(60_000);
-  let cluster: ServerCluster;
+  let cluster: Deployment;
   let holder: ClientProcess;
   let waiter: ClientProcess;
   let other: ClientProcess;
@@ -24,7 +24,7 @@ describe('faults: several servers on five Redis nodes', function () {
 
   before(async () => {
     const clients = [ClientProcess.idle(), ClientProcess.idle(), ClientProcess.idle()] as const;
-    cluster = await ServerCluster.start(3, '--min-ttl', '200ms');
+    cluster = await new Deployment({ store: 'redis', nodes: 5, servers: 3, args: ['--min-ttl', '200ms'] }).start();
     [holder, waiter, other] = await Promise.all(clients);
   });
 

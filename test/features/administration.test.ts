@@ -55,7 +55,7 @@ feature('administration', (deployment) => {
     expect(leader).to.include({ clientName: 'ada', value: lease.value });
     expect(column(sessions, 'clientName')).to.include.members(['ada', 'ben', 'cy']);
     expect(column(servers, 'state'), column(servers, 'detail').join()).to.deep.equal(
-      deployment.replicas.map(() => 'serving'),
+      deployment.servers.map(() => 'serving'),
     );
   });
 
@@ -84,7 +84,7 @@ feature('administration', (deployment) => {
       const [ada, , cy] = clients;
       const [older, asked] = [await cy.acquire(wanted, options), await cy.acquire(wanted, options)];
       const [ended, newer] = [await ada.acquire(wanted, options), await ada.acquire(wanted, options)];
-      const frozen = deployment.replicas.slice(2);
+      const frozen = deployment.servers.slice(2);
       const revoke = (...args: string[]) =>
         runHoldfast(['revoke', name, ...args], { server: deployment.replica(0).address });
       for (const replica of frozen) replica.signal('SIGSTOP');
@@ -131,7 +131,7 @@ feature('administration', (deployment) => {
       await cy.acquire('admin/frozen/a', { mode: 'shared' });
       await cy.acquire({ name: 'admin/frozen/b', of: 2 });
     }
-    const frozen = deployment.replicas.slice(2);
+    const frozen = deployment.servers.slice(2);
     const cli = async (...args: readonly string[]) => {
       const { code, stdout, stderr } = await runHoldfast([...args, '--json'], {
         server: deployment.replica(0).address,

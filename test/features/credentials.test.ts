@@ -42,10 +42,10 @@ feature(
     after(() => rmSync(directory, { recursive: true }));
 
     const allLogged = (name: string): Promise<unknown> =>
-      Promise.all(deployment.replicas.map((server) => server.logged(({ event }) => event === name)));
+      Promise.all(deployment.servers.map((server) => server.logged(({ event }) => event === name)));
     const metrics = (): Promise<string[]> =>
       Promise.all(
-        deployment.replicas.map(async ({ metricsUrl = '' }) => {
+        deployment.servers.map(async ({ metricsUrl = '' }) => {
           const response = await fetch(metricsUrl, { headers: { authorization: `Bearer ${OPS.token}` } });
           return response.text();
         }),
@@ -99,7 +99,7 @@ feature(
         'reload failed: line 1 of',
       );
       write('tokens', '# nobody');
-      for (const server of deployment.replicas) {
+      for (const server of deployment.servers) {
         await server.logged((line) => line.event === 'tokens_renewed' && line['tokens'] === 0);
         expect(await codeOf(deployment.connect({ token: OPS.token }, server.address))).to.equal('ACCESS_DENIED');
       }

@@ -62,6 +62,6 @@ feature('the HTTP API', (deployment) => {
   });
 
   it('is ready at every replica', async () => {
-    for (const { httpUrl } of deployment.replicas) expect((await fetch(`${httpUrl}/readyz`)).status).to.equal(200);
+    for (const { httpUrl } of deployment.servers) expect((await fetch(`${httpUrl}/readyz`)).status).to.equal(200);
   });
 });

@@ -40,7 +40,7 @@ feature('intents', (deployment) => {
   it('run and show the same state at every replica', async () => {
     const client = await deployment.connect();
     const states = async (): Promise<string> => {
-      const runs = deployment.replicas.map(({ address: server }) =>
+      const runs = deployment.servers.map(({ address: server }) =>
         runHoldfast(['intents', 'intents/', '--json'], { server }),
       );
       return [...new Set((await Promise.all(runs)).map(({ stdout }) => JSON.parse(stdout)[0].state))].join();

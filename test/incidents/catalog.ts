@@ -7,7 +7,6 @@ import { WallClock } from '../faults/harness/wall-clock.js';
 import { CertificateAuthority } from '../support/certificate-authority.js';
 import { eventually } from '../support/deadline.js';
 import { runHoldfast } from '../support/holdfast-command.js';
-import { PostgresServer } from '../support/postgres/postgres-server.js';
 import { ROOT } from '../support/project-root.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import type { Incident } from './incident.js';
@@ -117,13 +116,11 @@ export const INCIDENTS: readonly Incident[] = [
     cause: /postgres: takes \d+ ms to answer/,
     remedy: 'Look at the database: load, disk, locks, and the network on the way.',
     async stage(scene) {
-      const postgres = await PostgresServer.start({ durable: true });
-      scene.finally(() => postgres.stop());
-      const url = new URL(postgres.url());
-      const proxy = await TcpProxy.start(url.host);
-      scene.finally(() => proxy.stop());
+      const deployment = await scene.startPostgres();
+      const url = new URL(deployment.postgres.url());
+      const proxy = deployment.own(await TcpProxy.start(url.host));
       url.host = proxy.address;
-      await scene.begin(['--store', 'postgres', '--postgres-url', url.href]);
+      await scene.begin(deployment.flags([url.href]));
       const client = await scene.client('web-1');
       await (await client.acquire(NAME)).release();
       proxy.treat('down', { kind: 'delay', ms: 700 });
@@ -239,12 +236,11 @@ export const INCIDENTS: readonly Incident[] = [
     cause: /not granted: PostgreSQL session \d+ \(.*"psql", idle in transaction.*\) has locked its row/,
     remedy: 'Have its owner commit or roll back, or terminate the session as explain shows.',
     async stage(scene) {
-      const postgres = await PostgresServer.start({ durable: true });
-      scene.finally(() => postgres.stop());
-      await scene.begin(['--store', 'postgres', '--postgres-url', postgres.url()]);
+      const deployment = await scene.startPostgres();
+      await scene.begin(deployment.flags());
       const client = await scene.client('web-1');
       await (await client.acquire(NAME)).release();
-      const psql = new pg.Client({ connectionString: postgres.url(), application_name: 'psql' });
+      const psql = new pg.Client({ connectionString: deployment.postgres.url(), application_name: 'psql' });
       await psql.on('error', () => undefined).connect();
       scene.finally(() => psql.end());
       await psql.query('begin');

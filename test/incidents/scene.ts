@@ -4,9 +4,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type Client, connect } from '@holdfast/client';
-import type { Deployment } from '../faults/harness/deployment.js';
 import type { Plan } from '../faults/harness/plan.js';
+import type { ProxiedDeployment } from '../faults/harness/proxied-deployment.js';
 import { Stage } from '../faults/harness/stage.js';
+import { Deployment } from '../support/deployment.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
 /** A realistic TTL, which gives clients time to notice the problem. */
@@ -34,8 +35,15 @@ export class Scene {
     this.#authority = authority;
   }
 
+  /** Starts a durable PostgreSQL. Pass its flags to `begin`. */
+  async startPostgres(): Promise<Deployment> {
+    const deployment = await new Deployment({ store: 'postgres', postgres: { durable: true } }).start();
+    this.finally(() => deployment.stop());
+    return deployment;
+  }
+
   /** Starts one server over Redis nodes. */
-  async beginWithNodes(plan: Partial<Plan> = {}): Promise<Deployment> {
+  async beginWithNodes(plan: Partial<Plan> = {}): Promise<ProxiedDeployment> {
     const deployment = await this.#stage.deployment({
       nodes: 3,
       servers: 1,

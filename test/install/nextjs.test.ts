@@ -6,8 +6,8 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { freePort } from '../bench/systems/free-port.js';
 import { eventually } from '../support/deadline.js';
+import { freePort } from '../support/free-port.js';
 import { ROOT } from '../support/project-root.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 

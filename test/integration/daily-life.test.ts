@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import { ServerCluster } from '../support/server-cluster.js';
+import { Deployment } from '../support/deployment.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 import { DailyLife, type Service } from './daily-life.js';
 
@@ -65,7 +65,7 @@ describe('routine operation', function () {
   });
 
   it('a server on Redis always starts, and preserves free and held resources', async () => {
-    const cluster = await ServerCluster.start(1);
+    const cluster = await new Deployment({ store: 'redis', nodes: 5, servers: 1 }).start();
     const server = (): ServerProcess => cluster.server(1);
     try {
       await lived({
@@ -73,11 +73,11 @@ describe('routine operation', function () {
         events: {
           'a clean stop': async () => {
             expect(await server().kill('SIGTERM')).to.have.property('code', 0);
-            await cluster.succeed(1);
+            await cluster.restart(1);
           },
           'a kill': async () => {
             await server().kill();
-            await cluster.succeed(1);
+            await cluster.restart(1);
           },
         },
       });

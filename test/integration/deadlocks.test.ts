@@ -1,53 +1,33 @@
 import { type Client, connect, DeadlockError, type Lease, WaitTimeoutError } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
+import { Deployment } from '../support/deployment.js';
 import { listed } from '../support/listed.js';
-import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
-import { canGrant, ServerCluster } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
 
 const WAIT_MS = 15_000;
 /** The detection bound plus slack for a loaded machine. */
 const FOUND_MS = 1_000 + 2_000;
 
-/** Two servers that share a store. */
-interface Pair {
-  readonly addresses: readonly string[];
-  stop(): Promise<unknown>;
-}
-
-async function overPostgres(): Promise<Pair> {
-  const database: TestDatabase = await (await sharedPostgres()).newDatabase();
-  const args = ['--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
-  const servers: readonly ServerProcess[] = await Promise.all([startServer({ args }), startServer({ args })]);
-  await Promise.all(servers.map((server) => canGrant(server)));
-  const stop = async (): Promise<void> => {
-    await Promise.all(servers.map((server) => server.kill()));
-    await database.stop();
-  };
-  return { addresses: servers.map(({ address }) => address), stop };
-}
-
 const STORES = [
-  ['a database', overPostgres],
-  ['Redis nodes', () => ServerCluster.start(2)],
+  ['a database', { store: 'postgres', servers: 2 }],
+  ['Redis nodes', { store: 'redis', nodes: 5, servers: 2 }],
 ] as const;
 
-for (const [store, start] of STORES) {
+for (const [store, config] of STORES) {
   describe(`deadlocks of clients at two servers over ${store}`, function () {
     this.timeout(60_000);
-    let pair: Pair;
+    const pair = new Deployment(config);
     let one: Client;
     let two: Client;
 
     before(async () => {
-      pair = await start();
+      await pair.start();
       const [here = '', there = ''] = pair.addresses;
       [one, two] = await Promise.all([connect(here, { name: 'one' }), connect(there, { name: 'two' })]);
     });
     after(async () => {
       await Promise.all([one?.close(), two?.close()]);
-      await pair?.stop();
+      await pair.stop();
     });
 
     /** Makes each client request the other's resource, and returns both outcomes. */
@@ -128,16 +108,14 @@ for (const [store, start] of STORES) {
   });
 }
 
-for (const [store, start] of STORES) {
+for (const [store, config] of STORES) {
   describe(`transfers between 20 accounts by 50 clients at two servers over ${store}, in any order`, function () {
     this.timeout(120_000);
     const [ACCOUNTS, CLIENTS, TRANSFERS] = [20, 50, 2];
-    let pair: Pair;
+    const pair = new Deployment(config);
 
-    before(async () => {
-      pair = await start();
-    });
-    after(() => pair?.stop());
+    before(() => pair.start());
+    after(() => pair.stop());
 
     it('all complete without deadlock or overlap on an account (S1, L2, L5)', async () => {
       const balances = new Array<number>(ACCOUNTS).fill(100);

@@ -1,6 +1,6 @@
 import { connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { type Servers, TWO_SERVERS } from '../support/two-servers.js';
+import { Deployment } from '../support/deployment.js';
 
 const CLIENTS = 12;
 const ROUNDS = 24;
@@ -15,13 +15,13 @@ const WISHES = [
   [['a', 'b'], 'shared'],
 ] as const;
 
-for (const [store, start] of Object.entries(TWO_SERVERS)) {
+const STORES = { 'Redis nodes': { store: 'redis', nodes: 5 }, PostgreSQL: { store: 'postgres' } } as const;
+
+for (const [store, config] of Object.entries(STORES)) {
   describe(`readers and writers of two names, at two servers on ${store}`, function () {
     this.timeout(60_000);
-    let servers: Servers;
-    before(async () => {
-      servers = await start();
-    });
+    const servers = new Deployment({ ...config, servers: 2 });
+    before(() => servers.start());
     after(() => servers.stop());
 
     it('are all served without waiting for an expiry, even while one server stops (S1, L1, L2)', async () => {

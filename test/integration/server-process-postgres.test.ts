@@ -4,33 +4,28 @@ import { resolveSettings } from '../../server/src/config/resolve.js';
 import { serverConfig } from '../../server/src/config/server-config.js';
 import { diagnose } from '../../server/src/process/health/diagnosis.js';
 import { eventually } from '../support/deadline.js';
-import { type PostgresServer, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
-import { canGrant } from '../support/server-cluster.js';
-import { ANY_PORTS, runServer, type ServerProcess, startServer } from '../support/server-process.js';
+import { Deployment, postgresFlags } from '../support/deployment.js';
+import type { TestDatabase } from '../support/postgres/postgres-server.js';
+import { ANY_PORTS, runServer } from '../support/server-process.js';
 
 const PATIENCE_MS = 10_000;
 
-const ofPostgres = (url: string, ...args: readonly string[]): { readonly args: readonly string[] } => ({
-  args: ['--store', 'postgres', '--postgres-url', url, '--postgres-without-fsync', ...args],
-});
+const runCheck = (url: string) => runServer({ args: [...postgresFlags(url), '--check', ...ANY_PORTS] });
 
 describe('holdfast-server on PostgreSQL', function () {
   this.timeout(60_000);
-  let postgres: PostgresServer;
+  let deployment: Deployment;
   let database: TestDatabase;
 
-  before(async () => {
-    postgres = await sharedPostgres();
-  });
-
   beforeEach(async () => {
-    database = await postgres.newDatabase();
+    deployment = await new Deployment({ store: 'postgres' }).start();
+    ({ database } = deployment);
   });
 
-  afterEach(() => database.stop());
+  afterEach(() => deployment.stop());
 
   it('checks the database without leaving anything behind', async () => {
-    const check = await runServer(ofPostgres(database.url, '--check', ...ANY_PORTS));
+    const check = await runCheck(database.url);
     expect(check.code, check.stderr).to.equal(0);
     expect(check.stdout).to.match(/^the database at postgres:\/\/127\.0\.0\.1:\d+\/test_\d+ answers: postgres \d+/m);
     const { rows } = await database.client.query(`select to_regnamespace('holdfast') as found`);
@@ -57,7 +52,7 @@ describe('holdfast-server on PostgreSQL', function () {
 
   it('says why a database cannot be used, without the password', async () => {
     const url = database.url.replace('postgres@', 'nobody:hidden@');
-    const check = await runServer(ofPostgres(url, '--check', ...ANY_PORTS));
+    const check = await runCheck(url);
     expect(check.code).to.equal(3);
     expect(check.stderr).to.match(
       /^holdfast-server: the database at .* cannot be used: .*role "nobody" does not exist/,
@@ -66,17 +61,10 @@ describe('holdfast-server on PostgreSQL', function () {
   });
 
   describe('two servers started together', () => {
-    let servers: readonly ServerProcess[];
-
-    beforeEach(async () => {
-      servers = await Promise.all([startServer(ofPostgres(database.url)), startServer(ofPostgres(database.url))]);
-      await Promise.all(servers.map((server) => canGrant(server)));
-    });
-
-    afterEach(() => Promise.all(servers.map((server) => server.kill())));
+    beforeEach(() => deployment.addServers([{}, {}]));
 
     it('exclude each other, report the holder and pass a resource on with a greater token (S1, S2, L1)', async () => {
-      const [here = '', there = ''] = servers.map(({ address }) => address);
+      const [here = '', there = ''] = deployment.addresses;
       await using holder = await connect(here, { name: 'holder' });
       await using waiter = await connect(there, { name: 'waiter' });
       const lease = await holder.acquire('orders/42', { ttlMs: 10_000 });
@@ -94,15 +82,12 @@ describe('holdfast-server on PostgreSQL', function () {
     });
 
     it('adopt the leases of a killed server with their tokens (S2, S4)', async () => {
-      await using client = await connect(
-        servers.map(({ address }) => address),
-        { name: 'mover', maxBackoffMs: 100 },
-      );
+      await using client = await connect(deployment.addresses, { name: 'mover', maxBackoffMs: 100 });
       const lease = await client.acquire('orders/42', { ttlMs: 10_000 });
       const { token } = lease;
       const stored = async () => (await database.client.query('select hash, token from holdfast.leases')).rows[0];
       const { hash } = await stored();
-      await servers[0]?.kill();
+      await deployment.server(1).kill();
       const adopted = await eventually(PATIENCE_MS, 'the adoption', async () => {
         const row = await stored();
         return row.hash === hash ? undefined : row;

@@ -2,6 +2,7 @@ import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { METRICS } from '../../server/src/telemetry/metric-table.js';
 import { eventually } from '../support/deadline.js';
+import { redisFlags } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { type RedisServer, startRedisServers } from '../support/redis-server.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '../support/server-process.js';
@@ -10,17 +11,14 @@ import { anyClient } from '../wire/support/any-client.js';
 const SEEN_MS = 10_000;
 const HEALTH_PROTO = 'third_party/grpc/health/v1/health.proto';
 
-const nodesOf = (redises: readonly RedisServer[]): string =>
-  redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
+const flagsOf = (redises: readonly RedisServer[]) => redisFlags(redises.map(({ url }) => url));
 
 describe('a server over Redis nodes', function () {
   this.timeout(60_000);
   let redises: readonly RedisServer[];
-  let nodes: string;
 
   before(async () => {
     redises = await startRedisServers(3);
-    nodes = nodesOf(redises);
   });
 
   after(() => Promise.all(redises.map((redis) => redis.stop())));
@@ -41,7 +39,7 @@ describe('a server over Redis nodes', function () {
     eventually(SEEN_MS, status, async () => ((await health(server)) === status ? true : undefined));
 
   it('is checked without leaving anything behind', async () => {
-    const check = await runServer({ args: ofRedlock('--check', ...ANY_PORTS, '--redis-nodes', nodes) });
+    const check = await runServer({ args: [...flagsOf(redises), '--check', ...ANY_PORTS] });
     expect(check.code, check.stderr).to.equal(0);
     for (const { url } of redises)
       expect(check.stdout).to.match(new RegExp(`^node redis-\\d at ${url} answers: `, 'm'));
@@ -50,7 +48,7 @@ describe('a server over Redis nodes', function () {
 
   it('listens before anything can be granted, and says what it waits for', async () => {
     const own = await startRedisServers(3);
-    const server = await startServer({ args: ofRedlock('--redis-nodes', nodesOf(own)) });
+    const server = await startServer({ args: flagsOf(own) });
     try {
       expect(await health(server)).to.equal('NOT_SERVING');
       const received = await server.logged(({ event }) => event === 'node_quarantined');

@@ -1,15 +1,15 @@
 import { type Client, connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { ServerCluster } from '../support/server-cluster.js';
+import { Deployment } from '../support/deployment.js';
 
 describe('semaphores and read-write locks at two servers on Redis', function () {
   this.timeout(60_000);
-  let cluster: ServerCluster;
+  let cluster: Deployment;
   let ada: Client;
   let ben: Client;
 
   before(async () => {
-    cluster = await ServerCluster.start(2);
+    cluster = await new Deployment({ store: 'redis', nodes: 5, servers: 2 }).start();
     const [first = '', second = ''] = cluster.addresses;
     [ada, ben] = await Promise.all([connect(first, { name: 'ada' }), connect([second, first], { name: 'ben' })]);
   });

@@ -1,13 +1,13 @@
 import { once } from 'node:events';
 import { expect } from 'chai';
 import { PartitionTeam } from '../demo/partition-team.js';
-import { Deployment } from '../features/support/deployment.js';
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
 import { eventually } from '../support/deadline.js';
 
 for (const store of ['postgres', 'redis'] as const) {
   describe(`partitions at three replicas on ${store}`, function () {
     this.timeout(300_000);
-    const deployment = new Deployment(store);
+    const deployment = new FeatureDeployment(store);
     before(() => deployment.start());
     afterEach(() => deployment.closeClients());
     after(() => deployment.stop());

@@ -1,13 +1,12 @@
 import { type Client, connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
+import { Deployment, postgresFlags } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { startPgBouncer } from '../support/postgres/pgbouncer.js';
 import { sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { addressOn, newLeaseDatabase, openStoreOn } from '../support/postgres/postgres-stores.js';
-import { RealCluster } from '../support/redlock/real-cluster.js';
-import { canGrant } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
+import { canGrant, type ServerProcess, startServer } from '../support/server-process.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 const PATIENCE_MS = 40_000;
@@ -24,17 +23,11 @@ describe('messages between servers', function () {
     return part;
   }
   const newDatabase = async (): Promise<TestDatabase> => owned(await newLeaseDatabase(await sharedPostgres()));
-  async function serve(...args: readonly string[]): Promise<ServerProcess> {
-    const server = owned(await startServer({ args }));
+  async function servePostgres({ name }: TestDatabase, port: number): Promise<ServerProcess> {
+    const server = owned(await startServer({ args: postgresFlags(`postgres://holdfast@127.0.0.1:${port}/${name}`) }));
     await canGrant(server);
     return server;
   }
-  const servePostgres = ({ name }: TestDatabase, port: number): Promise<ServerProcess> =>
-    serve(
-      '--store=postgres',
-      `--postgres-url=postgres://holdfast@127.0.0.1:${port}/${name}`,
-      '--postgres-without-fsync',
-    );
 
   /** Waits for the log event, and checks that the metric and `doctor` agree. */
   async function expectReport(server: ServerProcess, cause: string | undefined): Promise<void> {
@@ -96,12 +89,10 @@ describe('messages between servers', function () {
   });
 
   it('are reported as lost while a quorum of Redis nodes does not deliver them, and then recover', async () => {
-    const nodes = owned(await RealCluster.start(3));
-    await nodes.close(await nodes.openNew());
-    const urls = nodes.redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
-    const server = await serve('--store=redlock', '--redis-cluster=test', `--redis-nodes=${urls}`);
+    const deployment = owned(await new Deployment({ store: 'redis' }).start());
+    const server = await deployment.addServer();
     const allow = (rule: string) =>
-      Promise.all(nodes.redises.slice(1).map(({ client }) => client.call('ACL', 'SETUSER', 'default', rule)));
+      Promise.all(deployment.redises.slice(1).map(({ client }) => client.call('ACL', 'SETUSER', 'default', rule)));
     await allow('-publish');
     await expectReport(server, 'redis-2 did not deliver a test message');
     await allow('+publish');

@@ -1,10 +1,10 @@
 import { connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
+import { postgresFlags } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { PostgresServer } from '../support/postgres/postgres-server.js';
-import { canGrant } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
+import { canGrant, type ServerProcess, startServer } from '../support/server-process.js';
 
 const PATIENCE_MS = 30_000;
 
@@ -35,8 +35,9 @@ describe('servers during a PostgreSQL failover', function () {
 
   async function serve(hosts: readonly PostgresServer[], ttl = '2s', ...flags: readonly string[]) {
     const url = `postgres://postgres@${hosts.map(({ port }) => `127.0.0.1:${port}`).join()}/app`;
-    const store = ['--store', 'postgres', '--postgres-url', url, '--postgres-without-fsync'];
-    const server = await startServer({ args: [...store, '--max-ttl', ttl, '--default-ttl', ttl, ...flags] });
+    const server = await startServer({
+      args: [...postgresFlags(url), '--max-ttl', ttl, '--default-ttl', ttl, ...flags],
+    });
     cleanups.push(() => server.kill());
     await server.logged(({ event }) => event === 'node_up');
     const client = await connect(server.address);

@@ -1,28 +1,22 @@
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { MIGRATIONS } from '../../server/src/store/postgres/schema/migrations.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
+import { Deployment } from '../support/deployment.js';
 import { RELEASES } from '../support/releases.js';
-import { canGrant } from '../support/server-cluster.js';
-import { ANY_PORTS, runServer, startServer } from '../support/server-process.js';
+import { ANY_PORTS, runServer } from '../support/server-process.js';
 
 describe('a database with a released schema', function () {
   this.timeout(90_000);
-  const cleanups: (() => Promise<unknown>)[] = [];
-  afterEach(async () => {
-    for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
-  });
+  let deployment: Deployment;
+  afterEach(() => deployment.stop());
 
   for (const release of RELEASES)
     it(`is migrated under a busy server of ${release.version}, with its leases, intents and TTL ceiling (S1, S2, S7)`, async () => {
-      const database = await (await sharedPostgres()).newDatabase();
-      cleanups.push(() => database.stop());
+      deployment = await new Deployment({ store: 'postgres' }).start();
+      const { database } = deployment;
       const version = async (): Promise<number> =>
         (await database.client.query('select max(version) from holdfast.migrations')).rows[0].max;
-      const args = ['--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
-      const old = await release.startServer({ args: [...args, '--max-ttl', '1h'] });
-      cleanups.push(() => old.kill());
-      await canGrant(old);
+      const old = await deployment.addServer({ program: release.program, args: ['--max-ttl', '1h'] });
       await using before = await release.client().connect(old.address);
       const lease = await before.acquire('job');
       await before.once('invoice', {}, () => 'sent');
@@ -31,12 +25,10 @@ describe('a database with a released schema', function () {
         while (isBusy) await (await before.acquire(`busy/${worker}`, { mode, waitMs: 10_000 })).release();
       });
 
-      const check = await runServer({ args: [...args, '--check', ...ANY_PORTS] });
+      const check = await runServer({ args: [...deployment.flags(), '--check', ...ANY_PORTS] });
       expect(check.code, check.stderr).to.equal(0);
       expect(await version()).to.equal(release.schema);
-      const current = await startServer({ args });
-      cleanups.push(() => current.kill());
-      await canGrant(current);
+      const current = await deployment.addServer();
       isBusy = false;
       await Promise.all(traffic);
       expect(await version()).to.equal(MIGRATIONS.at(-1)?.version);

@@ -4,8 +4,9 @@ import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { freePort } from '../bench/systems/free-port.js';
 import { eventually } from '../support/deadline.js';
+import { redisFlags } from '../support/deployment.js';
+import { freePort } from '../support/free-port.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { makeCertificates } from '../support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '../support/redis-server.js';
@@ -31,10 +32,7 @@ describe('operating Redis nodes', function () {
     return part;
   }
   const redis = (options?: RedisOptions) => started(startRedis(options));
-  const nodesFlag = (nodes: readonly Pick<RedisServer, 'url'>[]) => [
-    '--redis-nodes',
-    nodes.map(({ url }, index) => `redis-${index + 1}=${url}`).join(','),
-  ];
+  const nodesFlag = (nodes: readonly Pick<RedisServer, 'url'>[]) => redisFlags(nodes.map(({ url }) => url));
   const holdfast = ({ address }: ServerProcess, ...args: readonly string[]) => runHoldfast(args, { server: address });
   const check = (args: readonly string[]) => runServer({ args: [...STORE, '--check', ...ANY_PORTS, ...args] });
   const succeeds = (server: ServerProcess, ...args: readonly string[]) =>

@@ -4,20 +4,11 @@ import { pipeline } from 'node:stream';
 import { type Client, connect, type NameHolder } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
-import { startNginx } from '../support/nginx.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
-import { RealCluster } from '../support/redlock/real-cluster.js';
+import { Deployment, type Store } from '../support/deployment.js';
 import { V0_2 } from '../support/releases.js';
-import { canGrant } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
 const TTL_MS = 9_000;
-
-interface Store {
-  readonly urls: readonly string[];
-  flags(urls: readonly string[]): readonly string[];
-}
 
 /** Round robin without health checks. */
 async function startTcpBalancer(addresses: readonly string[]): Promise<{ address: string; stop(): Promise<unknown> }> {
@@ -37,34 +28,10 @@ describe('replicas behind one address', function () {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
   });
 
-  function stoppedLater<Part extends { stop(): Promise<unknown> }>(part: Part): Part {
-    cleanups.push(() => part.stop());
-    return part;
-  }
-
-  async function postgres(): Promise<Store> {
-    const { url } = stoppedLater(await (await sharedPostgres()).newDatabase());
-    return {
-      urls: [url],
-      flags: (urls) => ['--store', 'postgres', '--postgres-url', ...urls, '--postgres-without-fsync'],
-    };
-  }
-
-  async function redis(): Promise<Store> {
-    const cluster = stoppedLater(await RealCluster.start(3));
-    await cluster.close(await cluster.openNew());
-    const nodes = (urls: readonly string[]): string => urls.map((url, index) => `redis-${index + 1}=${url}`).join();
-    return {
-      urls: cluster.redises.map(({ url }) => url),
-      flags: (urls) => ['--store', 'redlock', '--redis-cluster', 'test', '--redis-nodes', nodes(urls)],
-    };
-  }
-
-  async function replica(args: readonly string[], start = startServer): Promise<ServerProcess> {
-    const server = await start({ args });
-    cleanups.push(() => server.kill());
-    await canGrant(server);
-    return server;
+  async function startStore(store: Store): Promise<Deployment> {
+    const deployment = await new Deployment({ store }).start();
+    cleanups.push(() => deployment.stop());
+    return deployment;
   }
 
   async function client(address: string | readonly string[]): Promise<Client> {
@@ -74,19 +41,20 @@ describe('replicas behind one address', function () {
   }
 
   /** Starts three replicas, of which `faulty` reaches the store through `links`, behind a TCP balancer and nginx. */
-  async function deploy({ flags, urls }: Store) {
-    const links = await Promise.all(urls.map(async (url) => stoppedLater(await TcpProxy.start(new URL(url).host))));
+  async function deploy(store: Store) {
+    const deployment = await startStore(store);
+    const { servers, urls } = deployment;
+    const links = await Promise.all(urls.map(async (url) => deployment.own(await TcpProxy.start(new URL(url).host))));
     const proxied = urls.map((url, index) => url.replace(new URL(url).host, links[index]?.address ?? ''));
-    const servers = await Promise.all([replica(flags(proxied)), replica(flags(urls)), replica(flags(urls))]);
-    const addresses = servers.map(({ address }) => address);
-    const balancers = [stoppedLater(await startTcpBalancer(addresses)), stoppedLater(await startNginx(addresses))];
+    await deployment.addServers([{ urls: proxied }, {}, {}]);
+    const balancers = [deployment.own(await startTcpBalancer(deployment.addresses)), await deployment.balance()];
     /** Connects one client to each replica through each balancer. */
     const everywhere = async (): Promise<readonly Client[]> => {
       const clients: Client[] = [];
       for (const { address } of balancers) for (const _ of servers) clients.push(await client(address));
       return clients;
     };
-    return { links, everywhere, faulty: servers[0], healthy: await client(servers[1].address) };
+    return { links, everywhere, faulty: deployment.server(1), healthy: await client(deployment.server(2).address) };
   }
 
   async function expectLeader(
@@ -102,13 +70,13 @@ describe('replicas behind one address', function () {
   }
 
   const OUTAGES = [
-    ['PostgreSQL stops answering', postgres, (link: TcpProxy) => link.treat('up', { kind: 'swallow' })],
-    ['Redis refuses connections', redis, (link: TcpProxy) => link.cut(true)],
+    ['PostgreSQL stops answering', 'postgres', (link: TcpProxy) => link.treat('up', { kind: 'swallow' })],
+    ['Redis refuses connections', 'redis', (link: TcpProxy) => link.cut(true)],
   ] as const;
 
   for (const [outage, store, cut] of OUTAGES) {
     it(`keep leases, waiters and watches when ${outage} for one of them`, async () => {
-      const { everywhere, healthy, links } = await deploy(await store());
+      const { everywhere, healthy, links } = await deploy(store);
       const leader = await healthy.acquire('leader', { value: 'old' });
       const observers = (await everywhere()).map((each) => each.observe('leader'));
       await expectLeader(observers, 'old');
@@ -136,7 +104,7 @@ describe('replicas behind one address', function () {
   }
 
   it('keep watches current when one of them freezes', async () => {
-    const { everywhere, faulty, healthy } = await deploy(await postgres());
+    const { everywhere, faulty, healthy } = await deploy('postgres');
     const leader = await healthy.acquire('leader', { value: 'old' });
     const observers = (await everywhere()).map((each) => each.observe('leader'));
     await expectLeader(observers, 'old');
@@ -147,16 +115,16 @@ describe('replicas behind one address', function () {
   });
 
   it("show each other's leaders while one of them runs 0.2.0, and after it is killed", async () => {
-    const { flags, urls } = await redis();
-    const servers = await Promise.all([replica(flags(urls), V0_2.startServer), replica(flags(urls))]);
-    const addresses = servers.map(({ address }) => address);
-    const clients = await Promise.all([client(addresses), client(servers[1].address)]);
+    const deployment = await startStore('redis');
+    const current = await deployment.addServer();
+    const old = await deployment.addServer({ program: V0_2.program });
+    const clients = await Promise.all([client([old.address, current.address]), client(current.address)]);
     const observers = clients.map((each) => each.observe('leader'));
     for (const [index, candidate] of [...clients, ...clients].entries()) {
       await using _term = await candidate.acquire('leader', { value: `term ${index}` });
       await expectLeader(observers, `term ${index}`);
     }
-    await servers[0].kill();
+    await old.kill();
     await clients[1].acquire('leader', { value: 'last' });
     await expectLeader(observers, 'last');
   });

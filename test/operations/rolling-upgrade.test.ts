@@ -2,41 +2,12 @@ import { type Client, connect, type Lease, type Wanted } from '@holdfast/client'
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
+import { Deployment } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
-import { RealCluster } from '../support/redlock/real-cluster.js';
 import { RELEASES, V0_2, V0_3 } from '../support/releases.js';
-import { canGrant } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
+import type { ServerProcess } from '../support/server-process.js';
 
-interface Store {
-  readonly args: readonly string[];
-  /** Prepares an empty store through its first server. */
-  initialize?(address: string): Promise<unknown>;
-  stop(): Promise<unknown>;
-}
-
-const STORES: Readonly<Record<string, () => Promise<Store>>> = {
-  Redis: async () => {
-    const cluster = await RealCluster.start(3);
-    const nodes = cluster.redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
-    return {
-      args: ['--store', 'redlock', '--redis-nodes', nodes],
-      initialize: (server) =>
-        eventually(
-          30_000,
-          'a new cluster',
-          async () => (await runHoldfast(['admin', 'init'], { server })).code === 0 || undefined,
-        ),
-      stop: () => cluster.stop(),
-    };
-  },
-  PostgreSQL: async () => {
-    const database = await (await sharedPostgres()).newDatabase();
-    const args = ['--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
-    return { args, stop: () => database.stop() };
-  },
-};
+const STORES = { Redis: 'redis', PostgreSQL: 'postgres' } as const;
 
 const HOLD = { ttlMs: 60_000, waitMs: 30_000 } as const;
 const PERMIT = { name: 'permits', of: 12 } as const;
@@ -73,7 +44,7 @@ async function contend(clients: readonly Client[]): Promise<void> {
 
 const UPGRADES = RELEASES.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
 
-for (const [release, storeName, startStore] of UPGRADES) {
+for (const [release, storeName, store] of UPGRADES) {
   describe(`a rolling upgrade from ${release.version} on ${storeName}`, function () {
     this.timeout(120_000);
     const taken: readonly Wanted[] = [
@@ -84,35 +55,21 @@ for (const [release, storeName, startStore] of UPGRADES) {
       'shared/common',
       PERMIT,
     ];
-    const servers = new Set<ServerProcess>();
-    let store: Store;
+    let deployment: Deployment;
 
     beforeEach(async () => {
-      store = await startStore();
+      deployment = await new Deployment({ store, cluster: 'default' }).start();
     });
+    afterEach(() => deployment.stop());
 
-    afterEach(async () => {
-      await Promise.all([...servers].map((server) => server.kill()));
-      servers.clear();
-      await store.stop();
-    });
-
-    async function start(version: typeof startServer, address = '127.0.0.1:0'): Promise<ServerProcess> {
-      const http = release === V0_2 ? [] : ['--http-listen', '127.0.0.1:0'];
-      const server = await version({ args: [...store.args, ...http, '--listen', address] });
-      if (servers.add(server).size === 1) await store.initialize?.(server.address);
-      await canGrant(server);
-      return server;
-    }
-
-    async function stop(server: ServerProcess, signal: NodeJS.Signals): Promise<void> {
-      await server.kill(signal);
-      servers.delete(server);
+    function start(version: 'released' | 'current', address = '127.0.0.1:0'): Promise<ServerProcess> {
+      const args = [...(release === V0_2 ? [] : ['--http-listen', '127.0.0.1:0']), '--listen', address];
+      return deployment.addServer({ args, ...(version === 'released' && { program: release.program }) });
     }
 
     async function expectHeld(leases: readonly Lease[]): Promise<void> {
       await Promise.all(leases.map((lease) => lease.extend()));
-      const rivals = await Promise.all([...servers].map(({ address }) => connect(address)));
+      const rivals = await Promise.all(deployment.running.map(({ address }) => connect(address)));
       try {
         for (const rival of rivals) {
           for (const wanted of taken)
@@ -128,10 +85,8 @@ for (const [release, storeName, startStore] of UPGRADES) {
     }
 
     it('never lets the old version grant, extend, release or resume any part of a weighted lease (S1)', async () => {
-      const old = await start(release.startServer);
-      const upgraded = await startServer({ args: [...store.args, '--http-listen', '127.0.0.1:0'] });
-      servers.add(upgraded);
-      await canGrant(upgraded);
+      const old = await start('released');
+      const upgraded = await deployment.addServer({ args: ['--http-listen', '127.0.0.1:0'] });
       const wanted = { name: 'weighted', permits: 4, of: 9 };
       const flags = ['--permits', '4', '--permits-of', '9', '--ttl', '1m'];
       for (const args of [
@@ -152,16 +107,14 @@ for (const [release, storeName, startStore] of UPGRADES) {
         expect(await runHoldfast([command, handle], { server: old.address }), command).to.include({ code: 64 });
       }
 
-      await stop(upgraded, 'SIGKILL');
+      await upgraded.kill('SIGKILL');
       await eventually(30_000, 'the refused resume', () => lease.state === 'lost' || undefined);
       await client.close();
       // All eight slots are still taken under their tokens, so the old version grants only the ninth.
       await using oldClient = await release.client().connect(old.address);
       await oldClient.acquire({ name: wanted.name, of: 9 }, HOLD);
       expect(await oldClient.tryAcquire({ name: wanted.name, of: 9 })).to.equal(undefined);
-      const next = await startServer({ args: [...store.args, '--http-listen', '127.0.0.1:0'] });
-      servers.add(next);
-      await canGrant(next);
+      const next = await deployment.addServer({ args: ['--http-listen', '127.0.0.1:0'] });
       const later = new LockClient(next.httpUrl);
       const slotsOf = (holders: typeof before): string[] => holders.map(({ slot, token }) => `${slot} ${token}`);
       expect(slotsOf(await later.holders(wanted.name))).to.include.members(slotsOf(before));
@@ -169,23 +122,23 @@ for (const [release, storeName, startStore] of UPGRADES) {
     });
 
     it('keeps every lease, and stays exclusive while both versions run (S1, S2)', async () => {
-      const old = await start(release.startServer);
+      const old = await start('released');
       await using oldClient = await release.client().connect(old.address);
       const leases = await takeLeases(oldClient, 'old');
 
-      const upgraded = await start(startServer);
+      const upgraded = await start('current');
       await using newClient = await connect([upgraded.address, old.address]);
       leases.push(...(await takeLeases(newClient, 'new')));
       const tokens = leases.map(({ token }) => token);
       await expectHeld(leases);
 
       // With only the old server left, it has to adopt the leases that the new version granted.
-      await stop(upgraded, 'SIGKILL');
+      await upgraded.kill('SIGKILL');
       await expectHeld(leases);
 
-      await start(startServer, upgraded.address);
-      await stop(old, 'SIGTERM');
-      await start(startServer, old.address);
+      await start('current', upgraded.address);
+      await old.kill('SIGTERM');
+      await start('current', old.address);
       await expectHeld(leases);
 
       expect(leases.map(({ token }) => token)).to.deep.equal(tokens);
@@ -196,8 +149,8 @@ for (const [release, storeName, startStore] of UPGRADES) {
 
     if (release === V0_3) {
       it('keeps the lock handles of both versions through an upgrade and a rollback (S1, S6)', async () => {
-        const old = await start(release.startServer);
-        const upgraded = await start(startServer);
+        const old = await start('released');
+        const upgraded = await start('current');
         const OldClient = release.fetchClient().LockClient;
         const clientsAt = ({ httpUrl }: ServerProcess) => [new OldClient(httpUrl), new LockClient(httpUrl)] as const;
         const clients = [...clientsAt(old), ...clientsAt(upgraded)];
@@ -226,9 +179,9 @@ for (const [release, storeName, startStore] of UPGRADES) {
         };
         await expectHeldAt(upgraded);
         await expectHeldAt(old);
-        await stop(old, 'SIGTERM');
+        await old.kill('SIGTERM');
         await expectHeldAt(upgraded);
-        const rolledBack = await start(release.startServer);
+        const rolledBack = await start('released');
         await expectHeldAt(rolledBack);
 
         // Each version releases locks that the other granted, and a waiter at the other gets them.
@@ -238,14 +191,14 @@ for (const [release, storeName, startStore] of UPGRADES) {
           await new LockClient(here.httpUrl).restore(text).release();
           await next;
         }
-        await stop(upgraded, 'SIGKILL');
+        await upgraded.kill('SIGKILL');
         await new LockClient(rolledBack.httpUrl).acquire('read', HOLD);
       });
     }
 
     it('revokes a named lease at an old server and no other, and is refused by that server', async () => {
-      const old = await start(release.startServer);
-      const upgraded = await start(startServer);
+      const old = await start('released');
+      const upgraded = await start('current');
       await using client = await connect(old.address);
       const read = () => client.acquire('report', { ...HOLD, mode: 'shared' });
       const [older, target, newer] = [await read(), await read(), await read()];
@@ -258,8 +211,8 @@ for (const [release, storeName, startStore] of UPGRADES) {
     });
 
     it('does not take an old server for dead because it ignores a new query', async () => {
-      await start(release.startServer);
-      const { address: server } = await start(startServer);
+      await start('released');
+      const { address: server } = await start('current');
       expect((await runHoldfast(['doctor'], { server })).stdout).not.to.include('no reply');
       expect((await runHoldfast(['servers'], { server })).stdout).not.to.include('no-reply');
     });

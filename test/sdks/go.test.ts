@@ -9,12 +9,10 @@ import { connect } from '@holdfast/client';
 import { installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
-import { startNginx } from '../support/nginx.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
+import { Deployment } from '../support/deployment.js';
 import { V0_3 } from '../support/releases.js';
 import { startSecuredServer } from '../support/secured-server.js';
-import { canGrant } from '../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../support/server-process.js';
+import type { ServerProcess } from '../support/server-process.js';
 import { run } from '../support/snippets.js';
 
 describe('the Go SDK', function () {
@@ -64,20 +62,15 @@ describe('the Go SDK', function () {
     cleanups.push(() => rmSync(folder, { recursive: true }));
     program = join(folder, 'tests');
     await run('sh', '-ec', 'cd test/sdks/go; go vet -race .; go test -race -c -o "$0"', program);
-    databaseUrl = started(await (await sharedPostgres()).newDatabase()).url;
-    const store = ['--store', 'postgres', '--postgres-url', databaseUrl, '--postgres-without-fsync'];
-    const args = [...store, '--http-listen', '127.0.0.1:0'];
-    released = started(await V0_3.startServer({ args }));
-    first = started(await startServer({ args }));
-    second = started(await startServer({ args }));
-    await Promise.all([released, first, second].map((server) => canGrant(server)));
-    for (const [kind, servers] of [
-      ['current', [first, second]],
-      ['mixed', [first, released, second]],
-    ] as const) {
-      const urls = servers.map(({ httpUrl }) => httpUrl);
-      balancers[kind] = started(await startNginx([first.address], urls)).httpUrl;
-    }
+    const deployment = started(
+      await new Deployment({ store: 'postgres', args: ['--http-listen', '127.0.0.1:0'] }).start(),
+    );
+    databaseUrl = deployment.database.url;
+    released = await deployment.addServer({ program: V0_3.program });
+    first = await deployment.addServer();
+    second = await deployment.addServer();
+    balancers.current = (await deployment.balance([first, second])).httpUrl;
+    balancers.mixed = (await deployment.balance([first, released, second])).httpUrl;
     sharedCount = cleanups.length;
   });
   afterEach(() => cleanUp(sharedCount));

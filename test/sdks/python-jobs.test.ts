@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import type { Client } from '@holdfast/client';
 import { expect } from 'chai';
-import { Deployment } from '../features/support/deployment.js';
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
 import { eventually } from '../support/deadline.js';
 import { PythonProgram } from './support/python-program.js';
 import { PATIENCE_MS } from './support/worker.js';
 
 describe('Python and TypeScript workers, with three replicas,', function () {
   this.timeout(3 * PATIENCE_MS);
-  const deployment = new Deployment('postgres');
+  const deployment = new FeatureDeployment('postgres');
   let client: Client;
 
   before(async () => {

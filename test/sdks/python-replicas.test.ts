@@ -1,22 +1,16 @@
 import { expect } from 'chai';
+import { Deployment, type Store } from '../support/deployment.js';
 import { startHoldfast } from '../support/holdfast-command.js';
-import { startNginx } from '../support/nginx.js';
-import { sharedPostgres } from '../support/postgres/postgres-server.js';
 import { V0_3 } from '../support/releases.js';
-import { canGrant } from '../support/server-cluster.js';
-import { startServer } from '../support/server-process.js';
 import { PythonProgram } from './support/python-program.js';
 import { type Endpoint, PATIENCE_MS } from './support/worker.js';
 
 describe('the Python SDK, over gRPC and HTTP,', function () {
   this.timeout(2 * PATIENCE_MS);
-  const listen = ['--http-listen', '127.0.0.1:0'];
-  const cleanups: (() => Promise<unknown>)[] = [];
+  let deployment: Deployment;
 
-  async function started<Part extends { stop(): Promise<unknown> }>(starting: Promise<Part>): Promise<Part> {
-    const part = await starting;
-    cleanups.push(() => part.stop());
-    return part;
+  async function deploy(store: Store): Promise<void> {
+    deployment = await new Deployment({ store, args: ['--http-listen', '127.0.0.1:0'] }).start();
   }
 
   /** Runs a program once with each transport. It gets the transport's name as `via`. */
@@ -25,23 +19,16 @@ describe('the Python SDK, over gRPC and HTTP,', function () {
       PythonProgram.withClient(endpoints.map((endpoint) => endpoint[via]).join(), `via = "${via}"\n${source}`),
     );
 
-  async function sharedStore(): Promise<readonly string[]> {
-    const database = await started((await sharedPostgres()).newDatabase());
-    return [...listen, '--store', 'postgres', '--postgres-url', database.url, '--postgres-without-fsync'];
-  }
-
   afterEach(async () => {
     await PythonProgram.killAll();
-    for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+    await deployment.stop();
   });
 
   it('waits for, extends and releases many locks at 0.3.0, alone and beside this version', async () => {
-    const args = await sharedStore();
-    const old = await started(V0_3.startServer({ args }));
-    await canGrant(old);
-    const current = await started(startServer({ args }));
-    await canGrant(current);
-    const balancer = await started(startNginx([old.address, current.address], [old.httpUrl, current.httpUrl]));
+    await deploy('postgres');
+    const old = await deployment.addServer({ program: V0_3.program });
+    await deployment.addServer();
+    const balancer = await deployment.balance();
     const source = (group: string) => `from concurrent.futures import ThreadPoolExecutor
 names = [f"${group}/{via}/{index}" for index in range(20)]
 with ThreadPoolExecutor(20) as pool:
@@ -57,7 +44,8 @@ with ThreadPoolExecutor(20) as pool:
   });
 
   it('gives notice of a requested revocation, and names it as the reason of the loss', async () => {
-    const server = await started(startServer({ args: listen }));
+    await deploy('embedded');
+    const server = await deployment.addServer();
     const programs = withEachTransport(
       [server],
       `lease = client.lock(via, ttl=6).acquire()
@@ -76,9 +64,9 @@ lease.wait_lost()`,
   });
 
   it('follows a name past a frozen server, and raises once no server is left', async () => {
-    const args = await sharedStore();
-    const first = await started(startServer({ args }));
-    const second = await started(startServer({ args }));
+    await deploy('postgres');
+    const first = await deployment.addServer();
+    const second = await deployment.addServer();
     const programs = withEachTransport(
       [first, second],
       `try:

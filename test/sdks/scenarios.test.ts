@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { expect } from 'chai';
-import { Deployment, type Store } from '../features/support/deployment.js';
+import { FeatureDeployment } from '../features/support/feature-deployment.js';
+import type { Store } from '../support/deployment.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 import { turnsIn } from './support/turns.js';
 import {
@@ -31,7 +32,7 @@ describe('every SDK, with three replicas on Redis,', function () {
 
 function scenarios(this: Mocha.Suite, store: Store): void {
   this.timeout(2 * PATIENCE_MS);
-  const deployment = new Deployment(store);
+  const deployment = new FeatureDeployment(store);
   const proxies: TcpProxy[] = [];
   let folder: string;
   let client: Client;
@@ -217,7 +218,7 @@ function scenarios(this: Mocha.Suite, store: Store): void {
   it('keeps its leases and its waits when a server is killed and the next one is paused', async () => {
     const holdings = await withEachSdk(async (sdk) => {
       const job = { names: [`${sdk}/failover`], ttl: TTL + 3 };
-      return { ...(await holding(sdk, job, deployment.replicas)), waiter: new Worker(sdk, deployment.replicas, job) };
+      return { ...(await holding(sdk, job, deployment.servers)), waiter: new Worker(sdk, deployment.servers, job) };
     });
     await start('python', { names: ['python/failover'], wait: 1 }).ends('held');
     deployment.replica(1).signal('SIGSTOP');

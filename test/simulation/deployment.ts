@@ -51,7 +51,7 @@ export interface DeploymentParts<C extends Scenario = Scenario> {
 }
 
 /** A simulated deployment: the servers, their store and its faults. */
-export interface Deployment {
+export interface SimDeployment {
   readonly servers: readonly SimServer[];
   /** The store-specific faults. */
   readonly faults: readonly FaultKind[];

@@ -1,6 +1,6 @@
 import { findLeaks } from '../history/leaks.js';
 import { SETTINGS } from '../support/core-rig.js';
-import { countsOf, type Deployment, type DeploymentParts, type FaultKind, type Problem } from './deployment.js';
+import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from './deployment.js';
 import { EmbeddedServer } from './embedded-server.js';
 import { DiskFaults } from './faults/disk-faults.js';
 import type { Outcome } from './outcome.js';
@@ -133,7 +133,7 @@ function restartsFor(random: SeededRandom): Scenario {
 }
 
 /** One server and its disk. */
-class EmbeddedDeployment implements Deployment {
+class EmbeddedDeployment implements SimDeployment {
   readonly servers: readonly EmbeddedServer[];
   readonly faults: readonly FaultKind[];
   readonly recoveryMs: number;
@@ -172,7 +172,7 @@ class EmbeddedDeployment implements Deployment {
 const EMBEDDED = {
   name: 'embedded',
   scenarioFor,
-  setUp: (parts: DeploymentParts): Deployment => new EmbeddedDeployment(parts),
+  setUp: (parts: DeploymentParts): SimDeployment => new EmbeddedDeployment(parts),
 };
 
 /** Runs one seed on the embedded store. */

@@ -1,7 +1,7 @@
 import { findLeaks } from '../history/leaks.js';
 import { SETTINGS } from '../support/core-rig.js';
 import { type DatabaseRule, ModelDatabase } from '../support/postgres/model-database.js';
-import { countsOf, type Deployment, type DeploymentParts, type FaultKind, type Problem } from './deployment.js';
+import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from './deployment.js';
 import type { Outcome } from './outcome.js';
 import { PostgresServer } from './postgres-server.js';
 import type { RunOptions, Sabotage, Scenario } from './scenario.js';
@@ -53,7 +53,7 @@ function scenarioFor(random: SeededRandom): Scenario {
 }
 
 /** Servers on one database. */
-class PostgresDeployment implements Deployment {
+class PostgresDeployment implements SimDeployment {
   readonly servers: readonly PostgresServer[];
   readonly faults: readonly FaultKind[] = [
     { name: 'cutDatabase', weight: 6, inject: (random) => this.#cut(random) },
@@ -173,7 +173,7 @@ class PostgresDeployment implements Deployment {
 const POSTGRES = {
   name: 'postgres',
   scenarioFor,
-  setUp: (parts: DeploymentParts, without: readonly DatabaseRule[]): Deployment =>
+  setUp: (parts: DeploymentParts, without: readonly DatabaseRule[]): SimDeployment =>
     new PostgresDeployment(parts, without),
 };
 

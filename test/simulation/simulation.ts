@@ -4,7 +4,7 @@ import { PollingChecker } from '../history/polling-checker.js';
 import { QueueObserver } from '../history/queue-observer.js';
 import { WaitObserver } from '../history/wait-observer.js';
 import type { WaitingWriter } from '../history/writer-precedence.js';
-import type { Deployment, DeploymentParts, Problem } from './deployment.js';
+import type { DeploymentParts, Problem, SimDeployment } from './deployment.js';
 import { ActiveFaults } from './faults/active-faults.js';
 import { ClockFaults, MAX_RELATIVE_DRIFT } from './faults/clock-faults.js';
 import { Nemesis } from './faults/nemesis.js';
@@ -59,7 +59,7 @@ export interface SystemKind<Rule extends string, C extends Scenario> {
   readonly name: string;
   /** `seed` is for parts that need an independent random generator. */
   scenarioFor(random: SeededRandom, seed: number): C;
-  setUp(parts: DeploymentParts<C>, without: readonly Rule[]): Deployment;
+  setUp(parts: DeploymentParts<C>, without: readonly Rule[]): SimDeployment;
 }
 
 /** One simulation run: sets up the system and clients, injects faults and runs the final checks. */
@@ -68,7 +68,7 @@ class Simulation<Rule extends string, C extends Scenario> {
   readonly history: History;
   readonly nemesis: Nemesis;
   readonly scenario: C;
-  readonly #deployment: Deployment;
+  readonly #deployment: SimDeployment;
   readonly #clients: SimClient[] = [];
   #callers: readonly LockCaller[] = [];
   #watchers: readonly NameWatcher[] = [];

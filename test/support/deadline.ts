@@ -11,6 +11,12 @@ export async function within<T>(ms: number, what: string, promise: Promise<T>): 
   }
 }
 
+/** Like `Promise.all`, but rejects only after all have settled, so that nothing is still starting during a cleanup. */
+export async function awaitAll<T>(promises: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(promises);
+  return Promise.all(promises);
+}
+
 const ASK_EVERY_MS = 20;
 
 /** A polled condition did not become true in time. */

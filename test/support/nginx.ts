@@ -4,8 +4,8 @@ import { existsSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from '../bench/systems/free-port.js';
 import { eventually } from './deadline.js';
+import { freePort } from './free-port.js';
 import { requireTools } from './tools.js';
 
 export interface Nginx {

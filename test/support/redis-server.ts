@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
-import { freePort } from '../bench/systems/free-port.js';
+import { freePort } from './free-port.js';
 import { requireRedis } from './provide-redis.js';
 import type { TestCertificates } from './redis-certificates.js';
 
@@ -27,6 +27,8 @@ export interface RedisOptions {
   readonly port?: number;
   /** Variables besides those of the tests' process. */
   readonly env?: Readonly<Record<string, string>>;
+  /** Runs in a process group of its own, out of reach of Ctrl-C. */
+  readonly detached?: boolean;
 }
 
 /** A Redis process on a free loopback port. Persistence is off by default. */
@@ -114,6 +116,7 @@ class RunningRedis implements RedisServer {
   async start(): Promise<void> {
     const child = spawn('redis-server', this.#arguments(), {
       cwd: this.directory,
+      detached: this.options.detached ?? false,
       stdio: ['ignore', 'pipe', 'pipe'],
       env: { ...process.env, ...this.options.env },
     });

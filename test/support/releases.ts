@@ -19,8 +19,13 @@ class Release {
     return file;
   }
 
+  /** The server's main file. */
+  get program(): string {
+    return this.file('server/dist/main.js');
+  }
+
   readonly startServer = (options: ServerOptions = {}): Promise<ServerProcess> =>
-    startServer({ ...options, program: this.file('server/dist/main.js') });
+    startServer({ ...options, program: this.program });
 
   /** Loads `@holdfast/client`. */
   client(): typeof import('@holdfast/client') {

@@ -4,8 +4,8 @@ import { promisify } from 'node:util';
 import { type Client, connect, type Lease } from '@holdfast/client';
 import { times } from '../generator/driver.js';
 import { CLI_MAIN } from '../project-files.js';
-import type { Deployment } from '../systems/deployment.js';
 import { cpuSecondsOfAll, residentMegabytes } from '../systems/process-usage.js';
+import type { Testbed } from '../systems/testbed.js';
 
 /** The default TTL. Every lease is renewed two or three times in this time. */
 const WINDOW_MS = 30_000;
@@ -63,29 +63,29 @@ export class Holders {
 
 /** Builds up the load, holds it for one TTL, and measures during another. */
 export async function measureHolding(
-  deployment: Deployment,
+  testbed: Testbed,
   target: string,
   sessions: number,
   leases: number,
 ): Promise<Usage> {
-  const megabytes = (): number => residentMegabytes(deployment.servers[0] ?? 0) ?? Number.NaN;
-  const [emptyMegabytes, emptyBytes] = [megabytes(), await deployment.storeBytes()];
+  const megabytes = (): number => residentMegabytes(testbed.servers[0] ?? 0) ?? Number.NaN;
+  const [emptyMegabytes, emptyBytes] = [megabytes(), await testbed.storeBytes()];
   const holders = await Holders.start([target], sessions, leases);
-  deployment.onStop(() => holders.close());
+  testbed.onStop(() => holders.close());
   await elapsed(WINDOW_MS);
-  const [serverCpu, storeCpu] = [cpuClock(deployment.servers), cpuClock(deployment.stores())];
+  const [serverCpu, storeCpu] = [cpuClock(testbed.servers), cpuClock(testbed.stores())];
   const begunMs = performance.now();
   await elapsed(WINDOW_MS);
   const seconds = (performance.now() - begunMs) / 1_000;
   return {
     ...{ emptyMegabytes, megabytes: megabytes(), serverCpu: serverCpu() / seconds, storeCpu: storeCpu() / seconds },
-    ...{ lost: holders.lost, storeBytes: (await deployment.storeBytes()) - emptyBytes },
+    ...{ lost: holders.lost, storeBytes: (await testbed.storeBytes()) - emptyBytes },
   };
 }
 
 /** Runs `holdfast ls`, and returns the server's CPU seconds for it. */
-export async function measureListing(deployment: Deployment, target: string, leases: number): Promise<number> {
-  const serverCpu = cpuClock(deployment.servers);
+export async function measureListing(testbed: Testbed, target: string, leases: number): Promise<number> {
+  const serverCpu = cpuClock(testbed.servers);
   const args = [CLI_MAIN, '--server', target, 'ls'];
   const { stdout } = await promisify(execFile)(process.execPath, args, { maxBuffer: 2 ** 30 });
   const listed = stdout.trimEnd().split('\n').length - 1;

@@ -17,7 +17,7 @@ import {
 } from '../rows/contestants.js';
 import { readSettings } from '../settings.js';
 import { cleanUpOnExit } from '../systems/children.js';
-import { Deployment } from '../systems/deployment.js';
+import { Testbed } from '../systems/testbed.js';
 import { measureHolding, measureListing, type Usage } from './holding.js';
 import { measureRecovery } from './recovery.js';
 
@@ -27,7 +27,7 @@ const SESSIONS = countFrom('SESSIONS', 10_000);
 interface Table {
   readonly head: readonly string[];
   readonly contestants: readonly Contestant[];
-  measure(deployment: Deployment, target: string): Promise<readonly string[]>;
+  measure(testbed: Testbed, target: string): Promise<readonly string[]>;
 }
 
 const USAGE_HEAD = ['Server MB', 'kB each', 'Server CPU', 'Store CPU', 'Lost'];
@@ -36,23 +36,22 @@ const TABLES: Readonly<Record<string, Table>> = {
   leases: {
     head: ['Leases', ...USAGE_HEAD, 'Store bytes each', 'Listing CPU s'],
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES, REDIS],
-    measure: async (deployment, target) => {
-      const usage = await measureHolding(deployment, target, 10, LEASES);
-      const listing = await measureListing(deployment, target, LEASES - usage.lost);
+    measure: async (testbed, target) => {
+      const usage = await measureHolding(testbed, target, 10, LEASES);
+      const listing = await measureListing(testbed, target, LEASES - usage.lost);
       return [...usageCells(usage, LEASES), numberText(Math.round(usage.storeBytes / LEASES)), listing.toFixed(1)];
     },
   },
   sessions: {
     head: ['Sessions', ...USAGE_HEAD],
     contestants: [EMBEDDED, POSTGRES, REDIS],
-    measure: async (deployment, target) =>
-      usageCells(await measureHolding(deployment, target, SESSIONS, SESSIONS), SESSIONS),
+    measure: async (testbed, target) => usageCells(await measureHolding(testbed, target, SESSIONS, SESSIONS), SESSIONS),
   },
   recovery: {
     head: ['Served again after s', 'Lost'],
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES_REPLICAS, REDIS_REPLICAS],
-    measure: async (deployment, target) => {
-      const { servedMs, lost } = await measureRecovery(deployment, target);
+    measure: async (testbed, target) => {
+      const { servedMs, lost } = await measureRecovery(testbed, target);
       return [(servedMs / 1_000).toFixed(1), numberText(lost)];
     },
   },
@@ -77,13 +76,13 @@ async function measureTable(name: string): Promise<void> {
   const { systems, publishes } = readSettings(process.env);
   const [lines, loads]: [string[][], number[]] = [[], []];
   for (const { label, system } of table.contestants.filter((each) => systems.test(each.label))) {
-    const deployment = new Deployment();
+    const testbed = new Testbed();
     try {
-      lines.push([label.replace('Holdfast, ', ''), ...(await table.measure(deployment, await system(deployment)))]);
+      lines.push([label.replace('Holdfast, ', ''), ...(await table.measure(testbed, await system(testbed)))]);
       loads.push(loadavg()[0] ?? 0);
       process.stdout.write(`${name}: ${lines.at(-1)?.join(' | ')}\n`);
     } finally {
-      await deployment.stop();
+      await testbed.stop();
     }
   }
   if (!publishes) return;

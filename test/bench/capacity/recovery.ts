@@ -1,6 +1,6 @@
 import { ROUNDS } from '../rows/row.js';
 import { median } from '../statistics.js';
-import type { Deployment } from '../systems/deployment.js';
+import type { Testbed } from '../systems/testbed.js';
 import { Holders } from './holding.js';
 
 export const CLIENTS = 100;
@@ -14,7 +14,7 @@ export interface Recovery {
 }
 
 /** Kills the first server. A single server is started again at once; a replica only after the measurement. */
-export async function measureRecovery(deployment: Deployment, target: string): Promise<Recovery> {
+export async function measureRecovery(testbed: Testbed, target: string): Promise<Recovery> {
   const targets = target.split(',');
   const rounds: Recovery[] = [];
   for (let round = 0; round < ROUNDS; round += 1) {
@@ -26,7 +26,7 @@ export async function measureRecovery(deployment: Deployment, target: string): P
       });
     }
     const killedMs = performance.now();
-    const restart = await deployment.killFirstServer();
+    const restart = await testbed.killFirstServer();
     if (targets.length === 1) await restart();
     await Promise.all(
       holders.clients.map((client) => client.acquire(`after/${client.sessionId}`, { waitMs: 120_000 })),

@@ -1,10 +1,10 @@
 import type { DriverName } from '../generator/drivers.js';
 import type { Load } from '../generator/job.js';
-import type { System } from '../systems/deployment.js';
 import { etcd } from '../systems/etcd.js';
 import { floorOn } from '../systems/floor.js';
 import { embedded, embeddedByHttp, embeddedDeferring, onPostgres, onRedis } from '../systems/holdfast.js';
 import { postgres, redisNodes } from '../systems/stores.js';
+import type { System } from '../systems/testbed.js';
 
 /** A system and the way it is used. */
 export interface Contestant {

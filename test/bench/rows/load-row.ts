@@ -1,8 +1,8 @@
 import type { Job, Load, Window } from '../generator/job.js';
 import { GeneratorProcess } from '../generator-process.js';
 import { median, rounded } from '../statistics.js';
-import { Deployment } from '../systems/deployment.js';
 import { cpuSecondsOfAll } from '../systems/process-usage.js';
+import { Testbed } from '../systems/testbed.js';
 import type { Contestant } from './contestants.js';
 import { type Figures, ROUNDS, type Row } from './row.js';
 
@@ -19,7 +19,7 @@ export interface LoadRowSpec extends Omit<Row, 'measure'> {
 /** A contestant that is ready for jobs. */
 interface Running {
   readonly label: string;
-  readonly deployment: Deployment;
+  readonly testbed: Testbed;
   readonly generator: GeneratorProcess;
   readonly job: Omit<Job, 'window'>;
   readonly rounds: Figures[];
@@ -31,23 +31,23 @@ export function loadRow(spec: LoadRowSpec): Row {
 }
 
 async function measure(spec: LoadRowSpec, contestants: readonly Contestant[], seconds: number) {
-  const deployments: Deployment[] = [];
+  const testbeds: Testbed[] = [];
   try {
     const all: Running[] = [];
     for (const { label, driver, system, load = spec.load } of contestants) {
-      const deployment = new Deployment(spec.roundTripMs, spec.flushDelayMs);
-      deployments.push(deployment);
-      const job = { target: await system(deployment), load };
+      const testbed = new Testbed(spec.roundTripMs, spec.flushDelayMs);
+      testbeds.push(testbed);
+      const job = { target: await system(testbed), load };
       const generator = await GeneratorProcess.start(driver);
-      deployment.onStop(() => generator.stop());
-      all.push({ label, deployment, generator, job, rounds: [] });
+      testbed.onStop(() => generator.stop());
+      all.push({ label, testbed, generator, job, rounds: [] });
     }
     for (const window of windows(seconds * 1_000, spec.warmUp)) {
       for (const running of all) running.rounds.push(await measureRound(running, window));
     }
     return Object.fromEntries(all.map(({ label, rounds }) => [label, summarize(rounds)]));
   } finally {
-    await Promise.all(deployments.map((deployment) => deployment.stop()));
+    await Promise.all(testbeds.map((testbed) => testbed.stop()));
   }
 }
 
@@ -62,11 +62,11 @@ function windows(measureMs: number, warmUp: LoadRowSpec['warmUp']): readonly Win
   }));
 }
 
-async function measureRound({ label, deployment, generator, job }: Running, window: Window): Promise<Figures> {
+async function measureRound({ label, testbed, generator, job }: Running, window: Window): Promise<Figures> {
   let groups: readonly (readonly number[])[] | undefined;
   const readings: { readonly atMs: number; readonly seconds: readonly (number | undefined)[] }[] = [];
   const measurement = await generator.run({ ...job, window }, () => {
-    groups ??= [deployment.servers, deployment.stores(), [generator.pid]];
+    groups ??= [testbed.servers, testbed.stores(), [generator.pid]];
     const seconds = groups.map((pids) => (pids.length === 0 ? undefined : cpuSecondsOfAll(pids)));
     readings.push({ atMs: performance.now(), seconds });
   });

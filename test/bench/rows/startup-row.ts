@@ -2,8 +2,8 @@ import { setTimeout as elapsed } from 'node:timers/promises';
 import type { Job } from '../generator/job.js';
 import { GeneratorProcess } from '../generator-process.js';
 import { median, rounded } from '../statistics.js';
-import { Deployment } from '../systems/deployment.js';
 import { residentMegabytes } from '../systems/process-usage.js';
+import { Testbed } from '../systems/testbed.js';
 import type { Contestant } from './contestants.js';
 import { type Figures, ROUNDS, type Row } from './row.js';
 
@@ -36,18 +36,18 @@ export function startupRow(contestants: readonly Contestant[]): Row {
 }
 
 async function trial({ driver, system }: Contestant, seconds: number): Promise<Trial> {
-  const [warmUp, deployment] = [new Deployment(), new Deployment()];
+  const [warmUp, testbed] = [new Testbed(), new Testbed()];
   const generator = await GeneratorProcess.start(driver);
   try {
     // A first lock at another server loads the client library, which is not to be measured.
     await generator.run({ ...ONE_LOCK, target: await system(warmUp) });
     await warmUp.stop();
     const begunMs = performance.now();
-    await generator.run({ ...ONE_LOCK, target: await system(deployment) });
+    await generator.run({ ...ONE_LOCK, target: await system(testbed) });
     const firstGrantMs = performance.now() - begunMs;
     await elapsed(seconds * 500);
-    return { firstGrantMs, idleMegabytes: residentMegabytes(deployment.servers[0] ?? 0) ?? Number.NaN };
+    return { firstGrantMs, idleMegabytes: residentMegabytes(testbed.servers[0] ?? 0) ?? Number.NaN };
   } finally {
-    await Promise.all([generator.stop(), warmUp.stop(), deployment.stop()]);
+    await Promise.all([generator.stop(), warmUp.stop(), testbed.stop()]);
   }
 }

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
+import { freePort } from '../../support/free-port.js';
 import { DEBIAN_ETCD } from '../project-files.js';
-import type { System } from './deployment.js';
-import { freePort } from './free-port.js';
+import type { System } from './testbed.js';
 
 const ETCD = process.env['BENCH_ETCD'] ?? DEBIAN_ETCD;
 
@@ -10,11 +10,11 @@ export function etcdVersion(): string {
 }
 
 /** A single member with defaults, which flushes every write before it responds. */
-export const etcd: System = async (deployment) => {
+export const etcd: System = async (testbed) => {
   const address = `127.0.0.1:${await freePort()}`;
   const peerUrl = `http://127.0.0.1:${await freePort()}`;
   const args = [
-    ['--data-dir', await deployment.newDirectory()],
+    ['--data-dir', await testbed.newDirectory()],
     ['--listen-client-urls', `http://${address}`],
     ['--advertise-client-urls', `http://${address}`],
     // With a separate port for HTTP, etcd serves gRPC directly.
@@ -23,6 +23,6 @@ export const etcd: System = async (deployment) => {
     ['--initial-advertise-peer-urls', peerUrl],
     ['--initial-cluster', `default=${peerUrl}`],
   ].flat();
-  await deployment.startServer(ETCD, args, /ready to serve client requests/);
-  return deployment.link(address);
+  await testbed.startServer(ETCD, args, /ready to serve client requests/);
+  return testbed.link(address);
 };

@@ -4,13 +4,14 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually } from '../../support/deadline.js';
+import { redisFlags } from '../../support/deployment.js';
 import { runHoldfast } from '../../support/holdfast-command.js';
 import { blocksOf, pageText } from '../../support/markdown-blocks.js';
 import { type RedisServer, startRedisServers } from '../../support/redis-server.js';
 import { type ServerProcess, startServer } from '../../support/server-process.js';
 
 const PAGE = 'docs/operations/redis-nodes.md';
-const QUICK = ['--store', 'redlock', '--default-ttl', '1s', '--max-ttl', '1s', '--redis-window', '600ms'];
+const QUICK = ['--default-ttl', '1s', '--max-ttl', '1s', '--redis-window', '600ms'];
 const DONE_MS = 40_000;
 
 /** The output of `holdfast ls --nodes --json`. */
@@ -34,8 +35,8 @@ describe('the manual’s procedures for Redis nodes', function () {
 
   /** Starts a server on these nodes. `redis-3` may be a replacement process. */
   async function serverOver(numbers: readonly number[], ...more: readonly string[]): Promise<ServerProcess> {
-    const nodes = numbers.map((number, index) => `redis-${index + 1}=${redis(number).url}`).join(',');
-    const server = await startServer({ args: [...QUICK, '--redis-nodes', nodes, ...more] });
+    const store = redisFlags(numbers.map((number) => redis(number).url));
+    const server = await startServer({ args: [...QUICK, ...store, ...more] });
     servers.push(server);
     return server;
   }

@@ -6,9 +6,9 @@ import { HistoryRecord } from '../../history/record.js';
 import type { ReplayOptions } from '../../history/replay.js';
 import type { Edit } from '../../mutants/mutant.js';
 import { eventually, OverdueError } from '../../support/deadline.js';
-import { Deployment, SLACK_MS } from './deployment.js';
 import { DisabledSafeguards } from './disabled-safeguards.js';
 import type { Plan } from './plan.js';
+import { ProxiedDeployment, SLACK_MS } from './proxied-deployment.js';
 
 /** The safeguard that a control run disables. */
 export interface Control {
@@ -48,7 +48,7 @@ export class Stage {
   #guards: DisabledSafeguards;
   /** From this time a documented limit is exceeded: holders may overlap, but tokens must stay ordered. */
   overlapAllowedFromUs = Number.POSITIVE_INFINITY;
-  #deployment: Deployment | undefined;
+  #deployment: ProxiedDeployment | undefined;
 
   constructor(
     readonly folder: string,
@@ -59,14 +59,14 @@ export class Stage {
   }
 
   /** Starts the deployment. Call it once per run. */
-  async deployment(plan: Plan): Promise<Deployment> {
+  async deployment(plan: Plan): Promise<ProxiedDeployment> {
     const { folder, record } = this;
     if (plan.edits !== undefined) {
       this.#guards = new DisabledSafeguards([...plan.edits, ...(this.control?.edits ?? [])], join(folder, 'guards'));
     }
     const { launch } = this.#guards;
     const { unfenced = false } = this.control ?? {};
-    this.#deployment = await Deployment.start(plan, { folder, record, launch, fenced: !unfenced });
+    this.#deployment = await new ProxiedDeployment(plan, { folder, record, launch, fenced: !unfenced }).start();
     return this.#deployment;
   }
 

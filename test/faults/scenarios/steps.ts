@@ -1,9 +1,9 @@
 import { nowUs } from '../../history/events.js';
 import { eventually } from '../../support/deadline.js';
 import type { Treatment } from '../../support/tcp-proxy.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/deployment.js';
 import type { Wrote } from '../harness/participant.js';
 import type { Plan } from '../harness/plan.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
 import { WallClock } from '../harness/wall-clock.js';
 
@@ -27,10 +27,7 @@ export async function startHolderAndWaiter(stage: Stage, plan: Plan = SMALL, ttl
   const deployment = await stage.deployment(plan);
   const [holder, waiter] = [deployment.client(1), deployment.client(2)];
   // Only the holder's links can be disturbed.
-  await Promise.all([
-    holder.connect(...deployment.clientProxies),
-    waiter.connect(...deployment.servers.map(({ address }) => address)),
-  ]);
+  await Promise.all([holder.connect(...deployment.clientProxies), waiter.connect(...deployment.addresses)]);
   const first = await holder.acquire(R, ttlMs);
   const granted = waiter.acquire(R, ttlMs, 3 * STEP_TIMEOUT_MS);
   // The later await reports any failure.
@@ -40,7 +37,11 @@ export async function startHolderAndWaiter(stage: Stage, plan: Plan = SMALL, ttl
 }
 
 /** Checks `late`, the write attempt of a client whose lease has expired. Returns whether its lease check passed. */
-export async function mustNotWrite(stage: Stage, deployment: Deployment, late: Promise<Wrote>): Promise<boolean> {
+export async function mustNotWrite(
+  stage: Stage,
+  deployment: ProxiedDeployment,
+  late: Promise<Wrote>,
+): Promise<boolean> {
   const { mayWrite } = await late;
   stage.check('I3', 'it believed that it might write', !mayWrite);
   if (mayWrite) await deployment.resource.entry('late');
@@ -48,7 +49,7 @@ export async function mustNotWrite(stage: Stage, deployment: Deployment, late: P
 }
 
 /** Makes all clients contend for a few resources, each at its own server, until `disturb` completes. */
-export async function underLoad(stage: Stage, deployment: Deployment, disturb: () => Promise<void>, holdMs = 2) {
+export async function underLoad(stage: Stage, deployment: ProxiedDeployment, disturb: () => Promise<void>, holdMs = 2) {
   const servers = deployment.servers.length;
   await Promise.all(
     deployment.clients.map((client, index) => client.connect(deployment.server((index % servers) + 1).address)),
@@ -63,7 +64,7 @@ export async function underLoad(stage: Stage, deployment: Deployment, disturb: (
 }
 
 /** Stops all workloads, and returns the numbers of completed and failed leases. */
-export async function stopWorkloads(stage: Stage, deployment: Deployment) {
+export async function stopWorkloads(stage: Stage, deployment: ProxiedDeployment) {
   const worked = await Promise.all(deployment.clients.map((client) => client.rest()));
   const failures = worked.flatMap((each) => each.failures);
   for (const failure of failures)
@@ -74,7 +75,7 @@ export async function stopWorkloads(stage: Stage, deployment: Deployment) {
 const FAR: Treatment = { kind: 'delay', ms: 20 };
 
 /** Gives server 1 low latency to nodes 1 and 2, and server 2 to nodes 4 and 5, so that their requests race. */
-export function skewNodeLatencies(deployment: Deployment): void {
+export function skewNodeLatencies(deployment: ProxiedDeployment): void {
   for (const [server, nodes] of [
     [1, [4, 5]],
     [2, [1, 2]],
@@ -84,7 +85,12 @@ export function skewNodeLatencies(deployment: Deployment): void {
 }
 
 /** Retries until the lease is granted. */
-export async function granted(deployment: Deployment, client: number, name: string, withinMs: number): Promise<void> {
+export async function granted(
+  deployment: ProxiedDeployment,
+  client: number,
+  name: string,
+  withinMs: number,
+): Promise<void> {
   const endMs = performance.now() + withinMs;
   for (;;) {
     const words = await deployment.client(client).refusal(name, TTL_MS, STEP_TIMEOUT_MS);
@@ -95,7 +101,7 @@ export async function granted(deployment: Deployment, client: number, name: stri
 }
 
 /** Reacquires a lease until it is on every node, which shows that no node is still skipped as unresponsive. */
-export async function heldEverywhere(deployment: Deployment, name: string): Promise<void> {
+export async function heldEverywhere(deployment: ProxiedDeployment, name: string): Promise<void> {
   const client = deployment.client(1);
   await eventually(STEP_TIMEOUT_MS, `${name} at all nodes`, async () => {
     await client.acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
@@ -115,7 +121,7 @@ const REACHABILITY_REPORT_US = 5_000_000;
 export async function heldByThree(
   stage: Stage,
   more: Partial<Plan>,
-  injectFault: (deployment: Deployment) => Promise<unknown>,
+  injectFault: (deployment: ProxiedDeployment) => Promise<unknown>,
 ) {
   const apart = (server: number): readonly number[] => (server === 1 ? [4, 5] : []);
   const deployment = await stage.deployment({
@@ -145,7 +151,11 @@ export async function heldByThree(
  * After `heldByThree`, checks that node 3 waits out the lease that it lost. Other nodes may grant right after the
  * release.
  */
-export async function votesWhenLeaseIsOver(stage: Stage, deployment: Deployment, faultAtUs: number): Promise<void> {
+export async function votesWhenLeaseIsOver(
+  stage: Stage,
+  deployment: ProxiedDeployment,
+  faultAtUs: number,
+): Promise<void> {
   await deployment.admitted(3, deployment.quarantineMs + STEP_TIMEOUT_MS);
   stage.check('S1', 'it votes while the lease it forgot could stand', nowUs() - faultAtUs >= LONG_TTL_MS * 1_000);
 }

@@ -1,7 +1,7 @@
 import { nowUs } from '../../history/events.js';
 import { SeededRandom } from '../../simulation/seeded-random.js';
-import { type Deployment, TTL_MS } from '../harness/deployment.js';
 import type { Participant } from '../harness/participant.js';
+import { type ProxiedDeployment, TTL_MS } from '../harness/proxied-deployment.js';
 import { sleepUntil } from '../scenarios/steps.js';
 
 /** The contended resources. */
@@ -32,7 +32,7 @@ export class Crowd {
   #writes = 0;
 
   constructor(
-    private readonly deployment: Deployment,
+    private readonly deployment: ProxiedDeployment,
     seed: number,
   ) {
     this.#random = new SeededRandom(seed);

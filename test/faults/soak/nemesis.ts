@@ -2,7 +2,7 @@ import { nowUs } from '../../history/events.js';
 import { makeFit, makeUnfit } from '../../support/redlock/unfit-node.js';
 import type { ServerProcess } from '../../support/server-process.js';
 import type { TcpProxy } from '../../support/tcp-proxy.js';
-import type { Deployment } from '../harness/deployment.js';
+import type { ProxiedDeployment } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
 import { sendInvalidTraffic } from '../harness/unauthenticated-client.js';
 import type { WallClock } from '../harness/wall-clock.js';
@@ -39,7 +39,7 @@ export class Nemesis {
 
   constructor(
     private readonly topology: Topology,
-    private readonly deployment: Deployment,
+    private readonly deployment: ProxiedDeployment,
     private readonly stage: Stage,
     private readonly crowd: Crowd,
     private readonly clocks: Clocks,
@@ -171,7 +171,7 @@ export class Nemesis {
         const end = await server.kill(isAsked ? 'SIGTERM' : 'SIGKILL');
         if (isAsked) this.stage.check('L4', `a server that drained ended with ${end.code}`, end.code === 0);
         await over();
-        return this.deployment.succeed(fault.server);
+        return this.deployment.restart(fault.server);
       }
       case 'stop_server':
         return stopped(server, over);

@@ -4,8 +4,8 @@ import type { CountLeft } from '../../history/leaks.js';
 import type { KeysAllowed } from '../../history/leftover-keys.js';
 import { eventually } from '../../support/deadline.js';
 import { BALLOT_MS, leftovers } from '../../support/redlock/fault-rig.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/deployment.js';
 import type { Participant } from '../harness/participant.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
 import { type Control, Stage } from '../harness/stage.js';
 import { WallClock } from '../harness/wall-clock.js';
 import { seconds } from '../scenarios/scenario.js';
@@ -139,7 +139,7 @@ export class Soak {
     return by === undefined || scheduledFaults.some(({ fault }) => fault.kind === by);
   }
 
-  #start(): Promise<Deployment> {
+  #start(): Promise<ProxiedDeployment> {
     const { nodes, servers, clients } = this.#clocks;
     // The inspector and the control both need NODE_OPTIONS, so only one can be used.
     const inspected = this.control === undefined ? this.#inspector.env : {};
@@ -154,7 +154,7 @@ export class Soak {
   }
 
   /** Runs a short workload, records the servers' baseline resource usage, and starts the main workload. */
-  async #warmUp(deployment: Deployment, crowd: Crowd): Promise<void> {
+  async #warmUp(deployment: ProxiedDeployment, crowd: Crowd): Promise<void> {
     const numbers = [...deployment.clients.keys()].map((index) => index + 1);
     await crowd.begin();
     await sleepUntil(nowUs() + WARM_UP_MS * 1_000);
@@ -170,7 +170,7 @@ export class Soak {
   }
 
   /** Runs one round, then checks that every resource can be granted again. */
-  async #play(round: Round, nemesis: Nemesis, deployment: Deployment, prober: Participant): Promise<void> {
+  async #play(round: Round, nemesis: Nemesis, deployment: ProxiedDeployment, prober: Participant): Promise<void> {
     const label = `round ${round.number}`;
     for (const { kind } of round.scheduledFaults.map(({ fault }) => fault))
       this.#faultCounts[kind] = (this.#faultCounts[kind] ?? 0) + 1;
@@ -187,7 +187,7 @@ export class Soak {
   }
 
   /** Checks that each server still grants in FIFO order (I8). */
-  async #lines(deployment: Deployment): Promise<void> {
+  async #lines(deployment: ProxiedDeployment): Promise<void> {
     const [holder, ...others] = deployment.clients.slice(0, LINE) as [Participant, ...Participant[]];
     for (const number of deployment.servers.keys()) {
       const server = `server-${number + 1}`;
@@ -213,7 +213,7 @@ export class Soak {
   }
 
   /** Polls until no state is left, or until the timeout. */
-  async #quiet(deployment: Deployment): Promise<void> {
+  async #quiet(deployment: ProxiedDeployment): Promise<void> {
     const endUs = nowUs() + QUIET_MS * 1_000;
     for (;;) {
       const keys = (await Promise.all(deployment.redises.map(leftovers))).flat();
@@ -236,7 +236,7 @@ export class Soak {
   }
 
   /** Reads a server's session and request gauges. */
-  #gauges(deployment: Deployment, number: number): Promise<readonly CountLeft[]> {
+  #gauges(deployment: ProxiedDeployment, number: number): Promise<readonly CountLeft[]> {
     const where = `server ${number}`;
     const gauge = async (what: string, metric: string): Promise<CountLeft> => ({
       where,
@@ -249,7 +249,7 @@ export class Soak {
     ]);
   }
 
-  async #counts(deployment: Deployment, number: number): Promise<readonly CountLeft[]> {
+  async #counts(deployment: ProxiedDeployment, number: number): Promise<readonly CountLeft[]> {
     const where = `server ${number}`;
     const gauges = await this.#gauges(deployment, number);
     const now = await this.#inspector.inspect(deployment.server(number));

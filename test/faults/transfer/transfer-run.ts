@@ -6,8 +6,8 @@ import pg from 'pg';
 import { prepare } from '../../../client/examples/transfer.js';
 import { SeededRandom } from '../../simulation/seeded-random.js';
 import { within } from '../../support/deadline.js';
+import { Deployment } from '../../support/deployment.js';
 import { PostgresServer } from '../../support/postgres/postgres-server.js';
-import { type ServerProcess, startServer } from '../../support/server-process.js';
 import { FROM_SOURCES, runNode } from '../../support/snippets.js';
 import { DisabledSafeguards } from '../harness/disabled-safeguards.js';
 import type { Control } from '../harness/stage.js';
@@ -78,7 +78,7 @@ export class TransferRun {
     folder: string,
     private readonly control: TransferControl | undefined,
     private readonly postgres: PostgresServer,
-    private server: ServerProcess,
+    private readonly deployment: Deployment,
   ) {
     rmSync(folder, { recursive: true, force: true });
     mkdirSync(folder, { recursive: true });
@@ -96,13 +96,13 @@ export class TransferRun {
     faultCounts = FAULTS,
   ): Promise<TransferResult> {
     const postgres = await PostgresServer.start({ durable: true });
-    const server = await startServer({ args: TTL });
-    const run = new TransferRun(seed, folder, control, postgres, server);
+    const deployment = await new Deployment({ store: 'embedded', servers: 1, args: TTL }).start();
+    const run = new TransferRun(seed, folder, control, postgres, deployment);
     try {
       return await run.#play(forMs, faultCounts);
     } finally {
       await Promise.all(run.#workers.map((worker) => worker.kill()));
-      await run.server.stop();
+      await deployment.stop();
       await postgres.stop();
     }
   }
@@ -135,7 +135,10 @@ export class TransferRun {
   }
 
   #newWorker(): Promise<WorkerProcess> {
-    return WorkerProcess.start({ server: this.server.address, database: this.postgres.url() }, this.#guards.launch);
+    return WorkerProcess.start(
+      { server: this.deployment.server().address, database: this.postgres.url() },
+      this.#guards.launch,
+    );
   }
 
   /** Submits transfers in sequence, repeating each until two workers have answered. */
@@ -217,16 +220,15 @@ export class TransferRun {
   }
 
   async #killServer(random: SeededRandom): Promise<void> {
-    const { address, dataDir } = this.server;
-    await this.server.kill();
+    await this.deployment.server().kill();
     await pause(random.between(0, 500));
-    this.server = await startServer({ dataDir, args: [...TTL, '--listen', address] });
+    await this.deployment.restart(1);
   }
 
   async #pauseServer(random: SeededRandom): Promise<void> {
-    this.server.signal('SIGSTOP');
+    this.deployment.server().signal('SIGSTOP');
     await pause(random.between(300, 2_500));
-    this.server.signal('SIGCONT');
+    this.deployment.server().signal('SIGCONT');
   }
 
   async #killPostgres(random: SeededRandom): Promise<void> {

@@ -1,4 +1,5 @@
-import { Deployment, type Store } from './deployment.js';
+import type { Store } from '../../support/deployment.js';
+import { FeatureDeployment } from './feature-deployment.js';
 
 const TIMEOUT_MS = 60_000;
 const TITLES: Readonly<Record<Store, string>> = {
@@ -9,7 +10,7 @@ const TITLES: Readonly<Record<Store, string>> = {
 
 /** One top-level suite per store. It starts the deployment that the features of all files share. */
 const SUITES = (Object.keys(TITLES) as Store[]).map((store) => {
-  const shared = new Deployment(store);
+  const shared = new FeatureDeployment(store);
   const parent = describe(`${TITLES[store]}:`, function () {
     this.timeout(TIMEOUT_MS);
     before(() => shared.start());
@@ -26,10 +27,14 @@ export interface FeatureOptions {
 }
 
 /** Defines tests that run unchanged on every deployment. Features share servers, so each uses its own lock names. */
-export function feature(title: string, define: (deployment: Deployment) => void, options: FeatureOptions = {}): void {
+export function feature(
+  title: string,
+  define: (deployment: FeatureDeployment) => void,
+  options: FeatureOptions = {},
+): void {
   const { serverArgs } = options;
   for (const { store, shared, parent } of SUITES) {
-    const deployment = serverArgs === undefined ? shared : new Deployment(store, options.token);
+    const deployment = serverArgs === undefined ? shared : new FeatureDeployment(store, options.token);
     const suite = describe(title, function () {
       this.timeout(TIMEOUT_MS);
       if (serverArgs !== undefined) before(async () => deployment.start(await serverArgs()));

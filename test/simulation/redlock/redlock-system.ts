@@ -8,7 +8,7 @@ import { SETTINGS } from '../../support/core-rig.js';
 import { RETIRED_PREFIX } from '../../support/redlock/model-operations.js';
 import { ModelRedis } from '../../support/redlock/model-redis.js';
 import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '../../support/redlock/script-context.js';
-import { countsOf, type Deployment, type DeploymentParts, type FaultKind, type Problem } from '../deployment.js';
+import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from '../deployment.js';
 import type { Outcome } from '../outcome.js';
 import type { RunOptions, Sabotage } from '../scenario.js';
 import type { SimProcess } from '../sim-process.js';
@@ -67,7 +67,7 @@ function kindOf(key: string): KeyLeft['kind'] {
 }
 
 /** One to three servers over three or five Redis nodes. */
-class RedlockDeployment implements Deployment {
+class RedlockDeployment implements SimDeployment {
   readonly servers: readonly RedlockServer[];
   readonly faults: readonly FaultKind[];
   readonly recoveryMs: number;
@@ -271,7 +271,7 @@ class RedlockDeployment implements Deployment {
 const REDLOCK = {
   name: 'redlock',
   scenarioFor: redlockScenarioFor,
-  setUp: (parts: DeploymentParts<RedlockScenario>, without: readonly ScriptRule[]): Deployment =>
+  setUp: (parts: DeploymentParts<RedlockScenario>, without: readonly ScriptRule[]): SimDeployment =>
     new RedlockDeployment(parts, without),
 };
 

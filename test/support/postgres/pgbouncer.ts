@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { chown, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { freePort } from '../../bench/systems/free-port.js';
 import { eventually } from '../deadline.js';
+import { freePort } from '../free-port.js';
 import { requireTools } from '../tools.js';
 import { ownerOfClusters, type PostgresServer } from './postgres-server.js';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { freePort } from '../../bench/systems/free-port.js';
+import { freePort } from '../free-port.js';
 import { postgresPrograms } from './provide-postgres.js';
 
 const run = promisify(execFile);

@@ -1,7 +1,7 @@
 import type { Redis } from 'ioredis';
-import { declareNewCluster } from '../../bench/systems/declare-cluster.js';
-import { type RedisServer, startRedisServers } from '../redis-server.js';
-import { type ServerProcess, startServer } from '../server-process.js';
+import { declareNewCluster } from '../declare-cluster.js';
+import { Deployment } from '../deployment.js';
+import type { ServerProcess } from '../server-process.js';
 import { nodeRedlock, type OtherLibrary, redisSemaphore } from './other-libraries.js';
 
 const NODES = 5;
@@ -15,21 +15,20 @@ export interface Sharing {
 /** Five Redis nodes and both libraries. Each library has its own Holdfast cluster with a matching key template. */
 export class SharedKeysRig {
   private constructor(
-    private readonly redises: readonly RedisServer[],
+    private readonly deployment: Deployment,
     /** In the order of the libraries. */
     readonly sharings: readonly Sharing[],
   ) {}
 
   static async start(): Promise<SharedKeysRig> {
-    const redises = await startRedisServers(NODES);
-    const clients = redises.map(({ client }) => client);
-    const nodes = redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
+    const deployment = await new Deployment({ store: 'redis', nodes: NODES }).start();
+    const clients = deployment.redises.map(({ client }) => client);
     const sharings: Sharing[] = [];
-    const rig = new SharedKeysRig(redises, sharings);
+    const rig = new SharedKeysRig(deployment, sharings);
     try {
       // Bootstrap in order. The cluster whose template matches every key goes first, because it must find none.
       for (const library of [nodeRedlock(clients), redisSemaphore(clients)]) {
-        const server = await startServer({ args: flags(library, nodes) });
+        const server = await deployment.launch({ args: flags(library) });
         sharings.push({ library, server });
         await declareNewCluster(server.address);
       }
@@ -42,38 +41,31 @@ export class SharedKeysRig {
 
   /** A client of the first node. */
   get firstNode(): Redis {
-    return this.#node(0);
+    return this.deployment.redis(1).client;
   }
 
   get lastNode(): Redis {
-    return this.#node(NODES - 1);
+    return this.deployment.redis(NODES).client;
   }
 
   /** Returns a key's value on each node. */
   values(key: string): Promise<readonly (string | null)[]> {
-    return Promise.all(this.redises.map(({ client }) => client.get(key)));
+    return Promise.all(this.deployment.redises.map(({ client }) => client.get(key)));
   }
 
   /** All keys that any node has. */
   async keys(): Promise<ReadonlySet<string>> {
-    return new Set((await Promise.all(this.redises.map(({ client }) => client.keys('*')))).flat());
+    return new Set((await Promise.all(this.deployment.redises.map(({ client }) => client.keys('*')))).flat());
   }
 
-  async stop(): Promise<void> {
-    await Promise.all(this.sharings.map(({ server }) => server.stop()));
-    await Promise.all(this.redises.map((redis) => redis.stop()));
-  }
-
-  #node(index: number): Redis {
-    const redis = this.redises[index];
-    if (redis === undefined) throw new RangeError(`there is no node ${index}`);
-    return redis.client;
+  stop(): Promise<void> {
+    return this.deployment.stop();
   }
 }
 
-function flags({ title, keyTemplate }: OtherLibrary, nodes: string): readonly string[] {
+function flags({ title, keyTemplate }: OtherLibrary): readonly string[] {
   return [
-    ...['--store', 'redlock', '--redis-nodes', nodes, '--redis-cluster', title],
+    ...['--redis-cluster', title],
     ...['--redis-key-template', keyTemplate, '--redis-foreign-max-ttl', '10s', '--min-ttl', '500ms'],
   ];
 }

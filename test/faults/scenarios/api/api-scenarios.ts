@@ -1,7 +1,7 @@
 import { acquire, type FrameKind, WireClient } from '../../../wire/support/wire-client.js';
-import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { ONE_SERVER } from '../../harness/plan.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import type { ProcessScenario, Scenario } from '../scenario.js';
 import { LASTING_TTL_MS, R } from '../steps.js';

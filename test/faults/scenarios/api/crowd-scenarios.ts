@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { eventually } from '../../../support/deadline.js';
 import { acquire, type FrameKind, WireClient, type WireStream } from '../../../wire/support/wire-client.js';
-import { type Deployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { type Inspection, Inspector } from '../../soak/inspection.js';
 import { type ProcessScenario, type Scenario, seconds } from '../scenario.js';
@@ -26,7 +26,7 @@ const GAUGES = ['leases', 'waiters', 'streams', 'resources'];
 
 interface Scene {
   readonly stage: Stage;
-  readonly deployment: Deployment;
+  readonly deployment: ProxiedDeployment;
   readonly wire: WireClient;
   readonly inspector: Inspector;
 }
@@ -148,7 +148,7 @@ function megabytes(bytes: number): string {
 }
 
 /** Measures how long another client takes to be served. */
-async function servedMs(stage: Stage, deployment: Deployment): Promise<number> {
+async function servedMs(stage: Stage, deployment: ProxiedDeployment): Promise<number> {
   const client = await connect(deployment.server().address);
   try {
     const startMs = performance.now();

@@ -1,8 +1,8 @@
 import { eventually } from '../../../support/deadline.js';
 import { listed } from '../../../support/listed.js';
 import { CrowdProcess } from '../../harness/crowd-process.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { ONE_SERVER } from '../../harness/plan.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { type ProcessScenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
@@ -144,7 +144,7 @@ async function releasedToCrowd(stage: Stage, crowd: CrowdProcess): ReturnType<Pr
 }
 
 /** Resolves when the server has pushed `more` additional frames, not counting immediate responses. */
-async function waitForPushes(deployment: Deployment, { unasked }: Costs, more: number): Promise<void> {
+async function waitForPushes(deployment: ProxiedDeployment, { unasked }: Costs, more: number): Promise<void> {
   await eventually(
     STEP_TIMEOUT_MS,
     'the notifications',
@@ -159,7 +159,7 @@ interface Costs {
   readonly unasked: number;
 }
 
-async function costs(deployment: Deployment): Promise<Costs> {
+async function costs(deployment: ProxiedDeployment): Promise<Costs> {
   const [info, said, heard] = await Promise.all([
     deployment.redis(1).client.info('stats'),
     deployment.metric('holdfast_stream_frames_total\\{direction="out"\\}'),

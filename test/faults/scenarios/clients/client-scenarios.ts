@@ -1,30 +1,30 @@
 import { nowUs } from '../../../support/client-process.js';
 import { eventually } from '../../../support/deadline.js';
 import { listed } from '../../../support/listed.js';
+import { guard } from '../../harness/disabled-safeguards.js';
+import type { Granted, Participant } from '../../harness/participant.js';
 import {
-  type Deployment,
   freeAgainMs,
   MAX_TTL_MS,
+  type ProxiedDeployment,
   SLACK_MS,
   STEP_TIMEOUT_MS,
   TTL_MS,
-} from '../../harness/deployment.js';
-import { guard } from '../../harness/disabled-safeguards.js';
-import type { Granted, Participant } from '../../harness/participant.js';
+} from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, STALE_WRITE, type Stage } from '../../harness/stage.js';
 import { NO_FENCE, NO_OWN_CLOCK } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, mustNotWrite, R, SMALL, sleepUntil, startHolderAndWaiter } from '../steps.js';
 
 /** Resolves when the next holder has written. */
-async function nextWrites(deployment: Deployment, next: Participant, granted: Promise<Granted>): Promise<void> {
+async function nextWrites(deployment: ProxiedDeployment, next: Participant, granted: Promise<Granted>): Promise<void> {
   await granted;
   await next.write(R, deployment.resource.address, 'next');
   await deployment.resource.entry('next');
 }
 
 /** Terminates the holder while one of its writes is still in flight. */
-async function holderGone(stage: Stage, end: (deployment: Deployment) => Promise<void>) {
+async function holderGone(stage: Stage, end: (deployment: ProxiedDeployment) => Promise<void>) {
   const plan = { ...SMALL, maxTtlMs: LASTING_TTL_MS };
   const { deployment, holder, waiter, granted } = await startHolderAndWaiter(stage, plan, LASTING_TTL_MS);
   const link = await deployment.startResourceProxy();

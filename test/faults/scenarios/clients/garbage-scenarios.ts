@@ -1,4 +1,4 @@
-import type { Deployment } from '../../harness/deployment.js';
+import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
 import { NO_OWN_CLOCK } from '../controls.js';
 import { measured, type ProcessScenario } from '../scenario.js';
 import { MIN_LEASES_PER_CLIENT, R, SMALL, stopWorkloads } from '../steps.js';
@@ -29,7 +29,7 @@ export const A6: ProcessScenario = {
   },
 };
 
-async function allocated({ clients }: Pick<Deployment, 'clients'>): Promise<string> {
+async function allocated({ clients }: Pick<ProxiedDeployment, 'clients'>): Promise<string> {
   const all = await Promise.all(clients.map((client) => client.allocate(FILLED_MS, LIVE_MB)));
   const count = all.reduce((sum, each) => sum + each.count, 0);
   const longestMs = Math.max(...all.map((each) => each.longestMs));

@@ -1,7 +1,7 @@
 import { eventually } from '../../../support/deadline.js';
-import { freeAgainMs, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { ONE_SERVER } from '../../harness/plan.js';
+import { freeAgainMs, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { type ProcessScenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
 

@@ -1,6 +1,6 @@
 import { nowUs } from '../../../history/events.js';
-import { type Deployment, MAX_TTL_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { MAX_TTL_MS, type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_FENCE } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
@@ -85,7 +85,7 @@ const C23: ProcessScenario = {
 };
 
 /** Sets up a holder and a waiter at two servers. */
-async function contended(deployment: Deployment) {
+async function contended(deployment: ProxiedDeployment) {
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
   const first = await holder.acquire(R, MAX_TTL_MS, STEP_TIMEOUT_MS);

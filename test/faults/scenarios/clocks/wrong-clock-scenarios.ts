@@ -2,8 +2,8 @@ import { eventually } from '../../../support/deadline.js';
 import { runHoldfast } from '../../../support/holdfast-command.js';
 import { quarantineOf } from '../../../support/redlock/fault-rig.js';
 import type { LogLine, ServerProcess } from '../../../support/server-process.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_SAFETY_MARGIN } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
@@ -56,12 +56,12 @@ const E4: ProcessScenario = {
 };
 
 /** Returns the latest time at which a node accepted a token, in milliseconds. */
-async function seenMs(deployment: Deployment, node: number): Promise<number> {
+async function seenMs(deployment: ProxiedDeployment, node: number): Promise<number> {
   return Number(await deployment.redis(node).client.get('holdfast\0default\0now')) / 1_000;
 }
 
 /** Waits for the three shifted nodes to be readmitted, since an hour's jump outlasts their admission. */
-async function waitForReadmission(deployment: Deployment): Promise<void> {
+async function waitForReadmission(deployment: ProxiedDeployment): Promise<void> {
   const others = /^holdfast_node_clock_offset_seconds\{node="redis-[45]"\} -3\d{3}\b/gm;
   const three = /^holdfast_node_state\{node="redis-[123]",state="admitted"\} 1$/gm;
   await eventually(
@@ -78,7 +78,7 @@ async function waitForReadmission(deployment: Deployment): Promise<void> {
  * Makes only node 3 accept a token from an hour ahead. Nodes 1 to 3 are ahead and the servers follow them, but 1 and 2
  * are silent during the request, so no lease is granted.
  */
-async function sendFutureTokenToNodeThree(deployment: Deployment): Promise<void> {
+async function sendFutureTokenToNodeThree(deployment: ProxiedDeployment): Promise<void> {
   for (const node of [1, 2]) deployment.nodeProxy(1, node).treat('up', { kind: 'swallow' });
   await eventually(STEP_TIMEOUT_MS, 'a token an hour ahead at node 3', async () => {
     const words = await deployment.client(1).refusal('ahead', TTL_MS);
@@ -88,7 +88,7 @@ async function sendFutureTokenToNodeThree(deployment: Deployment): Promise<void>
 }
 
 /** Acquires and releases at the second server. Returns whether node 3 voted for the lease. */
-async function didNodeThreeVote(deployment: Deployment): Promise<boolean> {
+async function didNodeThreeVote(deployment: ProxiedDeployment): Promise<boolean> {
   await deployment.client(2).acquire('asked', TTL_MS, STEP_TIMEOUT_MS);
   const [, , taken] = await deployment.locks('asked');
   await deployment.client(2).release('asked');
@@ -96,7 +96,7 @@ async function didNodeThreeVote(deployment: Deployment): Promise<boolean> {
 }
 
 /** Retries until node 3 accepts a token (true) or rejects one as too old (false). */
-async function asked(deployment: Deployment, withinMs: number): Promise<boolean> {
+async function asked(deployment: ProxiedDeployment, withinMs: number): Promise<boolean> {
   const refused = 'holdfast_votes_refused_total\\{vote="behind"\\}';
   return eventually(withinMs, 'a vote of node 3', async () => {
     if (await didNodeThreeVote(deployment)) return true;

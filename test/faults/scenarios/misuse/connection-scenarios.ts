@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net';
-import { STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
 import type { ProcessScenario } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';

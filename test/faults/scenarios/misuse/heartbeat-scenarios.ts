@@ -1,7 +1,13 @@
 import { eventually } from '../../../support/deadline.js';
 import { acquire, type FrameKind, WireClient, type WireStream } from '../../../wire/support/wire-client.js';
-import { type Deployment, freeAgainMs, MAX_TTL_MS, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import {
+  freeAgainMs,
+  MAX_TTL_MS,
+  type ProxiedDeployment,
+  SLACK_MS,
+  STEP_TIMEOUT_MS,
+} from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { SMALL } from '../steps.js';
@@ -30,7 +36,7 @@ async function answered(stream: WireStream, count: number): Promise<void> {
 }
 
 /** Checks that a holder and a waiter without heartbeats lose their resources to other clients. */
-async function silence(stage: Stage, deployment: Deployment, wire: WireClient): Promise<number> {
+async function silence(stage: Stage, deployment: ProxiedDeployment, wire: WireClient): Promise<number> {
   const [holder, next] = [deployment.client(1), deployment.client(2)];
   const [silent, queued] = [await wire.openSession(), await wire.openSession()];
   silent.write({ id: 2, kind: acquire(SILENT) });

@@ -2,9 +2,9 @@ import { connect } from '@holdfast/client';
 import { eventually } from '../../../support/deadline.js';
 import type { ProcessEnd } from '../../../support/server-process.js';
 import { WireClient } from '../../../wire/support/wire-client.js';
-import { type Deployment, SLACK_MS, TTL_MS } from '../../harness/deployment.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { ProcessMonitor } from '../../harness/process-monitor.js';
+import { type ProxiedDeployment, SLACK_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
@@ -40,7 +40,7 @@ export interface Misuse {
 export interface Misused {
   readonly id: string;
   readonly stage: Stage;
-  readonly deployment: Deployment;
+  readonly deployment: ProxiedDeployment;
   readonly wire: WireClient;
   readonly watch: ProcessMonitor;
 }
@@ -114,7 +114,7 @@ async function refusalOfNext(address: string): Promise<string | undefined> {
 }
 
 /** Awaits `done` and checks that the server does not exit meanwhile. */
-async function whileAlive<T>(stage: Stage, deployment: Deployment, done: Promise<T>): Promise<T> {
+async function whileAlive<T>(stage: Stage, deployment: ProxiedDeployment, done: Promise<T>): Promise<T> {
   let end: ProcessEnd | undefined;
   const ended = deployment.server().ended.then((how): never => {
     end = how;

@@ -4,7 +4,7 @@ import { connect as connectTls } from 'node:tls';
 import { hostileConnection } from '../../../fuzz/hostile-connections.js';
 import { SeededRandom } from '../../../simulation/seeded-random.js';
 import { eventually } from '../../../support/deadline.js';
-import { STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
 import type { ProcessScenario } from '../scenario.js';
 import { FOUND_OUT_BY_PING, type Misused, misuse } from './misuse.js';

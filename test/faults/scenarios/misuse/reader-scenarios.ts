@@ -1,5 +1,5 @@
 import type { WireStream } from '../../../wire/support/wire-client.js';
-import { SLACK_MS } from '../../harness/deployment.js';
+import { SLACK_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
 import { type ProcessScenario, seconds } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';

@@ -1,5 +1,5 @@
-import { STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import type { Participant } from '../../harness/participant.js';
+import { STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 
 /** Acquires and releases until `busy` settles. Returns the longest latency. */
 export async function servedWhile(client: Participant, busy: Promise<unknown>): Promise<number> {

@@ -1,7 +1,7 @@
 import { nowUs } from '../../../history/events.js';
 import type { Treatment } from '../../../support/tcp-proxy.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { NO_SAFETY_MARGIN } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -21,7 +21,7 @@ function shortly(mostMs: number): Treatment {
 
 /** Delays some of a server's requests to a node by up to two TTLs, behind later ones. Returns how often. */
 async function delayNodeRequests(
-  deployment: Deployment,
+  deployment: ProxiedDeployment,
   server: number,
   node: number,
   untilUs: number,
@@ -44,7 +44,7 @@ async function delayNodeRequests(
 }
 
 /** Delays traffic between clients and a server. Later messages wait behind it or for a new connection. */
-async function delayClientTraffic(deployment: Deployment, server: number, untilUs: number): Promise<number> {
+async function delayClientTraffic(deployment: ProxiedDeployment, server: number, untilUs: number): Promise<number> {
   const clientProxy = deployment.clientProxy(server);
   let spells = 0;
   for (; nowUs() < untilUs; spells += 1) {
@@ -58,7 +58,7 @@ async function delayClientTraffic(deployment: Deployment, server: number, untilU
 }
 
 /** Slows the nodes' replies, and makes the grant the last message that reaches the holder in time. */
-async function lateAnswers(stage: Stage, deployment: Deployment): Promise<number> {
+async function lateAnswers(stage: Stage, deployment: ProxiedDeployment): Promise<number> {
   const [holder, other] = [deployment.client(1), deployment.client(3)];
   for (const node of ALL) deployment.nodeProxy(1, node).treat('down', LATE_ANSWER);
   await holder.acquire(R, LATE_TTL_MS, STEP_TIMEOUT_MS);

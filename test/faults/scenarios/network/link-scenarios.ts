@@ -1,7 +1,7 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
 import type { Direction } from '../../../support/tcp-proxy.js';
-import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
@@ -139,7 +139,7 @@ export const D14: ProcessScenario = {
   play: async (stage) => {
     const apart = (server: number): readonly number[] => (server === 2 ? MAJORITY : []);
     const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: LASTING_TTL_MS, apart });
-    const [sighted, blind] = deployment.servers.map(({ address }) => address) as [string, string];
+    const [sighted, blind] = deployment.addresses as [string, string];
     const [holder, alone, both] = [deployment.client(1), deployment.client(2), deployment.client(3)];
     await Promise.all([holder.connect(sighted), alone.connect(blind), both.connect(blind, sighted)]);
     await holder.acquire(R, LASTING_TTL_MS);

@@ -1,8 +1,8 @@
 import { nowUs } from '../../../history/events.js';
 import type { HistoryRecord } from '../../../history/record.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { NetworkNamespace } from '../../harness/network-namespace.js';
 import type { Participant } from '../../harness/participant.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_OWN_CLOCK } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -58,7 +58,7 @@ async function apart(stage: Stage, servers: NetworkNamespace, clients: NetworkNa
   return { deployment, near };
 }
 
-function addresses({ servers }: Deployment): readonly string[] {
+function addresses({ servers }: ProxiedDeployment): readonly string[] {
   return servers.map(({ address }) => address);
 }
 

@@ -1,6 +1,6 @@
 import { nowUs } from '../../../history/events.js';
-import { MAX_TTL_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { MAX_TTL_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_DELETION, NO_MAJORITY, NO_OWN_CLOCK } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';

@@ -1,7 +1,7 @@
 import { eventually } from '../../../support/deadline.js';
 import type { Treatment } from '../../../support/tcp-proxy.js';
-import { type Deployment, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_MAJORITY } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { heldEverywhere, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
@@ -58,7 +58,7 @@ const MAJORITY = [1, 2, 3];
 const HOLD: Treatment = { kind: 'hold' };
 
 /** Resolves when these links have delivered all buffered requests to their nodes. */
-async function waitForDelivery(deployment: Deployment, nodes: readonly number[]): Promise<void> {
+async function waitForDelivery(deployment: ProxiedDeployment, nodes: readonly number[]): Promise<void> {
   deployment.heal();
   await eventually(STEP_TIMEOUT_MS, 'links that hold nothing back', () =>
     nodes.every((node) => !deployment.nodeProxy(1, node).hasBufferedBytes) ? true : undefined,

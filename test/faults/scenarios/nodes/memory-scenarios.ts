@@ -6,14 +6,14 @@ import { runHoldfast } from '../../../support/holdfast-command.js';
 import type { RedisServer } from '../../../support/redis-server.js';
 import { admitWithoutQuarantine } from '../../../support/redlock/admit-without-quarantine.js';
 import { lockKey } from '../../../support/redlock/fault-rig.js';
-import { type Deployment, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { heldByThree, LONG_TTL_MS, R, SMALL, votesWhenLeaseIsOver } from '../steps.js';
 
 /** Returns node 3's remaining quarantine as seen by a server, or NaN if there is none. */
-async function leftS(deployment: Deployment, server: number): Promise<number> {
+async function leftS(deployment: ProxiedDeployment, server: number): Promise<number> {
   const text = await deployment.metrics(server);
   return Number(/^holdfast_node_quarantine_left_seconds\{node="redis-3"\} (\S+)$/m.exec(text)?.[1] ?? Number.NaN);
 }
@@ -92,7 +92,11 @@ const FORGOTTEN_TTL_MS = 3_000;
 
 type Forgotten = 'lock' | 'ballot';
 
-async function forget(deployment: Deployment, nodes: readonly number[], what: readonly Forgotten[]): Promise<void> {
+async function forget(
+  deployment: ProxiedDeployment,
+  nodes: readonly number[],
+  what: readonly Forgotten[],
+): Promise<void> {
   const keys = what.map((each) => (each === 'lock' ? lockKey(R) : ballotKey(R)));
   await Promise.all(nodes.map((number) => deployment.redis(number).client.del(...keys)));
 }
@@ -102,7 +106,7 @@ function ballotKey(name: string): string {
 }
 
 /** Whether every node has the lease and rejects tokens up to the lease's own. */
-async function isWhole(deployment: Deployment, value: string, token: string): Promise<boolean> {
+async function isWhole(deployment: ProxiedDeployment, value: string, token: string): Promise<boolean> {
   const values = await deployment.locks(R);
   const ballots = await Promise.all(deployment.redises.map(({ client }) => client.get(ballotKey(R))));
   return values.every((each) => each === value) && ballots.every((ballot) => BigInt(ballot ?? 0) >= BigInt(token));

@@ -1,5 +1,5 @@
 import { nowUs } from '../../../history/events.js';
-import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
+import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY, NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import {

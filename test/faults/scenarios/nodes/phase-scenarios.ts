@@ -1,8 +1,8 @@
 import { eventually } from '../../../support/deadline.js';
 import { lockKey } from '../../../support/redlock/fault-rig.js';
 import type { Direction } from '../../../support/tcp-proxy.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { SMALL, underLoad } from '../steps.js';
@@ -21,14 +21,14 @@ const ROUNDS = 2;
 /** Number of grants that prove progress without the stalled node. */
 const GRANTS_MEANWHILE = 3;
 
-async function grants(deployment: Deployment): Promise<number> {
+async function grants(deployment: ProxiedDeployment): Promise<number> {
   const texts = await Promise.all([deployment.metrics(1), deployment.metrics(2)]);
   const counts = texts.map((text) => /^holdfast_acquires_total\{outcome="granted"\} (\d+)$/m.exec(text)?.[1]);
   return counts.reduce((sum, count) => sum + Number(count ?? 0), 0);
 }
 
 /** Suspends each node in turn, at an arbitrary point, until the others have granted leases. */
-async function pauseEachNode(stage: Stage, deployment: Deployment): Promise<void> {
+async function pauseEachNode(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
   for (const number of Array.from({ length: ROUNDS }, () => NODES).flat()) {
     deployment.redis(number).pause();
     const enough = (await grants(deployment)) + GRANTS_MEANWHILE;
@@ -43,7 +43,7 @@ async function pauseEachNode(stage: Stage, deployment: Deployment): Promise<void
 }
 
 /** Waits until these nodes have voted on an acquire. The ballot remains whatever the outcome. */
-async function votedFor(deployment: Deployment, name: string, nodes: readonly number[]): Promise<void> {
+async function votedFor(deployment: ProxiedDeployment, name: string, nodes: readonly number[]): Promise<void> {
   const ballot = `${lockKey(name)}\0b`;
   await eventually(STEP_TIMEOUT_MS, `votes of nodes ${nodes} for ${name}`, async () => {
     const there = await Promise.all(nodes.map((number) => deployment.redis(number).client.exists(ballot)));
@@ -52,7 +52,12 @@ async function votedFor(deployment: Deployment, name: string, nodes: readonly nu
 }
 
 /** Delays an acquire at a stalled node, or its vote, until another client holds the lease. */
-async function votesLate(stage: Stage, deployment: Deployment, phase: string, direction: Direction): Promise<number> {
+async function votesLate(
+  stage: Stage,
+  deployment: ProxiedDeployment,
+  phase: string,
+  direction: Direction,
+): Promise<number> {
   const [late, other] = [deployment.client(1), deployment.client(2)];
   const node = deployment.redis(DECIDING);
   const nodeProxy = deployment.nodeProxy(1, DECIDING);

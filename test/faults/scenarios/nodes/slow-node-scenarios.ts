@@ -1,7 +1,12 @@
 import { eventually } from '../../../support/deadline.js';
 import type { RedisServer } from '../../../support/redis-server.js';
-import { type Deployment, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
 import type { Participant } from '../../harness/participant.js';
+import {
+  NODE_DEADLINE_MS,
+  type ProxiedDeployment,
+  SLACK_MS,
+  STEP_TIMEOUT_MS,
+} from '../../harness/proxied-deployment.js';
 import type { Control, Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { heldEverywhere, LASTING_TTL_MS, R, SMALL } from '../steps.js';
@@ -71,7 +76,7 @@ async function busy({ client }: RedisServer): Promise<() => Promise<void>> {
   };
 }
 
-function sleeping(deployment: Deployment, nodes: readonly number[]): Promise<unknown> {
+function sleeping(deployment: ProxiedDeployment, nodes: readonly number[]): Promise<unknown> {
   return Promise.all(nodes.map((node) => deployment.redis(node).client.call('DEBUG', 'SLEEP', String(SLEEP_S))));
 }
 
@@ -216,12 +221,17 @@ async function granted(client: Participant, name: string): Promise<number> {
   return tookMs;
 }
 
-function pause(deployment: Deployment, nodes: readonly number[], ms: number, what: 'ALL' | 'WRITE'): Promise<unknown> {
+function pause(
+  deployment: ProxiedDeployment,
+  nodes: readonly number[],
+  ms: number,
+  what: 'ALL' | 'WRITE',
+): Promise<unknown> {
   return Promise.all(nodes.map((node) => deployment.redis(node).client.call('CLIENT', 'PAUSE', String(ms), what)));
 }
 
 /** Makes three nodes reach maxclients. Returns the grant latency after they accept clients again. */
-async function full(stage: Stage, deployment: Deployment, client: Participant): Promise<number> {
+async function full(stage: Stage, deployment: ProxiedDeployment, client: Participant): Promise<number> {
   const nodes = [1, 2, 3].map((node) => deployment.redis(node).client);
   for (const node of nodes) {
     await node.config('SET', 'maxclients', '1');

@@ -3,9 +3,9 @@ import { eventually } from '../../../support/deadline.js';
 import { makeCertificates, type TestCertificates } from '../../../support/redis-certificates.js';
 import { startRedis } from '../../../support/redis-server.js';
 import { makeFit, makeUnfit } from '../../../support/redlock/unfit-node.js';
-import type { Deployment } from '../../harness/deployment.js';
-import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -25,7 +25,7 @@ const NONE_GRANTED = ['UnavailableError', 'WaitTimeoutError'];
 const NEW = 'new';
 
 /** Checks that an acquire is refused with the reason while a majority of nodes is unusable. */
-async function expectRefusal(stage: Stage, deployment: Deployment, words: RegExp): Promise<void> {
+async function expectRefusal(stage: Stage, deployment: ProxiedDeployment, words: RegExp): Promise<void> {
   await stage.soon('I10', `a refusal in the words ${words}`, STEP_TIMEOUT_MS, async () =>
     words.test((await deployment.client(2).refusal(NEW, TTL_MS)) ?? ''),
   );
@@ -161,7 +161,7 @@ const PASSWORD = 'open-sesame';
 const IN_ANY_PASSWORD = /sesame/;
 
 /** Changes node 1's password, restricts node 2's ACL, and gives node 3 an expired certificate. */
-async function denyAccess(deployment: Deployment, { files }: TestCertificates): Promise<void> {
+async function denyAccess(deployment: ProxiedDeployment, { files }: TestCertificates): Promise<void> {
   await deployment.redis(1).client.config('SET', 'requirepass', 'shut-sesame');
   await makeUnfit(deployment.redis(2), 'without_rights');
   await deployment.redis(3).client.config('SET', 'tls-cert-file', files.expired);
@@ -169,7 +169,7 @@ async function denyAccess(deployment: Deployment, { files }: TestCertificates): 
     await deployment.redis(number).client.call('CLIENT', 'KILL', 'TYPE', 'normal', 'SKIPME', 'yes');
 }
 
-async function restoreAccess(deployment: Deployment, { files }: TestCertificates): Promise<void> {
+async function restoreAccess(deployment: ProxiedDeployment, { files }: TestCertificates): Promise<void> {
   await deployment.redis(1).client.config('SET', 'requirepass', PASSWORD);
   await makeFit(deployment.redis(2), 'without_rights');
   await deployment.redis(3).client.config('SET', 'tls-cert-file', files.node);

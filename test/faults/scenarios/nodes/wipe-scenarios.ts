@@ -1,6 +1,6 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
-import { type Deployment, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { heldByThree, LONG_TTL_MS, R, SMALL } from '../steps.js';
@@ -16,7 +16,7 @@ export const C5: ProcessScenario = {
   },
 };
 
-async function isEverywhere(deployment: Deployment, token: string): Promise<true | undefined> {
+async function isEverywhere(deployment: ProxiedDeployment, token: string): Promise<true | undefined> {
   const values = await deployment.locks(R);
   return values.every((value) => value?.endsWith(`:${token}`) === true) ? true : undefined;
 }

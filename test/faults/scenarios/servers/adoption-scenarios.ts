@@ -1,5 +1,5 @@
 import { eventually } from '../../../support/deadline.js';
-import { type Deployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
+import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, SMALL } from '../steps.js';
@@ -11,25 +11,25 @@ const FIRST = 'adopted twice';
 const SECOND = 'adopted and handed on';
 const THIRD = 'requested twice';
 
-type Stranded = ReturnType<ReturnType<Deployment['nodeProxy']>['strand']>;
+type Stranded = ReturnType<ReturnType<ProxiedDeployment['nodeProxy']>['strand']>;
 
-function hold(deployment: Deployment, server: number, nodes: readonly number[]): void {
+function hold(deployment: ProxiedDeployment, server: number, nodes: readonly number[]): void {
   for (const node of nodes) deployment.nodeProxy(server, node).treat('up', { kind: 'hold' });
 }
 
-function pass(deployment: Deployment, server: number, nodes: readonly number[]): void {
+function pass(deployment: ProxiedDeployment, server: number, nodes: readonly number[]): void {
   for (const node of nodes) deployment.nodeProxy(server, node).heal();
 }
 
 /** Makes only this server reachable for the client. */
-function onlyAt(deployment: Deployment, server: number): void {
+function onlyAt(deployment: ProxiedDeployment, server: number): void {
   const other = server === 1 ? 2 : 1;
   deployment.clientProxy(server).heal();
   deployment.clientProxy(other).cut(true);
 }
 
 /** Captures the first server's undelivered requests to these nodes, and heals the links. */
-function onItsWay(deployment: Deployment, nodes: readonly number[]): ReadonlyMap<number, Stranded> {
+function onItsWay(deployment: ProxiedDeployment, nodes: readonly number[]): ReadonlyMap<number, Stranded> {
   const stranded = new Map(nodes.map((node) => [node, deployment.nodeProxy(1, node).strand()]));
   pass(deployment, 1, nodes);
   return stranded;
@@ -41,7 +41,7 @@ async function arrives(stranded: ReadonlyMap<number, Stranded>, nodes: readonly 
 
 /** Waits until these nodes agree on a lock value that is not in `not`, and returns it. */
 async function sameAt(
-  deployment: Deployment,
+  deployment: ProxiedDeployment,
   name: string,
   nodes: readonly number[],
   not: readonly unknown[],
@@ -55,7 +55,7 @@ async function sameAt(
 }
 
 /** Resumes the holder at the first server, whose adoption reaches nodes 1 and 2 and is delayed to the rest. */
-async function adoptedByFirst(deployment: Deployment, name: string) {
+async function adoptedByFirst(deployment: ProxiedDeployment, name: string) {
   onlyAt(deployment, 1);
   await deployment.client(1).acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
   const granted = await sameAt(deployment, name, [...OTHERS, ...LATE], []);
@@ -66,7 +66,7 @@ async function adoptedByFirst(deployment: Deployment, name: string) {
 }
 
 /** Two servers adopt at two nodes each. Node 3 receives the first server's request before the second's. */
-async function crossed(stage: Stage, deployment: Deployment): Promise<number> {
+async function crossed(stage: Stage, deployment: ProxiedDeployment): Promise<number> {
   const { granted, adopted, late } = await adoptedByFirst(deployment, FIRST);
   hold(deployment, 2, [1, 2, 3]);
   onlyAt(deployment, 2);
@@ -87,7 +87,7 @@ async function crossed(stage: Stage, deployment: Deployment): Promise<number> {
 }
 
 /** Delivers the first server's adoption after the lease was released and granted to another client. */
-async function handedOn(stage: Stage, deployment: Deployment): Promise<void> {
+async function handedOn(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   const { granted, adopted, late } = await adoptedByFirst(deployment, SECOND);
   onlyAt(deployment, 2);
@@ -105,7 +105,7 @@ async function handedOn(stage: Stage, deployment: Deployment): Promise<void> {
 /**
  * An acquire reaches one node before its server becomes unreachable, and the other nodes during and after the lease.
  */
-async function raceAcquireWithRetry(stage: Stage, deployment: Deployment): Promise<void> {
+async function raceAcquireWithRetry(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   onlyAt(deployment, 1);
   await holder.acquire('at the first server', LASTING_TTL_MS, STEP_TIMEOUT_MS);

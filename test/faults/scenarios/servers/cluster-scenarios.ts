@@ -1,10 +1,11 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
+import { redisFlags } from '../../../support/deployment.js';
 import { runHoldfast } from '../../../support/holdfast-command.js';
 import { lockKey } from '../../../support/redlock/fault-rig.js';
-import { canGrant } from '../../../support/server-cluster.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/deployment.js';
+import { canGrant } from '../../../support/server-process.js';
 import type { Participant } from '../../harness/participant.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { clocks, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
@@ -16,7 +17,7 @@ const HOUR_MS = 3_600_000;
 const MAJORITY = [1, 2, 3] as const;
 
 /** Runs the admin command that forgets a resource, and returns its result. */
-async function forgotten(deployment: Deployment, name: string, ...how: readonly string[]) {
+async function forgotten(deployment: ProxiedDeployment, name: string, ...how: readonly string[]) {
   const { code, stdout, stderr } = await runHoldfast(['forget', name, ...how], {
     server: deployment.server(1).address,
   });
@@ -24,13 +25,13 @@ async function forgotten(deployment: Deployment, name: string, ...how: readonly 
 }
 
 /** Returns how much longer a majority holds the lock; negative if none does. */
-async function quorumTtlMs({ redises }: Deployment, name: string): Promise<number> {
+async function quorumTtlMs({ redises }: ProxiedDeployment, name: string): Promise<number> {
   const leftsMs = await Promise.all(redises.map(({ client }) => client.pttl(lockKey(name))));
   return leftsMs.sort((a, b) => b - a)[Math.floor(redises.length / 2)] ?? 0;
 }
 
 /** Gives a lock an excessive expiry, as a node with a fast clock or another program would. */
-async function outlast(deployment: Deployment, name: string): Promise<void> {
+async function outlast(deployment: ProxiedDeployment, name: string): Promise<void> {
   const value = `${'0'.repeat(32)}:${Date.now() * 1_000}`;
   await Promise.all(MAJORITY.map((number) => deployment.redis(number).client.set(lockKey(name), value, 'PX', HOUR_MS)));
 }
@@ -38,7 +39,7 @@ async function outlast(deployment: Deployment, name: string): Promise<void> {
 const LEFT = 'left by nobody';
 
 /** Checks that only an operator can free the lock, and only by force while a client relies on it. */
-async function untilForgotten(stage: Stage, deployment: Deployment): Promise<number> {
+async function untilForgotten(stage: Stage, deployment: ProxiedDeployment): Promise<number> {
   const [, second, third] = deployment.clients as [Participant, Participant, Participant];
   await outlast(deployment, LEFT);
   stage.check('I3', 'granted what is held', (await third.refusal(LEFT, KEPT_TTL_MS)) !== undefined);
@@ -79,7 +80,7 @@ const E3: ProcessScenario = {
     const clock = clocks(stage, ...MAJORITY);
     const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: KEPT_TTL_MS, redisEnv: clock.envOf });
     const [holder, waiter, third] = [deployment.client(1), deployment.client(2), deployment.client(3)];
-    const [first, second] = deployment.servers.map(({ address }) => address) as [string, string];
+    const [first, second] = deployment.addresses as [string, string];
     await Promise.all([holder.connect(first), waiter.connect(second), third.connect(first)]);
     const { token } = await holder.acquire(R, KEPT_TTL_MS);
     const granted = waiter.acquire(R, KEPT_TTL_MS, 6 * STEP_TIMEOUT_MS);
@@ -118,7 +119,9 @@ const E3: ProcessScenario = {
 };
 
 /** Lists a conflicting value for each setting that all servers must share. */
-function conflictingSettings(deployment: Deployment): readonly (readonly [what: string, args: readonly string[]])[] {
+function conflictingSettings(
+  deployment: ProxiedDeployment,
+): readonly (readonly [what: string, args: readonly string[]])[] {
   const addresses = deployment.redises.map((_, index) => `redis://${deployment.nodeProxy(1, index + 1).address}`);
   const nodes = (names: readonly string[]): readonly string[] => [
     '--redis-nodes',
@@ -180,8 +183,7 @@ const B9: ProcessScenario = {
     stage.record.add({ kind: 'fault_ends', fault });
     stage.check('I11', 'the holder lost its lease', await holder.mayWrite(R));
     const limits = ['--max-ttl', `${2 * LASTING_TTL_MS}ms`, '--redis-node-deadline', '200ms', '--max-sessions', '100'];
-    const direct = deployment.redises.map(({ url }, index) => `redis-${index + 1}=${url}`).join(',');
-    const friend = await deployment.startExtraServer([...limits, '--redis-nodes', direct]);
+    const friend = await deployment.startExtraServer([...limits, ...redisFlags(deployment.urls)]);
     await canGrant(friend);
     await other.connect(friend.address);
     stage.check('I3', 'granted what is held', (await other.refusal(R, TTL_MS)) !== undefined);

@@ -5,8 +5,8 @@ import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
 import type { ServerProcess } from '../../../support/server-process.js';
 import { CrowdProcess } from '../../harness/crowd-process.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
 import { R, sleepUntil, stopWorkloads } from '../steps.js';
@@ -26,7 +26,7 @@ const SHORT_TTL_MS = 500;
 const HEADER_BYTES = 8_192;
 
 /** Resolves when the server has made new grants and the contended resource has new writes. */
-async function waitForProgress(deployment: Deployment): Promise<void> {
+async function waitForProgress(deployment: ProxiedDeployment): Promise<void> {
   const before = deployment.resource.log.length;
   await eventually(STEP_TIMEOUT_MS, `${GRANTS} grants, and ${WRITES} writes`, async () => {
     const granted = /^holdfast_acquires_total\{outcome="granted"\} (\d+)$/m.exec(await deployment.metrics())?.[1];
@@ -63,7 +63,7 @@ async function killRepeatedly(stage: Stage, crowd: CrowdProcess) {
     if (round < KILLS) await deployment.server().kill();
     else last = await failDiskWrites(stage, deployment.server());
     const startMs = performance.now();
-    await deployment.succeed(1);
+    await deployment.restart(1);
     longestMs = Math.max(longestMs, performance.now() - startMs);
     await waitForProgress(deployment);
     // The control can stop at the first lost lease.
@@ -136,7 +136,7 @@ const G2: ProcessScenario = {
     if (typeof second !== 'string') return measured;
     await holder.release(R);
     await deployment.server().kill();
-    await deployment.succeed(1);
+    await deployment.restart(1);
     await other.acquire(R, TTL_MS, STEP_TIMEOUT_MS);
     return (figures) =>
       `refused after ${seconds(tookMs)} with exit code ${EXIT.storeRefused}, naming the process that has it; free again when that was killed; ${measured(figures)}`;

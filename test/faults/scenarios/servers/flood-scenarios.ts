@@ -1,6 +1,6 @@
 import { CrowdProcess } from '../../harness/crowd-process.js';
-import { STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { MemoryCgroup } from '../../harness/memory-cgroup.js';
+import { STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Control, Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { R, SMALL } from '../steps.js';

@@ -1,7 +1,7 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
-import { SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, MIN_LEASES_PER_CLIENT, R, SMALL, stopWorkloads } from '../steps.js';
@@ -28,7 +28,7 @@ const B5: ProcessScenario = {
     const serverArgs = ['--drain-timeout', `${DRAIN_MS}ms`];
     const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: LASTING_TTL_MS, serverArgs });
     const [holder, waiter, late] = [deployment.client(1), deployment.client(2), deployment.client(3)];
-    const both = deployment.servers.map(({ address }) => address);
+    const both = deployment.addresses;
     await Promise.all([holder.connect(...both), waiter.connect(...both)]);
     const first = await holder.acquire(R, LASTING_TTL_MS);
     const granted = waiter.acquire(R, LASTING_TTL_MS, 6 * STEP_TIMEOUT_MS);
@@ -82,7 +82,7 @@ const B7: ProcessScenario = {
   },
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 3, maxTtlMs: LASTING_TTL_MS });
-    const addresses = deployment.servers.map(({ address }) => address);
+    const addresses = deployment.addresses;
     const [holder, waiter] = [deployment.client(1), deployment.client(2)];
     await Promise.all(
       deployment.clients.map((client, index) =>
@@ -100,7 +100,7 @@ const B7: ProcessScenario = {
         await eventually(STEP_TIMEOUT_MS, 'what the waiter must not get', () => waiter.has('granted') || undefined);
         break;
       }
-      await deployment.succeed(number);
+      await deployment.restart(number);
     }
     const tookMs = performance.now() - startMs;
     const { shifts, failures } = await stopWorkloads(stage, deployment);

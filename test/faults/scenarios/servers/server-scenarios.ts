@@ -1,7 +1,7 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
-import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { type Control, OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK, NO_OWN_CLOCK, NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
@@ -25,7 +25,7 @@ const B1: ProcessScenario = {
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: LONG_TTL_MS });
     const [holder, waiter, rival] = [deployment.client(1), deployment.client(2), deployment.client(3)];
-    const both = deployment.servers.map(({ address }) => address);
+    const both = deployment.addresses;
     await Promise.all([holder.connect(...both), waiter.connect(...both), rival.connect(deployment.server(2).address)]);
     const first = await holder.acquire(R, LONG_TTL_MS);
     const granted = waiter.acquire(R, LONG_TTL_MS, 6 * STEP_TIMEOUT_MS);
@@ -159,7 +159,7 @@ const B6: ProcessScenario = {
     await sleepUntil(nowUs() + longestMs * 250);
     await Promise.all(deployment.servers.map((server) => server.kill()));
     const startMs = performance.now();
-    await Promise.all([deployment.succeed(1), deployment.succeed(2)]);
+    await Promise.all([deployment.restart(1), deployment.restart(2)]);
     await deployment.admitted(3, deployment.quarantineMs + STEP_TIMEOUT_MS);
     const waitedMs = performance.now() - startMs;
     stage.check('S1', 'it votes while the lease it forgot could stand', performance.now() - askedMs >= longestMs);

@@ -3,8 +3,8 @@ import { nowUs } from '../../../history/events.js';
 import type { Edit } from '../../../mutants/mutant.js';
 import { eventually } from '../../../support/deadline.js';
 import type { LogLine, ServerProcess } from '../../../support/server-process.js';
-import { type Deployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
 import { guard } from '../../harness/disabled-safeguards.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, SMALL, sleepUntil, underLoad } from '../steps.js';
@@ -103,7 +103,7 @@ async function waitUntilSuspended(server: ServerProcess): Promise<void> {
 }
 
 /** Suspends the server until another client holds the resource that it was about to grant. */
-async function overtaken(stage: Stage, deployment: Deployment, name: string): Promise<void> {
+async function overtaken(stage: Stage, deployment: ProxiedDeployment, name: string): Promise<void> {
   const [late, other] = [deployment.client(1), deployment.client(2)];
   await late.connect(deployment.server(1).address);
   const granted = late.acquire(name, TTL_MS, 3 * STEP_TIMEOUT_MS);

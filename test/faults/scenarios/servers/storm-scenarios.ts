@@ -1,5 +1,5 @@
 import { CrowdProcess } from '../../harness/crowd-process.js';
-import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/deployment.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -56,7 +56,7 @@ const storm = async (stage: Stage, crowd: CrowdProcess, clients: number): Return
   const killedMs = performance.now();
   await deployment.server(1).kill();
   const refused = rival.refusal(R, LONG_TTL_MS, SLACK_MS);
-  await deployment.succeed(1);
+  await deployment.restart(1);
   const upMs = performance.now();
   await holder.acquire('fresh', TTL_MS, STEP_TIMEOUT_MS);
   const freshMs = performance.now() - upMs;

@@ -1,13 +1,14 @@
 import { once } from 'node:events';
+import { Deployment, type DeploymentConfig } from '../../support/deployment.js';
 import { DELAY_PROXY } from '../project-files.js';
 import { dataDirectory, removeDirectory, spawnServer, stopped } from './children.js';
 import { onSlowDisk } from './slow-disk.js';
 
 /** Starts a system, and returns the target for its driver. */
-export type System = (deployment: Deployment) => Promise<string>;
+export type System = (testbed: Testbed) => Promise<string>;
 
-/** The processes and directories of one system under measurement. */
-export class Deployment {
+/** The processes of one system under measurement. Holdfast and its peers are started and accounted for alike. */
+export class Testbed {
   /** The process ids of the lock servers. */
   readonly servers: number[] = [];
   /** Returns the current process ids of Redis or PostgreSQL. */
@@ -26,6 +27,13 @@ export class Deployment {
     private readonly roundTripMs = 0,
     private readonly flushDelayMs = 0,
   ) {}
+
+  /** Starts a store without lock servers. */
+  async startStore(config: DeploymentConfig): Promise<Deployment> {
+    const deployment = await new Deployment(config).start();
+    this.onStop(() => deployment.stop());
+    return deployment;
+  }
 
   /** Starts a lock server, and waits for a line of its output that matches `ready`. */
   startServer(command: string, args: readonly string[], ready: RegExp, env = {}): Promise<RegExpExecArray> {

@@ -1,11 +1,9 @@
 import { join } from 'node:path';
-import { declareNewCluster } from '../../bench/systems/declare-cluster.js';
-import { eventually } from '../../support/deadline.js';
-import { type RedisServer, startRedis } from '../../support/redis-server.js';
+import { awaitAll, eventually } from '../../support/deadline.js';
+import { Deployment, numbered, type ServerConfig } from '../../support/deployment.js';
 import { CLOCK_RATE_DRIFT } from '../../support/redlock/beliefs.js';
 import { lockKey, quarantineOf } from '../../support/redlock/fault-rig.js';
-import { canGrant } from '../../support/server-cluster.js';
-import { type ServerProcess, startServer } from '../../support/server-process.js';
+import type { ServerProcess } from '../../support/server-process.js';
 import { TcpProxy } from '../../support/tcp-proxy.js';
 import { Participant } from './participant.js';
 import { both, type Plan, type RunContext } from './plan.js';
@@ -31,9 +29,7 @@ export function freeAgainMs(ttlMs: number): number {
 const MEMBERSHIP_KEY = 'holdfast\0default\0seat';
 
 /** Redis nodes, servers, clients and a resource, each a process, with a proxy on every link. */
-export class Deployment {
-  readonly #redises: RedisServer[] = [];
-  readonly #servers: ServerProcess[] = [];
+export class ProxiedDeployment extends Deployment {
   /** Proxies between clients and servers. */
   readonly #clientProxies: TcpProxy[] = [];
   /** Proxies between servers and nodes, indexed by server and then node. */
@@ -41,50 +37,41 @@ export class Deployment {
   readonly #clients: Participant[] = [];
   /** Clients added after startup. */
   readonly #joined: Participant[] = [];
-  readonly #ownProxies: TcpProxy[] = [];
-  /** Extra servers started on another server's data. */
-  readonly #rivals: ServerProcess[] = [];
   #resource: ResourceProcess | undefined;
 
-  private constructor(
-    readonly plan: Plan,
+  constructor(
+    private readonly plan: Plan,
     private readonly surroundings: RunContext,
-  ) {}
+  ) {
+    const maxTtl = `${plan.maxTtlMs ?? MAX_TTL_MS}ms`;
+    const window = plan.nodes === 0 ? [] : ['--redis-window', `${WINDOW_MS}ms`];
+    super({
+      store: plan.nodes === 0 ? 'embedded' : 'redis',
+      nodes: plan.nodes,
+      redis: (node) => ({ ...plan.redis, env: plan.redisEnv?.(node) ?? {} }),
+      cluster: 'default',
+      args: ['--min-ttl', '200ms', '--max-ttl', maxTtl, '--default-ttl', maxTtl, ...window, ...(plan.serverArgs ?? [])],
+    });
+  }
 
-  static async start(plan: Plan, surroundings: RunContext): Promise<Deployment> {
-    const deployment = new Deployment(plan, surroundings);
+  override async start(): Promise<this> {
+    const { clients, clientLaunch } = this.plan;
+    const { record, launch } = this.surroundings;
+    const startClient = async (_: unknown, index: number): Promise<void> => {
+      this.#clients[index] = await Participant.start(`client-${index + 1}`, record, both(launch, clientLaunch));
+    };
     try {
-      await deployment.#start();
-      return deployment;
+      await awaitAll([this.#startResource(), this.#startServers(), ...Array.from({ length: clients }, startClient)]);
+      return this;
     } catch (error) {
-      await deployment.stop();
+      await this.stop();
       throw error;
     }
   }
 
-  get #maxTtlMs(): number {
-    return this.plan.maxTtlMs ?? MAX_TTL_MS;
-  }
-
   /** The quarantine (q): how long a node that may have lost data does not vote. */
   get quarantineMs(): number {
-    return quarantineOf(this.#maxTtlMs, WINDOW_MS);
-  }
-
-  redis(number: number): RedisServer {
-    return numbered(this.#redises, number, 'redis');
-  }
-
-  get redises(): readonly RedisServer[] {
-    return this.#redises;
-  }
-
-  server(number = 1): ServerProcess {
-    return numbered(this.#servers, number, 'server');
-  }
-
-  get servers(): readonly ServerProcess[] {
-    return this.#servers;
+    return quarantineOf(this.plan.maxTtlMs ?? MAX_TTL_MS, WINDOW_MS);
   }
 
   client(number: number): Participant {
@@ -117,9 +104,7 @@ export class Deployment {
   /** Starts a separate proxy to the resource, listening on `at` (default: loopback). */
   async startResourceProxy(at?: string): Promise<TcpProxy> {
     const { host, port } = this.resource.address;
-    const proxy = await TcpProxy.start(`${host}:${port}`, at);
-    this.#ownProxies.push(proxy);
-    return proxy;
+    return this.own(await TcpProxy.start(`${host}:${port}`, at));
   }
 
   /** Cuts a server off from nodes. */
@@ -132,29 +117,16 @@ export class Deployment {
     for (const clientProxy of this.#clientProxies) clientProxy.heal();
   }
 
-  /** Replaces a stopped server, with the same address and data. */
-  async succeed(number: number): Promise<void> {
-    const { address, dataDir } = this.server(number);
-    this.#servers[number - 1] = await startServer({ ...this.#serverOptions(number, address), dataDir });
-    await canGrant(this.server(number));
-  }
-
   /** Starts a second server on a running server's data. Rejects with its output if it does not start. */
-  async startRivalServer(number: number): Promise<ServerProcess> {
-    const { dataDir } = this.server(number);
-    const rival = await startServer({ ...this.#serverOptions(number), dataDir });
-    this.#rivals.push(rival);
-    return rival;
+  startRivalServer(number: number): Promise<ServerProcess> {
+    return this.launch({ ...this.#serverConfig(number), dataDir: this.server(number).dataDir });
   }
 
   /**
    * Starts an extra server with additional flags, using the first server's node links. It need not be able to grant.
    */
-  async startExtraServer(args: readonly string[]): Promise<ServerProcess> {
-    const options = this.#serverOptions(1);
-    const stranger = await startServer({ ...options, args: [...options.args, ...args] });
-    this.#rivals.push(stranger);
-    return stranger;
+  startExtraServer(args: readonly string[]): Promise<ServerProcess> {
+    return this.launch({ ...this.#serverConfig(1), args });
   }
 
   /** Starts an extra client. Its name must be unique in the run. */
@@ -191,7 +163,7 @@ export class Deployment {
   }
 
   /** Resolves when `count` requests in total wait at these servers (default: all). */
-  async waiting(count: number, servers = this.#servers.map((_, index) => index + 1)): Promise<void> {
+  async waiting(count: number, servers = this.servers.map((_, index) => index + 1)): Promise<void> {
     await eventually(STEP_TIMEOUT_MS, `${count} waiting`, async () => {
       const waiters = await Promise.all(servers.map((server) => this.metric('holdfast_waiters', server)));
       return waiters.reduce((sum, each) => sum + each, 0) === count ? true : undefined;
@@ -210,84 +182,39 @@ export class Deployment {
 
   /** Returns a lock's value at each reachable node. */
   async locks(name: string): Promise<readonly (string | null)[]> {
-    return Promise.all(this.#redises.map(({ client }) => client.get(lockKey(name))));
+    return Promise.all(this.redises.map(({ client }) => client.get(lockKey(name))));
   }
 
-  async stop(): Promise<void> {
-    for (const redis of this.#redises) redis.resume();
-    await Promise.all([...this.#clients, ...this.#joined].map((client) => client.kill()));
-    await Promise.all([...this.#servers, ...this.#rivals].map(stopAtOnce));
-    await Promise.all(
-      [...this.#nodeProxies.flat(), ...this.#clientProxies, ...this.#ownProxies].map((proxy) => proxy.stop()),
-    );
-    await Promise.all([...this.#redises.map((redis) => redis.stop()), this.#resource?.stop()]);
-  }
-
-  async #start(): Promise<void> {
-    const { clients, clientLaunch, servers } = this.plan;
-    const { record, launch } = this.surroundings;
-    const names = Array.from({ length: clients }, (_, index) => `client-${index + 1}`);
-    const started = await Promise.allSettled([
-      this.#startResource(),
-      this.#startRedises().then(() => this.#startServers(servers)),
-      ...names.map(async (name, index) => {
-        this.#clients[index] = await Participant.start(name, record, both(launch, clientLaunch));
-      }),
-    ]);
-    for (const each of started) if (each.status === 'rejected') throw each.reason;
+  override async stop(): Promise<void> {
+    await Promise.all([this.#clients, this.#joined].flat().map((client) => client.kill()));
+    await super.stop();
   }
 
   async #startResource(): Promise<void> {
     const { folder, fenced } = this.surroundings;
-    this.#resource = await ResourceProcess.start(join(folder, 'resource.jsonl'), fenced ? 'fenced' : 'unfenced');
+    const file = join(folder, 'resource.jsonl');
+    this.#resource = this.own(await ResourceProcess.start(file, fenced ? 'fenced' : 'unfenced'));
   }
 
-  async #startRedises(): Promise<void> {
-    const numbers = Array.from({ length: this.plan.nodes }, (_, index) => index + 1);
-    await Promise.all(
-      numbers.map(async (number) => {
-        const env = this.plan.redisEnv?.(number) ?? {};
-        this.#redises[number - 1] = await startRedis({ ...this.plan.redis, env });
-      }),
-    );
-  }
-
-  async #startServers(count: number): Promise<void> {
-    for (let server = 1; server <= count; server += 1) {
-      const nodeProxies = this.#redises.map(({ port }) => TcpProxy.start(`127.0.0.1:${port}`, this.plan.nodeProxyHost));
-      this.#nodeProxies.push(await Promise.all(nodeProxies));
+  async #startServers(): Promise<void> {
+    const { servers, nodeProxyHost, clientProxyHost, apart } = this.plan;
+    const proxy = async (target: string, host?: string) => this.own(await TcpProxy.start(target, host));
+    await super.start();
+    while (this.#nodeProxies.length < servers) {
+      this.#nodeProxies.push(await awaitAll(this.redises.map(({ port }) => proxy(`127.0.0.1:${port}`, nodeProxyHost))));
     }
-    const numbers = Array.from({ length: count }, (_, index) => index + 1);
-    this.#servers.push(...(await Promise.all(numbers.map((number) => startServer(this.#serverOptions(number))))));
-    if (this.plan.nodes > 0) await declareNewCluster(this.server(1).address);
-    for (const [index, server] of this.#servers.entries()) {
-      await canGrant(server);
-      this.#clientProxies.push(await TcpProxy.start(server.address, this.plan.clientProxyHost));
-      this.cut(index + 1, ...(this.plan.apart?.(index + 1) ?? []));
+    await this.addServers(this.#nodeProxies.map((_, index) => this.#serverConfig(index + 1)));
+    for (const [index, address] of this.addresses.entries()) {
+      this.#clientProxies.push(await proxy(address, clientProxyHost));
+      this.cut(index + 1, ...(apart?.(index + 1) ?? []));
     }
   }
 
-  #serverOptions(number: number, address = '127.0.0.1:0') {
-    const times = ['--min-ttl', '200ms', '--max-ttl', `${this.#maxTtlMs}ms`, '--default-ttl', `${this.#maxTtlMs}ms`];
+  #serverConfig(number: number): ServerConfig {
     const { tls, password } = this.plan.redis ?? {};
     const scheme = `${tls === undefined ? 'redis' : 'rediss'}://${password === undefined ? '' : `:${password}@`}`;
-    const nodes = (this.#nodeProxies[number - 1] ?? []).map(
-      (nodeProxy, index) => `redis-${index + 1}=${scheme}${nodeProxy.address}`,
-    );
-    const ofStore = ['--store', 'redlock', '--redis-nodes', nodes.join(','), '--redis-window', `${WINDOW_MS}ms`];
-    const args = [...times, ...(nodes.length === 0 ? [] : ofStore), '--listen', address];
+    const urls = numbered(this.#nodeProxies, number, 'server').map(({ address }) => `${scheme}${address}`);
     const ofAll = both(this.surroundings.launch, this.plan.serverLaunch);
-    const launch = both(ofAll, { env: this.plan.serverEnv?.(number) ?? {} });
-    return { args: [...args, ...(this.plan.serverArgs ?? [])], ...launch };
+    return { urls, ...both(ofAll, { env: this.plan.serverEnv?.(number) ?? {} }) };
   }
-}
-
-async function stopAtOnce(server: ServerProcess): Promise<void> {
-  await server.kill();
-}
-
-function numbered<T>(list: readonly T[], number: number, what: string): T {
-  const found = list[number - 1];
-  if (found === undefined) throw new RangeError(`there is no ${what} ${number}`);
-  return found;
 }

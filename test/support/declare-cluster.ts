@@ -1,5 +1,5 @@
 import { setTimeout as elapsed } from 'node:timers/promises';
-import { credentials, type ServiceError, status } from '@grpc/grpc-js';
+import { credentials, Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { AdminServiceClient } from '@holdfast/protocol';
 
 /** A server listens before it has reached its nodes, and refuses meanwhile. */
@@ -9,13 +9,15 @@ const RETRY_MS = 50;
 const VOTED = /already voted/;
 
 /** Initializes a new cluster like `holdfast admin init`, which skips the quarantine. */
-export async function declareNewCluster(target: string): Promise<void> {
+export async function declareNewCluster(target: string, token?: string): Promise<void> {
   const admin = new AdminServiceClient(target, credentials.createInsecure());
+  const metadata = new Metadata();
+  if (token !== undefined) metadata.set('authorization', `Bearer ${token}`);
   const deadlineMs = performance.now() + PATIENCE_MS;
   try {
     for (;;) {
       const refused = await new Promise<ServiceError | null>((resolve) => {
-        admin.initCluster({}, resolve);
+        admin.initCluster({}, metadata, resolve);
       });
       if (refused === null || VOTED.test(refused.details)) return;
       const early = refused.code === status.FAILED_PRECONDITION || refused.code === status.UNAVAILABLE;

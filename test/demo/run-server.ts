@@ -1,0 +1,41 @@
+/** `make run STORE=postgres` or `STORE=redlock`: runs a server on a temporary store. Ctrl-C ends both. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { Deployment } from '../support/deployment.js';
+import { ROOT } from '../support/project-root.js';
+import { STORES } from './stores.js';
+
+const BUILT_SERVER = join(ROOT, 'server/dist/main.js');
+const [store, ...args] = process.argv.slice(2);
+
+// The store and the server have process groups of their own, so that on Ctrl-C the server can be stopped first.
+const config = store === 'postgres' ? STORES.postgres : { ...STORES.redlock, redis: () => ({ detached: true }) };
+const deployment = new Deployment({ ...config, args });
+let server: ReturnType<typeof spawn> | undefined;
+process.on('exit', () => server?.kill('SIGKILL'));
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+  process.on(signal, () => (server ? server.kill(signal === 'SIGHUP' ? 'SIGTERM' : signal) : process.exit(1)));
+}
+
+try {
+  await deployment.start();
+  if (store === 'postgres') {
+    const { postgres } = deployment;
+    process.stderr.write(`PostgreSQL runs with pid ${postgres.pid}; connect with: psql ${postgres.url()}\n`);
+  } else {
+    for (const [index, { url, pid }] of deployment.redises.entries()) {
+      process.stderr.write(`redis-${index + 1} runs at ${url}, pid ${pid}\n`);
+    }
+    // A temporary server declares the cluster, so that the real one can grant immediately.
+    await (await deployment.addServer({ args: ['--listen', '127.0.0.1:0', '--metrics-listen', 'off'] })).stop();
+  }
+} catch (error) {
+  process.stderr.write(`${(error as Error).message}\n`);
+  process.exit(1);
+}
+const flags = ['--log-format', 'pretty', ...deployment.flags()];
+server = spawn(process.execPath, [BUILT_SERVER, ...flags], { cwd: ROOT, stdio: 'inherit', detached: true });
+const [code] = (await once(server, 'exit')) as [number | null];
+await deployment.stop();
+process.exit(code ?? 1);
