@@ -45,6 +45,44 @@ feature('the order of waiters (L2)', (deployment) => {
     });
   }
 
+  /** Connects a client to each replica. */
+  const clients = async () =>
+    (await Promise.all([0, 1, 2].map((index) => deployment.connect({}, deployment.replica(index).address)))) as [
+      Client,
+      Client,
+      Client,
+    ];
+
+  it('keeps no free lock or permit from a request that does not wait, once the waiters have left', async () => {
+    const [holder, waiter, latecomer] = await clients();
+    for (const wanted of ['order/left', { name: 'order/left-pool', of: 2 }]) {
+      const other = typeof wanted === 'string' ? undefined : await holder.acquire(wanted);
+      const lease = await holder.acquire(wanted);
+      await waiter.acquire(wanted, { waitMs: 30 }).catch((error) => expect(error.name).to.equal('WaitTimeoutError'));
+      await lease.release();
+      await (await latecomer.acquire(wanted, { waitMs: 0 })).release();
+      await other?.release();
+    }
+  });
+
+  it('keeps no free permit for a waiter that has taken another', async () => {
+    const [holder, waiter, latecomer] = await clients();
+    const wanted = { name: 'order/other-slot', of: 2 };
+    const first = await holder.acquire(wanted);
+    await using _second = await waiter.acquire(wanted);
+    await first.release();
+    await using third = await latecomer.acquire(wanted, { waitMs: 0 });
+    expect(third.slot).to.equal(first.slot);
+  });
+
+  it('grants a free lock to one of several simultaneous requests that do not wait', async () => {
+    const all = await clients();
+    for (let round = 0; round < 200; round += 1) {
+      const leases = await Promise.all(all.map((client) => client.tryAcquire(`order/simultaneous/${round}`)));
+      expect(leases.filter(Boolean), `round ${round}`).to.have.length(1);
+    }
+  });
+
   async function waiterCount(name: string): Promise<number> {
     const response = await fetch(`${deployment.httpUrl}/holdfast.v1.AdminService/ListWaits`, {
       method: 'POST',

@@ -64,7 +64,8 @@ export type AcquireAnswer =
   | { readonly kind: 'granted'; readonly token: bigint }
   /**
    * Another lease holds `resource`; retry after `retryAfterMs` at the latest. `isShared`: readers hold it, and more may
-   * join at any server. `isKept`: it is free, but kept for a server that registered an older wait.
+   * join at any server. `isKept`: it is free, but kept for a server that registered an older wait. `mayBeFree`: the
+   * refusal shows no holder, because the resource is kept or concurrent attempts have split the vote.
    */
   | {
       readonly kind: 'held';
@@ -73,6 +74,7 @@ export type AcquireAnswer =
       readonly retryAfterMs: number;
       readonly isShared?: boolean;
       readonly isKept?: true;
+      readonly mayBeFree?: true;
     }
   /** All claims were already granted under an earlier secret of this request, so adopt the lease. Nothing changed. */
   | { readonly kind: 'mine'; readonly hash: Hash; readonly token: bigint }

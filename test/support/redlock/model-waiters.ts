@@ -78,8 +78,9 @@ export function freeSlots(ctx: ScriptContext, { key, of, waitingSinceUs }: FreeS
   const lockOf = (slot: number): string => key.replace('\u0001', `\u0001${slot}`);
   const free = Array.from({ length: of }, (_, slot) => {
     const lock = lockOf(slot);
-    const isReserved = anyWaiters(ctx) && ctx.keys.has(precedenceKey(lock));
-    return !ctx.keys.has(lock) && !(isReserved && anyEarlier(ctx, otherWaiters(ctx, lock), waitingSinceUs[slot] ?? 0));
+    const sinceUs = waitingSinceUs[slot];
+    const isReserved = sinceUs !== undefined && anyWaiters(ctx) && ctx.keys.has(precedenceKey(lock));
+    return !ctx.keys.has(lock) && !(isReserved && anyEarlier(ctx, otherWaiters(ctx, lock), sinceUs));
   });
   if (!free.includes(true)) {
     for (const [slot, sinceUs] of waitingSinceUs.entries()) {

@@ -186,6 +186,7 @@ export class GrantCalls {
         resource.hasStoredReaders = answer.isShared === true;
         this.#dropReplacedHolder(resource, holder?.leaseId);
         const { request } = call;
+        request.foundNoHolder = answer.mayBeFree === true;
         const mayOverride = answer.isKept === true && !request.isNext && !request.isMultiResource;
         request.isNext = mayOverride && this.#waiting.order.isContended(resource.key);
         this.#outcomes.refused(request, resource, request.isNext ? 1 : answer.retryAfterMs);

@@ -430,7 +430,8 @@ export class Scheduler {
   /** Returns a refused request to its queue, unless it does not wait or is the victim of a deadlock. */
   #waitOrDeny(request: LeaseRequest, resource: Resource): void {
     const deadlock = request.isNested ? this.deadlocks.deferredFailure(request) : undefined;
-    if ((request.waitMs > 0 && deadlock === undefined) || request.deferred.isCancelled) {
+    const waits = request.waitMs > 0 || this.#waiting.order.triesAgain(request);
+    if ((waits && deadlock === undefined) || request.deferred.isCancelled) {
       this.#keepWaiting(request, resource);
       return;
     }

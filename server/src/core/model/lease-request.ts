@@ -55,6 +55,8 @@ export class LeaseRequest {
   acquiringSinceMs = 0;
   /** Whether its next grant call overrides the store's record of who has waited longest, which can be outdated. */
   isNext = false;
+  /** Whether the store refused its latest grant call without showing a holder. */
+  foundNoHolder = false;
   /** The wait timeout, counted from the arrival or from the last resume. */
   waitMs: number;
   waitUntilMs: number;

@@ -111,8 +111,17 @@ export class ServiceOrder {
    */
   isUndecided(request: LeaseRequest): boolean {
     if (!this.ctx.peers.isShared || this.ctx.nowMs() >= request.arrivedAtMs + UNDECIDED_MS) return false;
+    if (request.foundNoHolder && request.places.some(({ resource }) => resource.retry.index >= 0)) return true;
     const blocked = request.places.filter(({ resource }) => this.holdsBack(resource, request));
     return blocked.length > 0 && !blocked.some(({ resource }) => this.#checks.isTaken(resource, request));
+  }
+
+  /**
+   * Whether a non-waiting request gets another attempt after a refusal. The store may have kept the resource for a wait
+   * that has ended, or refused all of several simultaneous attempts.
+   */
+  triesAgain({ arrivedAtMs, foundNoHolder }: LeaseRequest): boolean {
+    return foundNoHolder && this.ctx.nowMs() < arrivedAtMs + UNDECIDED_MS;
   }
 
   /** Lets a waiting reader pass remote writers. Returns false if it already could. */

@@ -256,15 +256,18 @@ export class AcquireCall extends QuorumCall<'acquire'> {
         .sort((a, b) => a - b);
       // Retry when enough copies have expired to free a quorum.
       const retryAfterMs = Math.max(1, expiries[held.length - tolerated - 1] ?? 1);
-      if (held.every(({ value }) => value === ''))
-        return { kind: 'held', ...this.#holder(), retryAfterMs, isKept: true };
-      return { kind: 'held', ...this.#holder(), retryAfterMs, ...(held.some(isReadLock) && { isShared: true }) };
+      const refusal = { kind: 'held', ...this.#holder(), retryAfterMs } as const;
+      if (held.every(({ value }) => value === '')) return { ...refusal, isKept: true, mayBeFree: true };
+      if (held.some(isReadLock)) return { ...refusal, isShared: true };
+      const hasHolder = held.some((vote) => vote.value !== '' && copiesOf(vote, held).length > tolerated);
+      return hasHolder ? refusal : { ...refusal, mayBeFree: true };
     }
     if (this.absences.length + this.#nodeFaults.length > tolerated) {
       const message = refusalText(this.voters, [...this.absences, ...this.#nodeFaults]);
       return { kind: 'unavailable', message };
     }
-    return { kind: 'held', ...this.#holder(), retryAfterMs: 1 + this.ports.random.unit() * CONTENDED_RETRY_MS };
+    const retryAfterMs = 1 + this.ports.random.unit() * CONTENDED_RETRY_MS;
+    return { kind: 'held', ...this.#holder(), retryAfterMs, mayBeFree: true };
   }
 
   /** Returns the resource that the first refusing node reported as held, and its holder. */
@@ -279,8 +282,7 @@ export class AcquireCall extends QuorumCall<'acquire'> {
 
 /** Names the holder whose value most refusing nodes store. Older servers store a name but no metadata. */
 function holderOf(votes: readonly HeldVote[], nowUs: number | undefined): StoredHolder | undefined {
-  const copiesOf = ({ value }: HeldVote): readonly HeldVote[] => votes.filter((vote) => vote.value === value);
-  const [copies = []] = votes.map(copiesOf).sort((one, other) => other.length - one.length);
+  const [copies = []] = votes.map((vote) => copiesOf(vote, votes)).sort((one, other) => other.length - one.length);
   for (const { value, metadata = '' } of copies) {
     const details = decodeMetadata(metadata);
     if (details === undefined) continue;
@@ -290,6 +292,10 @@ function holderOf(votes: readonly HeldVote[], nowUs: number | undefined): Stored
   }
   const name = votes.find(({ holder }) => holder !== undefined)?.holder;
   return name === undefined ? undefined : { leaseId: undefined, heldMs: undefined, ...readHolderText(name) };
+}
+
+function copiesOf({ value }: HeldVote, votes: readonly HeldVote[]): readonly HeldVote[] {
+  return votes.filter((vote) => vote.value === value);
 }
 
 function isReadLock({ value }: HeldVote): boolean {

@@ -2,7 +2,8 @@
 --   key      the semaphore's key; a slot's key has the slot number after the byte 1
 --   limit    the number of slots
 --   waiting  for each slot, since when the server waits; empty if it does not wait
--- If no slot is free, a waiting server is registered for all of them.
+-- If no slot is free, a waiting server is registered for all of them. A server that does not wait also sees the slots
+-- that are reserved for another, because that one may have stopped waiting.
 --#include lib/batch
 --#include lib/details
 --#include lib/require-member
@@ -15,8 +16,8 @@ local function freeSlots(key, limit, waiting)
   local locks = call('MGET', unpack(keys))
   for i = 1, limit do
     local isFree = not locks[i]
-    if isFree and anyWaiters and call('EXISTS', keys[i] .. PRECEDENCE) == 1 then
-      isFree = not anyEarlier(otherWaiters(keys[i]), waiting[i] or 0)
+    if isFree and waiting[i] and anyWaiters and call('EXISTS', keys[i] .. PRECEDENCE) == 1 then
+      isFree = not anyEarlier(otherWaiters(keys[i]), waiting[i])
     end
     flags[i], anyFree = isFree and '1' or '0', anyFree or isFree
   end

@@ -14,7 +14,7 @@ end
 for i = 1, #entries, 2 do
   local cursor, prefix = entries[i], entries[i + 1]
   local pattern = string.gsub(prefix, '[\\*?%[%]]', '\\%0') .. '*'
-  local nextCursor, keys = unpack(call('SCAN', cursor, 'MATCH', pattern, 'COUNT', 1000))
+  local nextCursor, keys = unpack(call('SCAN', cursor, 'MATCH', pattern, 'COUNT', 5000))
   detail(nextCursor)
   detail(0)
   local countAt = replyLength
