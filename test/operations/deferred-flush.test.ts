@@ -65,7 +65,8 @@ describe('a server with --defer-flush', function () {
     expect(refusal).to.include('grants are paused');
     expect((await fetch(`${server.httpUrl}/readyz`)).status).to.equal(200);
     expect(await (await fetch(server.metricsUrl ?? '')).text()).to.match(/^holdfast_store_available(\{.*\})? 0$/m);
-    expect((await runHoldfast(['doctor'], { server: server.address })).stdout).to.include('grants are paused');
+    for (const args of [['doctor'], ['servers'], ['explain', 'b']])
+      expect((await runHoldfast(args, { server: server.address })).stdout, args[0]).to.include('grants are paused');
     expect((await server.stop()).code).to.equal(0);
     await expectRefusedByReleases();
   });

@@ -1,5 +1,6 @@
 import { ListLeasesRequest, type ListLeasesResponse } from '@holdfast/protocol';
 import type { Permissions } from '../../server/src/access/permissions.js';
+import { grantProblem } from '../../server/src/core/grant-problem.js';
 import type { StoreNodes } from '../../server/src/core/ports.js';
 import type { ServerCoreApi } from '../../server/src/core/session-api.js';
 import type { Symptom } from '../../server/src/core/symptom.js';
@@ -42,6 +43,7 @@ export class AdminRig {
       authorizer: new Authorizer(() => this.permissions),
       diagnose: async () => this.symptoms,
       isDraining: () => false,
+      outage: () => nodes && grantProblem(nodes),
       auditCommand: () => undefined,
     });
   }

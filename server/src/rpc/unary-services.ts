@@ -1,6 +1,7 @@
 import type { ServiceDefinition } from '@grpc/grpc-js';
 import { AdminServiceService, IdempotencyServiceService, LockServiceService } from '@holdfast/protocol';
 import type { Permissions } from '../access/permissions.js';
+import { grantProblem } from '../core/grant-problem.js';
 import type { LeaseInspection } from '../core/inspection-port.js';
 import type { Quotas } from '../core/model/quotas.js';
 import type { Clock, Random, StoreNodes } from '../core/ports.js';
@@ -36,6 +37,8 @@ export interface ServiceOptions {
   readonly auditCommand?: AuditCommand;
   /** Default: reports no symptoms. */
   readonly diagnose?: Diagnose;
+  /** Returns why a store without nodes grants nothing for now. Default: it never pauses. */
+  readonly pauseReason?: () => string | undefined;
   /** Whether messages from other servers reach this one. Default: they do. */
   readonly receivesPeerMessages?: () => boolean;
 }
@@ -74,8 +77,9 @@ export function unaryServices(
     count: options.onIntentEvent ?? (() => undefined),
     toStatus: wireStatus,
   });
+  const outage = (): string | undefined => (nodes === undefined ? options.pauseReason?.() : grantProblem(nodes));
   const services = [
-    service(AdminServiceService, adminHandlers({ ...common, nodes, replicas, diagnose, isDraining })),
+    service(AdminServiceService, adminHandlers({ ...common, nodes, replicas, diagnose, isDraining, outage })),
     service(LockServiceService, { ...lockHandlers({ ...common, ...settings }), watch: watchers.serve }),
     service(IdempotencyServiceService, intents),
   ];

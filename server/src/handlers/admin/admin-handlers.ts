@@ -2,7 +2,7 @@ import { type AdminServiceService, ListLeasesResponse } from '@holdfast/protocol
 import { checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
 import type { Failure } from '../../core/failure.js';
 import { type ResourceKey, resourceKey, resourceParts } from '../../core/names.js';
-import type { Clock, Random } from '../../core/ports.js';
+import type { Clock, Random, StoreNodes } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
 import type { Authorizer } from '../authorizer.js';
@@ -29,6 +29,7 @@ export type AuditCommand = (command: {
 
 export interface AdminParts extends HealthParts {
   readonly core: ServerCoreApi;
+  readonly nodes: StoreNodes | undefined;
   readonly clock: Clock;
   readonly random: Pick<Random, 'unit'>;
   readonly authorizer: Authorizer;
@@ -41,7 +42,7 @@ type Permission = 'inspect' | 'admin';
 export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceService> {
   const { core, clock, nodes, replicas } = parts;
   const directory = new LeaseDirectory(core, replicas);
-  const explainer = new Explainer(core, nodes, directory, replicas);
+  const explainer = new Explainer(core, nodes, directory, replicas, parts.outage);
   const revoker = new Revoker(core, nodes, directory, clock);
   const sessions = new SessionDirectory(core, replicas);
   const waits = new WaitDirectory(core, clock, directory, replicas);

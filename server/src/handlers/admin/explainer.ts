@@ -8,7 +8,6 @@ import {
   type WaiterInfo,
   type NodeLock as WireNodeLock,
 } from '@holdfast/protocol';
-import { grantProblem } from '../../core/grant-problem.js';
 import { isSealed } from '../../core/leases/revocations.js';
 import { keyParts, lockKey, permitsKey, queueKey, type ResourceKey, resourceKey } from '../../core/names.js';
 import type { HolderRecord, NodeLock, StoreNodes } from '../../core/ports.js';
@@ -49,11 +48,12 @@ export class Explainer {
     private readonly nodes: StoreNodes | undefined,
     private readonly directory: LeaseDirectory,
     replicas: Replicas,
+    private readonly ownOutage: () => string | undefined,
   ) {
     this.#gather = replicas.query('explain', ExplainResourceRequest, ExplainResourceResponse, ({ namespace, name }) => {
       const key = resourceKey(namespace, name);
       const report = toReport(core.explain(key));
-      const outage = report.waiterCount > 0 ? nodes && grantProblem(nodes) : undefined;
+      const outage = report.waiterCount > 0 ? ownOutage() : undefined;
       const obstacles = outage === undefined ? [] : [`server ${replicas.self.name} grants nothing: ${outage}`];
       return { ...report, obstacles, otherNamespaces: [...core.namesakes(lockKey(key))] };
     });
@@ -100,7 +100,7 @@ export class Explainer {
   }
 
   #outage(reports: readonly Report[]): string | undefined {
-    const own = this.nodes && grantProblem(this.nodes);
+    const own = this.ownOutage();
     return own === undefined ? reports.flatMap(({ obstacles }) => obstacles)[0] : `the store grants nothing: ${own}`;
   }
 

@@ -8,8 +8,7 @@ import {
   Symptom_Severity,
   type Symptom as WireSymptom,
 } from '@holdfast/protocol';
-import { grantProblem } from '../../core/grant-problem.js';
-import type { Clock, StoreNodes } from '../../core/ports.js';
+import type { Clock } from '../../core/ports.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Symptom } from '../../core/symptom.js';
 import { uint64 } from '../wire-integers.js';
@@ -31,7 +30,8 @@ export type Diagnose = () => Promise<readonly Symptom[]>;
 
 export interface HealthParts {
   readonly core: Pick<ServerCoreApi, 'listSessions' | 'recent' | 'settings' | 'sizes'>;
-  readonly nodes: StoreNodes | undefined;
+  /** Returns why this server grants nothing, or `undefined` if it does. */
+  readonly outage: () => string | undefined;
   readonly replicas: Replicas;
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly diagnose: Diagnose;
@@ -93,10 +93,10 @@ export class ServiceHealth {
   }
 
   #status(): ServerInfo {
-    const { clock, core, isDraining, nodes, replicas } = this.parts;
+    const { clock, core, isDraining, outage, replicas } = this.parts;
     const { sessionsAttached, leases } = core.sizes();
     const waiters = core.listSessions('', Infinity).sessions.reduce((sum, session) => sum + session.waiters, 0);
-    const problem = nodes && grantProblem(nodes);
+    const problem = outage();
     const state = problem === undefined ? ServerInfo_State.STATE_SERVING : ServerInfo_State.STATE_STORE_UNAVAILABLE;
     return {
       ...replicas.self,
