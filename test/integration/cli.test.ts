@@ -2,7 +2,10 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
+import { checkAccess } from '../../client/src/access-options.js';
+import { NoServerError } from '../../client/src/cli/errors.js';
 import { runWithLease } from '../../client/src/leases-in-use.js';
+import { AdminClient } from '../../client/src/transport/admin-client.js';
 import { eventually } from '../support/deadline.js';
 import { localHoldfastCommand, runHoldfast, startHoldfast } from '../support/holdfast-command.js';
 import { blocksOf, pageText } from '../support/markdown-blocks.js';
@@ -231,6 +234,18 @@ describe('holdfast', function () {
         expect(run.stderr.trim().split('\n')).to.have.length(1);
       });
     }
+
+    it('does not advise starting a server that is connected but does not answer', async () => {
+      const admin = await AdminClient.open({ target: server.address, access: checkAccess([], {}) });
+      const ask = (withinMs: number) =>
+        admin.call(Date.now() + withinMs, (service, ...rest) => service.listServers({}, ...rest));
+      await ask(20_000);
+      server.signal('SIGSTOP');
+      const failure = await ask(100).catch((error) => new NoServerError([server.address], error).message);
+      server.signal('SIGCONT');
+      admin.close();
+      expect(failure).to.match(/^no answer from 127\.0\.0\.1:\d+ within [\d.]+ s: the server may be overloaded/);
+    });
 
     it('fails over to the next address', async () => {
       const run = await runHoldfast(['ls', 'none', '--server', 'localhost:1', '--server', server.address]);

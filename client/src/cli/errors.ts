@@ -24,6 +24,9 @@ export class InterruptedError extends Error {
   }
 }
 
+/** How grpc-js reports the deadline of a call that had a connection. */
+const UNANSWERED = /Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,\s]+)/;
+
 /** No server could be reached, or those that answered turned the caller away. */
 export class NoServerError extends Error {
   override readonly name = 'NoServerError';
@@ -31,7 +34,11 @@ export class NoServerError extends Error {
   constructor(servers: readonly string[], error: Error) {
     const what = servers.length === 1 ? `no server at ${servers[0]}` : `no server at any of ${servers.join(', ')}`;
     const refusal = [error, error.cause].find(isServerAnswer);
-    const unreachable = `${what} (${reasonOf(error.message)}); ${remedyOf(servers)}`;
+    const [, seconds, address] = UNANSWERED.exec(error.message) ?? [];
+    const unreachable =
+      address === undefined
+        ? `${what} (${reasonOf(error.message)}); ${remedyOf(servers)}`
+        : `no answer from ${address} within ${seconds} s: the server may be overloaded; see holdfast doctor`;
     super(refusal === undefined ? unreachable : `${refusal.message}; see holdfast doctor`, { cause: error });
   }
 }

@@ -57,9 +57,9 @@ export class AdminClient {
   /**
    * Like `call`, but `deadline` limits only connecting: the server then needs time to ask the store and other servers.
    */
-  query<Response>(deadline: number, begin: AdminCall<Response>): Promise<Response> {
+  query<Response>(deadline: number, begin: AdminCall<Response>, answerMs: number = QUERY_MS): Promise<Response> {
     return new Promise((resolve, reject) => {
-      this.call(deadline + QUERY_MS, begin).then(resolve, reject);
+      this.call(deadline + answerMs, begin).then(resolve, reject);
       this.client.waitForReady(deadline, (error) => {
         if (error !== undefined) reject(new UnavailableError('connection timed out', { cause: error }));
       });

@@ -6,7 +6,7 @@ import {
   LockMode,
 } from '@holdfast/protocol';
 import { type DeadlockWait, UnavailableError } from '../errors.js';
-import { AdminClient, type Destination } from './admin-client.js';
+import { type AdminCall, AdminClient, type Destination } from './admin-client.js';
 import type { OnUnanswered } from './server-listing.js';
 
 /** Which leases to list. */
@@ -57,6 +57,8 @@ const SESSION_STATES: ReadonlyMap<LeaseInfo_SessionState, ListedLease['sessionSt
 ]);
 const PAGE_SIZE = 1_000;
 const PAGE_TRIES = 3;
+/** On Redis, the first page waits for a scan of all keys. */
+const PAGE_MS = 60_000;
 const MS_PER_S = 1_000;
 const NS_PER_MS = 1_000_000;
 
@@ -99,9 +101,8 @@ async function readPage(
 ): Promise<ListLeasesResponse> {
   for (let tries = 1; ; tries += 1) {
     try {
-      return await client.query<ListLeasesResponse>(deadline(), (service, metadata, options, done) =>
-        service.listLeases(request, metadata, options, done),
-      );
+      const list: AdminCall<ListLeasesResponse> = (service, ...rest) => service.listLeases(request, ...rest);
+      return await client.query(deadline(), list, PAGE_MS);
     } catch (error) {
       const isStoreDown = error instanceof UnavailableError && error.reason === 'STORE_UNAVAILABLE';
       if (!isStoreDown || tries === PAGE_TRIES) throw error;

@@ -114,7 +114,7 @@ describe('reading holders from three Redis nodes', function () {
     const keys = (count: number, prefix: string) => Object.fromEntries(numbers(count).map((n) => [prefix + n, VALUE]));
     const expiryUs = (Date.now() + 60_000) * 1_000;
     const readers = numbers(2_100).map((n) => `${hashOf('r')}:${1790000000000000 + n} ${expiryUs}\n`);
-    await plant([1], keys(11_500, 'holdfast:default:lock:0/'));
+    for (let part = 0; part < 9; part += 1) await plant([1], keys(11_500, `holdfast:default:lock:0/${part}/`));
     await plant([1, 2, 3], { [KEY]: `~\n${readers.join('')}`, ...keys(600, `${KEY}\u0001`), [`${KEY}b`]: VALUE });
     const positions: ResourceKey[] = [];
     for (const size of [1_000, 1_000, 701]) {

@@ -13,10 +13,10 @@ import { MAX_ENTRIES } from '../nodes/redis-node.js';
 import { LockReader } from './lock-reader.js';
 import type { AskNode, NodeQueries } from './node-queries.js';
 
-/** One step visits about 1,000 keys. */
-const MAX_SCAN_STEPS = 10_000;
+/** One step visits about 5,000 keys. Each step queues behind renewals, so small steps would make a scan slow. */
+const MAX_SCAN_STEPS = 2_000;
 /** Names kept beyond a page's limit, for later pages and to replace locks that are released before they are read. */
-const SPARE_NAMES = 25_000;
+const SPARE_NAMES = 100_000;
 const MAX_CACHED_SCANS = 4;
 const MAX_WAITING_LISTINGS = 64;
 
@@ -84,8 +84,8 @@ export class RedlockInspection implements LeaseInspection {
     for (;;) {
       const scan = await this.#findKeys(query, from);
       if (scan.kind === 'unknown') return scan;
-      const resources = scan.resources.filter((resource) => resource >= from);
-      for (let at = 0; at < resources.length; at += MAX_ENTRIES) {
+      const { resources } = scan;
+      for (let at = countBefore(resources, from); at < resources.length; at += MAX_ENTRIES) {
         const batch = resources.slice(at, at + MAX_ENTRIES);
         // A listing must not omit a lease that may be held, nor fail because of one.
         const answer = await this.#read(batch, 'include');
@@ -115,34 +115,37 @@ export class RedlockInspection implements LeaseInspection {
 
     const capacity = query.limit + SPARE_NAMES;
     // Every lease is on a quorum, so at least one node of any quorum has its key.
-    const scanned = await this.nodes.onQuorum((ask) => this.#scan(ask, query, from, capacity));
+    let found = new Set<ResourceKey>();
+    const add = (key: string): void => {
+      const resource = this.keys.resourceOf(key);
+      if (resource === undefined || resource < from || !matches(query, resource)) return;
+      if (found.add(resource).size > 2 * capacity) found = new Set(smallest(found, capacity));
+    };
+    const prefix = this.keys.prefixOf(query.namespace, query.namePrefix);
+    const scanned = await this.nodes.onQuorum((ask) => scanNode(ask, prefix, add));
     if (scanned.kind === 'unknown') return scanned;
-    const resources = smallest(scanned.results.flat(), capacity);
+    const resources = smallest(found, capacity);
     const scan: Scan = { kind: 'scan', after, resources, isComplete: resources.length < capacity };
     this.#scans.delete(id);
     if (query.listingId !== undefined && resources.length >= query.limit) this.#scans.set(id, scan);
     for (const oldest of [...this.#scans.keys()].slice(0, -MAX_CACHED_SCANS)) this.#scans.delete(oldest);
     return scan;
   }
+}
 
-  /** Returns the first `capacity` matching resources on one node, starting at `from`. */
-  async #scan(ask: AskNode, query: HolderQuery, from: string, capacity: number): Promise<ResourceKey[] | string> {
-    const prefix = this.keys.prefixOf(query.namespace, query.namePrefix);
-    let found: ResourceKey[] = [];
-    let cursor = '0';
-    for (let step = 0; step < MAX_SCAN_STEPS; step += 1) {
-      const votes = await ask('scan', [{ key: prefix, cursor }]);
-      if (typeof votes === 'string') return votes;
-      for (const vote of votes) {
-        const resources = vote.keys.flatMap((key) => this.keys.resourceOf(key) ?? []);
-        found.push(...resources.filter((resource) => resource >= from && matches(query, resource)));
-        cursor = vote.cursor;
-      }
-      if (cursor === '0') return smallest(found, capacity);
-      if (found.length > 2 * capacity) found = smallest(found, capacity);
+/** Passes each lock key of one node to `add`. Returns a string if the node fails. */
+async function scanNode(ask: AskNode, prefix: string, add: (key: string) => void): Promise<object | string> {
+  let cursor = '0';
+  for (let step = 0; step < MAX_SCAN_STEPS; step += 1) {
+    const votes = await ask('scan', [{ key: prefix, cursor }]);
+    if (typeof votes === 'string') return votes;
+    for (const vote of votes) {
+      vote.keys.forEach(add);
+      cursor = vote.cursor;
     }
-    return 'has too many keys to list';
+    if (cursor === '0') return votes;
   }
+  return 'has too many keys to list';
 }
 
 function matches(query: HolderQuery, resource: ResourceKey): boolean {
@@ -151,8 +154,19 @@ function matches(query: HolderQuery, resource: ResourceKey): boolean {
   return name.startsWith(query.namePrefix) && isListed(resource);
 }
 
-function smallest(resources: readonly ResourceKey[], count: number): ResourceKey[] {
-  return [...new Set(resources)].sort().slice(0, count);
+/** Counts the sorted resources that come before `from`. */
+function countBefore(resources: readonly ResourceKey[], from: string): number {
+  let [low, high] = [0, resources.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((resources[middle] as ResourceKey) < from) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function smallest(resources: ReadonlySet<ResourceKey>, count: number): ResourceKey[] {
+  return [...resources].sort().slice(0, count);
 }
 
 /** Sorts by position. Of two uncertain holders of one lock, keeps the one with the newer token. */
