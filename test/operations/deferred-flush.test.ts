@@ -67,6 +67,7 @@ describe('a server with --defer-flush', function () {
     expect(await (await fetch(server.metricsUrl ?? '')).text()).to.match(/^holdfast_store_available(\{.*\})? 0$/m);
     for (const args of [['doctor'], ['servers'], ['explain', 'b']])
       expect((await runHoldfast(args, { server: server.address })).stdout, args[0]).to.include('grants are paused');
+    expect((await runHoldfast(['doctor'], { server: server.address })).code).to.equal(69);
     expect((await server.stop()).code).to.equal(0);
     await expectRefusedByReleases();
   });

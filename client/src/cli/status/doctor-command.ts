@@ -19,7 +19,7 @@ export async function doctorCommand(options: ServerOptions, json: boolean, outpu
 }
 
 function preventsGrants({ subject, finding }: Symptom): boolean {
-  return /^(store: grants nothing|postgres: cannot be used)/.test(`${subject}: ${finding}`);
+  return /^(store: grants (nothing|are paused)|postgres: cannot be used)/.test(`${subject}: ${finding}`);
 }
 
 export function symptomLines(symptoms: readonly Symptom[]): readonly string[] {
