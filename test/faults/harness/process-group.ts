@@ -1,6 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { removeMemoryCgroup } from './memory-cgroup.js';
 import { removeVethPairs } from './network-namespace.js';
 
@@ -11,7 +12,7 @@ const FROM_SOURCES = ['--import', 'tsx', '-C', '@holdfast/source'];
 export class ProcessGroup<Message> {
   #running: ChildProcess | undefined;
 
-  /** @param temporary Temporary directory for all spawned processes, removed after each group. */
+  /** @param temporary Temporary directory for all spawned processes, emptied after each group. */
   constructor(private readonly temporary: string) {
     for (const signal of ['SIGINT', 'SIGTERM'] as const) {
       process.on(signal, () => {
@@ -45,6 +46,8 @@ export class ProcessGroup<Message> {
       removeVethPairs(pid);
       removeMemoryCgroup(pid);
     }
-    rmSync(this.temporary, { recursive: true, force: true });
+    // Without the cache of tsx, every scenario would compile all sources again.
+    for (const name of existsSync(this.temporary) ? readdirSync(this.temporary) : [])
+      if (!name.startsWith('tsx-')) rmSync(join(this.temporary, name), { recursive: true, force: true });
   }
 }
