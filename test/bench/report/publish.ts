@@ -23,13 +23,13 @@ export async function publish(setup: string, rows: Results['rows']): Promise<voi
 }
 
 function resultsText({ setup, rows }: Results): string {
-  const runs = new Set(Object.values(rows).map(({ date, commit }) => `${date} at commit ${commit}`));
   const sections = ALL_ROWS.flatMap(({ name, description }) => {
     const result = rows[name];
     if (result === undefined) return [];
     return [`### ${name}`, wrapped(`${description} ${result.note ?? ''}`), figuresTable(result.figures)];
   });
-  return [wrapped(`Measured on ${[...runs].join(' and ')}: ${setup}.`), ...sections].join('\n\n');
+  const origin = `Measured with ${setup}. \`test/bench/results/latest.json\` has the date and commit of each row.`;
+  return [wrapped(origin), ...sections].join('\n\n');
 }
 
 export function wrapped(paragraph: string): string {
