@@ -30,5 +30,5 @@ function bundled(built: string): readonly string[] | undefined {
   if (BUILT !== 'programs') return undefined;
   const name = join(ROOT, 'build/programs', built.replace(/\.[jt]s$/, ''));
   const file = [`${name}.cjs`, `${name}.mjs`].find(existsSync);
-  return file && [file];
+  return file === undefined ? undefined : [file];
 }
