@@ -92,7 +92,7 @@ mutants: $(INSTALLED) ## remove one safety check at a time and require a test to
 
 faults: $(INSTALLED) ## run the fault scenarios with real processes, each with a control; ROWS=A,C5 selects
 	@scripts/build
-	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source faults/scenarios/main.ts
+	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source faults/scenarios/main.ts
 
 soak: $(INSTALLED) ## run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k, STORE=embedded
 	@scripts/build

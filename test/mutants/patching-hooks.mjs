@@ -16,18 +16,29 @@ export async function load(url, context, nextLoad) {
   const loaded = await nextLoad(url, context);
   if (!url.startsWith('file:')) return loaded;
   const path = fileURLToPath(new URL(url));
-  // Lua files are loaded as verbatim copies inside one generated module.
-  const isLoaded = (/** @type {string} */ file) => file.replace(/\/lua\/[\w/-]+\.lua$/, '/lua-sources.ts') === path;
-  const files = new Set(edits.map(({ file }) => file).filter(isLoaded));
-  if (files.size === 0) return loaded;
-  let text = Buffer.from(/** @type {Uint8Array} */ (loaded.source ?? '')).toString();
-  for (const file of files) {
+  if (!edits.some(({ file }) => moduleOf(file) === path)) return loaded;
+  const text = Buffer.from(/** @type {Uint8Array} */ (loaded.source ?? '')).toString();
+  return { ...loaded, source: patch(path, text, edits, log) };
+}
+
+/**
+ * Applies the edits that concern the module at `path`, and appends their files to `logFile`.
+ * @type {(path: string, source: string, all: typeof edits, logFile: string) => string}
+ */
+export function patch(path, source, all, logFile) {
+  let text = source;
+  for (const file of new Set(all.map((edit) => edit.file).filter((each) => moduleOf(each) === path))) {
     const original = file === path ? text : readFileSync(file, 'utf8');
-    const replacement = edits.filter((edit) => edit.file === file).reduce(applyEdit, original);
+    const replacement = all.filter((edit) => edit.file === file).reduce(applyEdit, original);
     text = applyEdit(text, { file: path, original, replacement });
-    appendFileSync(log, `${file}\n`);
+    appendFileSync(logFile, `${file}\n`);
   }
-  return { ...loaded, source: text };
+  return text;
+}
+
+/** Lua files are loaded as verbatim copies inside one generated module. @type {(file: string) => string} */
+function moduleOf(file) {
+  return file.replace(/\/lua\/[\w/-]+\.lua$/, '/lua-sources.ts');
 }
 
 /** @type {(text: string, edit: (typeof edits)[number]) => string} */

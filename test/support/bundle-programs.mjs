@@ -18,6 +18,7 @@ const SCRIPTS = [
   'client/dist/cli/main.js',
   'test/support/client-main.ts',
   'test/demo/resource-main.ts',
+  'test/faults/harness/resource-main.ts',
 ];
 /** Programs with top-level await, which must stay ES modules. */
 const MODULES = ['test/demo/worker-main.ts', 'test/demo/partition-worker-main.ts', 'test/faults/embedded-granter.ts'];

@@ -131,7 +131,10 @@ export async function runServer(options: ServerOptions): Promise<ServerRun> {
 
 function spawnServer(options: ServerOptions): ChildProcess {
   const inherited = Object.entries(process.env).filter(([name]) => !/^(HOLDFAST|OTEL)_/.test(name));
-  const program = options.program === undefined ? nodeProgram(MAIN, options.nodeArgs) : [options.program];
+  const program =
+    options.program === undefined
+      ? nodeProgram(MAIN, options.nodeArgs)
+      : [...(options.nodeArgs ?? []), options.program];
   const [command = '', ...args] = [...(options.inside ?? []), process.execPath, ...program, ...(options.args ?? [])];
   const child = spawn(command, args, {
     cwd: ROOT,

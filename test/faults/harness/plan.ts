@@ -36,6 +36,8 @@ export interface RunContext {
   readonly record: HistoryRecord;
   /** Spawn options that disable safeguards. */
   readonly launch: Launch;
+  /** A patched server to run instead of the built one. */
+  readonly program?: string | undefined;
   readonly fenced: boolean;
 }
 

@@ -214,7 +214,8 @@ export class ProxiedDeployment extends Deployment {
     const { tls, password } = this.plan.redis ?? {};
     const scheme = `${tls === undefined ? 'redis' : 'rediss'}://${password === undefined ? '' : `:${password}@`}`;
     const urls = numbered(this.#nodeProxies, number, 'server').map(({ address }) => `${scheme}${address}`);
-    const ofAll = both(this.surroundings.launch, this.plan.serverLaunch);
-    return { urls, ...both(ofAll, { env: this.plan.serverEnv?.(number) ?? {} }) };
+    const { program } = this.surroundings;
+    const launch = both({ env: this.plan.serverEnv?.(number) ?? {} }, this.plan.serverLaunch);
+    return { urls, ...launch, ...(program && { program }) };
   }
 }

@@ -66,7 +66,8 @@ export class Stage {
     }
     const { launch } = this.#guards;
     const { unfenced = false } = this.control ?? {};
-    this.#deployment = await new ProxiedDeployment(plan, { folder, record, launch, fenced: !unfenced }).start();
+    const surroundings = { folder, record, launch, program: await this.#guards.buildServer(), fenced: !unfenced };
+    this.#deployment = await new ProxiedDeployment(plan, surroundings).start();
     return this.#deployment;
   }
 

@@ -9,7 +9,6 @@ import type {
   StreamHandler,
   StreamPort,
 } from '../../../server/src/core/session-api.js';
-import type { UnaryLeasesApi } from '../../../server/src/core/unary/unary-lease.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { hashOf } from '../../contract/store-entries.js';
 
@@ -206,15 +205,6 @@ export class ScriptedCore implements ServerCoreApi {
     revokeOnly: () => undefined,
     announce: () => undefined,
     release: async () => undefined,
-  };
-
-  readonly unary: UnaryLeasesApi = {
-    storeIsShared: false,
-    check: () => undefined,
-    recall: (_, done) => done({ kind: 'none' }),
-    find: (_, done) => done({ kind: 'none' }),
-    release: (_, done) => done('released'),
-    isReleased: () => false,
   };
 
   permissionsChanged(): void {
