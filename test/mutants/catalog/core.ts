@@ -83,7 +83,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       {
         file: 'server/src/core/leases/extensions.ts',
         original: 'anchoredValidity(this.ctx.settings, anchor,',
-        replacement: 'anchoredValidity(this.ctx.settings, request.session.attachment?.anchor ?? anchor,',
+        replacement: 'anchoredValidity(this.ctx.settings, request.owner.recipient?.anchor ?? anchor,',
       },
       {
         file: 'server/src/core/leases/extensions.ts',

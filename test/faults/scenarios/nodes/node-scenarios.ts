@@ -157,7 +157,7 @@ const C12: ProcessScenario = {
   },
 };
 
-const FLAP_MS = { run: 120_000, control: 20_000 } as const;
+const FLAP_MS = { run: 120_000, control: 60_000 } as const;
 
 const C20: ProcessScenario = {
   id: 'C20',
