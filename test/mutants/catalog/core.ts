@@ -540,7 +540,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     id: 'key-stays-released',
     title: 'the store refuses to confirm a grant for a released key',
     edits: [{ file: 'server/src/core/acquire/grant-calls.ts', original: 'unlessRetired: true', replacement: '' }],
-    tests: ['test/simulation/unary.test.ts'],
+    tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],
+    test: 'never grants a released lock to its key again (S4)',
     unseen: 'only the scenarios for unary calls delay an Acquire past its Release',
   },
   {
