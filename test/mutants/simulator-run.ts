@@ -25,6 +25,7 @@ const NOT_SIMULATED: readonly string[] = [
   'server/src/handlers/intents/',
   'server/src/idempotency/',
   'server/src/process/',
+  'server/src/rpc/call-context.ts',
   'server/src/rpc/connections/authenticated-streams.ts',
   'server/src/rpc/http/',
   'server/src/store/embedded/intents/',
