@@ -1,9 +1,10 @@
-import type {
-  ExtendVote,
-  LockValue,
-  NodeAdoptEntry,
-  NodeExtendEntry,
-  RepairEntry,
+import {
+  type ExtendVote,
+  keysOf,
+  type LockValue,
+  type NodeAdoptEntry,
+  type NodeExtendEntry,
+  type RepairEntry,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import type { SimProcess } from '../sim-process.js';
 import { valueAt } from './split-by-key.js';
@@ -42,7 +43,7 @@ export interface ExtensionCheckerPorts {
  * Checks extensions and repairs against the nodes' actual votes:
  * - a lease is repaired only after a quorum of other nodes confirmed it in one round, and only until that round's
  *   expiry (S4);
- * - a lease is not reported lost while a quorum may still have it (L6);
+ * - a lease is not reported lost while a quorum may still have it, unless its caller has released its key (L6);
  * - every extension of an adopted lease presents the older values that a node may still have (S6).
  */
 export class ExtensionChecker {
@@ -53,6 +54,9 @@ export class ExtensionChecker {
   readonly #refusedMs = new Map<string, Map<string, number>>();
   /** The node and value pairs that were confirmed. */
   readonly #confirmed = new Set<string>();
+
+  /** The values, by lock, whose lock key a node has reported as released. */
+  readonly #retired = new Set<string>();
 
   constructor(private readonly ports: ExtensionCheckerPorts) {}
 
@@ -87,6 +91,8 @@ export class ExtensionChecker {
     if (vote.kind === 'fault') return;
     if (round.server !== undefined && round.server.sleptMs >= round.sentMs) round.sentMs = this.ports.nowMs();
     this.#refused(node, valueAt(key, value));
+    if (vote.kind === 'lost' && vote.isRetired)
+      for (const each of keysOf(entry)) this.#retired.add(valueAt(each, value));
     if (vote.kind === 'missing') this.#missed.set(about, [...(this.#missed.get(about) ?? []), round]);
     else if (there !== undefined && round.older.includes(there) && !this.#confirmed.has(about)) {
       const what = `${node} has ${there}, and is asked for ${value} as if it knew of the adoption`;
@@ -120,7 +126,7 @@ export class ExtensionChecker {
     const refusals = [...(this.#refusedMs.get(valueAt(key, value))?.values() ?? [])].filter(
       (atMs) => atMs >= calledMs,
     ).length;
-    if (refusals > size - quorum) return;
+    if (refusals > size - quorum || this.#retired.has(valueAt(key, value))) return;
     const what = `${value} was reported lost after refusals by ${refusals} of ${size} nodes`;
     this.ports.violated('L6', `${what}: a quorum may have it`, key);
   }
