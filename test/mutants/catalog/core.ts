@@ -375,7 +375,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'fail the newest request within a second, naming every lease and client (L5)',
-    firstSeed: 1_010,
+    firstSeed: 70,
   },
   {
     id: 'deadlock-held',
