@@ -65,7 +65,7 @@ export type AcquireAnswer =
   /**
    * Another lease holds `resource`; retry after `retryAfterMs` at the latest. `isShared`: readers hold it, and more may
    * join at any server. `isKept`: it is free, but kept for a server that registered an older wait. `mayBeFree`: the
-   * refusal shows no holder, because the resource is kept or concurrent attempts have split the vote.
+   * refusal shows no holder, because the resource is kept or concurrent requests have split the vote.
    */
   | {
       readonly kind: 'held';
