@@ -11,7 +11,7 @@ import { ROOT } from './project-root.js';
 
 const MAIN = fileURLToPath(new URL('../../server/src/main.ts', import.meta.url));
 /** Generous: a loaded machine compiles the sources first. */
-const READY_DEADLINE_MS = 20_000;
+const READY_DEADLINE_MS = 60_000;
 const STOP_DEADLINE_MS = 10_000;
 
 /** How a process ended. */
