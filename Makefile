@@ -94,9 +94,11 @@ faults: $(INSTALLED) ## run the fault scenarios with real processes, each with a
 	@scripts/build
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source faults/scenarios/main.ts
 
-soak: $(INSTALLED) ## run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k, STORE=embedded
+soak: $(INSTALLED) ## run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=embedded runs only its faults
 	@scripts/build
+ifeq ($(origin STORE),file)
 	@cd test && LIFE_MINUTES='$(or $(MINUTES),5)' SEED='$(SEED)' BUILT=1 ../$(BIN)/mocha integration/daily-life.test.ts
+endif
 	@cd test && MINUTES='$(MINUTES)' SEED='$(SEED)' STORE='$(if $(filter command line environment,$(origin STORE)),$(STORE))' BUILT=1 \
 	  exec node --import tsx --conditions @holdfast/source faults/soak/main.ts
 
