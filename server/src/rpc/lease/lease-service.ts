@@ -14,6 +14,9 @@ import { type SessionCall, SessionStream, type SessionStreamParts } from './sess
 
 type RawCall = ServerDuplexStream<Buffer, Buffer>;
 
+/** After this much input, a stream waits for the next turn, so that its burst cannot delay the heartbeats of others. */
+const READ_BYTES_PER_TURN = 8 * 1_024;
+
 const raw = (bytes: Buffer): Buffer => bytes;
 
 /**
@@ -79,10 +82,13 @@ export function leaseService(
 }
 
 function attach(call: RawCall, stream: SessionStream, quota: Quota, clock: Pick<Clock, 'after'>): void {
+  let bytesSincePause = 0;
   call.on('data', (message: Buffer) => {
     stream.received(message);
+    bytesSincePause += message.length;
     const pauseMs = quota.isLimited ? quota.readPauseMs() : 0;
-    if (pauseMs === 0) return;
+    if (pauseMs === 0 && bytesSincePause < READ_BYTES_PER_TURN) return;
+    bytesSincePause = 0;
     call.pause();
     clock.after(pauseMs, () => call.resume());
   });
