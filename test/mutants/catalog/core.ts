@@ -18,6 +18,19 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     unseen: 'the store refuses the conflicting request',
   },
   {
+    id: 'overdue-own-deadlines',
+    title: 'a late frame meets its own overdue deadlines, however many others are due',
+    edits: [
+      {
+        file: 'server/src/core/structures/timer-queue.ts',
+        original: 'for (const { deadline } of concerns) {',
+        replacement: 'for (const { deadline } of [...concerns].slice(0, 0)) {',
+      },
+    ],
+    test: 'do not let a late heartbeat revive a lease that expired after them (S4)',
+    unseen: 'deadlines take no time in the simulator',
+  },
+  {
     id: 'waiting-writers',
     title: 'readers wait for a writer at another server',
     edits: [

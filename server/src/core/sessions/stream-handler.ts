@@ -50,10 +50,7 @@ export class CoreStreamHandler implements StreamHandler {
   }
 
   receive(frames: readonly ClientFrame[], receivedAtMs: number): void {
-    const { ctx, scheduler } = this.#parts;
-    // After a stall, frames may be read before the timer fires. Run overdue deadlines first, so that a late heartbeat
-    // cannot revive an expired lease.
-    ctx.timers.runDue();
+    this.#runOverdue();
     for (const frame of frames) {
       if (this.#stage.name === 'ended') return;
       if (this.#stage.name === 'new') this.#handleFirstFrame(frame, receivedAtMs);
@@ -66,7 +63,7 @@ export class CoreStreamHandler implements StreamHandler {
     if (skippedAt.size === 0) return;
     const resources = [...skippedAt];
     skippedAt.clear();
-    for (const resource of resources) scheduler.pump(resource);
+    for (const resource of resources) this.#parts.scheduler.pump(resource);
   }
 
   closed(): void {
@@ -106,6 +103,12 @@ export class CoreStreamHandler implements StreamHandler {
     const opened = this.#parts.sessions.open(this.#port, frame, receivedAtMs);
     if ('failure' in opened) this.end(opened.failure);
     else this.#stage = { name: 'open', ...opened };
+    this.#runOverdue();
+  }
+
+  /** After a stall, frames may be read before the timer fires. A late frame must not revive an expired lease. */
+  #runOverdue(): void {
+    this.#parts.ctx.timers.runDue(this.#stage.name === 'open' ? this.#stage.session.requests.values() : []);
   }
 
   #handleFrame(frame: ClientFrame, receivedAtMs: number, session: Session, attachment: Attachment): void {

@@ -22,16 +22,23 @@ export class Deadline<Owner> implements Pending {
   }
 }
 
+/** How long due deadlines run before input gets a turn. */
+const SLICE_MS = 10;
+
 /**
  * Every deadline of the core in one binary heap over one timer of the clock.
  *
  * Deadlines are removed when they are cancelled, not left to lapse: with 100,000 leases granted and released a second
  * and a TTL of 30 s, three million dead entries would otherwise pile up.
+ *
+ * Deadlines that are due together run in slices, so that the end of many leases does not delay the renewal of others.
  */
 export class TimerQueue {
   readonly #clock: Clock;
   readonly #heap = new DeadlineHeap<Pending>();
   #wake: { readonly timer: Timer; readonly atMs: number } | undefined;
+  /** When the last slice ended, if it left due deadlines behind. */
+  #pausedAtMs: number | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -63,23 +70,43 @@ export class TimerQueue {
     this.#wake = { timer, atMs: first.atMs };
   }
 
-  /** Runs whatever is due. After a stall, input may be seen before the clock's timer fires: call this first. */
-  runDue(): void {
+  /**
+   * Runs due deadlines. After a stall, input may be seen before the clock's timer fires: call this first. Others may be
+   * left to a later slice, but never those of the requests that the input `concerns`.
+   */
+  runDue(concerns: Iterable<{ readonly deadline: Pending }>): void {
     const first = this.#heap.first;
-    if (first !== undefined && first.atMs <= this.#clock.nowMs()) this.#drain();
+    if (first === undefined || first.atMs > this.#clock.nowMs()) return;
+    if (this.#pausedAtMs === undefined) this.#runSlice();
+    if (this.#pausedAtMs === undefined) return;
+    const nowMs = this.#clock.nowMs();
+    for (const { deadline } of concerns) {
+      while (deadline.index >= 0 && deadline.atMs <= nowMs) this.#fire(deadline);
+    }
   }
 
   #run(): void {
     this.#wake = undefined;
-    this.#drain();
+    this.#runSlice();
   }
 
-  #drain(): void {
+  /** A slice may last as long as the pause before it, so that deadlines keep up with any load. */
+  #runSlice(): void {
     const nowMs = this.#clock.nowMs();
+    const endMs = nowMs + Math.max(SLICE_MS, nowMs - (this.#pausedAtMs ?? nowMs));
+    this.#pausedAtMs = undefined;
     for (let first = this.#heap.first; first !== undefined && first.atMs <= nowMs; first = this.#heap.first) {
-      this.cancel(first);
-      first.due();
+      if (this.#clock.nowMs() > endMs) {
+        this.#pausedAtMs = this.#clock.nowMs();
+        break;
+      }
+      this.#fire(first);
     }
     this.#arm();
+  }
+
+  #fire(deadline: Pending): void {
+    this.cancel(deadline);
+    deadline.due();
   }
 }

@@ -75,15 +75,14 @@ export class UnaryLocks {
 
   /** Acquires the lock, or extends it if the key already holds it. */
   async acquire(lock: UnaryLock, terms: AcquireTerms, call: WaitingCall): Promise<Outcome<HeldLock | StillWaiting>> {
-    // After a stall, a call may be read before the timers fire. It must not revive an expired lease.
-    this.ctx.timers.runDue();
+    this.#runOverdue(lock);
     const result = await this.#acquisitions.acquire(lock, terms, call);
     return this.#isReleased(lock) ? { failure: KEY_RETIRED } : result;
   }
 
   /** Restarts the TTL. The terms of the `caller` apply only if the store has none for the lease. */
   async extend(lock: UnaryLock, caller: HolderTerms): Promise<Outcome<HeldLock>> {
-    this.ctx.timers.runDue();
+    this.#runOverdue(lock);
     const result = this.#isReleased(lock) ? undefined : await this.#extensions.extend(lock, caller);
     return result === undefined || this.#isReleased(lock) ? { failure: LOST } : result;
   }
@@ -109,6 +108,12 @@ export class UnaryLocks {
     for (const { calls, request } of [...this.owners.values()]) {
       if (request.waitMs > 0) for (const call of [...calls]) call.pause();
     }
+  }
+
+  /** After a stall, a call may be read before the timers fire. It must not revive an expired lease. */
+  #runOverdue({ id }: UnaryLock): void {
+    const owner = this.owners.get(id);
+    this.ctx.timers.runDue(owner === undefined ? [] : [owner.request]);
   }
 
   #isReleased({ id }: UnaryLock): boolean {

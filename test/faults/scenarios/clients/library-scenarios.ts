@@ -57,6 +57,7 @@ const HOARD = 10_000;
 const SMALL_HOARD = 100;
 const HOARD_TTL_MS = 6_000;
 const LAG_MS = 100;
+const LAG_MEMORY_MS = 20_000 + SLACK_MS;
 const OTHERS = 'waited for by the one who is killed';
 
 const A11: ProcessScenario = {
@@ -81,13 +82,16 @@ const A11: ProcessScenario = {
     const [count, ttlMs] = stage.control === undefined ? [HOARD, HOARD_TTL_MS] : [SMALL_HOARD, TTL_MS];
     await other.acquire(OTHERS, ttlMs);
     await client.hoard(count, ttlMs);
+    const readLagMs = async (): Promise<number> =>
+      1_000 * (await deployment.metric('holdfast_event_loop_lag_seconds\\{rank="p99"\\}'));
+    // The metric remembers the burst of acquires for two windows. Meanwhile, the leases come to be renewed together.
+    await stage.soon('A11', 'little lag while it holds them', LAG_MEMORY_MS, async () => (await readLagMs()) < LAG_MS);
     client.acquire(OTHERS, ttlMs, 4 * STEP_TIMEOUT_MS).catch(() => undefined);
     await deployment.waiting(1);
     await client.kill();
     let lagMs = 0;
     const tookMs = await stage.soon('L3', 'all its leases gone', freeAgainMs(ttlMs) + SLACK_MS, async () => {
-      const delay = await deployment.metric('holdfast_event_loop_delay_seconds\\{quantile="0.99"\\}');
-      lagMs = Math.max(lagMs, 1_000 * delay);
+      lagMs = Math.max(lagMs, await readLagMs());
       return (await deployment.metric('holdfast_leases')) === 1;
     });
     stage.check('A11', `turns were late by ${lagMs} ms`, lagMs < LAG_MS);
