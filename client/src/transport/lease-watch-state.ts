@@ -91,7 +91,11 @@ export class LeaseWatchState {
     // A restarted server does not know the semaphore's limit.
     const of = lease?.permitsOf || before?.permit?.of || 0;
     return {
-      ...{ namespace: namespace || this.namespace, name, leaseId, token, clientName },
+      namespace: namespace || this.namespace,
+      name,
+      leaseId,
+      token,
+      clientName,
       ...(lease === undefined ? (known ? timesOf(known) : this.#unknown()) : heldLease(lease)),
       suspectedDeadlock: [],
       ...(value && { value }),

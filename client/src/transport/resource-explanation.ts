@@ -114,7 +114,9 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
     silentMs: ifKnown(silentMs),
     waiters: waiters.map(waiter),
     nodeLocks: nodeLocks.map(({ nodeId: node, state, token, endsInMs }) => ({
-      ...{ node, state: STATES.get(state) ?? 'unheard', token },
+      node,
+      state: STATES.get(state) ?? 'unheard',
+      token,
       endsInMs: ifKnown(endsInMs),
     })),
   };
@@ -122,7 +124,9 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
 
 function waiter({ waitedMs, waitLeftMs, mode, ...info }: WaiterInfo): ListedWaiter {
   return {
-    ...{ ...info, waitedMs: Number(waitedMs), waitLeftMs: Number(waitLeftMs) },
+    ...info,
+    waitedMs: Number(waitedMs),
+    waitLeftMs: Number(waitLeftMs),
     ...(mode === LockMode.LOCK_MODE_SHARED && { mode: 'shared' }),
   };
 }

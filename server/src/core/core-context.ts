@@ -104,8 +104,13 @@ export class CoreContext {
     const { clientName, id: sessionId, identity } = request.owner;
     const { leaseId } = lease;
     this.telemetry.event({
-      ...{ kind: 'lease_long_held', sessionId, clientName, identity },
-      ...{ leaseId, resource: request.resource.key, heldMs },
+      kind: 'lease_long_held',
+      sessionId,
+      clientName,
+      identity,
+      leaseId,
+      resource: request.resource.key,
+      heldMs,
     });
   }
 

@@ -198,8 +198,16 @@ export class LeaseEnds {
     const { id: sessionId, clientName, identity } = owner;
     const heardAtMs = owner.recipient?.anchor.receivedAtMs ?? Math.max(request.renewedAtMs, grantedAtMs);
     const event = {
-      ...{ kind: 'lease_lost' as const, sessionId, clientName, identity },
-      ...{ leaseId, resource, token, reason, ttlMs: request.ttlMs, silentMs: this.ctx.nowMs() - heardAtMs },
+      kind: 'lease_lost' as const,
+      sessionId,
+      clientName,
+      identity,
+      leaseId,
+      resource,
+      token,
+      reason,
+      ttlMs: request.ttlMs,
+      silentMs: this.ctx.nowMs() - heardAtMs,
     };
     this.ctx.recent.lost(event, owner.detachedAtMs ?? heardAtMs);
     this.ctx.telemetry.event(event);

@@ -90,7 +90,9 @@ export class MinimumHold {
     const { hash, ...known } = grantee;
     const retention = (token: bigint): Retention => ({
       of: { ...known, identity, token, grantedAtWallMs },
-      ...{ resources, untilMs, hash },
+      resources,
+      untilMs,
+      hash,
     });
     const untilMs = clock.nowMs() + forMs;
     const grantedAtWallMs = clock.wallMs() - heldMs;

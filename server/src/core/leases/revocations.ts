@@ -168,8 +168,14 @@ export class Revocations {
     if (isNew || now) {
       const { leaseId, owner } = holder;
       this.ctx.telemetry.event({
-        ...{ kind: 'lease_revoked', sessionId: owner.id, clientName: owner.clientName, identity: owner.identity },
-        ...{ leaseId, resource: resource.key, token, now },
+        kind: 'lease_revoked',
+        sessionId: owner.id,
+        clientName: owner.clientName,
+        identity: owner.identity,
+        leaseId,
+        resource: resource.key,
+        token,
+        now,
       });
     }
     if (now) this.leaseEnds.revokeNow(holder);

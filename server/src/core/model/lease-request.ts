@@ -222,8 +222,8 @@ export class LeaseRequest {
 
   /** The first resource, which represents the request where only one can be named. */
   get resource(): Resource {
-    const [first] = this.places;
-    invariant(first !== undefined, 'S5', () => `request ${this.id} has no resources`);
+    const first = this.places[0];
+    invariant(first !== undefined, 'S5', 'a request has no resources');
     return first.resource;
   }
 

@@ -66,7 +66,10 @@ function isWaitingHere({ hasMoved, state }: LeaseRequest): boolean {
 function describeSession(session: Session, nowMs: number): ListedSession {
   const { attachment, clientName, detachedAtMs, id, identity, namespace, renewals, requests } = session;
   return {
-    ...{ id, clientName, identity, namespace },
+    id,
+    clientName,
+    identity,
+    namespace,
     detachedMs: detachedAtMs === undefined ? undefined : nowMs - detachedAtMs,
     silentMs: attachment === undefined ? undefined : nowMs - attachment.anchor.receivedAtMs,
     leases: renewals.size,

@@ -114,7 +114,12 @@ export class StoredLocks {
     if (leases.length !== recordCount(lock) || leases.some(({ token }) => token !== first.token)) return NONE;
     const { grantedAtWallMs, leaseId, remainingMs, token } = first;
     return {
-      ...{ kind: 'found', leaseId, token, remainingMs, readAtMs: this.ctx.nowMs(), isRevoked: false },
+      kind: 'found',
+      leaseId,
+      token,
+      remainingMs,
+      readAtMs: this.ctx.nowMs(),
+      isRevoked: false,
       heldMs: Math.max(0, this.ctx.clock.wallMs() - grantedAtWallMs),
       slots: lock.use.kind === 'permit' ? leases.map(({ resource }) => slotOf(resource)).sort(ascending) : [],
       terms: decodeTerms(first),

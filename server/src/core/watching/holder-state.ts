@@ -57,7 +57,13 @@ export function localHolders(ctx: CoreContext, key: ResourceKey): ReadonlyMap<st
     const { clientName, leaseId, token, value, sessionId, identity } = described;
     const { grantedAtWallMs, ttlMs, remainingMs, waiters } = described;
     const lease: LeaseStatus = {
-      ...{ server: ctx.settings.serverId, sessionId, identity, grantedAtWallMs, ttlMs, remainingMs, waiters },
+      server: ctx.settings.serverId,
+      sessionId,
+      identity,
+      grantedAtWallMs,
+      ttlMs,
+      remainingMs,
+      waiters,
       sessionState: described.sessionState === 'attached' ? 'attached' : 'detached',
       permitsOf: slots.length === 0 ? 0 : use.of,
     };
@@ -85,15 +91,13 @@ export function describeHolder(
   }
   const { sessionId = NO_SESSION, grantedAtWallMs = 0, ttlMs = 0 } = record.details ?? {};
   const lease: LeaseStatus = {
-    ...{
-      server: '',
-      identity: report?.lease?.identity ?? '',
-      sessionId,
-      grantedAtWallMs,
-      ttlMs,
-      waiters: 0,
-      permitsOf: 0,
-    },
+    server: '',
+    identity: report?.lease?.identity ?? '',
+    sessionId,
+    grantedAtWallMs,
+    ttlMs,
+    waiters: 0,
+    permitsOf: 0,
     remainingMs: Math.floor(record.remainingMs ?? 0),
     sessionState: isKept ? 'kept' : 'unclaimed',
   };

@@ -46,7 +46,13 @@ export function wireIntent(intent: Intent, state: WireState, withOutcome = true)
   const { namespace, key, fingerprint, begunAtMs, leaseId, token, clientName, end } = intent;
   const outcome = withOutcome ? end?.outcome : undefined;
   return {
-    ...{ namespace, key, state, fingerprint, leaseId, token, clientName },
+    namespace,
+    key,
+    state,
+    fingerprint,
+    leaseId,
+    token,
+    clientName,
     begunAt: timestamp(begunAtMs),
     finishedAt: end && timestamp(end.atMs),
     result: outcome?.kind === 'done' ? wireResult(outcome) : undefined,

@@ -24,7 +24,13 @@ export async function redlockOptions(
     return tls;
   };
   return {
-    ...{ nodes, clusterId, keyTemplate, windowMs, nodeDeadlineMs, foreignMaxTtlMs, serverId },
+    nodes,
+    clusterId,
+    keyTemplate,
+    windowMs,
+    nodeDeadlineMs,
+    foreignMaxTtlMs,
+    serverId,
     tls: { ...tls, reread },
     maxTtlMs: core.limits.maxTtlMs,
     clockRateDrift: core.clockRateDrift,

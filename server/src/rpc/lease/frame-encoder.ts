@@ -171,7 +171,10 @@ export function wireHolder(holder: Holder | undefined): WireHolder | undefined {
   if (holder === undefined) return undefined;
   const { leaseId, clientName, heldMs, detached, value } = holder;
   return {
-    ...{ leaseId: leaseId ?? '', clientName, heldMs: uint64(heldMs ?? 0), ...(value && { value }) },
+    leaseId: leaseId ?? '',
+    clientName,
+    heldMs: uint64(heldMs ?? 0),
+    ...(value && { value }),
     ...(detached && { detachedMs: uint64(detached.sinceMs), freeWithinMs: uint64(detached.freeWithinMs) }),
   };
 }

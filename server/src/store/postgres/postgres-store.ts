@@ -244,7 +244,11 @@ export class PostgresStore implements LeaseStore {
   listen(listener: StoreListener): void {
     const { address, direct, serverId, callDeadlineMs: deadlineMs, clock, random } = this.options;
     this.#hints ??= new Notifications({
-      ...{ address: direct ?? address, serverId, deadlineMs, clock, random },
+      address: direct ?? address,
+      serverId,
+      deadlineMs,
+      clock,
+      random,
       ask: (call) => this.#dispatcher.ask(call),
       admit: (connection) => this.primaries.admit(connection),
       onReleased: (resource) => listener.released(resource, true),

@@ -18,7 +18,11 @@ export function openAdvisoryStore(options: OpenAdvisoryStoreOptions): AdvisorySt
     locks.isConnected ? undefined : `advisory locks unavailable: ${locks.fault?.message ?? 'connecting'}`;
   const rows = openPostgresStore({ ...options, lockFault });
   const locks = new SessionLocks({
-    ...{ address, deadlineMs, clock, random, keys },
+    address,
+    deadlineMs,
+    clock,
+    random,
+    keys,
     primaries: rows.primaries,
     longestMs: coverMs(options.maxTtlMs, options),
     verify: async (connection) => {

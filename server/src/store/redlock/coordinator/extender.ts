@@ -97,7 +97,10 @@ export class Extender {
    */
   #extendEach({ claims, grantee: { hash, ttlMs }, token }: AdoptEntry): void {
     const requests = claims.map(({ mode, resource }) => ({
-      ...{ resource, hash, token, ttlMs },
+      resource,
+      hash,
+      token,
+      ttlMs,
       ...(mode === 'shared' && { mode }),
     }));
     this.extend(requests, () => undefined);

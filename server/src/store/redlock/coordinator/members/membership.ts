@@ -76,7 +76,11 @@ export class Membership implements Voters {
     });
     const addressOf = (node: number): string => ports.addressOf?.(node) ?? '';
     const memberPorts: MemberPorts = {
-      ...{ settings, clock, random, events, clockMonitor: this.#clockMonitor },
+      settings,
+      clock,
+      random,
+      events,
+      clockMonitor: this.#clockMonitor,
       votingStatusOf: (member) => this.#recordSync.votingStatusOf(member),
       pollReport: () => this.#recordSync.pollReport(),
       recordFor: (member) => this.#recordSync.recordFor(member),
@@ -85,7 +89,12 @@ export class Membership implements Voters {
     };
     this.#members = nodes.map((node, index) => new Member(index, node, memberPorts));
     this.#recordSync = new RecordSync({
-      ...{ settings, clock, random, events, members: this.#members, addressOf },
+      settings,
+      clock,
+      random,
+      events,
+      members: this.#members,
+      addressOf,
       changed: () => this.#changed(),
     });
     const { recovery, view } = this.#recordSync;

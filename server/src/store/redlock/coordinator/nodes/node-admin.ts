@@ -182,7 +182,8 @@ function nodeLock(id: string, vote: ForgetVote | undefined): NodeLock {
   const token = LEASE.exec(value)?.[2];
   const shared = tokensIn(value);
   return {
-    ...{ id, state: 'held' },
+    id,
+    state: 'held',
     token: token === undefined ? shared.at(-1) : BigInt(token),
     ...(shared.length > 0 && { shared }),
     endsInMs: expiresInMs < 0 ? undefined : expiresInMs,
