@@ -1,9 +1,13 @@
 /** Runs one scenario and its control in their own process group. Arguments: id, folder. */
+import { join } from 'node:path';
 import type { Control } from '../harness/stage.js';
 import { findScenario } from './catalog.js';
 import { shown, summarizeControl } from './control-result.js';
 import { play, runTests } from './run-scenario.js';
 import type { ScenarioResult } from './scenario.js';
+
+/** Many controls need a race to find their violation. The scenario itself runs once, and must hold. */
+const CONTROL_RUNS = 3;
 
 async function run(id: string, folder: string): Promise<ScenarioResult> {
   const scenario = findScenario(id);
@@ -12,8 +16,8 @@ async function run(id: string, folder: string): Promise<ScenarioResult> {
   const tookMs = (): number => Math.round(performance.now() - startMs);
   const why = scenario.kind === 'played' ? await scenario.impossible?.() : undefined;
   if (why !== undefined) return { kind: 'not_run', why, tookMs: tookMs() };
-  const once = (control?: Control) =>
-    scenario.kind === 'played' ? play(scenario, folder, control) : runTests(scenario, control);
+  const once = (control?: Control, inFolder = folder) =>
+    scenario.kind === 'played' ? play(scenario, inFolder, control) : runTests(scenario, control);
   const { control } = scenario;
   const isMeasured = scenario.kind === 'played' && scenario.controlRuns === 'afterwards';
   const beside = isMeasured ? undefined : settled(once(control));
@@ -22,7 +26,10 @@ async function run(id: string, folder: string): Promise<ScenarioResult> {
   await beside;
   const { violations, figure } = plain();
   if (violations.length > 0) return { kind: 'broken', why: shown(violations), tookMs: tookMs() };
-  const found = summarizeControl(control, (await (beside ?? settled(once(control))))().violations);
+  let found = summarizeControl(control, (await (beside ?? settled(once(control))))().violations);
+  for (let runs = 1; typeof found === 'string' && runs < CONTROL_RUNS; runs += 1) {
+    found = summarizeControl(control, (await once(control, join(folder, `repeat-${runs}`))).violations);
+  }
   if (typeof found === 'string') return { kind: 'broken', why: found, tookMs: tookMs() };
   return { kind: 'held', figure, control: found, tookMs: tookMs() };
 }
