@@ -6,6 +6,7 @@ import { EMBEDDED_MUTANTS } from './embedded.js';
 import { HTTP_MUTANTS } from './http.js';
 import { IDEMPOTENT_ROUTES_MUTANTS } from './idempotent-routes.js';
 import { INTENTS_MUTANTS } from './intents.js';
+import { JOBS_MUTANTS } from './jobs.js';
 import { LOCK_HANDLES_MUTANTS } from './lock-handles.js';
 import { NODE_MODEL_MUTANTS } from './node-model.js';
 import { ONCE_MUTANTS } from './once.js';
@@ -29,6 +30,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HTTP_MUTANTS,
   ...IDEMPOTENT_ROUTES_MUTANTS,
   ...LOCK_HANDLES_MUTANTS,
+  ...JOBS_MUTANTS,
 ];
 
 export function findMutant(id: string): Mutant {

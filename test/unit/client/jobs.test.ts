@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import type { Client } from '@holdfast/client';
 import { type Clock, connectInProcess } from '@holdfast/client/in-process';
 import { InProcessServer } from '@holdfast/server/in-process';
@@ -93,6 +94,19 @@ describe('a partition worker', () => {
     await holdfast.advance(96_000);
     const delays = calls.slice(1).map((atMs, index) => Math.round((atMs - (calls[index] ?? 0)) / 1_000));
     expect(delays).to.deep.equal([1, 2, 4, 8, 16, 30, 30, 1, 1, 2]);
+  });
+
+  it('keeps the lease of a partition that it gives up until the function has returned', async () => {
+    const [leave, returned] = [new AbortController(), new AbortController()];
+    void holdfast.client.runPartitions('group', 1, { signal: leave.signal }, () => once(returned.signal, 'abort'));
+    await holdfast.advance(1_000);
+    leave.abort();
+    await holdfast.advance(60_000);
+    const heldWhileRunning = (await holdfast.client.tryAcquire('group/partition/0')) === undefined;
+    returned.abort();
+    await holdfast.advance(1_000);
+    expect(heldWhileRunning).to.equal(true);
+    expect(await holdfast.client.tryAcquire('group/partition/0')).not.to.equal(undefined);
   });
 
   it('reports a lost partition, and takes it again', async () => {

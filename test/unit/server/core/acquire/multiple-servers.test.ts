@@ -55,6 +55,25 @@ describe('core: several servers on one store', () => {
     expect(waiter?.all('granted')).to.have.length(1);
   });
 
+  it('repeats a request that does not wait for a short time, while the store shows no holder (L1)', async () => {
+    const [[first = new CoreRig()], [client]] = await several(2, ['A']);
+    const acquire = first.store.acquire.bind(first.store);
+    let splitVotes = 0;
+    first.store.acquire = (entries, answered) => {
+      if (splitVotes === 0) return acquire(entries, answered);
+      splitVotes -= 1;
+      answered(0, { kind: 'held', resource: resource('r'), holder: undefined, retryAfterMs: 10, mayBeFree: true });
+    };
+    splitVotes = Infinity;
+    client?.acquire('r', { waitMs: 0 });
+    await first.clock.advance(600);
+    expect(client?.all('denied')).to.have.length(1);
+    splitVotes = 2;
+    client?.acquire('r', { waitMs: 0 });
+    await first.clock.advance(600);
+    expect(client?.all('granted')).to.have.length(1);
+  });
+
   it('retries immediately on a release hint from another server (L1)', async () => {
     const [[first = new CoreRig()], [holder, waiter]] = await several(2, ['A', 'B']);
     const held = holder?.acquire('r') ?? 0;

@@ -343,6 +343,23 @@ describe('an acquire on a quorum of nodes', () => {
     });
   });
 
+  it('says that a resource may be free if three servers split the vote, but not if one has won (L1)', async () => {
+    await begin(3);
+    const servers = [server, await rig.server('second'), await rig.server('third')];
+    servers.forEach(({ nodes }, which) => {
+      nodes.forEach((node, index) => {
+        node.requestMs = () => (index === which ? 1 : 1.1);
+      });
+    });
+    const answers = await rig.during(Promise.all(servers.map(({ on }, which) => on.acquire('a', grantee(`${which}`)))));
+    for (const answer of answers) expect(answer).to.include({ kind: 'held', mayBeFree: true });
+    await rig.pass(100);
+    await granted('a', 'h');
+    expect(await acquire('a', 'x'))
+      .to.include({ kind: 'held' })
+      .and.not.to.have.property('mayBeFree');
+  });
+
   it('never grants one resource to two servers, in any order of arrival (S1)', async () => {
     for (let round = 0; round < 40; round += 1) {
       await begin(round % 2 === 0 ? 5 : 3);
