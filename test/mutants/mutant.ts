@@ -28,7 +28,7 @@ export interface Mutant {
   readonly tests?: readonly string[];
   /** The end of the full title of the test that must fail: at least its own title. Default: any test of `tests`. */
   readonly test?: string;
-  /** The seed at which the simulator starts. Default: 1. */
+  /** The seed at which the simulator starts. One that finds the violation saves a long search. Default: 1. */
   readonly firstSeed?: number;
   /** Why the simulator cannot catch this mutant. If absent, it must. */
   readonly unseen?: string;

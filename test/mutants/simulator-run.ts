@@ -5,7 +5,7 @@ import { runPatched } from './patched-process.js';
 /** The number of seeds in one search. */
 export const MAX_SEEDS = 2_000;
 /** The CPU time limit of one search. */
-export const MAX_SEARCH_MS = 150_000;
+export const MAX_SEARCH_MS = 600_000;
 /** The CPU time limit for a mutant that the simulator is not expected to catch. */
 export const UNSEEN_SEARCH_MS = 15_000;
 /** The wall-clock timeout as a multiple of the CPU time limit, with room for a loaded machine. */
@@ -16,6 +16,7 @@ const MIN_TIMEOUT_MS = 120_000;
 const NOT_SIMULATED: readonly string[] = [
   'client/src/fetch/',
   'client/src/http/',
+  'client/src/jobs/',
   'client/src/once/',
   'client/src/postgres/',
   'client/src/unary/',

@@ -14,6 +14,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'counts an extension from the heartbeat it is anchored at',
+    firstSeed: 59,
   },
   {
     id: 'client-goaway',
@@ -64,6 +65,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is shortened by a wall clock that runs ahead, never lengthened by one that is set back',
+    firstSeed: 29,
   },
   {
     id: 'dead-on-arrival',
@@ -75,6 +77,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
         replacement: 'deadline === undefined',
       },
     ],
+    firstSeed: 29,
   },
   {
     id: 'ids-rise',

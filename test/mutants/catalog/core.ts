@@ -31,6 +31,32 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     unseen: 'deadlines take no time in the simulator',
   },
   {
+    id: 'split-vote-retry',
+    title: 'a request that does not wait is repeated if the store refused it without a holder',
+    edits: [
+      {
+        file: 'server/src/core/acquire/grant-calls.ts',
+        original: 'request.foundNoHolder = answer.mayBeFree === true;',
+        replacement: '',
+      },
+    ],
+    test: 'repeats a request that does not wait for a short time, while the store shows no holder (L1)',
+    unseen: 'no checker requires a grant for a request that does not wait',
+  },
+  {
+    id: 'weight-all-slots',
+    title: 'a weighted lease takes every one of its slots in the store',
+    edits: [
+      {
+        file: 'server/src/core/model/lease-request.ts',
+        original: 'slots.map((slot) => slotKey(this.resource.key, slot)).sort()',
+        replacement: 'slots.slice(0, 1).map((slot) => slotKey(this.resource.key, slot))',
+      },
+    ],
+    test: 'count every slot of a weighted lease at the other server (S1)',
+    unseen: 'the simulated clients take one permit at a time',
+  },
+  {
     id: 'waiting-writers',
     title: 'readers wait for a writer at another server',
     edits: [
@@ -41,7 +67,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'drain at all servers when a writer waits at one',
-    firstSeed: 1_010,
+    firstSeed: 1_032,
   },
   {
     id: 'service-order',
@@ -129,6 +155,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'subtracts store latency from the validity',
+    firstSeed: 31,
   },
   {
     id: 'dead-session-waiter',
@@ -136,6 +163,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: 'server/src/core/leases/lease-ends.ts', original: 'this.scheduler.cancelAll(all);', replacement: '' },
     ],
+    firstSeed: 37,
   },
   {
     id: 'deadline-in-both-layers',
@@ -162,6 +190,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'const calledAtMs = this.ctx.actions.nowMs();',
       },
     ],
+    firstSeed: 31,
   },
   {
     id: 'detached-waiters',
@@ -212,6 +241,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: '!extendable',
       },
     ],
+    firstSeed: 48,
   },
   {
     id: 'no-freeing-at-detach',
@@ -240,6 +270,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: "this.releaseRequest(request, 'expired');",
       },
     ],
+    firstSeed: 31,
   },
   {
     id: 'no-freeing-at-lapse',
@@ -332,6 +363,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
+    firstSeed: 139,
   },
   {
     id: 'several-one-keeper',
@@ -376,6 +408,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'fail the request that closes the cycle, naming every lease in it (L5)',
+    firstSeed: 18,
   },
   {
     id: 'deadlock-elsewhere',

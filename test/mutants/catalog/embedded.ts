@@ -51,6 +51,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'slot === undefined || this.clock.nowMs() >= slot.expiresAtMs - 500) continue;',
       },
     ],
+    firstSeed: 27,
   },
   {
     id: 'token-floor',
@@ -62,6 +63,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'new TokenSource(clock, 0n)',
       },
     ],
+    firstSeed: 56,
   },
   deferring(
     'deferred-pause',

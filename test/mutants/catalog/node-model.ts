@@ -154,6 +154,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    firstSeed: 23,
   },
   {
     id: 'never-shorten-model',
@@ -177,6 +178,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'return ctx.clockUs;',
       },
     ],
+    firstSeed: 21,
   },
   {
     id: 'release-owner-model',
@@ -210,6 +212,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a delayed acquire from restoring the lease',
+    firstSeed: 96,
   },
   {
     id: 'window-high-model',

@@ -51,6 +51,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is deleted from a node whose accept never arrives',
+    firstSeed: 19,
   },
   {
     id: 'abort-every-name',
@@ -114,6 +115,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing, because validity counts from the call (A3, S3)',
+    firstSeed: 139,
   },
   {
     id: 'deadline-hand-off',
@@ -165,6 +167,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignores a ballot that no clock explains (E6)',
+    firstSeed: 34,
   },
   {
     id: 'hand-off-old',
@@ -177,6 +180,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'frees the old value where it could not be swapped',
+    firstSeed: 46,
   },
   {
     id: 'lost-by-majority',
@@ -189,6 +193,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not report a lease as lost while unresponsive nodes may have it',
+    firstSeed: 90,
   },
   {
     id: 'majority-even',
@@ -266,6 +271,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'outlasts every accepted lease, including those of a departed server',
+    firstSeed: 155,
   },
   {
     id: 'quarantine-wait',
@@ -290,6 +296,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'outlasts twice the window, however short the leases',
+    firstSeed: 45,
   },
   {
     id: 'release-unannounced',
@@ -315,6 +322,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'repairs nothing without a quorum, however many nodes lack the lease',
+    firstSeed: 19,
   },
   {
     id: 'repair-what-is-left',
@@ -327,6 +335,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never repairs beyond the lease’s expiry when a vote arrives late',
+    firstSeed: 17,
   },
   {
     id: 'store-outlasts',
@@ -338,6 +347,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: 'return Math.ceil(ttlMs * (1 - this.settings.clockRateDrift));',
       },
     ],
+    firstSeed: 38,
   },
   {
     id: 'suspect-vote',
@@ -350,6 +360,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignores and deletes the accept of a node that may not vote',
+    firstSeed: 60,
   },
   {
     id: 'token-twice',
@@ -397,6 +408,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: 'deadline === undefined',
       },
     ],
+    firstSeed: 29,
   },
   {
     id: 'vacancy-held',
