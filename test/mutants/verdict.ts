@@ -30,6 +30,9 @@ const INVALID_EDIT =
 /** A crash does not show that a guarantee is checked. */
 const CRASH = /^(?:crash at [^:]*: |Uncaught )?(?:Type|Range)Error\b/;
 
+/** The timeout for the tests of all mutants together. */
+const BASELINE_MS = 900_000;
+
 /** Applies a mutant and runs its tests. The named test must fail. */
 export async function testMutant(mutant: Mutant): Promise<Verdict> {
   const why = hasTests(mutant) ? checkMutant(mutant) : 'names neither a test nor test files';
@@ -79,8 +82,14 @@ export function simulatorVerdictOf({ edits, unseen }: Mutant, run: SimulatorRun)
 /** Runs the mutants' tests on the unmodified source. Returns one line per problem. */
 export async function testBaseline(all: readonly Mutant[]): Promise<readonly string[]> {
   const mutants = all.filter((mutant) => hasTests(mutant) && checkMutant(mutant) === undefined);
+  // A mutant that names no test selects every test, which must not extend to the files of the others.
+  const groups = [mutants.filter(({ test }) => test !== undefined), mutants.filter(({ test }) => test === undefined)];
+  return (await twoAtATime(groups, testGroup)).flat();
+}
+
+async function testGroup(mutants: readonly Mutant[]): Promise<readonly string[]> {
   if (mutants.length === 0) return [];
-  const run = await runMocha(testFiles(mutants), titlePattern(mutants), []);
+  const run = await runMocha(testFiles(mutants), titlePattern(mutants), [], BASELINE_MS);
   if (run.kind === 'broken') return [run.why];
   const unseen = mutants.filter(({ test }) => test !== undefined && !run.passed.some((title) => title.endsWith(test)));
   return [
