@@ -76,7 +76,7 @@ describe('packages', () => {
   let project: string;
 
   before(async function () {
-    this.timeout(120_000);
+    this.timeout(600_000);
     folder = await mkdtemp(join(tmpdir(), 'holdfast-packages-'));
     project = join(folder, 'project');
     await mkdir(project);

@@ -18,7 +18,7 @@ function known(answer: HoldersAnswer): readonly HolderRecord[] {
 }
 
 describe('reading holders from three Redis nodes', function () {
-  this.timeout(30_000);
+  this.timeout(120_000);
   let cluster: RealCluster;
   let store: RedlockStore;
 

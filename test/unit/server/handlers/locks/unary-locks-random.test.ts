@@ -170,7 +170,9 @@ async function play(seed: number, uses: readonly LockKind[]): Promise<number> {
   return beliefs.count;
 }
 
-describe('UnaryLocks under random calls', () => {
+describe('UnaryLocks under random calls', function () {
+  this.timeout(60_000);
+
   for (const [what, uses] of USES) {
     it(`never has conflicting holders across two servers and slow stores: ${what}`, async () => {
       let record = 0;

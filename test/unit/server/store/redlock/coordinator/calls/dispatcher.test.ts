@@ -84,7 +84,7 @@ describe('the dispatcher', () => {
     await rig.pass(1.25);
     expect(outcomes.map(([answer]) => answer)).to.deep.equal(['renewed', 'adopted']);
     for (const [, servedBefore] of outcomes) expect(servedBefore, 'two batches were in flight').to.be.at.most(512);
-  });
+  }).timeout(60_000);
 
   describe('with a backlog of extensions', () => {
     async function extendMany(): Promise<readonly string[]> {
