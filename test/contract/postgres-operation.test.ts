@@ -189,10 +189,13 @@ describe('PostgreSQL outages', function () {
   it('F8: the server disconnects from a read-only database and reconnects when it is writable', async () => {
     await granted('a', 'h');
     const backends = async (): Promise<readonly number[]> => {
-      const { rows } = await database.client.query(`select pid from pg_stat_activity where usename = 'holdfast'`);
+      const { rows } = await database.client.query(
+        `select pid from pg_stat_activity where usename = 'holdfast' order by backend_start`,
+      );
       return rows.map(({ pid }) => pid);
     };
-    const old = await backends();
+    // The first connection carries the calls. A later one may be a short check that ends by itself.
+    const old = (await backends()).slice(0, 1);
     const set = async (value: string): Promise<void> => {
       await database.client.query('set default_transaction_read_only = off');
       await database.client.query(`alter system set default_transaction_read_only = ${value}`);
