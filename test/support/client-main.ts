@@ -196,7 +196,10 @@ function beginWork(command: Work): NonNullable<typeof work> {
 
 async function section({ name, ttlMs, body }: Extract<ClientCommand, { kind: 'section' }>): Promise<void> {
   const thrown = new Error('thrown');
-  const act = () => (body === 'throws' ? Promise.reject(thrown) : new Promise(() => undefined));
+  const act = () => {
+    emit({ kind: 'section_began', name });
+    return body === 'throws' ? Promise.reject(thrown) : new Promise(() => undefined);
+  };
   const error: unknown = await client?.using(name, { ttlMs }, act).catch((reason: unknown) => reason);
   emit({ kind: 'section_over', name, error: String(error), isAsThrown: error === thrown });
 }

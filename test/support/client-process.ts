@@ -85,6 +85,7 @@ export type ClientEvent =
   | { readonly kind: 'hoarded' }
   | { readonly kind: 'disposed'; readonly name: string }
   | { readonly kind: 'asked_to_extend'; readonly name: string; readonly refusal: string | undefined }
+  | { readonly kind: 'section_began'; readonly name: string }
   /** A critical section failed. `isAsThrown` says whether the error is the one that its body threw. */
   | { readonly kind: 'section_over'; readonly name: string; readonly error: string; readonly isAsThrown: boolean }
   | { readonly kind: 'state'; readonly state: ClientState; readonly atUs: number }

@@ -31,11 +31,8 @@ const A7: ProcessScenario = {
     await stage.noLocksLeft([R], TTL_MS / 2, TTL_MS);
     const never = endless.section(R, TTL_MS, 'never ends');
     await client.acquire('other', TTL_MS, STEP_TIMEOUT_MS);
-    await eventually(
-      STEP_TIMEOUT_MS,
-      'both leases',
-      async () => (await deployment.metric('holdfast_leases')) === 2 || undefined,
-    );
+    // The server counts a lease before its grant arrives, so ask the client.
+    await eventually(STEP_TIMEOUT_MS, 'the section to begin', async () => endless.has('section_began') || undefined);
     await deployment.server().kill();
     let isDisposed = false;
     void client.dispose('other').then(
