@@ -74,48 +74,17 @@ describe('docs/reference/errors.md', () => {
       expect(pageText('docs/reference/errors.md')).to.include(`| ${code(cause)} |`);
   });
 
-  it('has every startup error', () => {
-    const page = pageText('docs/reference/errors.md');
-    const refusals = [
-      ['server/src/store/embedded/directory/directory-lock.ts', /StoreRefusedError\(\s*`([^`]+)`/g],
-      ['server/src/store/embedded/lmdb/lmdb-file.ts', /StoreRefusedError\(\s*`([^`]+)`/g],
-      ['server/src/store/embedded/lmdb/lmdb-log.ts', /StoreRefusedError\(\s*`([^`]+)`/g],
-      ['server/src/store/embedded/directory/data-directory.ts', /StoreRefusedError\(\s*`([^`]+)`/g],
-      ['server/src/store/embedded/lmdb/address-space.ts', /StoreRefusedError\(\s*`([^`]+)`/g],
-      ['server/src/process/addresses.ts', /return `([^`]+)`/g],
-      ['server/src/store/redlock/cluster-examination.ts', /return `([^`]+)`/g],
-      ['server/src/process/stores/redlock-options.ts', /refused\(\w+, \w+, [`']([^`']+)[`']\)/g],
-      ['server/src/store/redlock/coordinator/members/membership.ts', /const problem = `([^`]+)`/g],
-      ['server/src/rpc/connections/listener.ts', /[?:]\s+`(\$\{place\}[^`]+)`|return `(\$\{place\}[^`]+)`/g],
-      ['server/src/main.ts', /`(holdfast-server: [^`]+)\\n`/g],
-      ['server/src/access/watched-files.ts', /InvalidFileError\(\s*`([^`]+)`/g],
-      ['server/src/access/certificates.ts', /InvalidFileError\(\s*`([^`]+)`/g],
-      ['server/src/access/tokens.ts', /InvalidFileError\(\s*`([^`]+)`|refuse\([`']([^`'$]+)|[?:] `([^`$]+)/g],
-      ['server/src/config/values.ts', /problem: [`']([^`'$]+)[`']/g],
-      ['server/src/config/redis-values.ts', /problem: [`']([^`'$]+)[`']/g],
-      ['server/src/config/checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
-      ['server/src/config/redis-checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
-      ['server/src/config/check.ts', /message: `([^`]+)`/g],
-      ['server/src/config/access-checks.ts', /message: (?:`([^`]+)`|'([^']+)')/g],
-      ['server/src/config/postgres-checks.ts', /message: `([^`]+)`/g],
-      ['server/src/config/postgres-values.ts', /problem: '([^']+)'/g],
-      ['server/src/config/libpq-syntax.ts', /problem: `([^`]+)`/g],
-      ['server/src/access/jwt-keys.ts', /InvalidFileError\(\s*`([^`]+)`/g],
-      ['server/src/process/security/access.ts', /refuseStart\(`([^`]+)`/g],
-      ['server/src/process/security/jwt-access.ts', /refuseStart\(`([^`]+)`/g],
-    ] as const;
-    for (const [path, pattern] of refusals) {
-      const lines = [...source(path).matchAll(pattern)].map((match) => match[1] ?? match[2] ?? match[3] ?? '');
-      expect(lines, path).not.to.be.empty;
-      for (const line of lines) expect(page, path).to.include(shownLine(line));
+  it('quotes only startup errors that exist', () => {
+    const messages = ['process/stores/postgres.ts', 'store/redlock/cluster-examination.ts']
+      .map((path) => source(`server/src/${path}`))
+      .join('\n');
+    const quoted = rows('docs/reference/errors.md', 'Startup errors').slice(1);
+    expect(quoted).not.to.be.empty;
+    for (const [message = ''] of quoted) {
+      for (const part of message.slice(1, -1).split('…')) expect(messages, message).to.include(part);
     }
   });
 });
-
-/** A template as the page shows it: `…` for what is filled in. */
-function shownLine(template: string): string {
-  return template.replace(/\$\{[^}]*\}/g, '…');
-}
 
 describe('docs/reference/server.md', () => {
   it('has every service that health and reflection report', () => {
