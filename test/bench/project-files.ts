@@ -9,12 +9,14 @@ export const CLI_MAIN = join(PROJECT, 'client/dist/cli/main.js');
 export const GENERATOR_MAIN = join(PROJECT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(PROJECT, 'test/bench/results/latest.json');
 export const DOCUMENT = join(PROJECT, 'docs/reference/benchmarks.md');
+export const DEVELOPER_DOCUMENT = join(PROJECT, 'docs/internals/performance.md');
 export const SIZING = join(PROJECT, 'docs/operations/sizing.md');
 export const CHART = join(PROJECT, 'docs/reference/benchmarks.svg');
 export const FLOOR_MAIN = join(PROJECT, 'test/dist/bench/floor/main.js');
-/** Provides the three programs below. */
+/** Provides the four programs below. */
 export const GO_BUILD = join(PROJECT, 'test/bench/go/build');
 export const GO_GENERATOR = join(PROJECT, '.tools/bench/bin/generator');
+export const GO_HOLDER = join(PROJECT, '.tools/bench/bin/holder');
 export const DELAY_PROXY = join(PROJECT, '.tools/bench/bin/delay');
 export const DEBIAN_ETCD = join(PROJECT, '.tools/bench/usr/bin/etcd');
 /** Data directories of ours and the peer, side by side on one disk; ignored by git. */

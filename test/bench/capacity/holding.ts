@@ -1,9 +1,12 @@
 import { execFile } from 'node:child_process';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import { setTimeout as elapsed } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { type Client, connect, type Lease } from '@holdfast/client';
 import { times } from '../generator/driver.js';
-import { CLI_MAIN } from '../project-files.js';
+import { CLI_MAIN, GO_HOLDER } from '../project-files.js';
+import { spawnServer, stopped } from '../systems/children.js';
 import { cpuSecondsOfAll, residentMegabytes } from '../systems/process-usage.js';
 import type { Testbed } from '../systems/testbed.js';
 
@@ -23,8 +26,24 @@ export interface Usage {
   readonly lost: number;
 }
 
-/** Clients with their leases. */
-export class Holders {
+/** Clients that hold leases. */
+interface Load {
+  readonly lost: number;
+  close(): Promise<void>;
+}
+
+/** Starts clients of the Go SDK, which share `locks` locks evenly. */
+export async function startGoHolders(url: string, clients: number, locks: number): Promise<Load> {
+  const { child, ready } = spawnServer(GO_HOLDER, [url, String(clients), String(locks)], /^lost (\d+)$/);
+  const load = { lost: Number((await ready)[1]), close: () => stopped(child) };
+  createInterface(child.stdout as Readable).on('line', (line) => {
+    load.lost = Number(line.split(' ')[1]);
+  });
+  return load;
+}
+
+/** TypeScript clients with their leases. */
+export class Holders implements Load {
   readonly clients: Client[] = [];
   readonly #leases: Lease[] = [];
 
@@ -62,15 +81,10 @@ export class Holders {
 }
 
 /** Builds up the load, holds it for one TTL, and measures during another. */
-export async function measureHolding(
-  testbed: Testbed,
-  target: string,
-  sessions: number,
-  leases: number,
-): Promise<Usage> {
+export async function measureHolding(testbed: Testbed, start: () => Promise<Load>): Promise<Usage> {
   const megabytes = (): number => residentMegabytes(testbed.servers[0] ?? 0) ?? Number.NaN;
   const [emptyMegabytes, emptyBytes] = [megabytes(), await testbed.storeBytes()];
-  const holders = await Holders.start([target], sessions, leases);
+  const holders = await start();
   testbed.onStop(() => holders.close());
   await elapsed(WINDOW_MS);
   const [serverCpu, storeCpu] = [cpuClock(testbed.servers), cpuClock(testbed.stores())];

@@ -1,8 +1,9 @@
 /** Measures the tables of the sizing page. Arguments select tables, and `LEASES` and `SESSIONS` set the load. */
+import { execFileSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
 import { machineText } from '../machine.js';
-import { SIZING } from '../project-files.js';
+import { GO_BUILD, SIZING } from '../project-files.js';
 import { withSection, wrapped } from '../report/publish.js';
 import { numberText } from '../report/results.js';
 import { markdownTable } from '../report/tables.js';
@@ -14,11 +15,13 @@ import {
   POSTGRES_REPLICAS,
   REDIS,
   REDIS_REPLICAS,
+  UNARY_HTTP,
+  UNARY_POSTGRES,
 } from '../rows/contestants.js';
 import { readSettings } from '../settings.js';
 import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
-import { measureHolding, measureListing, type Usage } from './holding.js';
+import { Holders, measureHolding, measureListing, startGoHolders, type Usage } from './holding.js';
 import { measureRecovery } from './recovery.js';
 
 const LEASES = countFrom('LEASES', 100_000);
@@ -37,7 +40,7 @@ const TABLES: Readonly<Record<string, Table>> = {
     head: ['Leases', ...USAGE_HEAD, 'Store bytes each', 'Listing CPU s'],
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES, REDIS],
     measure: async (testbed, target) => {
-      const usage = await measureHolding(testbed, target, 10, LEASES);
+      const usage = await measureHolding(testbed, () => Holders.start([target], 10, LEASES));
       const listing = await measureListing(testbed, target, LEASES - usage.lost);
       return [...usageCells(usage, LEASES), numberText(Math.round(usage.storeBytes / LEASES)), listing.toFixed(1)];
     },
@@ -45,8 +48,11 @@ const TABLES: Readonly<Record<string, Table>> = {
   sessions: {
     head: ['Sessions', ...USAGE_HEAD],
     contestants: [EMBEDDED, POSTGRES, REDIS],
-    measure: async (testbed, target) => usageCells(await measureHolding(testbed, target, SESSIONS, SESSIONS), SESSIONS),
+    measure: async (testbed, target) =>
+      usageCells(await measureHolding(testbed, () => Holders.start([target], SESSIONS, SESSIONS)), SESSIONS),
   },
+  'unary-locks': unaryTable('Locks', 10, LEASES / 5),
+  'unary-clients': unaryTable('Clients', SESSIONS / 2, SESSIONS / 2),
   recovery: {
     head: ['Served again after s', 'Lost'],
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES_REPLICAS, REDIS_REPLICAS],
@@ -56,6 +62,18 @@ const TABLES: Readonly<Record<string, Table>> = {
     },
   },
 };
+
+function unaryTable(unit: string, clients: number, locks: number): Table {
+  return {
+    head: [unit, ...USAGE_HEAD],
+    contestants: [UNARY_HTTP, UNARY_POSTGRES],
+    measure: async (testbed, url) => {
+      execFileSync(GO_BUILD, { stdio: 'inherit' });
+      const start = () => startGoHolders(url, Math.ceil(clients), Math.ceil(locks));
+      return usageCells(await measureHolding(testbed, start), Math.ceil(locks));
+    },
+  };
+}
 
 function countFrom(variable: string, fallback: number): number {
   const count = Number(process.env[variable] ?? fallback);

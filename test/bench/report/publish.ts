@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { CHART, DOCUMENT, RESULTS_FILE } from '../project-files.js';
+import { CHART, DEVELOPER_DOCUMENT, DOCUMENT, RESULTS_FILE } from '../project-files.js';
 import { ALL_ROWS } from '../rows/all-rows.js';
+import type { Row } from '../rows/row.js';
 import { chart } from './chart.js';
 import type { Results } from './results.js';
 import { figuresTable } from './tables.js';
@@ -18,12 +19,14 @@ export async function publish(setup: string, rows: Results['rows']): Promise<voi
   await mkdir(dirname(RESULTS_FILE), { recursive: true });
   await writeFile(RESULTS_FILE, `${JSON.stringify(results, undefined, 2)}\n`);
   await writeFile(CHART, chart(results));
-  const document = await readFile(DOCUMENT, 'utf8');
-  await writeFile(DOCUMENT, withSection(document, 'results', resultsText(results)));
+  for (const page of [DOCUMENT, DEVELOPER_DOCUMENT]) {
+    const shown = ALL_ROWS.filter((row) => (row.isForDevelopers ? DEVELOPER_DOCUMENT : DOCUMENT) === page);
+    await writeFile(page, withSection(await readFile(page, 'utf8'), 'results', resultsText(results, shown)));
+  }
 }
 
-function resultsText({ setup, rows }: Results): string {
-  const sections = ALL_ROWS.flatMap(({ name, description }) => {
+function resultsText({ setup, rows }: Results, shown: readonly Row[]): string {
+  const sections = shown.flatMap(({ name, description }) => {
     const result = rows[name];
     if (result === undefined) return [];
     return [`### ${name}`, wrapped(`${description} ${result.note ?? ''}`), figuresTable(result.figures)];

@@ -69,6 +69,7 @@ export const ALL_ROWS: readonly Row[] = [
   }),
   loadRow({
     name: 'floors',
+    isForDevelopers: true,
     description: 'One lock at a time, at a server that runs only the bare store operation.',
     load: locks(1, 1),
     contestants: [EMPTY_STREAM, EMBEDDED_FLOOR, POSTGRES_FLOOR, REDIS_FLOOR],
@@ -98,6 +99,7 @@ export const ALL_ROWS: readonly Row[] = [
   }),
   loadRow({
     name: 'round-trip-1ms',
+    isForDevelopers: true,
     description:
       'One lock at a time, with a proxy that adds 1 ms per round trip on every link, also between server and store. ' +
       'The floor is two such round trips, so it shows what the proxy really adds. The warm-up is 1,000 locks.',
@@ -145,12 +147,14 @@ export const ALL_ROWS: readonly Row[] = [
   }),
   loadRow({
     name: 'hot-name-5ms',
+    isForDevelopers: true,
     description: '32 clients take turns on one name, and hold it for 5 ms.',
     load: locks(32, 1, { sharedNames: 1, holdMs: 5 }),
     contestants: [...ONE_AND_THREE_REPLICAS, ETCD_MUTEX],
   }),
   loadRow({
     name: 'transfers-5ms',
+    isForDevelopers: true,
     description: '24 clients each lock two of 12 accounts, and hold them for 5 ms.',
     load: locks(24, 1, { sharedNames: 12, namesPerLock: 2, holdMs: 5 }),
     contestants: ONE_AND_THREE_REPLICAS,
@@ -193,6 +197,7 @@ export const ALL_ROWS: readonly Row[] = [
   ...Object.entries({ PostgreSQL: POSTGRES_REPLICAS, Redis: REDIS_REPLICAS }).map(([store, replicas]) =>
     loadRow({
       name: `many-holders-${store.toLowerCase()}`,
+      isForDevelopers: true,
       description: `48 workers at three replicas on ${store} acquire and release while other leases stay held.`,
       load: locks(3, 16, { held: 900 }),
       contestants: crowds(replicas),
@@ -200,6 +205,7 @@ export const ALL_ROWS: readonly Row[] = [
   ),
   loadRow({
     name: 'features',
+    isForDevelopers: true,
     description:
       'The embedded store with 64 requests in flight and one feature each. Tracing includes scraped metrics.',
     load: locks(1, 64),
@@ -213,6 +219,7 @@ export const ALL_ROWS: readonly Row[] = [
   }),
   loadRow({
     name: 'extensions',
+    isForDevelopers: true,
     description: 'One client extends 256 leases over one stream. An operation is one extension.',
     load: { kind: 'extend', inFlight: 256 },
     contestants: [...EVERY_STORE, { ...ETCD, label: 'etcd, keep-alive' }],
@@ -234,6 +241,7 @@ export const ALL_ROWS: readonly Row[] = [
   }),
   loadRow({
     name: 'once-replay',
+    isForDevelopers: true,
     description: 'An operation repeats a finished key and gets its stored result, with 64 in flight.',
     load: { kind: 'once', inFlight: 64, isRepeated: true },
     contestants: ONCE,
