@@ -38,7 +38,9 @@ export class AdoptionCalls {
     if (answer.kind === 'lost' || request.hasEnded) return answer;
     // Answers arrive in any order, so the lease is lost if this server has meanwhile seen another take its place.
     const isReplaced = request.places.some(({ resource }) => token < resource.lastTokenFor(request));
-    if (isReplaced || request.state === 'lapsed') return LOST;
+    // A request that was displaced during the call has lapsed, and its client may already be releasing it.
+    const isAwaited = request.state === 'adopting' || request.state === 'acquiring';
+    if (isReplaced || !isAwaited) return LOST;
     if (answer.kind === 'unknown') return answer;
     for (const { resource } of request.places) {
       // Two requests may have presented the same secret. The store has now decided for this one.
