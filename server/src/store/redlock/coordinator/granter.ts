@@ -9,7 +9,7 @@ import type {
 } from '../../../core/ports.js';
 import { AcquireCall, type AcquireCallPorts, type AcquireParams } from './calls/acquire-call.js';
 import { HandOffCall } from './calls/hand-off-call.js';
-import { TokenSource } from './clocks/token-source.js';
+import { clockProblem, TokenSource } from './clocks/token-source.js';
 import type { CoordinatorContext } from './coordinator-context.js';
 import { encodeMetadata } from './inspection/metadata.js';
 import { ttlProblem } from './lease-timing.js';
@@ -39,9 +39,7 @@ export class Granter {
   acquire(requests: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
     const { voters } = this.ctx;
     const medianUs = voters.medianUs();
-    const blockingReason =
-      voters.blockingReason() ??
-      (medianUs === undefined ? 'node clocks unknown: no node has reported its time yet' : undefined);
+    const blockingReason = voters.blockingReason() ?? clockProblem(medianUs);
     const calls: AcquireCall[] = [];
     requests.forEach((request, index) => {
       const locks = this.ctx.keys.locksOf(request.claims);
@@ -56,9 +54,7 @@ export class Granter {
   handOff(requests: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
     const { voters } = this.ctx;
     const medianUs = voters.medianUs();
-    const blockingReason =
-      voters.blockingReason() ??
-      (medianUs === undefined ? 'node clocks unknown: no node has reported its time yet' : undefined);
+    const blockingReason = voters.blockingReason() ?? clockProblem(medianUs);
     const calls: HandOffCall[] = [];
     requests.forEach((request, index) => {
       const key = this.ctx.keys.keyOf(request.resource);
@@ -98,8 +94,9 @@ export class Granter {
   }
 
   #retryAcquire({ answered, request, calledAtMs, terms }: AcquireCall, above: NodeToken): void {
-    // If no node clock is known any more, the previous token approximates the time.
-    const medianUs = this.ctx.voters.medianUs() ?? terms.token;
+    const nowUs = this.ctx.voters.medianUs();
+    // If the nodes' time is no longer usable, the previous token approximates it.
+    const medianUs = nowUs !== undefined && clockProblem(nowUs) === undefined ? nowUs : terms.token;
     const second = this.#createAcquire(request, terms.locks, medianUs, answered, {
       calledAtMs,
       above,

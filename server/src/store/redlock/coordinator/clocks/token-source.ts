@@ -3,6 +3,13 @@ import type { NodeToken } from '../nodes/redis-node.js';
 
 /** The first integer that is unsafe in JavaScript and Lua. Tokens reach it in the year 2255. */
 const TOKEN_LIMIT = 2 ** 53;
+const YEAR_US = 365 * 86_400e6;
+
+/** Returns why no token can be derived from the nodes' time, if that is so. */
+export function clockProblem(medianUs: number | undefined): string | undefined {
+  if (medianUs === undefined) return 'node clocks unknown: no node has reported its time yet';
+  return medianUs < TOKEN_LIMIT - YEAR_US ? undefined : 'node clocks wrong: most are beyond the year 2254; set them';
+}
 
 /**
  * Proposes fencing tokens from the nodes' time, so that they fall within the nodes' window. A proposal can repeat only

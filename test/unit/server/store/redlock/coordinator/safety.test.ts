@@ -150,6 +150,14 @@ describe('a vote', () => {
     expect((await rig.during(on.acquire('a', grantee('h')))).kind).to.equal('granted');
   });
 
+  it('refuses grants, and keeps running, while the nodes’ time is too late for a token', async () => {
+    const rig = await CoordinatorRig.of(3);
+    const server = await rig.server();
+    for (const number of [1, 2]) rig.redis(number).stepClock(2 ** 53 / 1_000);
+    const answer = await rig.during(server.on.acquire('a', grantee('h')));
+    expect(answer.kind === 'unavailable' && answer.message).to.contain('node clocks wrong');
+  });
+
   it('does not report a lease as lost while unresponsive nodes may have it', async () => {
     const rig = await CoordinatorRig.of(5);
     const server = await rig.server();
