@@ -13,7 +13,7 @@ import {
 import type { HolderQuery, HolderRecord, HoldersAnswer, LeaseInspection, UnknownHolders } from '../../core/ports.js';
 import { connectionError } from './connection/connection-error.js';
 import { resourceColumns } from './operations/claimed-resources.js';
-import type { Row, SqlCall } from './sql-call.js';
+import { type Row, type SqlCall, statementOf } from './sql-call.js';
 
 /** The hash of a row in `leases` that stands for the readers in `shares`. */
 const READERS = `'00000000-0000-0000-0000-000000000000'`;
@@ -44,6 +44,17 @@ const READ = `select k.entry, ${COLUMNS}
   ) l ${HOLDERS}
   order by k.entry, l.name, h.token`;
 
+/**
+ * Planning `READ` costs several times as much as running it, and every unary extension at another server needs it. The
+ * plan is therefore kept, and must use the indexes even if the tables are empty when it is made.
+ */
+const READ_STATEMENT = statementOf('holders', () => READ);
+const KEEP_PLAN: SqlCall = {
+  text: `select set_config('plan_cache_mode', 'force_generic_plan', true), set_config('enable_seqscan', 'off', true),
+    set_config('jit', 'off', true)`,
+  values: [],
+};
+
 const LIST = `select ${COLUMNS} from holdfast.leases l ${HOLDERS}
   where l.expires_at > now() and ($1 = '' or l.namespace = $1) and l.name like $2 and strpos(l.name, chr(1) || ' ') = 0
     and (l.namespace, l.name) >= ($3, $4)
@@ -57,7 +68,7 @@ export class PostgresInspection implements LeaseInspection {
   async holders(resources: readonly ResourceKey[]): Promise<readonly HoldersAnswer[]> {
     try {
       const found = resources.map((): HolderRecord[] => []);
-      const rows = await this.ask({ text: READ, values: resourceColumns(resources) });
+      const rows = await this.ask({ ...READ_STATEMENT, before: KEEP_PLAN, values: resourceColumns(resources) });
       for (const [entry, ...row] of rows) found[Number(entry) - 1]?.push(toRecord(row));
       return found.map((holders) => ({ kind: 'known', holders }));
     } catch (error) {

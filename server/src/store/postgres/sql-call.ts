@@ -76,7 +76,8 @@ function invocation(name: string, values: readonly string[]): string {
   return `holdfast.${name}(${values.map((_, index) => `$${index + 1}`).join(', ')})`;
 }
 
-function statementOf(name: string, make: () => string): Statement {
+/** Names a statement, so that direct connections prepare it once. */
+export function statementOf(name: string, make: () => string): Statement {
   const known = statements.get(name);
   if (known !== undefined) return known;
   const text = make();
