@@ -186,10 +186,10 @@ func TestTheCauseOfALossThatIsNoDeadline(t *testing.T) {
 	}
 }
 
-func TestAnOverdueExtensionIsRepeatedInTwoCallsAtOnce(t *testing.T) {
+func TestAnExtensionThatWasOverdueTwiceIsSentInTwoCallsAtOnce(t *testing.T) {
 	var calls atomic.Int64
 	f := start(t, map[string]http.HandlerFunc{"Extend": func(w http.ResponseWriter, r *http.Request) {
-		if calls.Add(1) < 3 {
+		if calls.Add(1) < 4 {
 			silence(w, r)
 		}
 		io.WriteString(w, granted)
@@ -197,8 +197,8 @@ func TestAnOverdueExtensionIsRepeatedInTwoCallsAtOnce(t *testing.T) {
 	var failures atomic.Int64
 	done := make(chan struct{})
 	e := &entry{request: []byte(`{"key":"k"}`)}
-	// Only the first try becomes overdue, so the third call must be sent beside the second.
-	e.patience = func() time.Duration { return time.Duration(1+failures.Load()*100) * time.Second }
+	// Only two tries become overdue, so the fourth call must be sent beside the third.
+	e.patience = func() time.Duration { return time.Duration(1+failures.Load()/2*100) * time.Second }
 	e.finish = func(_ instant, _ answer, err *Error) bool {
 		if err != nil {
 			failures.Add(1)
@@ -208,7 +208,7 @@ func TestAnOverdueExtensionIsRepeatedInTwoCallsAtOnce(t *testing.T) {
 		return true
 	}
 	f.keeper.extensions.add(e)
-	if <-done; failures.Load() != 1 {
+	if <-done; failures.Load() != 2 {
 		t.Fatal(failures.Load())
 	}
 }

@@ -41,8 +41,9 @@ type entry struct {
 	finish func(sent instant, a answer, err *Error) bool
 
 	failures, refusedBatches int
-	// wasOverdue is set while the latest try has met silence.
-	wasOverdue, isFinished bool
+	// overdueTries counts the tries in a row that have met silence.
+	overdueTries int
+	isFinished   bool
 }
 
 // lane sends extensions or releases over a bounded number of connections. An entry leaves at once if the lane has room,
@@ -61,8 +62,9 @@ type lane struct {
 	answerTime time.Duration
 }
 
-// flight is one try of some entries. After silence it makes two calls at once: behind a balancer, each call may reach
-// a frozen replica, and a short TTL leaves too little time for enough tries in a row.
+// flight is one try of some entries. After two silent tries it makes two calls at once: behind a balancer, each call may
+// reach a frozen replica, and a short TTL leaves too little time for enough tries in a row. Two calls after the first
+// would triple the load of the remaining servers just when a server's clients move.
 type flight struct {
 	to      []*server
 	entries []*entry
@@ -107,7 +109,7 @@ func (l *lane) nextFlightLocked() *flight {
 		if patience := e.patience(); patience > 0 && !e.isFinished {
 			f.entries, size = append(f.entries, e), size+len(e.request)+len(",")
 			f.patience, f.timeout = shorter(f.patience, patience), longer(f.timeout, 4*patience)
-			if e.wasOverdue && len(f.to) == 1 {
+			if e.overdueTries >= 2 && len(f.to) == 1 {
 				f.to = append(f.to, l.transport.after(first))
 			}
 		}
@@ -237,7 +239,9 @@ func (l *lane) settleLocked(f *flight, maxPause time.Duration) {
 	var unfinished []*entry
 	for _, e := range f.entries {
 		if !e.isFinished {
-			e.wasOverdue = f.isOverdue
+			if e.overdueTries++; !f.isOverdue {
+				e.overdueTries = 0
+			}
 			unfinished = append(unfinished, e)
 		}
 	}

@@ -225,17 +225,19 @@ class Http(unittest.TestCase):
             until(lambda: all(lease.remaining > 600 for lease in leases))
         self.assertLess(len(self.requests("Extend")), 10)
 
-    def test_an_overdue_extension_is_sent_twice_at_once(self):
+    def test_an_extension_that_was_overdue_twice_is_sent_in_two_calls_at_once(self):
         over, pair = threading.Event(), threading.Barrier(2)
         self.addCleanup(over.set)
 
         def extend(_):
-            over.wait() if len(self.requests("Extend")) == 1 else pair.wait()
+            over.wait() if len(self.requests("Extend")) <= 2 else pair.wait()
             return {"validMs": "900000"}
 
         lease = self.scripted(Acquire=lambda _: GRANT, Extend=extend).lock("a").acquire()
-        with mock.patch.object(_keeper.Entry, "patience", mock.PropertyMock(side_effect=[0.1, 6000])), clocks(wall=300):
+        patience = mock.PropertyMock(side_effect=[0.5, 0.5, 6000])
+        with mock.patch.object(_keeper.Entry, "patience", patience), clocks(wall=300):
             until(lambda: lease.remaining > 600)
+        self.assertEqual(len(self.requests("Extend")), 4)
 
     def test_single_extensions_that_get_no_answer_do_not_hold_up_the_rest(self):
         over = threading.Event()

@@ -44,8 +44,8 @@ class Entry:
         self.size = ENTRY_BYTES + len(json.dumps([self.state.namespace, self.state.names]))
         self.request: Any = pb.ExtendRequest(**acquisition.identity(), ttl_ms=acquisition.request.ttl_ms)
         self.failures = self.batch_refusals = 0
-        # Set from an overdue try until the next answer.
-        self.is_overdue = False
+        # How many tries in a row were overdue.
+        self.overdue_tries = 0
         # Identifies the latest try. Only its failure leads to another.
         self.tried: Stopwatch | None = None
         self.releasing_since: Stopwatch | None = None
@@ -98,7 +98,7 @@ class Keeper:
 
     def _schedule(self, entry: Entry) -> None:
         """Extends after a third of the remaining time. Rounding that time puts many locks into one batch."""
-        entry.failures, entry.tried, entry.is_overdue, entry.batch_refusals = 0, None, False, 0
+        entry.failures, entry.tried, entry.overdue_tries, entry.batch_refusals = 0, None, 0, 0
         self._extensions.pop(entry, None)
         if (remaining := entry.state.remaining()) > 0:
             resolution = max(2.0 ** math.floor(math.log2(remaining / 16)), TIMER_RESOLUTION)
@@ -166,12 +166,15 @@ class Keeper:
             self._send(route, batch)
 
     def _send(self, route: int, batch: list[Entry]) -> None:
-        """Sends what was overdue twice: behind a balancer, any one call may reach the frozen server again."""
+        """Sends two calls after two overdue tries: behind a balancer, any one call may reach the frozen server again.
+
+        Two calls after the first would triple the load of the remaining servers just when a server's clients move.
+        """
         sent, patience = Stopwatch(), [entry.patience for entry in batch]
         for entry in batch:
             entry.tried = sent
         requests = [entry.request for entry in batch]
-        routes = [route, route + 1] if any(entry.is_overdue for entry in batch) else [route]
+        routes = [route, route + 1] if any(entry.overdue_tries >= 2 for entry in batch) else [route]
         tries = [self._loop.spawn(self._try(to, batch, requests, sent, 4 * max(patience))) for to in routes]
         self._recent_calls += 1
         self._open_calls += 1
@@ -190,9 +193,9 @@ class Keeper:
             self._transport.avoid(route)
         for task in [task for task in tries if not task.outcome.done()]:
             for entry in [entry for entry in batch if entry.tried is sent]:
-                entry.is_overdue = True
+                entry.overdue_tries += 1
                 self._retry(entry, sent, at_once=True)
-            if len(self._overdue) < MAX_OVERDUE_CALLS and any(entry.is_overdue for entry in batch):
+            if len(self._overdue) < MAX_OVERDUE_CALLS and any(entry.overdue_tries for entry in batch):
                 self._overdue.add(task)
                 task.outcome.add_done_callback(partial(self._overdue.discard, task))
             else:
@@ -269,7 +272,7 @@ class Keeper:
             return self._finish(entry)
         if at_once:
             return self._enqueue(entry)
-        entry.is_overdue = False
+        entry.overdue_tries = 0
         pause = backoff(entry.failures, min(entry.patience / 4, POLL_INTERVAL))
         # The coarse resolution keeps the entries of a failed batch together.
         self._loop.set_timer(entry, pause, partial(self._enqueue, entry), 4 * TIMER_RESOLUTION)
