@@ -63,6 +63,8 @@ export class DeadlockChecker {
   readonly #ages = new Map<string, CycleAge>();
   /** When each request was last in a cycle that spanned servers. */
   readonly #lastInCycleMs = new Map<string, number>();
+  /** The leases that each server had when its machine was suspended, and the last time at which it was. */
+  readonly #suspends = new Map<string, { readonly leases: Set<string>; readonly atMs: number }>();
 
   constructor(private readonly reporter: Reporter) {}
 
@@ -100,6 +102,13 @@ export class DeadlockChecker {
     for (const holders of this.#holders.values()) holders.delete(lease);
   }
 
+  /** Call repeatedly while a server's machine is suspended. */
+  suspended(server: string): void {
+    const leases = new Set(this.#recentSuspend(server));
+    for (const holder of this.#allHolders()) if (holder.server === server) leases.add(holder.lease);
+    this.#suspends.set(server, { leases, atMs: this.reporter.nowMs });
+  }
+
   /** Checks a DEADLOCK refusal. */
   refused(id: string, message: string): void {
     const wait = this.#waits.get(id);
@@ -108,6 +117,7 @@ export class DeadlockChecker {
       this.victims += 1;
       return;
     }
+    if (wait !== undefined && this.#namesLeaseEndedInSuspend(message)) return;
     const what = `${id} is in no cycle of declared waits, but was refused as a deadlock: ${message}`;
     this.reporter.report('L5/I12', what, this.reporter.nowMs, wait?.resources[0]);
   }
@@ -140,6 +150,23 @@ export class DeadlockChecker {
       const cycle = this.#findCycle(wait);
       if (cycle !== undefined && !isOneServer(cycle)) this.#lastInCycleMs.set(wait.id, this.reporter.nowMs);
     }
+  }
+
+  /** A server that has just woken still reports such a lease, so another server can see a cycle through it. */
+  #namesLeaseEndedInSuspend(message: string): boolean {
+    const isHeld = (lease: string): boolean =>
+      this.#allHolders().some((holder) => holder.lease === lease && !holder.isSuperseded);
+    const leases = [...this.#suspends.keys()].flatMap((server) => this.#recentSuspend(server));
+    return leases.some((lease) => message.includes(lease) && !isHeld(lease));
+  }
+
+  #recentSuspend(server: string): readonly string[] {
+    const suspend = this.#suspends.get(server);
+    return suspend && this.reporter.nowMs - suspend.atMs <= REPORT_LIFETIME_MS ? [...suspend.leases] : [];
+  }
+
+  #allHolders(): readonly Holder[] {
+    return [...this.#holders.values()].flatMap((holders) => [...holders.values()]);
   }
 
   /** Includes the server's superseded leases: after a suspend or an eviction it cannot know that they have ended. */

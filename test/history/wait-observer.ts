@@ -71,7 +71,12 @@ export class WaitObserver {
   }
 
   serverDied(server: string): void {
-    for (const session of this.#sessions.values()) if (session.stream?.server === server) session.stream = undefined;
+    for (const session of this.#sessions.values()) {
+      if (session.stream?.server === server) session.stream = undefined;
+      for (const asked of session.requests.values()) {
+        if (asked.stream.server === server && asked.lease === undefined) asked.isKnown = false;
+      }
+    }
   }
 
   /** Call every `passedMs`. `goesOn`: the server is running and not paused. `isCalm`: no fault is active. */
@@ -185,9 +190,13 @@ export class WaitObserver {
   }
 
   #waits(stream: WatchedStream, requestId: number, request: AcquireRequest): void {
-    this.#over(stream.sessionId, requestId);
     const { requests } = this.#session(stream.sessionId);
+    const before = requests.get(requestId);
+    // A server that still has the request leaves it in its place, whatever age the client reports.
+    const keepsPlace = before?.isKnown && before.lease === undefined && before.stream.server === stream.server;
+    if (!keepsPlace) this.#over(stream.sessionId, requestId);
     requests.set(requestId, { request, stream, lease: undefined, isKnown: true });
+    if (keepsPlace) return;
     const { server, sessionId } = stream;
     const { isShared = false, under = [], waitedMs } = request;
     const id = nameOf(sessionId, requestId);

@@ -207,6 +207,7 @@ class Simulation<Rule extends string, C extends Scenario> {
         this.history.violated('L1', `${process.name} left ${name} unserved, although it was at rest`, name);
       }
       this.#polling.check(process, goesOn, POLL_INTERVAL_MS);
+      if (process.sleptMs > this.world.nowMs - POLL_INTERVAL_MS) this.history.cycles.suspended(process.name);
     }
     this.#waits.check((server) => going.has(server), this.#activeFaults.over, POLL_INTERVAL_MS);
     // A silent connection takes a while to time out, and its peer messages are lost until then.

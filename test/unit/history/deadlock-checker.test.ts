@@ -28,6 +28,22 @@ describe('deadlock checker', () => {
     expect([cycles.closed, cycles.victims]).to.deep.equal([1, 1]);
   });
 
+  it('accepts a refusal for a lease that ended while its server was suspended, for a second (L5)', () => {
+    const { history, passes } = twoHolders();
+    const { cycles } = history;
+    const violationsAfter = (message: string): number => {
+      cycles.refused('request 3', message);
+      return history.violations.length;
+    };
+    cycles.suspended('s');
+    expect(violationsAfter('held by lease 2')).to.equal(1);
+    cycles.over('lease 2');
+    expect(violationsAfter('held by lease 2')).to.equal(1);
+    expect(violationsAfter('held by lease 1')).to.equal(2);
+    passes(1_050);
+    expect(violationsAfter('held by lease 2')).to.equal(3);
+  });
+
   it('ignores undeclared waits and ended leases', () => {
     const { history, passes } = twoHolders();
     const { cycles } = history;
