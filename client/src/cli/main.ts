@@ -17,7 +17,7 @@ function isOlder(version: string, minimum: string): boolean {
 
 if (isOlder(process.versions.node, MINIMUM_NODE)) {
   process.stderr.write(
-    `holdfast: Node.js ${process.versions.node} is too old: install ${MINIMUM_NODE} or later, for example with: nvm install 20\n`,
+    `holdfast: Node.js ${process.versions.node} is too old: install ${MINIMUM_NODE} or later, for example with: nvm install 24\n`,
   );
   process.exitCode = 70;
 } else {
