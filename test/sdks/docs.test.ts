@@ -12,12 +12,33 @@ import { PATIENCE_MS, PYTHON } from './support/worker.js';
 
 const blocks = [...documentPages(), 'sdks/go/README.md'].flatMap((page) => blocksOf(page, pageText(page)));
 
+/** What `work` does in Python, by the block's tag. A second signal could interrupt the handler of the first. */
+const PYTHON_WORK: Readonly<Record<string, string>> = {
+  endless: 'raise SystemExit',
+  sigterm: '__import__("signal").raise_signal(15) if next(calls) == 0 else __import__("time").sleep(0.01)',
+};
+
 /** Completes a block that is tagged `client`. */
 const WITH_CLIENT = {
-  python: (text: string) => `import holdfast\nclient = holdfast.Client("localhost:7420")\n${text}`,
-  go: (text: string) => `package main
-import ("context"; "errors"; "log"; "time"; "holdfast")
+  python: (text: string, words: readonly string[]) => `import holdfast, itertools
+client, calls = holdfast.Client("localhost:7420"), itertools.count()
+def work(*arguments):
+    print(*arguments)
+    ${words.map((word) => PYTHON_WORK[word] ?? '').join('')}
+class bank:
+    find_refund, refund = lambda key: None, lambda key: "R-1"
+${text}`,
+  go: (text: string, words: readonly string[]) => `package main
+import ("context"; "errors"; "log"; "os"; "time"; "holdfast")
 var _, _ = errors.Is, time.Second
+func work(ctx context.Context, _ ...any) error {
+  if ${words.includes('endless')} { os.Exit(0) }
+  return ctx.Err()
+}
+type fakeBank struct{}
+var bank fakeBank
+func (fakeBank) FindRefund(context.Context, string) (string, bool, error) { return "", false, nil }
+func (fakeBank) Refund(context.Context, string) (string, error) { return "R-1", nil }
 func example(ctx context.Context, client *holdfast.Client) error {\n${text}}
 func main() {
   client, _ := holdfast.New(holdfast.Config{Servers: []string{"http://localhost:7422"}})
@@ -54,7 +75,7 @@ describe('SDK examples in the documents', function () {
   for (const { language, line, page, text, words } of blocks) {
     if (language !== 'python' && language !== 'go') continue;
     it(`${page}:${line}`, async () => {
-      const program = (words.includes('client') ? WITH_CLIENT[language](text) : text)
+      const program = (words.includes('client') ? WITH_CLIENT[language](text, words) : text)
         .replace('localhost:7420', words.includes('secured') ? secured.address : server.address)
         .replace('postgres://localhost/shop', database.url)
         .replace('http://localhost:7422', server.httpUrl);
@@ -63,7 +84,7 @@ describe('SDK examples in the documents', function () {
           .to.match(/./)
           .and.not.match(/Traceback|skipped/);
       } else {
-        writeFileSync(join(folder, 'main.go'), program);
+        writeFileSync(join(folder, 'main.go'), words.includes('library') ? `${program}func main() {}\n` : program);
         // With -race, the build reuses the standard library that the other tests have compiled.
         expect(await shell(folder, 'go run -race .')).to.match(/^(.* slot 0 holders 1\n)?$/);
       }

@@ -17,7 +17,7 @@ const PRELUDES: Readonly<Record<string, string>> = {
 import type { Client } from '@holdfast/client';
 void [HoldfastError, LeaseLostError, WaitTimeoutError];
 await using client: Client = await connect('${DEFAULT_ADDRESS}', { name: 'docs' });
-const work = async (..._: readonly unknown[]): Promise<void> => {};
+let work = async (..._: readonly unknown[]): Promise<void> => {};
 void work;
 `,
   postgres: `import pg from 'pg';
@@ -28,6 +28,39 @@ await using _pool = { [Symbol.asyncDispose]: () => pool.end() };
 const redis = new Redis(process.env['REDIS_URL'] ?? '');
 await using _redis = { [Symbol.asyncDispose]: async () => redis.disconnect() };
 `,
+  bank: `const refunds = new Map<string, string>();
+const bank = {
+  findRefund: async (key: string) => refunds.get(key),
+  refund: async (key: string, _: AbortSignal) => refunds.set(key, 'R-1') && 'R-1',
+};
+`,
+  // A real signal would stop the test process.
+  sigterm: `import { EventEmitter } from 'node:events';
+const process = Object.assign(new EventEmitter(), { exit: () => {} });
+work = async () => void process.emit('SIGTERM');
+`,
+  endless: `const enough = new Error('ends the loop');
+work = () => Promise.reject(enough);
+try {
+`,
+};
+
+/** Code appended to an example, by the tag on its block. It calls what the example only defines, or ends it. */
+const EPILOGUES: Readonly<Record<string, string>> = {
+  sigterm: `await Promise.all(process.listeners('SIGTERM').map((listener) => listener()));\n`,
+  endless: '} catch (error) { if (error !== enough) throw error; }\n',
+  stampede: `let computed = 0;
+await Promise.all([1, 2, 3].map(() => cached('prices', async () => String(++computed))));
+if (computed !== 1) throw new Error('the entry was computed more than once');
+`,
+  redelivery: `const job = { id: crypto.randomUUID(), handle: (await locks.acquire('exports/43')).handOff() };
+let runs = 0;
+work = async () => void ++runs;
+await runExport(job);
+await runExport(job);
+if (runs !== 1) throw new Error('the job did not run exactly once');
+`,
+  billing: `await app.get(Billing).refund('42');\nawait app.close();\n`,
 };
 
 /** A folder for examples as files, inside the project so that packages are found. */
@@ -42,12 +75,13 @@ export class SnippetFolder {
   /** Writes an example for a server at `address`, whose certificates and tokens are in `files`; returns its file. */
   write(block: Block, address = DEFAULT_ADDRESS, files = ''): string {
     const prelude = block.words.map((word) => PRELUDES[word] ?? '').join('');
+    const epilogue = block.words.map((word) => EPILOGUES[word] ?? '').join('');
     const file = join(this.path, `${block.page.replaceAll('/', '-')}-${block.line}.${extensionOf(block)}`);
     // Top-level await requires a module, and so an import or export.
     const ending = block.language === 'ts' ? '\nexport {};\n' : '';
     const code = block.words.includes('signatures') ? signatureChecks(block.text) : block.text;
     const placed = code.replaceAll(/(?<=readFileSync\(')/g, files === '' ? '' : `${files}/`);
-    const source = (prelude + placed + ending).replaceAll(DEFAULT_HTTP_URL, this.httpUrl);
+    const source = (prelude + placed + epilogue + ending).replaceAll(DEFAULT_HTTP_URL, this.httpUrl);
     writeFileSync(file, source.replaceAll(DEFAULT_ADDRESS, address));
     return file;
   }
