@@ -282,8 +282,8 @@ function readCount(flag: string, text: string, most: number): number {
 }
 
 /**
- * Limits `--kill-after` to a third of the TTL. Leases are extended at half their TTL, so a longer period could stop a
- * healthy command.
+ * Limits `--kill-after` to a third of the TTL. A healthy lease has at least half of its TTL left, so a longer period
+ * could stop a healthy command.
  */
 export function checkKillAfter(killAfterMs: number, ttlMs: number, what = 'the TTL'): void {
   if (killAfterMs * 3 <= ttlMs) return;
