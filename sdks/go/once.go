@@ -165,7 +165,8 @@ func (o onceCall[T]) attempt(ctx context.Context, lease *Lease) (none Answer[T],
 func (o onceCall[T]) handleFailure(ctx context.Context, lease *Lease, failure error) (none Answer[T], _ error) {
 	var final *FinalError
 	switch {
-	case errors.As(failure, &final):
+	// A nil *FinalError must not reach fail, which would delete the record and so let the work run again.
+	case errors.As(failure, &final) && final != nil:
 		if isRecorded, err := o.fail(ctx, lease, final); err != nil {
 			return none, causedBy(err, ErrOutcomeUnknown, "the failure of %s could not be recorded", o.key)
 		} else if !isRecorded {

@@ -48,6 +48,13 @@ func TestOnce(t *testing.T) {
 	_, err = once(ctx, "outer", never)
 	expect(t, err, holdfast.ErrOutcomeUnknown)
 
+	// A nil *FinalError is not a nil error, and does not prove that the work had no effect.
+	var unset *holdfast.FinalError
+	_, err = once(ctx, "nil", func(*holdfast.Lease) (float64, error) { return 1, unset })
+	expect(t, err, unset)
+	_, err = once(ctx, "nil", never)
+	expect(t, err, holdfast.ErrOutcomeUnknown)
+
 	// A lookup that fails is no verdict.
 	lookup := func(*holdfast.Lease) (float64, bool, error) { return 0, false, context.DeadlineExceeded }
 	_, err = holdfast.Once(ctx, client, holdfast.Intent[float64]{Key: "outer", IfUnknown: lookup}, never)
