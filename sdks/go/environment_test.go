@@ -117,6 +117,7 @@ func TestNoProxy(t *testing.T) {
 		{" , Example.com", "example.com a.EXAMPLE.com", "badexample.com example.com.au"},
 		{".example.com,*.test", "example.com a.example.com test a.test", "latest"},
 		{"example.com:8080,b:80", "a.example.com:8080 b", "example.com b:81"},
+		{".a.com,b.com.", "x.a.com. b.com b.com.", "xa.com."},
 		{"10.0.0.0/8,192.0.2.1,0.2", "10.1.2.3 192.0.2.1:1", "11.0.0.2 192.0.2.11 10.example"},
 		{"fd00::/8,2001:db8::1,[2001:db8::2]:81", "[fd00::1] [2001:db8:0::1] [2001:db8::2]:81", "[fe00::1] [2001:db8::2]"},
 		{"10.0.0.0/8:81", "10.0.0.1:81", "10.0.0.1"},

@@ -36,7 +36,7 @@ func proxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
 
 // isListed reports whether an entry of a no_proxy list matches a server.
 func isListed(server *url.URL, list string) bool {
-	host, port := strings.ToLower(server.Hostname()), server.Port()
+	host, port := strings.TrimSuffix(strings.ToLower(server.Hostname()), "."), server.Port()
 	if port == "" {
 		port = map[string]string{"http": "80", "https": "443"}[server.Scheme]
 	}
@@ -62,6 +62,6 @@ func matchesHost(entry, host string) bool {
 		_, network, err := net.ParseCIDR(entry)
 		return err == nil && network.Contains(address) || address.Equal(net.ParseIP(entry))
 	}
-	domain := strings.TrimPrefix(strings.TrimPrefix(entry, "*."), ".")
+	domain := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(entry, "*."), "."), ".")
 	return domain != "" && (host == domain || strings.HasSuffix(host, "."+domain))
 }

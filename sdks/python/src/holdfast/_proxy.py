@@ -59,8 +59,8 @@ def _matches(entry: str, host: str, port: int) -> bool:
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
-        domain = entry.removeprefix("*.").removeprefix(".")
-        return domain != "" and f".{host}".endswith(f".{domain}")
+        domain = entry.removeprefix("*.").removeprefix(".").removesuffix(".")
+        return domain != "" and f".{host}".removesuffix(".").endswith(f".{domain}")
     with contextlib.suppress(ValueError):
         return address in ipaddress.ip_network(re.sub(r"[\[\]]", "", entry), strict=False)
     return False
