@@ -69,11 +69,13 @@ func (c *Client) RunScheduled(
 	if t.isLate() {
 		return TickLate, nil
 	}
-	if err := t.checkTerms(ctx); err != nil {
-		return "", err
-	}
+	// A refusal is returned when the tick is due. Otherwise a loop that logs errors would flood the server.
+	refusal := t.checkTerms(ctx)
 	if err := c.sleepUntil(ctx, tick.At); err != nil {
 		return "", err
+	}
+	if refusal != nil {
+		return "", refusal
 	}
 	// Other replicas skip a claimed tick, so from here on Shutdown must wait for the run.
 	if _, err := c.beginWork(ctx); err != nil {

@@ -145,6 +145,15 @@ func TestTheTermsOfARunAreCheckedOnceAndAgainAfterARefusal(t *testing.T) {
 	}
 }
 
+func TestRefusedTermsAreReportedOnlyWhenTheTickIsDue(t *testing.T) {
+	refusal := reply(400, failure("invalid_argument", "FIELD_INVALID", "holdfast"))
+	f := start(t, map[string]http.HandlerFunc{"Acquire": refusal})
+	brief, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	defer cancel()
+	_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour}, idle, TTL(time.Hour))
+	expect(t, err, context.DeadlineExceeded)
+}
+
 func TestShutdownWaitsForATickThatIsBeingClaimed(t *testing.T) {
 	var f *fixture
 	shutDown := make(chan (<-chan error), 1)

@@ -54,6 +54,11 @@ class Jobs(unittest.TestCase):
             self.assertRaises(TypeError, self.tick, work, at=at)
         self.assertTrue(self.tick(at=at, ttl=5).ran)
 
+    def test_refused_options_are_reported_only_when_the_tick_is_due(self):
+        at = datetime.now(UTC) + timedelta(seconds=0.3)
+        self.assertRaisesRegex(holdfast.HoldfastError, "(?i)ttl", self.tick, at=at, ttl=3600)
+        self.assertGreaterEqual(datetime.now(UTC), at - timedelta(milliseconds=1))
+
     def test_close_ends_the_wait_for_a_tick_and_the_work_on_partitions(self):
         started = threading.Semaphore(0)
 

@@ -116,7 +116,12 @@ class TickAcquisition(Acquisition):
         """Only a server knows its bounds. A replica that exceeds them must not claim a tick that it cannot run."""
         if any(self._terms) and self._terms not in self._checked_terms:
             ttl, max_hold = (ms * MILLISECOND or None for ms in self._terms)
-            await self._touch(f"check-{secrets.token_hex(6)}", ttl=ttl, max_hold=max_hold)
+            try:
+                await self._touch(f"check-{secrets.token_hex(6)}", ttl=ttl, max_hold=max_hold)
+            except HoldfastError:
+                # Raised any sooner, a refusal would make a loop that logs errors flood the server.
+                await self._wait_for_tick()
+                raise
             if len(self._checked_terms) >= MAX_CHECKED_TERMS:
                 self._checked_terms.clear()
             self._checked_terms.add(self._terms)
