@@ -59,6 +59,10 @@ class Jobs(unittest.TestCase):
         self.assertRaisesRegex(holdfast.HoldfastError, "(?i)ttl", self.tick, at=at, ttl=3600)
         self.assertGreaterEqual(datetime.now(UTC), at - timedelta(milliseconds=1))
 
+    def test_the_longest_name_that_fits_a_tick_lock_also_works_with_options(self):
+        self.name = self.name.ljust(256 - len("/tick/1700000000000"), "x")
+        self.assertTrue(self.tick(every=0.01, ttl=5).ran)
+
     def test_close_ends_the_wait_for_a_tick_and_the_work_on_partitions(self):
         started = threading.Semaphore(0)
 

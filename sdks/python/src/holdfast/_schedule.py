@@ -117,7 +117,8 @@ class TickAcquisition(Acquisition):
         if any(self._terms) and self._terms not in self._checked_terms:
             ttl, max_hold = (ms * MILLISECOND or None for ms in self._terms)
             try:
-                await self._touch(f"check-{secrets.token_hex(6)}", ttl=ttl, max_hold=max_hold)
+                # The name is as long as that of a tick lock, so that it fits whenever that one does.
+                await self._touch(f"check-{secrets.token_hex(4)[:7]}", ttl=ttl, max_hold=max_hold)
             except HoldfastError:
                 # Raised any sooner, a refusal would make a loop that logs errors flood the server.
                 await self._wait_for_tick()
