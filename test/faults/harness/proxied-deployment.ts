@@ -170,6 +170,19 @@ export class ProxiedDeployment extends Deployment {
     });
   }
 
+  /**
+   * Resolves when every server has admitted every node and measured its clock. A grant proves that only for a quorum,
+   * and a fault aimed at a minority would then hit a majority, or go unnoticed.
+   */
+  async allNodesVote(): Promise<void> {
+    const signs = [/^holdfast_node_state\{.*state="admitted"\} 1$/gm, /^holdfast_node_clock_offset_seconds\{/gm];
+    const hasAll = (text: string): boolean => signs.every((sign) => text.match(sign)?.length === this.plan.nodes);
+    await eventually(STEP_TIMEOUT_MS, 'all nodes voting at all servers', async () => {
+      const texts = await Promise.all(this.servers.map((_, index) => this.metrics(index + 1)));
+      return texts.every(hasAll) || undefined;
+    });
+  }
+
   /** Resolves when a node's current process is admitted. A record from an earlier process does not count. */
   async admitted(number: number, withinMs: number): Promise<void> {
     const { client } = this.redis(number);
@@ -204,6 +217,7 @@ export class ProxiedDeployment extends Deployment {
       this.#nodeProxies.push(await awaitAll(this.redises.map(({ port }) => proxy(`127.0.0.1:${port}`, nodeProxyHost))));
     }
     await this.addServers(this.#nodeProxies.map((_, index) => this.#serverConfig(index + 1)));
+    if (this.plan.nodes > 0) await this.allNodesVote();
     for (const [index, address] of this.addresses.entries()) {
       this.#clientProxies.push(await proxy(address, clientProxyHost));
       this.cut(index + 1, ...(apart?.(index + 1) ?? []));

@@ -1,7 +1,12 @@
+/**
+ * Steps that scenarios share. Clients, servers and nodes learn of an event at different times: a server counts a lease
+ * before the client has it, and the client has it before the last nodes do. So each step waits at the party that the
+ * next fault or check concerns.
+ */
 import { nowUs } from '../../history/events.js';
 import { eventually } from '../../support/deadline.js';
 import type { Treatment } from '../../support/tcp-proxy.js';
-import type { Wrote } from '../harness/participant.js';
+import type { Granted, Participant, Wrote } from '../harness/participant.js';
 import type { Plan } from '../harness/plan.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
@@ -48,15 +53,25 @@ export async function mustNotWrite(
   return mayWrite;
 }
 
-/** Makes all clients contend for a few resources, each at its own server, until `disturb` completes. */
+/**
+ * Makes all clients contend for one resource, each at its own server, until `disturb` completes. `disturb` starts when
+ * every client has used a lease, since it would otherwise hit idle servers. Earlier leases do not count as progress.
+ */
 export async function underLoad(stage: Stage, deployment: ProxiedDeployment, disturb: () => Promise<void>, holdMs = 2) {
   const servers = deployment.servers.length;
   await Promise.all(
     deployment.clients.map((client, index) => client.connect(deployment.server((index % servers) + 1).address)),
   );
   for (const client of deployment.clients) client.work([R], TTL_MS, holdMs, deployment.resource.address);
+  let before: readonly number[] = [];
+  await stage.soon('I11', 'a write by every client', STEP_TIMEOUT_MS, () => {
+    const { log } = deployment.resource;
+    before = deployment.clients.map(({ name }) => log.filter(({ client }) => client === name).length);
+    return before.every((writes) => writes > 0);
+  });
   await disturb();
-  const { shifts, failures } = await stopWorkloads(stage, deployment);
+  const { shifts: all, failures } = await stopWorkloads(stage, deployment);
+  const shifts = all.map((count, index) => count - (before[index] ?? 0));
   // With a safeguard disabled, the clients may never make progress.
   const isEnough = stage.control !== undefined || Math.min(...shifts) > MIN_LEASES_PER_CLIENT;
   stage.check('I11', `leases held to their ends: ${shifts}`, isEnough);
@@ -98,6 +113,26 @@ export async function granted(
     if (performance.now() > endMs) throw new Error(`${name} is refused: ${words}`);
     await sleepUntil(nowUs() + 100_000);
   }
+}
+
+/** Whether every node stores the lease on `R` that has this token. */
+export async function isEverywhere(deployment: ProxiedDeployment, token: string): Promise<boolean> {
+  return (await deployment.locks(R)).every((value) => value?.endsWith(`:${token}`) === true);
+}
+
+/** Acquires `R`, and resolves when every node stores it. A grant waits only for a quorum. */
+export async function acquireEverywhere(
+  deployment: ProxiedDeployment,
+  client: Participant,
+  ttlMs: number,
+): Promise<Granted> {
+  const grant = await client.acquire(R, ttlMs, STEP_TIMEOUT_MS);
+  await eventually(
+    STEP_TIMEOUT_MS,
+    'the lease at every node',
+    async () => (await isEverywhere(deployment, grant.token)) || undefined,
+  );
+  return grant;
 }
 
 /** Reacquires a lease until it is on every node, which shows that no node is still skipped as unresponsive. */

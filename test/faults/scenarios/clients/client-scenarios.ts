@@ -123,9 +123,10 @@ const A3: ProcessScenario = {
     await Promise.all([late.connect(clientProxy.address), other.connect(deployment.server().address)]);
     clientProxy.treat('down', { kind: 'hold' });
     const granted = late.acquire(R, TTL_MS, 3 * STEP_TIMEOUT_MS);
-    await eventually(STEP_TIMEOUT_MS, 'the grant on its way', async () =>
-      (await listed(deployment.server().address)).some(({ sessionState }) => sessionState === 1) ? true : undefined,
-    );
+    await eventually(STEP_TIMEOUT_MS, 'the grant on its way', async () => {
+      const isGranted = (await listed(deployment.server().address)).some(({ sessionState }) => sessionState === 1);
+      return (isGranted && clientProxy.hasBufferedBytes) || undefined;
+    });
     late.stop();
     clientProxy.treat('down', { kind: 'pass' });
     clientProxy.treat('down', { kind: 'hold' });

@@ -132,6 +132,7 @@ export const D9: ProcessScenario = {
       freeMs = Math.max(freeMs, ms);
       // One round is enough for the control to show the violation.
       if (stage.control !== undefined) return measured;
+      await deployment.allNodesVote();
       await other.acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
       await other.release(name);
     }

@@ -25,6 +25,7 @@ export const D8B: ProcessScenario = {
     let backMs = 0;
     for (const direction of DIRECTIONS) {
       const name = `request-${direction}`;
+      await deployment.allNodesVote();
       for (const nodeProxy of nodeProxies) nodeProxy.treat('down', { kind: 'hold' });
       const refused = other.refusal(name, LONG_TTL_MS);
       await eventually(

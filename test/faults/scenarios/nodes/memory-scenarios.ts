@@ -10,7 +10,7 @@ import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-d
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
-import { heldByThree, LONG_TTL_MS, R, SMALL, votesWhenLeaseIsOver } from '../steps.js';
+import { acquireEverywhere, heldByThree, LONG_TTL_MS, R, SMALL, votesWhenLeaseIsOver } from '../steps.js';
 
 /** Returns node 3's remaining quarantine as seen by a server, or NaN if there is none. */
 async function leftS(deployment: ProxiedDeployment, server: number): Promise<number> {
@@ -121,7 +121,7 @@ const C10: ProcessScenario = {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
     const [holder, other] = [deployment.client(1), deployment.client(2)];
     await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
-    const { token } = await holder.acquire(R, FORGOTTEN_TTL_MS, STEP_TIMEOUT_MS);
+    const { token } = await acquireEverywhere(deployment, holder, FORGOTTEN_TTL_MS);
     const value = (await deployment.locks(R))[2] ?? '';
     const granted = other.acquire(R, FORGOTTEN_TTL_MS, 6 * STEP_TIMEOUT_MS);
     granted.catch(() => undefined);

@@ -169,6 +169,7 @@ export const C19: ProcessScenario = {
       );
       killedMs = Math.max(killedMs, await granted(other, `killed-${round}`));
     }
+    await deployment.allNodesVote();
     await pause(deployment, [1, 2], SHORT_PAUSE_MS, 'ALL');
     const twoMs = await granted(other, 'two');
     stage.check(

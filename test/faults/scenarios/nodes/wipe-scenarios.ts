@@ -1,9 +1,9 @@
 import { nowUs } from '../../../history/events.js';
 import { eventually } from '../../../support/deadline.js';
-import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
+import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
-import { heldByThree, LONG_TTL_MS, R, SMALL } from '../steps.js';
+import { acquireEverywhere, heldByThree, isEverywhere, LONG_TTL_MS, R, SMALL } from '../steps.js';
 
 export const C5: ProcessScenario = {
   id: 'C5',
@@ -16,11 +16,6 @@ export const C5: ProcessScenario = {
   },
 };
 
-async function isEverywhere(deployment: ProxiedDeployment, token: string): Promise<true | undefined> {
-  const values = await deployment.locks(R);
-  return values.every((value) => value?.endsWith(`:${token}`) === true) ? true : undefined;
-}
-
 export const C9: ProcessScenario = {
   id: 'C9',
   title: 'FLUSHALL on one node, on two, then on three of five, under a lease that another server’s client waits for',
@@ -30,7 +25,7 @@ export const C9: ProcessScenario = {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
     const [holder, other] = [deployment.client(1), deployment.client(2)];
     await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
-    const { token } = await holder.acquire(R, LONG_TTL_MS, STEP_TIMEOUT_MS);
+    const { token } = await acquireEverywhere(deployment, holder, LONG_TTL_MS);
     const granted = other.acquire(R, LONG_TTL_MS, 3 * deployment.quarantineMs + 6 * STEP_TIMEOUT_MS);
     granted.catch(() => undefined);
     await deployment.waiting(1, [2]);
@@ -38,8 +33,10 @@ export const C9: ProcessScenario = {
       Promise.all(nodes.map((node) => deployment.redis(node).client.flushall()));
     for (const nodes of [[3], [1, 2]]) {
       await flush(...nodes);
-      await eventually(deployment.quarantineMs + STEP_TIMEOUT_MS, 'the lease put back', () =>
-        isEverywhere(deployment, token),
+      await eventually(
+        deployment.quarantineMs + STEP_TIMEOUT_MS,
+        'the lease put back',
+        async () => (await isEverywhere(deployment, token)) || undefined,
       );
       stage.check('I11', `${nodes.length} flushed cost the lease`, await holder.mayWrite(R));
     }
@@ -61,7 +58,7 @@ export const C22: ProcessScenario = {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, clients: 1, maxTtlMs: LONG_TTL_MS });
     const holder = deployment.client(1);
     await holder.connect(deployment.server().address);
-    const { token, atUs } = await holder.acquire(R, LONG_TTL_MS, STEP_TIMEOUT_MS);
+    const { token, atUs } = await acquireEverywhere(deployment, holder, LONG_TTL_MS);
     for (const number of [1, 2, 3, 4, 5]) {
       await deployment.redis(number).restart({ empty: true });
       await deployment.admitted(number, deployment.quarantineMs + STEP_TIMEOUT_MS);
@@ -69,12 +66,7 @@ export const C22: ProcessScenario = {
       stage.check('I11', `the lease was lost at node ${number}`, isKept);
       if (!isKept) return measured;
     }
-    await stage.soon(
-      'I11',
-      'the lease at every node',
-      STEP_TIMEOUT_MS,
-      async () => (await isEverywhere(deployment, token)) === true,
-    );
+    await stage.soon('I11', 'the lease at every node', STEP_TIMEOUT_MS, () => isEverywhere(deployment, token));
     const heldMs = (nowUs() - atUs) / 1_000;
     await holder.release(R);
     return (figures) => `held ${seconds(heldMs)} with one token; ${measured(figures)}`;

@@ -56,6 +56,7 @@ async function sameAt(
 
 /** Resumes the holder at the first server, whose adoption reaches nodes 1 and 2 and is delayed to the rest. */
 async function adoptedByFirst(deployment: ProxiedDeployment, name: string) {
+  await deployment.allNodesVote();
   onlyAt(deployment, 1);
   await deployment.client(1).acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
   const granted = await sameAt(deployment, name, [...OTHERS, ...LATE], []);
@@ -107,6 +108,7 @@ async function handedOn(stage: Stage, deployment: ProxiedDeployment): Promise<vo
  */
 async function raceAcquireWithRetry(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
   const [holder, other] = [deployment.client(1), deployment.client(2)];
+  await deployment.allNodesVote();
   onlyAt(deployment, 1);
   await holder.acquire('at the first server', LASTING_TTL_MS, STEP_TIMEOUT_MS);
   await holder.release('at the first server');

@@ -5,7 +5,13 @@ import { runHoldfast } from '../../../support/holdfast-command.js';
 import { lockKey } from '../../../support/redlock/fault-rig.js';
 import { canGrant } from '../../../support/server-process.js';
 import type { Participant } from '../../harness/participant.js';
-import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS, WINDOW_MS } from '../../harness/proxied-deployment.js';
+import {
+  type ProxiedDeployment,
+  SLACK_MS,
+  STEP_TIMEOUT_MS,
+  TTL_MS,
+  WINDOW_MS,
+} from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import { clocks, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
@@ -174,9 +180,8 @@ const B9: ProcessScenario = {
         return words === undefined || SAYS_WHY.test(words);
       });
       stage.check('I10', `${what}: granted`, (await other.refusal(what, TTL_MS)) !== undefined);
-      stage.check(
-        'I10',
-        `${what}: not logged`,
+      // The log comes through a pipe, which may be read after the refusal.
+      await stage.soon('I10', `${what}: logged`, SLACK_MS, () =>
         server.logs.some(({ event }) => event === 'configuration_conflict'),
       );
     }

@@ -5,7 +5,7 @@ import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deploym
 import { type Control, OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK, NO_OWN_CLOCK, NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
-import { LONG_TTL_MS, mustNotWrite, R, SMALL, sleepUntil } from '../steps.js';
+import { isEverywhere, LONG_TTL_MS, mustNotWrite, R, SMALL, sleepUntil } from '../steps.js';
 import { CLUSTER_SCENARIOS } from './cluster-scenarios.js';
 import { B8 } from './flood-scenarios.js';
 import { ROLLING_SCENARIOS } from './rolling-scenarios.js';
@@ -43,8 +43,7 @@ const B1: ProcessScenario = {
     stage.check('I3', 'the waiter was granted what is held', !waiter.has('granted'));
     const stillHeld = await holder.mayWrite(R);
     stage.check('I11', 'the holder lost its lease', stillHeld);
-    const isSame = (await deployment.locks(R)).every((value) => value?.endsWith(`:${first.token}`) === true);
-    stage.check('S6', 'it has another token', isSame);
+    stage.check('S6', 'it has another token', await isEverywhere(deployment, first.token));
     await holder.write(R, deployment.resource.address, 'holder');
     await holder.release(R);
     const next = await granted;

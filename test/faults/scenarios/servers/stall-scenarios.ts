@@ -41,12 +41,6 @@ const C25: ProcessScenario = {
     const server = deployment.server(1);
     const before = deployment.servers.map(({ logs }) => logs.length);
     const { shifts, failures } = await underLoad(stage, deployment, async () => {
-      // An idle server rarely has a reply in its buffers.
-      await eventually(
-        STEP_TIMEOUT_MS,
-        'leases',
-        async () => (await deployment.metric('holdfast_leases')) > 0 || undefined,
-      );
       for (let stalls = 0; stalls < STALLS; stalls += 1) {
         await sleepUntil(nowUs() + STALL_US);
         server.signal('SIGSTOP');
