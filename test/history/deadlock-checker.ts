@@ -61,7 +61,7 @@ export class DeadlockChecker {
   /** Holders by resource and lease. */
   readonly #holders = new Map<string, Map<string, Holder>>();
   readonly #ages = new Map<string, CycleAge>();
-  /** When each request was last in a cycle that spanned servers. */
+  /** When each request was last in a cycle that spanned servers, also before it moved to another one. */
   readonly #lastInCycleMs = new Map<string, number>();
   /** The leases that each server had when its machine was suspended, and the last time at which it was. */
   readonly #suspends = new Map<string, { readonly leases: Set<string>; readonly atMs: number }>();
@@ -81,7 +81,6 @@ export class DeadlockChecker {
     this.#rememberCycles();
     this.#queue.delete(id);
     this.#waits.delete(id);
-    this.#lastInCycleMs.delete(id);
   }
 
   holds(lease: string, server: string, resources: readonly string[], isShared = false): void {
@@ -140,6 +139,9 @@ export class DeadlockChecker {
       const what = `deadlock undetected for ${age.forMs} ms; these wait for each other: ${formatCycle(cycle)}`;
       this.reporter.report('L5/I12', what, this.reporter.nowMs - age.forMs, resources[0]);
       this.#ages.delete(id);
+    }
+    for (const [id, atMs] of this.#lastInCycleMs) {
+      if (this.reporter.nowMs - atMs > REPORT_LIFETIME_MS) this.#lastInCycleMs.delete(id);
     }
     for (const id of this.#ages.keys()) if (!this.#waits.has(id)) this.#ages.delete(id);
   }
