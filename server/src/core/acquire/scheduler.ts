@@ -148,6 +148,8 @@ export class Scheduler {
       return;
     }
     this.#policies.serve(resource);
+    // Without a call, no answer would clear an old error, and this server would never announce its waiters again.
+    if (!resource.isPaused && resource.callsInFlight === 0) resource.storeProblem = undefined;
     this.#rejectTries(resource);
   }
 

@@ -109,7 +109,7 @@ export class ResourceState<Request extends ResourceUser> {
   readonly positionTimer: Deadline<ResourceState<Request>>;
   /** Refusals since the last grant here. */
   refusals = 0;
-  /** The store's last error; `undefined` once it answers again. Outlasts the mode `store_failed`. */
+  /** The store's last error; `undefined` once it answers again or is no longer asked. Outlasts the mode `store_failed`. */
   storeProblem: string | undefined;
   /** Set while hand-offs pass a waiter that its server does not announce. */
   turn: Turn | undefined;

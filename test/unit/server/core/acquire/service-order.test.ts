@@ -132,6 +132,17 @@ describe('core: the order of waiters across servers (L2)', function () {
     });
   }
 
+  it('includes a server whose store has recovered while an older waiter elsewhere was first', async () => {
+    const holder = await arrive(0);
+    rigs[1].store.unavailable = true;
+    const second = await arrive(1, {}, 10);
+    const first = await arrive(0, { waitedMs: 10_000 });
+    rigs[1].store.unavailable = false;
+    await passes(1_000);
+    const third = await arrive(0);
+    expect(await serve(holder, [first, second, third])).to.deep.equal([[0], [1], [2]]);
+  });
+
   it('denies a try-acquire behind a waiter with the name of the holder, but not for a wait that has just ended', async () => {
     const holder = await arrive(0);
     const waiter = await arrive(1);
