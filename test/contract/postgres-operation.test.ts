@@ -187,6 +187,9 @@ describe('PostgreSQL outages', function () {
   });
 
   it('F8: the server disconnects from a read-only database and reconnects when it is writable', async () => {
+    // In a larger pool, a second connection may meet the error, and the first then has no reason to close.
+    await store.close();
+    store = await openStoreOn(database, { callDeadlineMs: 1_000, maxTtlMs: 2_000, connections: 1 });
     await granted('a', 'h');
     const backends = async (): Promise<readonly number[]> => {
       const { rows } = await database.client.query(
