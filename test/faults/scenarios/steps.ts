@@ -8,7 +8,7 @@ import { eventually } from '../../support/deadline.js';
 import type { Treatment } from '../../support/tcp-proxy.js';
 import type { Granted, Participant, Wrote } from '../harness/participant.js';
 import type { Plan } from '../harness/plan.js';
-import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
+import { MAX_TTL_MS, type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
 import { WallClock } from '../harness/wall-clock.js';
 
@@ -97,6 +97,22 @@ export function skewNodeLatencies(deployment: ProxiedDeployment): void {
   ] as const) {
     for (const node of nodes) deployment.nodeProxy(server, node).treat('up', FAR);
   }
+}
+
+/**
+ * Requests one resource at both servers while they share only node 3, and checks that the second request is refused.
+ * Under load, two requests split the nodes like this only by chance, so a wrong quorum could go unnoticed.
+ */
+export async function contendWithSplitVotes(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
+  const [holder, other] = [deployment.client(1), deployment.client(2)];
+  await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
+  deployment.cut(1, 4, 5);
+  deployment.cut(2, 1, 2);
+  await holder.acquire('split', MAX_TTL_MS, STEP_TIMEOUT_MS);
+  stage.check('I3', 'granted what is held', (await other.refusal('split', MAX_TTL_MS)) !== undefined);
+  await holder.release('split');
+  deployment.heal();
+  await deployment.allNodesVote();
 }
 
 /** Retries until the lease is granted. */

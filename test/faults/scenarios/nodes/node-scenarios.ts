@@ -3,6 +3,7 @@ import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from
 import { NO_DELETION, NO_MAJORITY, NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
 import {
+  contendWithSplitVotes,
   granted,
   heldEverywhere,
   LASTING_TTL_MS,
@@ -20,6 +21,7 @@ const C1: ProcessScenario = {
   control: NO_MAJORITY,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
+    await contendWithSplitVotes(stage, deployment);
     skewNodeLatencies(deployment);
     const { shifts, failures } = await underLoad(stage, deployment, async () => {
       await sleepUntil(nowUs() + 1_500_000);
