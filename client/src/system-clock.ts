@@ -23,7 +23,9 @@ export class SystemClock implements Clock {
   }
 
   after(delayMs: number, callback: () => void): Timer {
-    const timer = inOwnContext(() => setTimeout(callback, Math.min(Math.ceil(delayMs), MAX_DELAY_MS)).unref());
+    // Node.js 24 prints a warning for a negative delay.
+    const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), MAX_DELAY_MS);
+    const timer = inOwnContext(() => setTimeout(callback, wholeMs).unref());
     return { cancel: () => clearTimeout(timer) };
   }
 

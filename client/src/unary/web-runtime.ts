@@ -9,7 +9,7 @@ export const WEB_RUNTIME: Runtime = {
   wallMs: () => Date.now(),
   newKey: () => crypto.randomUUID(),
   after(delayMs, callback) {
-    const timer = setTimeout(callback, Math.min(Math.ceil(delayMs), MAX_DELAY_MS));
+    const timer = setTimeout(callback, Math.min(Math.max(0, Math.ceil(delayMs)), MAX_DELAY_MS));
     timer.unref?.();
     return { cancel: () => clearTimeout(timer) };
   },

@@ -29,7 +29,9 @@ export async function measure(
 
   const work = async (step: Step, worker: number): Promise<void> => {
     for (let turn = worker; phase !== 'over'; turn += steps.length) {
-      if (perSecond !== undefined) await elapsed(startedMs + (turn * 1_000) / perSecond - performance.now());
+      if (perSecond !== undefined) {
+        await elapsed(Math.max(0, startedMs + (turn * 1_000) / perSecond - performance.now()));
+      }
       const begunMs = performance.now();
       await step(finished < warmUpOperations);
       finished += 1;
