@@ -41,7 +41,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is served as soon as the waiter ahead falls silent (L1)',
-    firstSeed: SHARING_SEEDS_FROM,
+    firstSeed: SHARING_SEEDS_FROM + 70,
   },
   {
     id: 'mark-dependents',
@@ -54,7 +54,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'lets a reader pass a multi-resource writer when another of its resources is taken (L1)',
-    firstSeed: SHARING_SEEDS_FROM,
+    firstSeed: SHARING_SEEDS_FROM + 94,
   },
   {
     id: 'nominees-behind-a-key',

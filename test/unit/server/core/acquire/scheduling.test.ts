@@ -75,7 +75,8 @@ describe('core: scheduling', () => {
     const reader = three.acquire('a', { ...WAIT, ...READ });
     await rig.clock.settle();
     expect(has(three, reader)).to.equal(false);
-    one.acquire('b');
+    // An older request does not overtake the writer, which would mark all of the writer's resources anyway.
+    one.acquire('b', { ...WAIT, waitedMs: 1_000 });
     await rig.clock.settle();
     expect(has(three, reader)).to.equal(true);
   });
