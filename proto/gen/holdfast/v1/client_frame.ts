@@ -60,7 +60,7 @@ export interface ClientFrame {
     | //
     /**
      * Extends one lease now; the only way to extend a lease acquired with `manual_extension`. Answered by `Extended`
-     * or `Failed` (LEASE_LOST).
+     * or `Failed` (LEASE_LOST, STORE_UNAVAILABLE or ORDER_REFUSED).
      */
     { $case: "extend"; value: Extend }
     | //

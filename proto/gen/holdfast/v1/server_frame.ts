@@ -187,7 +187,7 @@ export interface HeldListRequested {
 export interface Holder {
   /** The lease's id. */
   leaseId: string;
-  /** The client's name; empty when another server granted the lease. */
+  /** The client's name; empty when not known. */
   clientName: string;
   /** How long it has held the resource; 0 when not known. */
   heldMs: bigint;
