@@ -10,7 +10,7 @@ import type { Revocations } from './revocations.js';
 
 /** The result of an adoption, with the validity to send to the client. */
 export type Adoption =
-  | { readonly kind: 'adopted'; readonly timing: GrantTiming; readonly anchor: Anchor }
+  | { readonly kind: 'adopted'; readonly timing: GrantTiming }
   | { readonly kind: 'lost' | 'unknown' };
 
 /** The client that presents a lease. */
@@ -105,7 +105,7 @@ export class Adoptions {
     const { anchor = { frameId: 0, receivedAtMs: calledAtMs } } = adopter;
     const timing = anchoredValidity(this.ctx.settings, anchor, calledAtMs, request.durationFrom(calledAtMs));
     if (adopter.isListening()) request.raiseDeadlines(timing.deadlines);
-    return { kind: 'adopted', timing, anchor };
+    return { kind: 'adopted', timing };
   }
 
   /** Releases an adopted lease whose request ended during the store call. */

@@ -21,6 +21,8 @@ export interface Deadlines {
 /** The validity to send to a client, and the corresponding deadlines. */
 export interface GrantTiming {
   readonly validity: Validity;
+  /** When the anchor was received. */
+  readonly fromMs: number;
   readonly deadlines: Deadlines;
 }
 
@@ -52,7 +54,8 @@ export function anchoredValidity(
     () => `client deadline ${clientMs} after the server's ${serverMs}`,
   );
   invariant(serverMs <= storeMs, 'S3', () => `server's deadline ${serverMs} after the store's ${storeMs}`);
-  return { validity: { anchor: anchor.frameId, durationMs }, deadlines: { clientMs, serverMs, storeMs } };
+  const validity = { anchor: anchor.frameId, durationMs };
+  return { validity, fromMs: anchor.receivedAtMs, deadlines: { clientMs, serverMs, storeMs } };
 }
 
 /** Returns the earliest time at which the store may expire a record written by a call at `calledAtMs`. */

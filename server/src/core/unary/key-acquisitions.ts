@@ -110,7 +110,8 @@ export class KeyAcquisitions {
       // A key that holds its lock through another server needs no admission.
       return await this.#unlessHeld(lock, terms, owner.failure, owner.failure);
     }
-    return await this.#resultOf(owner, terms, await this.#listen(owner, call, wait, deadlineMs));
+    const joinedAtMs = this.ctx.nowMs();
+    return await this.#resultOf(owner, terms, joinedAtMs, await this.#listen(owner, call, wait, deadlineMs));
   }
 
   /** Returns the key's pending request, or a new one that is not queued yet. */
@@ -207,10 +208,15 @@ export class KeyAcquisitions {
     this.parts.scheduler.cancel(owner.request);
   }
 
-  async #resultOf({ lock, request }: KeyOwner, terms: AcquireTerms, end: CallEnd): Promise<Result | undefined> {
+  async #resultOf(owner: KeyOwner, terms: AcquireTerms, joinedAtMs: number, end: CallEnd): Promise<Result | undefined> {
+    const { lock, request } = owner;
     switch (end.kind) {
-      case 'granted':
-        return heldLock(request, end.timing.deadlines.clientMs - end.timing.validity.durationMs, end.timing);
+      case 'granted': {
+        if (!this.#isShared || end.timing.fromMs >= joinedAtMs) return heldLock(request, end.timing);
+        // This server cannot tell how much older than the call the grant is: its clock misses a suspend (S3).
+        const extended = await this.parts.extensions.extend(lock, terms);
+        return isLost(extended) ? undefined : extended;
+      }
       case 'found':
       case 'other': {
         const extended = await this.parts.extensions.extendStored(lock, terms, end);

@@ -81,7 +81,7 @@ export class KeyExtensions {
     if (request.state === 'adopting') return await this.#adopting.get(owner);
     if (request.revokedUntilMs !== undefined) {
       const nowMs = ctx.nowMs();
-      return this.#isShared ? undefined : heldLock(request, nowMs, this.#timing(nowMs, request.durationFrom(nowMs)));
+      return this.#isShared ? undefined : heldLock(request, this.#timing(nowMs, request.durationFrom(nowMs)));
     }
     if (request.durationFrom(ctx.nowMs()) === 0) return GONE;
     request.extending = true;
@@ -98,7 +98,7 @@ export class KeyExtensions {
     const timing = this.#timing(calledAtMs, request.durationFrom(calledAtMs));
     ctx.recordRenewal(request, timing.deadlines, calledAtMs);
     ctx.telemetry.extended(1);
-    return heldLock(request, calledAtMs, timing);
+    return heldLock(request, timing);
   }
 
   /** An adoption also moves a provisional grant out of reach of the server that made it, which may still undo it. */
@@ -152,7 +152,7 @@ export class KeyExtensions {
         if (adoption.kind === 'lost' && !request.hasEnded) this.leaseEnds.remove(request, 'displaced');
         if (adoption.kind !== 'adopted') resolve(adoption.kind === 'lost' ? GONE : UNCONFIRMED);
         else if (request.deferred.isCancelled) resolve(GONE);
-        else resolve(heldLock(request, adoption.anchor.receivedAtMs, adoption.timing));
+        else resolve(heldLock(request, adoption.timing));
       };
       this.adoptions.adopt(request, { anchor: undefined, isListening: () => true, willRetry: () => false, report });
     });
@@ -173,8 +173,8 @@ export class KeyExtensions {
   }
 }
 
-/** Describes a request's lease with a validity that counts from `fromMs`. */
-export function heldLock(request: LeaseRequest, fromMs: number, { validity: { durationMs } }: GrantTiming): HeldLock {
+/** Describes a request's lease. */
+export function heldLock(request: LeaseRequest, { fromMs, validity: { durationMs } }: GrantTiming): HeldLock {
   const { leaseId, token } = request.heldLease();
   return { leaseId, token, slots: request.slots, fromMs, durationMs, isRevoked: request.revokedUntilMs !== undefined };
 }

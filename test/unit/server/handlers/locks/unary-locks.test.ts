@@ -89,6 +89,20 @@ describe('UnaryLocks', () => {
       expect([...first.store.storedLeases()]).to.deep.equal([]);
     });
 
+    it('gives a repeated call no validity from a store call that began before it (S3)', async () => {
+      const [first = new CoreRig()] = CoreRig.several(2);
+      clock = first.clock;
+      const caller = new UnaryLockCaller(first.core, clock);
+      first.store.answerDelayMs = () => 40;
+      const calls = [caller.acquire('a', 'k1', { ttlMs: 1_000 })];
+      // The store has granted the lock, and is swapping its hash. A suspend now would hide how long ago that began.
+      await clock.advance(70);
+      calls.push(caller.acquire('a', 'k1', { ttlMs: 1_000 }));
+      const [token, repeated] = await answered(Promise.all(calls));
+      expect(repeated).to.equal(token).and.to.match(/^\d+$/);
+      expect(caller.lastValidMs).to.be.above(985);
+    });
+
     it('finds the only free permit, even if refusals expire faster than the store answers', async () => {
       const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
       clock = first.clock;
