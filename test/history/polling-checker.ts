@@ -111,17 +111,19 @@ export class PollingChecker {
   check(server: WatchedServer, goesOn: boolean, slackMs: number): void {
     const life = this.#lives.get(server.name);
     if (life === undefined) return;
-    this.#noteGap(server, life);
-    if (!goesOn) {
-      // The server's clock may be stopped too, which delays the expiry of its leases.
+    const missedMs = this.#noteGap(server, life);
+    if (!goesOn || missedMs > 0) {
+      // A stopped clock delays the server's timers. A short suspend can fall between two checks.
+      const delayMs = goesOn ? missedMs : slackMs;
       for (const known of life.known.values()) {
-        this.#hasReason(known, UNAVAILABLE_BACKOFF_MS);
-        if (known.holder !== undefined) known.holder.untilMs += slackMs;
-        known.refusedUntilMs += slackMs;
-        known.keptUntilMs += slackMs;
+        if (goesOn) known.reasonMs += delayMs;
+        else this.#hasReason(known, UNAVAILABLE_BACKOFF_MS);
+        if (known.holder !== undefined) known.holder.untilMs += delayMs;
+        known.refusedUntilMs += delayMs;
+        known.keptUntilMs += delayMs;
       }
-      return;
     }
+    if (!goesOn) return;
     const nowMs = this.ports.nowMs();
     for (const { resource, sinceMs } of this.queues.waitedFor(server)) {
       // Multi-resource requests are bypassed and get reservations instead (L2).
@@ -145,12 +147,15 @@ export class PollingChecker {
     }
   }
 
-  #noteGap(server: WatchedServer, life: ServerRun): void {
+  /** Returns the time that the server's clock has missed since the last check. */
+  #noteGap(server: WatchedServer, life: ServerRun): number {
     const [atMs, clockMs] = [this.ports.nowMs(), server.nowMs()];
     const [lastMs, lastClockMs] = life.checkedAt ?? [atMs, clockMs];
-    const missedMs = atMs - lastMs - (clockMs - lastClockMs);
-    if (atMs - lastMs > LONGER * (clockMs - lastClockMs)) life.gaps.push({ atMs, missedMs });
     life.checkedAt = [atMs, clockMs];
+    if (atMs - lastMs <= LONGER * (clockMs - lastClockMs)) return 0;
+    const missedMs = atMs - lastMs - (clockMs - lastClockMs);
+    life.gaps.push({ atMs, missedMs });
+    return missedMs;
   }
 
   #isHeld({ name }: WatchedServer, { hasPeers }: ServerRun, { holder }: Known): boolean {

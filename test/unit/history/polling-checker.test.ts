@@ -23,6 +23,8 @@ class AskedByHand {
   /** How long the holder has been disconnected. */
   holderDisconnectedForMs = Number.POSITIVE_INFINITY;
   goesOn = true;
+  /** The time that the server's clock has missed. */
+  missedMs = 0;
   /** Whether the resource may be reserved for a multi-resource request. */
   mayBeReserved = false;
   readonly #clock = new VirtualClock();
@@ -50,7 +52,7 @@ class AskedByHand {
   async passes(ms: number): Promise<void> {
     for (let passedMs = 0; passedMs < ms; passedMs += SLACK_MS) {
       await this.#clock.advance(SLACK_MS);
-      this.#watch.check({ name: 's', nowMs: () => this.#clock.nowMs() }, this.goesOn, SLACK_MS);
+      this.#watch.check({ name: 's', nowMs: () => this.#clock.nowMs() - this.missedMs }, this.goesOn, SLACK_MS);
     }
   }
 
@@ -78,6 +80,16 @@ class AskedByHand {
 }
 
 describe('store polling checker (L1)', () => {
+  it('does not count a suspend that fell between two checks, and excuses nothing else for it', async () => {
+    const server = new AskedByHand(true);
+    await server.passes(250);
+    server.missedMs = 45;
+    await server.passes(50);
+    expect(server.violations).to.deep.equal([]);
+    await server.passes(50);
+    expect(server.violations).to.deep.equal(['L1']);
+  });
+
   for (const [where, neighbours] of [
     ['with neighbours', true],
     ['without', false],
