@@ -109,6 +109,7 @@ export class LeaseEnds {
     if (wasHeld) this.#notifyLost(request, 'displaced');
     this.ctx.timers.set(request.deadline, Math.max(request.deadlines.storeMs, this.ctx.nowMs()));
     this.ctx.onFreed(lost);
+    this.ctx.marks.addAll(request);
   }
 
   /**

@@ -154,6 +154,21 @@ describe('core: scheduling at several servers', () => {
     return successor;
   }
 
+  it('asks the store for the other names of a lease that has lost one', async () => {
+    const holder = new ManualClient(here, 'holder', '01890000-0000-7000-8000-0000000000ff');
+    holder.open();
+    holder.acquire('r', { ...WAIT, names: ['r', 's'] });
+    await here.clock.settle();
+    const waiter = new ManualClient(here, 'waiter', '01890000-0000-7000-8000-0000000000fe');
+    waiter.open();
+    const id = waiter.acquire('s', WAIT);
+    await here.clock.settle();
+    for (const name of ['r', 's']) here.store.forget(name);
+    await moveSuccessorHere();
+    await here.clock.advance(200);
+    expect(has(waiter, id)).to.equal(true);
+  });
+
   for (const call of ['acquire', 'adopt'] as const) {
     it(`keeps the holder if the answer to an earlier ${call} call arrives after its adoption (S2)`, async () => {
       const slow = new ManualClient(here, 'slow', '01890000-0000-7000-8000-0000000000ff');
