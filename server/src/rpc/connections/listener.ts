@@ -12,15 +12,24 @@ export class ListenError extends Error {
   override readonly name = 'ListenError';
 }
 
+/** The longest time for which a new connection waits while further ones arrive. */
+const GATHER_MS = 20;
+
 /** A listening socket that tracks its connections, so that it can limit and close them. */
 export class Listener {
   /** Resolves when the listener and all its connections have closed. */
   readonly closed: Promise<void>;
   readonly #server: Server;
   readonly #connections = new Set<Socket>();
+  /** The connections that have not been read yet. */
+  #arrivals: Socket[] = [];
 
-  private constructor(server: Server) {
+  private constructor(
+    server: Server,
+    private readonly accept: (socket: Socket) => void,
+  ) {
     this.#server = server;
+    server.on('connection', (socket) => this.#onConnection(socket));
     this.closed = new Promise((resolve) => server.once('close', resolve));
   }
 
@@ -30,14 +39,9 @@ export class Listener {
     maxConnections: number,
     accept: (socket: Socket) => void,
   ): Promise<Listener> {
-    const server = createServer({ noDelay: true });
+    const server = createServer({ noDelay: true, pauseOnConnect: true });
     server.maxConnections = maxConnections;
-    const listener = new Listener(server);
-    server.on('connection', (socket) => {
-      listener.#connections.add(socket);
-      socket.once('close', () => listener.#connections.delete(socket));
-      accept(socket);
-    });
+    const listener = new Listener(server, accept);
     try {
       await listen(server, address).catch((error: unknown) => listenOverStaleSocket(server, address, error));
     } catch (error) {
@@ -65,6 +69,32 @@ export class Listener {
     this.stopAccepting();
     for (const socket of this.#connections) socket.destroy();
     await this.closed;
+  }
+
+  #onConnection(socket: Socket): void {
+    this.#connections.add(socket);
+    socket.once('close', () => this.#connections.delete(socket));
+    if (this.#arrivals.push(socket) === 1) this.#gather(0, performance.now() + GATHER_MS);
+  }
+
+  /**
+   * Passes the new connections on together, after a turn of the event loop that brought no further one. Node.js accepts
+   * one connection per turn. If it also served one in each, their calls would never share a store call, and a burst of
+   * reconnections would wait in the kernel until the clients had given up and reconnected again.
+   */
+  #gather(earlierCount: number, untilMs: number): void {
+    setImmediate(() => {
+      const arrivals = this.#arrivals;
+      if (arrivals.length > earlierCount && performance.now() < untilMs) {
+        this.#gather(arrivals.length, untilMs);
+        return;
+      }
+      this.#arrivals = [];
+      for (const socket of arrivals.filter(({ destroyed }) => !destroyed)) {
+        this.accept(socket);
+        socket.resume();
+      }
+    });
   }
 }
 

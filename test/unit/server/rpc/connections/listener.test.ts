@@ -1,0 +1,35 @@
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { expect } from 'chai';
+import { Listener } from '../../../../../server/src/rpc/connections/listener.js';
+
+describe('Listener', () => {
+  it('passes a burst of connections on in groups, each with what its client sent', async () => {
+    const groups: number[] = [];
+    let inGroup = 0;
+    const where = { address: { kind: 'tcp', host: '127.0.0.1', port: 0 }, flag: '--listen' } as const;
+    const listener = await Listener.open(where, 100, (socket) => {
+      inGroup += 1;
+      if (inGroup === 1) {
+        process.nextTick(() => {
+          groups.push(inGroup);
+          inGroup = 0;
+        });
+      }
+      socket.once('data', (data) => socket.end(data));
+    });
+    try {
+      const { port } = listener.address as { port: number };
+      const sent = Array.from({ length: 50 }, (_, index) => `call ${index}`);
+      const echo = async (text: string): Promise<string> => {
+        const socket = connect(port, '127.0.0.1');
+        socket.write(text);
+        return String(await once(socket, 'data'));
+      };
+      expect(await Promise.all(sent.map(echo))).to.deep.equal(sent);
+      expect(Math.max(...groups)).to.be.above(1);
+    } finally {
+      await listener.destroy();
+    }
+  });
+});
