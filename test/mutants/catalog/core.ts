@@ -343,7 +343,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/leases/lease-ends.ts',
-        original: 'this.ctx.marks.addAll(request);',
+        original: 'this.ctx.timers.set(request.deadline, request.deadlines.storeMs);',
         replacement: "this.releaseRequest(request, 'expired');",
       },
     ],
