@@ -135,6 +135,20 @@ describe('a database as administrators set it up', function () {
       expect(await ceilingMs()).to.equal(MINUTE_MS);
     });
 
+    it('comes down after a server that stopped while it opened a connection', async () => {
+      const long = await open({ maxTtlMs: DAY_MS });
+      await silence();
+      // The row lock delays the next registration, and calls that overlap make the pool grow.
+      await sql('begin; select from holdfast.state for update');
+      for (const message of ['a', 'b']) long.broadcast([message]);
+      await eventually(10_000, 'a heartbeat', async () => (await sql('select from pg_locks where not granted'))[0]);
+      const closed = long.close();
+      await Promise.race([closed, sql('select pg_sleep(0.1)')]);
+      await sql('commit');
+      await closed;
+      expect(await ceilingMs()).to.equal(MINUTE_MS);
+    });
+
     it('need not cover a long-silent server, which extends nothing before its next heartbeat (S1)', async () => {
       let silentMs = 0;
       const on = operations(await open({ clock: { ...systemClock, nowMs: () => systemClock.nowMs() + silentMs } }));

@@ -133,6 +133,8 @@ export class PostgresStore implements LeaseStore {
   #released: ResourceKey[] = [];
   #hints: Notifications | undefined;
   #wantsUntilMs = 0;
+  /** The heartbeat on the newest connection. If it ran after the server unregistered, it would register it again. */
+  #firstHeartbeat: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(
@@ -310,15 +312,19 @@ export class PostgresStore implements LeaseStore {
     });
     await this.primaries.admit(connection);
     // A heartbeat would register the server again.
-    if (this.#closing === undefined) await this.#heartbeat.take((call) => connection.ask(call));
-    else connection.drop(CLOSED);
+    if (this.#closing === undefined) {
+      this.#firstHeartbeat = this.#heartbeat.take((call) => connection.ask(call));
+      await this.#firstHeartbeat;
+    } else connection.drop(CLOSED);
     if (!isConnected) events.up(facts);
     return facts;
   }
 
   async #close(): Promise<void> {
     this.#purger.stop();
-    await Promise.all([this.#hints?.close(), this.#dispatcher.close(this.#heartbeat.stop())]);
+    const unregister = this.#heartbeat.stop();
+    await this.#firstHeartbeat?.catch(() => undefined);
+    await Promise.all([this.#hints?.close(), this.#dispatcher.close(unregister)]);
     await this.primaries.close();
   }
 
