@@ -24,7 +24,8 @@ describe('a node-cron run that is never completed', function () {
     folder = mkdtempSync(join(tmpdir(), 'holdfast-cron-'));
   });
   afterEach(async () => {
-    await task.destroy();
+    // `destroy` can time out: node-cron kills a background task's process before that has confirmed the command.
+    await task.stop();
     await client.close();
     await server.stop();
     rmSync(folder, { recursive: true });
