@@ -93,6 +93,8 @@ export class MemberRecovery {
   async bootstrap(): Promise<boolean> {
     const { view, medianUs } = this.ports;
     const nodes = this.#bootstrapNodes();
+    // Another server has just bootstrapped. Nodes that store its record would accept that record as its own successor.
+    if (!nodes.every(({ tracker }) => tracker.isRecordRead)) return false;
     const nowUs = medianUs();
     const seats: Record<NodeId, VotingEntry> = {};
     for (const member of nodes) {
@@ -113,7 +115,9 @@ export class MemberRecovery {
   change(record: ClusterRecord, change: RecordChange): Promise<boolean> {
     const { members, view } = this.ports;
     const acceptors = this.#acceptors(members.filter(({ node, tracker }) => view.holds(node.id, tracker.stamp)));
-    return this.#agree(acceptors, record.quorum, nextRecord(record, change, this.#newKey()));
+    // A late bootstrap by an older release can leave the current record accepted. Paxos would propose it forever.
+    const isLost = (other: ClusterRecord): boolean => !isNewer(other, record);
+    return this.#agree(acceptors, record.quorum, nextRecord(record, change, this.#newKey()), isLost);
   }
 
   /** Requires a poll after the quarantine, in case a server with a greater maximum TTL has joined meanwhile. */
@@ -255,7 +259,7 @@ export class MemberRecovery {
     acceptors: readonly Acceptor[],
     needed: number,
     wanted: ClusterRecord,
-    isLost: (record: ClusterRecord) => boolean = () => false,
+    isLost: (record: ClusterRecord) => boolean,
   ): Promise<boolean> {
     const { clock, learn, medianUs, random } = this.ports;
     if (this.#isBusy) return false;

@@ -22,6 +22,7 @@ export class TagTracker {
   /** The tag in the current stamp. */
   #tag: NodeTag | undefined;
   #lastPoll: PollResult | undefined;
+  #polledStamp: MembershipStamp | undefined;
   #polledMs = Number.NEGATIVE_INFINITY;
   #askedMs = Number.NEGATIVE_INFINITY;
   #neededMs = Number.NEGATIVE_INFINITY;
@@ -55,6 +56,11 @@ export class TagTracker {
 
   get lastPoll(): PollResult | undefined {
     return this.#lastPoll;
+  }
+
+  /** Whether the last poll has read the record that the current stamp names. Any reply can change the stamp. */
+  get isRecordRead(): boolean {
+    return this.#polledStamp === this.#stamp;
   }
 
   get distrusted(): boolean {
@@ -104,6 +110,7 @@ export class TagTracker {
     if (outcome.kind !== 'poll' || status.stamp === '') return;
     this.seen(status, receivedMs);
     this.#lastPoll = outcome;
+    this.#polledStamp = status.stamp;
     this.#polledMs = receivedMs;
   }
 

@@ -1,4 +1,8 @@
 import { expect } from 'chai';
+import {
+  type MembershipStamp,
+  recordKeyOf,
+} from '../../../../../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import { MembershipRig } from '../../../../../../support/redlock/membership-rig.js';
 import { BOOKKEEPING } from '../../../../../../support/redlock/script-context.js';
 
@@ -75,6 +79,46 @@ describe('a cluster of nodes', () => {
     await rig.until(() => servers.every(({ membership }) => membership.blockingReason() === undefined), 3 * rig.waitMs);
     const records = rig.redises.map((redis) => redis.keys.get('\u0000record'));
     expect(new Set(records).size).to.equal(1);
+  });
+
+  it('gets no bootstrap proposal from a server that has seen its stamps but not read its record', async () => {
+    const rig = new MembershipRig(3);
+    const late = rig.server();
+    const proposedAt: MembershipStamp[] = [];
+    let pollDelayMs = 0;
+    // Its proposals fail, so it keeps repeating them.
+    for (const node of late.nodes) {
+      const send = node.command.bind(node);
+      node.command = (command, answered) => {
+        if (command.kind === 'prepare') proposedAt.push(command.stamp);
+        const sent = command.kind === 'prepare' ? ({ kind: 'census' } as const) : command;
+        rig.world.after(command.kind === 'poll' ? pollDelayMs : 0, () => send(sent, answered));
+      };
+    }
+    await rig.until(() => proposedAt.length > 0, 2 * rig.waitMs);
+    pollDelayMs = 900;
+    await rig.ready();
+    await rig.until(() => late.votes().every(Boolean), 3_000);
+    expect(proposedAt.map(recordKeyOf).filter(Boolean)).to.deep.equal([]);
+  });
+
+  it('changes its record even if an older release has left that record as the accepted proposal', async () => {
+    const rig = new MembershipRig(3);
+    const server = await rig.ready();
+    const record = JSON.parse(
+      rig
+        .redis(0)
+        .keys.get(BOOKKEEPING.record)
+        ?.replace(/^[^{]*/, '') ?? '',
+    );
+    for (const node of server.nodes) {
+      const stamp = node.redis.keys.get(BOOKKEEPING.stamp) as MembershipStamp;
+      const accepted = new Promise((resolve) => node.command({ kind: 'accept', stamp, number: 1, record }, resolve));
+      expect(await rig.during(accepted)).to.nested.include({ 'outcome.accepted': true });
+    }
+    rig.redis(2).wipe();
+    await rig.until(() => server.votes().includes(false), 3_000);
+    await rig.until(() => server.votes().every(Boolean), 2 * rig.waitMs);
   });
 
   it('waits for the greatest TTL of any server, including one that joins later', async () => {
