@@ -13,10 +13,11 @@ export class ListenError extends Error {
 }
 
 /**
- * The longest pause between two groups while connections keep arriving. A longer pause would limit the connections per
- * second to fewer than the clients of a failed server open.
+ * The most CPU time that is spent on accepting connections between two groups. More would limit the connections per
+ * second to fewer than the clients of a failed server open. By the wall clock, the time would pass while a container is
+ * throttled, and probes would stay behind thousands of connections in the kernel's queue.
  */
-const GATHER_MS = 60;
+const GATHER_CPU_MS = 30;
 /** The work budget of one event-loop turn: a group of new connections ends when their costs reach this sum. */
 const GROUP_COST = 64;
 /** The cost of a TLS handshake, where passing a connection on costs 1. */
@@ -119,24 +120,25 @@ export class Listener {
     this.#arrivals.push(step);
     if (this.#endBurst !== undefined) return;
     this.#endBurst = this.hooks.onBurst();
-    this.#gather(0, performance.now() + GATHER_MS);
+    this.#gather(0);
   }
 
   /**
-   * Collects new connections until an event-loop turn brings no further one or `untilMs` is reached, then passes them
-   * on in groups. Node.js accepts one connection per turn. If each were served in its own turn, their calls would never
-   * share a store call, and a burst of reconnections would wait in the kernel until the clients gave up and retried.
+   * Collects new connections until an event-loop turn brings no further one or `GATHER_CPU_MS` is used up, then passes
+   * them on in groups. Node.js accepts one connection per turn. If each were served in its own turn, their calls would
+   * never share a store call, and a burst of reconnections would wait in the kernel until the clients retried.
    */
-  #gather(earlierCount: number, untilMs: number): void {
+  #gather(earlierCount: number, untilCpuMs?: number): void {
     setImmediate(() => {
       const arrivals = this.#arrivals;
       const hasGrown = arrivals.length > earlierCount;
-      if (hasGrown && performance.now() < untilMs) {
-        this.#gather(arrivals.length, untilMs);
+      // The time counts from the end of the first turn, which was spent on the calls of the previous group.
+      if (hasGrown && (untilCpuMs === undefined || cpuMs() < untilCpuMs)) {
+        this.#gather(arrivals.length, untilCpuMs ?? cpuMs() + GATHER_CPU_MS);
         return;
       }
       const group = takeGroup(arrivals);
-      if (hasGrown || arrivals.length > 0) this.#gather(arrivals.length, performance.now() + GATHER_MS);
+      if (hasGrown || arrivals.length > 0) this.#gather(arrivals.length);
       else {
         this.#endBurst?.();
         this.#endBurst = undefined;
@@ -145,6 +147,12 @@ export class Listener {
       for (const { run, socket } of group) if (!socket.destroyed) run();
     });
   }
+}
+
+/** The CPU time that this process has used. */
+function cpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
 }
 
 /** Takes the oldest and newest steps in turn, so that a health probe does not wait behind thousands of connections. */

@@ -53,6 +53,38 @@ describe('Listener', () => {
     }
   });
 
+  it('goes on collecting a burst while the process is throttled (L7)', async () => {
+    const where = { address: { kind: 'tcp', host: '127.0.0.1', port: 0 }, flag: '--listen' } as const;
+    const { cpuUsage } = process;
+    let passed = 0;
+    let firstGroup: Promise<number> | undefined;
+    const pauseEachTurn = () => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 70);
+      if (passed === 0) setImmediate(pauseEachTurn).unref();
+    };
+    const listener: Listener = await Listener.open(where, 1_000, {
+      accept: () => {
+        passed += 1;
+        firstGroup ??= Promise.resolve().then(() => passed);
+      },
+      onBurst: () => {
+        pauseEachTurn();
+        return () => undefined;
+      },
+    });
+    try {
+      // Other threads, such as the garbage collector's, would add to the count while this one is paused.
+      process.cpuUsage = () => ({ user: 0, system: 0 });
+      const { port } = listener.address as { port: number };
+      for (let count = 0; count < 6; count += 1) connect(port, '127.0.0.1').on('error', () => undefined);
+      await eventually(5_000, 'all connections', () => passed === 6 || undefined);
+      expect(await firstGroup).to.equal(6);
+    } finally {
+      process.cpuUsage = cpuUsage;
+      await listener.destroy();
+    }
+  });
+
   it('passes a burst of connections on in groups, each with what its client sent', async () => {
     const groups: number[] = [];
     let inGroup = 0;
