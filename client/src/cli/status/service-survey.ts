@@ -7,7 +7,7 @@ import type { Symptom } from '../../transport/diagnosis.js';
 import { type ListedServer, listServers } from '../../transport/server-listing.js';
 import type { ServerOptions } from '../args/command-options.js';
 
-/** Connections per address. With this many, a random balancer hides one of three servers in under 0.2% of the runs. */
+/** Connections per address. With this many, a random balancer hides one of three servers in under 0.5% of the runs. */
 const CONNECTIONS = 16;
 /** No further connection is opened after this time. */
 const SURVEY_MS = 5_000;
