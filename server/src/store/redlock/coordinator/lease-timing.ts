@@ -1,6 +1,9 @@
 import type { RedlockSettings } from './settings.js';
 
-/** How late a stale value may still appear: a paused node runs its buffered commands when it resumes. */
+/**
+ * A leftover is a lock value that a failed acquire or a missed release leaves on a Redis node. It can appear this much
+ * later, because a paused node runs its buffered commands when it resumes.
+ */
 const LEFTOVER_GRACE_MS = 60_000;
 /** A longer TTL is a bug in the caller. */
 const MAX_TTL_MS = 24 * 3_600_000;
@@ -9,7 +12,7 @@ const MAX_TTL_MS = 24 * 3_600_000;
 export interface CallTiming {
   /** The key's TTL on a node. */
   readonly expiryMs: number;
-  /** When any stale value of the call has expired on every node. */
+  /** When any leftover of the call has expired on every node, so that the server can stop trying to delete it. */
   readonly leftoverUntilMs: number;
   /** The deadline for reporting a grant. After this time, the client could no longer rely on the lease. */
   readonly grantUntilMs: number;

@@ -8,9 +8,13 @@ interface Queued {
 }
 
 /**
- * Limits how many read-lock acquires are in flight to the Redis nodes; exclusive ones pass straight through. A node
- * accepts a token only above the highest one that it has accepted for that name, so readers of one name compete. If all
- * were sent at once, their tokens would go stale in the queue, and the retries and aborts would overload the nodes.
+ * Limits how many read-lock acquires are in flight to the Redis nodes; exclusive ones pass straight through. A reader
+ * gets its fencing token when it is sent, and a node accepts a token only above the highest one that it has accepted
+ * for that name, so readers of one name compete. If all were sent at once, their tokens would go stale while they wait
+ * for the nodes, and the retries and aborts would overload the nodes.
+ *
+ * All names share one window and one queue, although only readers of the same name compete. That bounds the total load
+ * on the nodes, but a burst of readers on one name also delays readers of other names.
  */
 export class ReaderWindow {
   /** Readers that have not been sent yet. The server's limit on waiting requests bounds this queue. */
@@ -61,7 +65,10 @@ export class ReaderWindow {
   }
 }
 
-/** Whether the request is for a read lock. `claims` lists the requested resources, each with its mode. */
+/**
+ * Whether the request is for a read lock. `claims` lists the requested resources. A request cannot mix modes, so the
+ * first claim decides.
+ */
 export function isReader({ claims }: AcquireEntry): boolean {
   return claims[0]?.mode === 'shared';
 }

@@ -12,12 +12,9 @@ import { NodeClock, type OffsetInterval, offsetInterval } from './node-clock.js'
 
 /** A shift that exceeds the allowed drift by this much is a clock jump, not scheduling noise. */
 const FAULT_MS = 100;
-/**
- * How long a verdict waits for the remaining nodes, provided that a quorum has been measured. The suspected node does
- * not vote meanwhile.
- */
+/** How long a verdict on whose clock jumped waits for the remaining nodes, once a quorum has been measured. */
 const HOLD_MS = 1_000;
-/** A verdict ignores a node that had already been silent this long when the suspect was last measured as normal. */
+/** A node that fell silent this long before a suspect's shift was already down, so the verdict does not wait for it. */
 const RECENT_MS = 3_000;
 /** How long a verdict against a node is remembered, in case other nodes show the same shift later. */
 const BLAMED_MS = 5_000;
@@ -47,13 +44,15 @@ interface Suspicion extends Movement {
 }
 
 /**
- * What another node's measurements say about a suspect's shift.
+ * What another node says about the theory that this server's clock caused a suspect's shift.
+ * - `confirms`: the node certainly shifted almost as far, although not enough to become a suspect.
  * - `contradicts`: the node did not shift the same way.
- * - `confirms`: the node shifted the same way, but stayed below the fault threshold.
- * - `unheard`: the node has not been measured since.
- * - `unclear`: the node's answers are too slow to tell.
- * - `partly`: one of the two nodes may have shown only part of a common shift.
- * - `none`: the node has no baseline, or is itself a suspect.
+ * - `unheard`: the node has not been measured since the shift was seen.
+ * - `unclear`: the node was measured, but its reply was so slow that the bounds neither prove nor exclude the shift.
+ * - `partly`: both nodes are suspects, and the one that was measured earlier shows a smaller shift in the same
+ *   direction. A node that answers while this server is suspended shows only the time suspended so far, so its next
+ *   reply may match.
+ * - `none`: the node is left out, or is counted separately as a suspect with the same shift.
  */
 type Evidence = 'contradicts' | 'confirms' | 'unheard' | 'unclear' | 'partly' | 'none';
 
@@ -65,15 +64,20 @@ interface Measurement {
 
 /**
  * Detects clock jumps, which can expire leases early, and decides whether a Redis node's clock jumped or this server's.
- * Each reply measures the offset between the two clocks. A shift is a change from the earlier measurements, the
- * baseline.
+ * Each reply gives bounds on the offset between the two clocks: the slower the reply, the wider the bounds. A shift is
+ * a change from the earlier measurements, the baseline. A stalled process only reads replies late, which is no shift. A
+ * suspended machine stops this server's clock, which is one.
  *
  * A jump on the server makes all nodes appear to shift equally at once, whereas a node's clock jumps alone. A node that
- * shifts therefore loses its vote until the others have been measured again. If most of them show the same shift, the
- * server is at fault: it discards its baselines and grants nothing until new measurements are consistent. Otherwise the
- * node is at fault.
+ * shifts therefore becomes a suspect, and has no vote until the others have been measured again. If most of them show
+ * the same shift, the server is at fault: it discards its baselines and grants nothing until new measurements are
+ * consistent. Otherwise the node is at fault.
  *
- * A stall of this process is no clock fault: a reply that is read late only gives wider bounds.
+ * Example with nodes A to E and a quorum of three, after A shows a shift of 900 ms:
+ * - B and C show 900 ms too. D and E cannot outvote three nodes, so the server is at fault.
+ * - B and C are steady instead. D and E could still side with A, so the verdict waits. A is at fault once D or E is
+ *   steady too, or after `HOLD_MS`.
+ * - Only B answers. Two nodes are no quorum, so the verdict waits for a third, however long that takes.
  */
 export class ClockMonitor {
   readonly #clocks: readonly NodeClock[];
@@ -202,57 +206,64 @@ export class ClockMonitor {
 
   /** Decides whose clock jumped. Returns `open` while further measurements are needed. */
   #verdict(node: number, suspicion: Suspicion): 'node' | 'server' | 'open' {
-    // The count of nodes with this shift includes the suspect itself. `unheard` also includes `unclear` and `partly`.
-    let confirming = this.#countMatching(suspicion);
-    let contradicting = 0;
-    let unheard = 0;
-    let unclear = 0;
-    let partly = 0;
-    this.#clocks.forEach((_, other) => {
-      if (other === node) return;
-      const evidence = this.#evidenceOf(other, suspicion);
-      if (evidence === 'contradicts') contradicting += 1;
-      if (evidence === 'confirms') confirming += 1;
-      if (evidence === 'unheard' || evidence === 'unclear' || evidence === 'partly') unheard += 1;
-      if (evidence === 'unclear') unclear += 1;
-      if (evidence === 'partly') partly += 1;
-    });
-    // If no node contradicts the shift, also count nodes that were recently blamed for the same shift.
-    if (contradicting === 0) confirming += this.#blamedFor(node, suspicion);
-    // Wait, even beyond `HOLD_MS`, while fewer than a quorum have answered and more may: after a suspend, the server
-    // reconnects to nodes one by one. An `unclear` node has answered, so it is no reason to wait.
-    const tooFew = unheard > unclear && confirming + contradicting + unclear < this.quorum();
-    const overdue = this.ports.clock.nowMs() >= suspicion.sinceMs + HOLD_MS;
-    // Whether the unheard nodes could still tip the majority either way.
-    const undecided = confirming + unheard > contradicting && confirming <= contradicting + unheard;
-    if (unheard > 0 && (tooFew || ((undecided || partly > 0) && !overdue))) return 'open';
+    const evidence = this.#clocks.flatMap((_, other) => (other === node ? [] : [this.#evidenceOf(other, suspicion)]));
+    const count = (kind: Evidence): number => evidence.filter((each) => each === kind).length;
+    const contradicting = count('contradicts');
+    // Nodes that were recently blamed for the same shift confirm it too, unless any node contradicts it.
+    const blamedAlike = contradicting === 0 ? this.#countBlamedAlike(node, suspicion) : 0;
+    const confirming = this.#countSuspectsAlike(suspicion) + count('confirms') + blamedAlike;
+    // The nodes whose next reply may still confirm or contradict the shift.
+    const pending = count('unheard') + count('unclear') + count('partly');
+
+    // The wait for a quorum has no time limit: after a suspend, the server reconnects to the nodes one by one. An
+    // `unclear` node counts as having answered, because its next reply may be just as slow.
+    const answered = confirming + contradicting + count('unclear');
+    const moreMayAnswer = count('unheard') + count('partly') > 0;
+    const awaitsQuorum = answered < this.quorum() && moreMayAnswer;
+    if (awaitsQuorum) return 'open';
+
+    // The other two reasons to wait end after `HOLD_MS`.
+    const pendingCanTipMajority = confirming + pending > contradicting && confirming <= contradicting + pending;
+    const awaitsWholeShift = count('partly') > 0;
+    const isOverdue = this.ports.clock.nowMs() >= suspicion.sinceMs + HOLD_MS;
+    if ((pendingCanTipMajority || awaitsWholeShift) && !isOverdue) return 'open';
+
+    // `confirming` includes the suspect, so blaming the server takes a second node.
     return confirming >= 2 && confirming > contradicting ? 'server' : 'node';
   }
 
   /** Classifies another node's evidence on whether the server's clock jumped. */
   #evidenceOf(other: number, suspicion: Suspicion): Evidence {
-    const suspect = this.#suspicions.get(other);
-    if (suspect !== undefined) {
-      // `#countMatching` has already counted a suspect with the same shift.
-      if (movementsMatch(suspect, suspicion)) return 'none';
-      if (mayBePart(suspect, suspicion) || mayBePart(suspicion, suspect)) return 'partly';
-      // A different shift is evidence only if at least two suspects share it.
-      return this.#countMatching(suspect) >= 2 ? 'contradicts' : 'none';
+    const otherSuspicion = this.#suspicions.get(other);
+    if (otherSuspicion !== undefined) {
+      const isCountedAsAlike = movementsMatch(otherSuspicion, suspicion);
+      if (isCountedAsAlike) return 'none';
+      if (mayBePart(otherSuspicion, suspicion) || mayBePart(suspicion, otherSuspicion)) return 'partly';
+      // A lone suspect with a different shift may have jumped itself, which says nothing about the server's clock. Two
+      // that agree suggest that the server's clock caused their shift, and therefore not this one.
+      return this.#countSuspectsAlike(otherSuspicion) >= 2 ? 'contradicts' : 'none';
     }
     const clock = this.clockOf(other);
-    const knewBefore = clock.measured && clock.firstSentMs <= suspicion.goodMs;
-    if (!knewBefore || clock.lastReceivedMs < suspicion.goodMs - RECENT_MS) return 'none';
+    // A baseline from after the jump includes the jump, so its node looks steady whichever clock moved.
+    const hasEarlierBaseline = clock.measured && clock.firstSentMs <= suspicion.goodMs;
+    const wasAlreadyDown = clock.lastReceivedMs < suspicion.goodMs - RECENT_MS;
+    if (!hasEarlierBaseline || wasAlreadyDown) return 'none';
     const unmoved = this.#unmoved.get(other);
     if (unmoved === undefined || unmoved.sentMs < suspicion.sinceMs) return 'unheard';
-    if (movedToo(unmoved.shift, suspicion.shift)) return 'confirms';
-    return shiftsMatch(unmoved.shift, suspicion.shift) ? 'unclear' : 'contradicts';
+    const boundsProveShift = movedToo(unmoved.shift, suspicion.shift);
+    if (boundsProveShift) return 'confirms';
+    // Bounds that merely overlap the suspect's confirm nothing: a slow reply from a steady node has such bounds too.
+    const boundsAllowShift = shiftsMatch(unmoved.shift, suspicion.shift);
+    return boundsAllowShift ? 'unclear' : 'contradicts';
   }
 
-  #countMatching(suspicion: Suspicion): number {
+  /** Counts the suspects with this shift, as first seen or as last measured. Includes the suspect itself. */
+  #countSuspectsAlike(suspicion: Suspicion): number {
     return [...this.#suspicions.values()].filter((other) => movementsMatch(other, suspicion)).length;
   }
 
-  #blamedFor(node: number, suspicion: Suspicion): number {
+  /** Counts the other nodes that were blamed for this shift within `BLAMED_MS`, and drops older verdicts. */
+  #countBlamedAlike(node: number, suspicion: Suspicion): number {
     const sinceMs = this.ports.clock.nowMs() - BLAMED_MS;
     this.#blamed = this.#blamed.filter(({ atMs }) => atMs > sinceMs);
     return this.#blamed.filter((other) => other.node !== node && movementsMatch(other.suspicion, suspicion)).length;
@@ -294,10 +305,7 @@ export class ClockMonitor {
   }
 }
 
-/**
- * Whether one node's shift may be part of another's. A node that answered while the server was suspended shows only
- * part of the shift until its next answer.
- */
+/** Whether `part` was last measured before `whole`, and shows a smaller shift in the same direction. */
 function mayBePart(part: Suspicion, whole: Suspicion): boolean {
   return part.latest.sentMs < whole.latest.sentMs && movedLess(part.nowShift, whole.nowShift);
 }

@@ -14,9 +14,11 @@ export function offsetInterval(clockUs: number, sentMs: number, receivedMs: numb
 const SMOOTHING = 1 / 8;
 
 /**
- * Estimates the offset of one Redis node's clock from this server's, for proposing tokens and detecting clock jumps.
- * Each measurement, widened by the allowed drift since, bounds all later ones. Only the tightest lower and upper bounds
- * are kept.
+ * Estimates the offset of one Redis node's clock from this server's. Each measurement, widened by the allowed drift
+ * since, bounds all later ones. Two sets of bounds are kept:
+ * - `#low` and `#high` detect clock jumps. They are the tightest bounds since `forget`, so small shifts add up.
+ * - `#best` gives the node's time, from which fencing tokens are proposed. It starts over when a measurement
+ *   contradicts it, and so follows the clock.
  */
 export class NodeClock {
   readonly #drift: number;

@@ -185,7 +185,10 @@ export class MemberRecovery {
     return bootstrapEndMs(this.#bootstrapNodes(), this.ports.settings, this.ports.view.record?.terms);
   }
 
-  /** Whether fewer than a quorum of the record's tags remain. */
+  /**
+   * Whether fewer than a quorum of the record's members can still have the tag that their entry in `seats` lists. No
+   * quorum can then agree on a next record, so only a bootstrap helps. A node whose tag is unknown counts as intact.
+   */
   #isLost(record: ClusterRecord): boolean {
     const gone = this.ports.members.filter(({ node, tracker }) => {
       const entry = record.seats[node.id];

@@ -47,10 +47,16 @@ export interface NodeLookup {
 }
 
 /**
- * Returns the next step towards the target node list, or `undefined` if none is possible yet. Quorums before and after
- * a step must share a node with the same data, or both could grant one lock. When two nodes join an odd-sized cluster,
- * one votes at once; other additions and removals wait for a quarantine. An even-sized cluster changes by one node at a
- * time.
+ * Returns the next step towards the target node list (`goal`), or `undefined` if none is possible yet. Removals go
+ * first. Every quorum after a step must include a node that stores each current lease, or one lock could be granted
+ * twice. A quarantined member has no vote but counts towards the cluster's size, and by the end of its quarantine every
+ * lease from before has expired or been extended on a quorum without it.
+ *
+ * An even-sized cluster changes by one node at a time, and an odd-sized one can change by two:
+ * - From 3 to 5, one new node votes at once and the other is quarantined. A quorum is then 3 of 4 voters, which
+ *   includes 2 of the 3 old nodes.
+ * - From 5 to 3, one node is quarantined. Afterwards each lease is on 3 of the other 4, and so still on 2 of 3 when a
+ *   second node leaves.
  */
 export function towardsGoal(record: ClusterRecord, { votingEntryFor, isOver }: NodeLookup): RecordChange | undefined {
   const { goal } = record;

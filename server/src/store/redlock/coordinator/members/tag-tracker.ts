@@ -133,8 +133,10 @@ export class TagTracker {
       this.#lastPoll === undefined || nowMs - this.#polledMs >= this.#pollEveryMs || this.#polledMs < this.#neededMs;
     if (!isDue || nowMs - this.#askedMs < POLL_RETRY_MS) return undefined;
     this.#askedMs = nowMs;
-    // A stamp also expires when the node's clock jumps. A poll therefore restores an expired stamp only if the clock is
-    // not suspect and `#stamp` is empty: a reply has already shown the expiry, or there has been no reply yet.
+    // A stamp expires either because no server polled the node, which is harmless, or because the node's clock jumped,
+    // which also expired its locks. The poll that discovers the expiry must therefore not restore the stamp. Its reply
+    // empties `#stamp` and reveals any jump, and the next poll restores the stamp unless the clock is now suspect. A
+    // server's very first poll has no earlier clock reading to compare with, and restores the stamp at once.
     const skipIfExpired = isClockSuspect || Boolean(this.#stamp);
     return { kind: 'poll', tag: this.#newTag(facts), v1Identity: facts.v1Identity, skipIfExpired, ...terms() };
   }

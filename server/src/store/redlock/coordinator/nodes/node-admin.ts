@@ -27,7 +27,7 @@ const READ_ONLY = Number.POSITIVE_INFINITY;
 const LEASE = /^([0-9a-f]{32}):(\d{1,16})$/;
 /** Matches one reader's line in a read lock: its value and expiry. */
 const READER = /^([0-9a-f]{32}):(\d{1,16}) \d+$/gm;
-/** Sealing (see `seal`) also extends a lease. Asking for this share of the remaining TTL keeps the expiry. */
+/** Sealing (see `seal`) needs a TTL, and nodes never lower an expiry. Asking for less than is left changes nothing. */
 const SEAL_TTL_FRACTION = 0.8;
 /** Empty holder fields, which make the nodes keep the stored holder when a lease is sealed. */
 const UNKNOWN = { leaseId: '' as LeaseId, sessionId: '' as SessionId, clientName: '' };
@@ -92,8 +92,10 @@ export class NodeAdmin implements StoreNodes {
   }
 
   /**
-   * Stops further extensions of a revoked lease, by moving it to a hash that no secret has, without raising its expiry.
-   * On a read lock, seals the readers with tokens from `oldest` to `token`.
+   * Stops further extensions of a revoked lease, which then runs out. Nodes store a lease as `hash:token`, with the
+   * hash of the holder's secret, and extend it only for that secret. Sealing uses `adopt`, the operation that moves a
+   * lease to a new secret, to swap in a hash that no secret has. On a read lock, seals the readers with tokens from
+   * `oldest` to `token`.
    */
   async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {
     const votes = await this.#readLock(resource);

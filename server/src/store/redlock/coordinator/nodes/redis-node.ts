@@ -1,3 +1,8 @@
+/**
+ * The messages between a server and one Redis node. The server sends the same batch to every node, with one entry per
+ * lease. Each node answers each entry with a vote, and a quorum of votes decides. This file defines the entry and the
+ * vote of every operation, and ends with `RedisNode`, which sends them.
+ */
 import type { Hash } from '../../../../core/names.js';
 import type { Retirement } from '../../../../core/ports/store.js';
 import type { ControlCommand, ControlReply } from './control-command.js';
@@ -99,8 +104,8 @@ export interface NodeExtendEntry {
 }
 
 /**
- * `missing`: the key is absent, or is a read lock without this reader. It carries the current ballot, if any. A
- * multi-resource lease with an absent key gets `lost` instead.
+ * `missing`: the key is absent, or is a read lock without this reader. It carries the current ballot, if any. `lost`:
+ * the key has another holder's value, or a key of a multi-resource lease is absent.
  */
 export type ExtendVote =
   | { readonly kind: 'ok' }
@@ -314,9 +319,8 @@ export interface NodeListener {
 }
 
 /**
- * The Redlock coordinator's interface to one Redis. A batch has one entry per lease, and the node answers each entry
- * with a vote; the types above define both for every operation. Calls share one connection and are answered in order.
- * While the node is unverified, calls fail immediately. Queueing and deadlines are the caller's job.
+ * The Redlock coordinator's interface to one Redis. Calls share one connection and are answered in order. While the
+ * node is unverified, calls fail immediately. Queueing and deadlines are the caller's job.
  */
 export interface RedisNode {
   readonly id: NodeId;

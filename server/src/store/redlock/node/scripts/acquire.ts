@@ -4,8 +4,16 @@ import { type BatchScript, type Packable, packedKeys } from './script.js';
 import { AHEAD, BEHIND, type Details, entryFault, low, OK, tokenDigits, wholeMs } from './votes.js';
 
 /**
- * Encodes the entries for `lua/acquire.lua`, which grants locks on one Redis node, and decodes its one-letter votes.
- * `AcquireVote` explains each vote. `H` and `M` are the forms for a multi-resource lock.
+ * Encodes the entries for `lua/acquire.lua`, which grants locks on one Redis node, and decodes its one-letter votes. An
+ * entry's `value` is `hash:token`: the hash of the client's secret, and the proposed fencing token. A repeated request
+ * has a new secret, and lists the hashes of its earlier ones. The node votes `ok`, or refuses:
+ * - `held`: the lock is taken, or reserved for a server that has waited longer. For a multi-resource lock, `at` is the
+ *   index of the refused key.
+ * - `mine`: one of the earlier secrets holds the lock; with `isPart`, only some of its keys.
+ * - `low`: the token does not exceed the highest one that the node has accepted for the lock.
+ * - `ahead`, `behind`: the token, which is a time, is too far from the node's clock.
+ *
+ * Each `details` call consumes the reply's next value, so the order of the calls must match the script.
  */
 export const acquire: BatchScript<'acquire'> = {
   name: 'acquire',

@@ -4,8 +4,9 @@ import { extendVote, wholeMs } from './votes.js';
 
 /**
  * The codec of `lua/adopt.lua`, which extends a lease on one Redis node and moves it to a new secret, as when a client
- * resumes its session. `presented` lists the values that the lease may have had so far. `keyId` identifies the owner's
- * key of a sessionless lock: a node that has seen that key released refuses.
+ * resumes its session. A stored value contains the hash of the secret, so the node replaces any of the lease's earlier
+ * values (`presented`) with `value`. For a lock without a session, `keyId` is the id of the owner's proof of ownership.
+ * A node that has seen a release with that id refuses, so that a delayed request cannot revive the lock.
  */
 export const adopt: BatchScript<'adopt'> = {
   name: 'adopt',

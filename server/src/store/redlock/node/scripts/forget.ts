@@ -4,8 +4,11 @@ import { entryFault } from './votes.js';
 const ABSENT = Object.freeze({ kind: 'absent' } as const);
 
 /**
- * The codec of `lua/forget.lua`, which deletes a stuck lock from one Redis node for an operator. A lock that expires
- * within `longerThanMs` is `kept`, and only reported.
+ * The codec of `lua/forget.lua`, which deletes a stuck lock from one Redis node for an operator. A lock is stuck if it
+ * outlasts both `longerThanMs` and every lease that the node has accepted. Any other lock is `kept`, and only reported.
+ * A negative `longerThanMs` deletes any lock, and infinity only reads it.
+ *
+ * Each `details` call consumes the reply's next value, so the order of the calls must match the script.
  */
 export const forget: BatchScript<'forget'> = {
   name: 'forget',

@@ -3,6 +3,10 @@ import { packedValues } from './release.js';
 import type { BatchScript } from './script.js';
 import { AHEAD, BEHIND, type Details, entryFault, low, tokenDigits, wholeMs } from './votes.js';
 
+/**
+ * `swapped`: the node replaced the old holder's value. `fresh`: the lock was free there. `wanted`: another server waits
+ * for the lock too.
+ */
 const ok = (how: 'swapped' | 'fresh', wanted: boolean): HandOffVote => Object.freeze({ kind: 'ok', how, wanted });
 const VOTES: Readonly<Record<string, HandOffVote>> = {
   s: ok('swapped', false),
@@ -15,9 +19,11 @@ const VOTES: Readonly<Record<string, HandOffVote>> = {
 };
 
 /**
- * The codec of `lua/hand-off.lua`, which passes a lock from its holder to the next waiter on one Redis node.
- * `HandOffVote` explains each vote. An upper-case letter in `VOTES` means that another server is waiting too. `from`
- * has the old holder's values, and `retires` identifies that holder's key if the lock was sessionless.
+ * The codec of `lua/hand-off.lua`, which passes a lock from its holder to the next waiter on one Redis node. The node
+ * stores `value` (`hash:token`) unless the lock has a value that is not among the old holder's, `from` (`held`). It
+ * also refuses a token that does not exceed the highest one accepted for the lock (`low`), or that is too far from its
+ * clock (`ahead`, `behind`). If the old holder had no session, `retires` is the id of its proof of ownership, which the
+ * node then refuses for a while.
  */
 export const handOff: BatchScript<'hand_off'> = {
   name: 'hand_off',

@@ -1,7 +1,13 @@
 import type { BatchScript } from './script.js';
 import { REFUSED } from './votes.js';
 
-/** The codec of `lua/read.lua`, which returns the leases that one Redis node has on a lock or semaphore. */
+/**
+ * The codec of `lua/read.lua`, which returns the leases that one Redis node has on a lock or semaphore. For a
+ * semaphore, the node reads `slots.count` keys, one per slot (permit): `key + slot number + slots.suffix`. The node
+ * refuses an entry if its reply is already too large.
+ *
+ * Each `details` call consumes the reply's next value, so the order of the calls must match the script.
+ */
 export const read: BatchScript<'read'> = {
   name: 'read',
   encode: ({ key, slots }, into) => void into.push(key, slots?.count ?? 0, slots?.suffix ?? ''),

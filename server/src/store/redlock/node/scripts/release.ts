@@ -7,8 +7,11 @@ const GONE = Object.freeze({ kind: 'gone' } as const);
 
 /**
  * The codec of `lua/release.lua`, which releases leases and undoes failed acquires on one Redis node. The node deletes
- * the lock if it has one of the `values`, and otherwise refuses the token `tombstone` from then on. `retires`
- * identifies the released key of a sessionless lock. `wanted` means that another server waits for the lock.
+ * the lock if it has one of the `values`. Otherwise it votes `gone` and refuses fencing tokens up to `tombstone` from
+ * then on, in case the acquire is still on its way. `wanted` means that another server waits for the lock.
+ *
+ * `waitingSinceUs` keeps this server's place among the waiters, or is 0. For a lock without a session, `retires` is the
+ * id of the owner's proof of ownership, which the node then refuses for a while.
  */
 export const release: BatchScript<'release'> = {
   name: 'release',

@@ -58,7 +58,10 @@ export function wholeMs(expiryMs: number): string {
   return String(Math.ceil(expiryMs));
 }
 
-/** The details of a reply, read in order. */
+/**
+ * A cursor over the details of a reply. Each call consumes the next value, and all votes of a batch share one cursor. A
+ * decoder must therefore read exactly the values that the script wrote for its vote, in the same order.
+ */
 export class Details {
   #next: number;
 
