@@ -31,6 +31,11 @@ const NO_QUEUE_STATUS: QueueView = { holder: undefined, position: 0, receivedAtM
  *
  * Every request carries a new secret, the random proof of owning its lease. A retry also lists the earlier secrets, so
  * that the server can find a grant whose reply was lost.
+ *
+ * A call has two end times. `waitEndsMs` ends the caller's wait, and each request asks the server to wait only until
+ * then. The local `timeout` ends a call that no reply has settled: `GRACE_MS` after the wait, or after
+ * `answerTimeoutMs` if the call does not wait. With `decideWithinMs`, the timeout lasts at least that long, and each
+ * request restarts the wait.
  */
 export class Acquisitions {
   /** Keyed by `Acquisition.number`. */

@@ -67,6 +67,11 @@ export class Failover {
     alarms.set(this.#alarm, Math.min(Math.ceil(this.#nextMoveAtMs(expiresAtMs)), nowMs + RECHECK_MS));
   }
 
+  /**
+   * Returns the time of the last move plus a pause. For the first `MAX_URGENT_MOVES`, the pause is a share of the time
+   * from that move to `expiresAtMs`, the earliest lease deadline. It is capped at `OUTAGE_PAUSE_MS` in an outage, and
+   * at the backoff after a mere failed request. Later moves always wait for the whole backoff.
+   */
   #nextMoveAtMs(expiresAtMs: number): number {
     if (this.#moves >= MAX_URGENT_MOVES) return this.#movedAtMs + this.#pauseMs;
     const validityShareMs = Math.max(MIN_PAUSE_MS, (expiresAtMs - this.#movedAtMs) * VALIDITY_SHARE);

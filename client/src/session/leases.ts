@@ -27,6 +27,9 @@ const WALL_TOLERANCE_MS = 1;
  * A deadline counts from the anchor: the frame, named in the server's reply, whose send time starts the validity. A
  * lease goes from `held` to `atRisk` when its extension is overdue, and to `lost` one abort margin before its deadline,
  * which gives the holder time to stop. The client releases a lost lease when the holder does, or at the deadline.
+ *
+ * A lease inherits from its acquire one reference that keeps the process alive. Every way of ending a lease must drop
+ * that reference exactly once, with `ctx.disengage`.
  */
 export class Leases {
   /** The wall clock minus the monotonic clock, as last noted. A rise shows that the wall clock has jumped ahead. */

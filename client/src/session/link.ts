@@ -53,7 +53,7 @@ export class Link {
   /** The target that a move is leaving, which dialling skips; -1 if there is none. */
   #avoided = -1;
   #failures = 0;
-  /** During a drain: how many more attempts to connect may fail, and when to disconnect regardless. */
+  /** Set during a drain. A failed attempt drops the old stream if it uses up `attempts` or ends after `untilMs`. */
   #leaving: { attempts: number; readonly untilMs: number } | undefined;
   /** Targets that rejected the session permanently since it was last accepted. */
   readonly #refusing = new Set<number>();
@@ -103,8 +103,8 @@ export class Link {
     const { targetCount } = this.#transport;
     const wasStable = this.#wasStable(this.#current);
     if (wasStable) this.#failures = 0;
-    // Return to the first target only from a stable stream. A server that drains a new stream is stopping, and the
-    // client would otherwise dial that server again and again.
+    // `preferFirst` starts over at the first target, but only from a stable stream: one open for `maxBackoffMs`. A
+    // server that drains a younger stream is stopping, and the client would otherwise dial that server again and again.
     if (options.preferFirst && wasStable && this.#dialing === undefined) {
       // Allow a full attempt for each target, so that silent targets do not make the client drop its working stream.
       this.#leaving ??= { attempts: targetCount, untilMs: clock.nowMs() + targetCount * options.attemptTimeoutMs };

@@ -41,9 +41,10 @@ export async function openEmbeddedStore(options: OpenEmbeddedStoreOptions): Prom
 /** Like `openEmbeddedStore`, but also returns the log of intents (idempotency records). */
 export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Promise<DataDirectory> {
   const { clock, onFailure, onNotice = () => undefined } = options;
-  /** Pending until the leases of a lost directory expire. A server started earlier would not know about them. */
   let leasesExpired: Promise<void> | undefined;
-  // Reports a failure at once, except for a lost directory: then the store closes and waits for its leases to expire.
+  // `onFailure` ends the process. If the directory is lost, the store closes at once, but `onFailure` and the end of
+  // `close` wait until every lease has expired. Otherwise a restarted server, which has no record of those leases,
+  // could grant locks that clients still hold.
   const fail = (error: Error): void => {
     if (!(error instanceof DirectoryLostError)) {
       onFailure(error);

@@ -27,8 +27,11 @@ export interface CommitProbeOptions {
 }
 
 /**
- * Makes a synchronous commit once a second, to learn whether commits complete. Heartbeats cannot tell, because they
- * rarely write, and neither can the calls of clients, because a balancer sends none to a server that is not ready.
+ * Makes a synchronous test commit once a second, to learn whether commits complete. A commit that fails after waiting
+ * for at least half of `callDeadlineMs` sets `stall`, and the server reports that it is not ready until one succeeds.
+ *
+ * The server's heartbeats to the database cannot serve as the test, because they rarely write. Neither can the calls of
+ * clients, because a balancer sends none to a server that is not ready.
  */
 export class CommitProbe {
   readonly #call: SqlCall;

@@ -12,7 +12,11 @@ const LAST_KEY = {
   values: [],
 };
 
-/** Reads the lease table in rounds and deletes long-unused rows, so that its size stays bounded. */
+/**
+ * Keeps the lease table from growing without bound: a name's row outlives its lease, to keep the last fencing token.
+ * Each round walks the table in key order. `holdfast.purge` deletes the free rows that were last granted over 10
+ * minutes ago, and saves their greatest token per namespace, so that tokens still increase.
+ */
 export class Purger {
   #timer: Timer | undefined;
   #stopped = false;

@@ -93,6 +93,9 @@ export function onlyHolder(slot: Slot): LeaseRecord | undefined {
 /**
  * Finds the lease that an adoption (a client moving its lease to a new secret) refers to. Returns the slot with that
  * lease as its holder, or `undefined` if the request's hashes and token match no lease.
+ *
+ * A match in `later` replaces the current holder. A client learns a token only from its grant, so the match proves that
+ * the current holder had handed the lock on before the restart.
  */
 export function adoptable(slot: Slot, request: AdoptEntry): HeldSlot | undefined {
   // `presented` lists the hashes of the lease's earlier secrets. The new hash matches too, so that a retry succeeds.

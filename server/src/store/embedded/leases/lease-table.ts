@@ -67,10 +67,13 @@ const SWEEPS_PER_ROUND = 60;
  * that must be durable before its result is sent.
  *
  * Each locked resource has a slot with its holder and its nominations: waiters that are persisted in advance, so that a
- * hand-off to them need not wait for the disk. After a restart every lease gets one full TTL, and the holder and its
- * nominees are all candidates for the last holder, until a client proves its lease. This is safe (see ADR 0032) because
- * only a grant's recipient knows its token, a holder that hands off has released, and a grant after an expiry durably
- * removes all earlier candidates before it is sent.
+ * hand-off to them need not wait for the disk. After a crash, the stored holder and its nominees are therefore all
+ * candidates for the last holder. Their slot is `recovered`: it stays locked for the longest of their TTLs, and becomes
+ * `held` when a client presents a candidate's secret hash and token.
+ *
+ * That proof is enough (see ADR 0032). A token leaves the server only in a grant, so the candidate did hold the lock.
+ * Of the candidates that did, all but the last have released it: a grant after an expiry is sent only once a commit has
+ * removed the earlier holders.
  */
 export class LeaseTable {
   readonly #slots: Slots;

@@ -16,9 +16,13 @@ import {
 import { isPlaceholder, placeholderRecord, SharedLeases } from './shared-slots.js';
 
 /**
- * The map behind the embedded store's `LeaseTable`: one slot (lease state) per locked resource, and one more per shared
- * lease. Tracks expiry and the changes that the next commit must write. A slot is `recovered` from when it is loaded at
- * startup until a client proves that it holds the lease.
+ * The map behind the embedded store's `LeaseTable`: one slot (lease state) per locked resource. Tracks expiry and the
+ * changes that the next commit must write. A slot is `recovered` from when it is loaded at startup until a client
+ * proves that it holds the lease.
+ *
+ * A read lock has two levels. Each reader's shared lease has an ordinary slot, under a key made of the resource and the
+ * reader's token. The resource's own slot is of kind `shared`: it lists those keys, and blocks writers until the last
+ * reader has left or expired.
  */
 export class Slots {
   readonly #slots = new OrderedMap<ResourceKey, Slot>();

@@ -5,9 +5,12 @@ import { storedLease } from './lease-slot.js';
 import type { Slots } from './slots.js';
 
 /**
- * Persists the embedded store's client sessions, so that a client resuming after a restart can give up leases that it
- * no longer holds. A record is kept while its session is open, or while any of its leases is unclaimed: loaded at
- * startup, unexpired, and not yet resumed by its client.
+ * Persists the embedded store's client sessions. A restart can revive leases that their clients no longer hold. When a
+ * client reconnects with its session's secret, `earlier` tells the server which stored leases are that session's, and
+ * the server releases those that the client does not list instead of waiting for them to expire.
+ *
+ * A record is kept while its session is open, or while any of its leases is unclaimed: loaded at startup (`recovered`),
+ * unexpired, and not yet resumed by its client.
  */
 export class StoredSessions implements SessionMemory {
   readonly #records: Map<SessionId, SessionRecord>;

@@ -14,6 +14,10 @@ const CHANGES_PER_PAGE = 4;
 /**
  * Preallocates disk space for LMDB. A failed write inside LMDB prints to stderr and can corrupt its memory, so a full
  * disk must be detected here, as an ordinary error.
+ *
+ * The reserve is a run of zeros after LMDB's last page, which LMDB overwrites as it grows. Each batch subtracts its
+ * worst case, estimated from its number of `changes` (keys written or deleted), from `#minFreeBytes`. Only when that
+ * falls below zero is the real usage read from the file, and the file extended if need be.
  */
 export class FileReserve {
   /** Unknown until the first size check. Any positive value makes the first batch run that check. */

@@ -42,17 +42,17 @@ export interface AdvisoryStoreOptions extends ExpiryRule {
   readonly onlyNamespace: string | undefined;
 }
 
-/** The lease that an advisory lock is held for, and its latest possible expiry. */
+/** The lease that an advisory lock is held for. The lock is freed after `untilMs`, past the client's deadline. */
 interface Holding {
   readonly token: bigint;
   untilMs: number;
 }
 
 /**
- * Wraps `PostgresStore` and also holds a PostgreSQL advisory lock for each lease row, so that leases also exclude
- * applications that lock through SQL. The rows still decide between servers: losing the lock's connection does not
- * admit another server before the client deadline. It does admit SQL clients, so a lease that loses its advisory lock
- * is reported as lost.
+ * Wraps `PostgresStore` so that leases also exclude applications that lock through SQL. A lease needs two things: its
+ * row in `rows`, which excludes other Holdfast clients, and a PostgreSQL advisory lock in `locks`, which excludes SQL
+ * clients. If the connection of `locks` ends, PostgreSQL frees the advisory locks at once, so their leases are reported
+ * as lost. The rows keep excluding Holdfast clients until they are released or expire.
  */
 export class AdvisoryStore implements LeaseStore {
   readonly name = 'postgres';

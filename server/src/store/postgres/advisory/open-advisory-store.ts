@@ -10,7 +10,14 @@ export interface OpenAdvisoryStoreOptions extends OpenPostgresStoreOptions {
   readonly lockKeys: LockKeyKind;
 }
 
-/** Opens a store that holds an advisory lock for each lease. Returns immediately and connects in the background. */
+/**
+ * Opens a store that keeps each lease as a row (`rows`) and also holds a PostgreSQL advisory lock for it (`locks`).
+ * Returns immediately and connects in the background.
+ *
+ * Advisory locks belong to one database session, so `locks` has its own connection, which must reach the current
+ * primary without a transaction pooler. Only `registry` lock keys include the namespace. The other kinds hash the name
+ * alone, so the store then serves only the namespace `default`.
+ */
 export function openAdvisoryStore(options: OpenAdvisoryStoreOptions): AdvisoryStore {
   const { direct, lockKeys: keys, callDeadlineMs: deadlineMs, clock, random } = options;
   const address = direct ?? options.address;

@@ -30,7 +30,8 @@ export interface ConnectionPoolOptions {
 }
 
 /**
- * A small connection pool that grows on demand. When it has no connection, it reconnects with backoff.
+ * A small connection pool that grows on demand. When it has no connection, it reconnects with backoff. The pool
+ * queues no callers: if `take` returns nothing, the owner tries again after its own `release` or on `options.changed`.
  */
 export class ConnectionPool {
   readonly #idle: Connection[] = [];
@@ -151,7 +152,9 @@ export class ConnectionPool {
   }
 
   async #verify(connection: Connection): Promise<ServerFacts> {
-    // Backends that still run calls of dropped connections count against the pool size.
+    // A backend (PostgreSQL process) can keep running a call after this pool has dropped its connection. `sweep` tries
+    // to terminate such backends and counts them. They count against the pool size, or a stalled database would lose
+    // one more connection slot with every reconnection.
     const stalled = await this.#abandoned.sweep(connection);
     if (this.#open.size + stalled >= this.options.connections) {
       throw new ConnectionError(`database stalled: ${stalled} cancelled calls are still running there`, undefined);

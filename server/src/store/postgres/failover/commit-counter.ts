@@ -23,6 +23,10 @@ interface Lanes {
  * Numbers the synchronous commits of one server, so that it can tell whether a new primary has all of them. Each
  * concurrent call raises its own counter, called a lane, in its transaction. With a single counter, calls would wait
  * for each other's commits, and a later call could hide the loss of an earlier one.
+ *
+ * `holdfast.count_commit` raises a lane's row to `sent` only if the row has reached `acknowledged`, the number of the
+ * lane's last successful call. A row that lacks an acknowledged commit therefore stays behind, and
+ * `holdfast.confirm_promotion` reports the loss.
  */
 export class CommitCounter {
   #lanes: Lanes = { all: [], free: [], failed: [] };

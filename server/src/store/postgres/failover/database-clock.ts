@@ -7,7 +7,11 @@ export interface LocalTime {
   readonly sinceBootMs: number;
 }
 
-/** An upper bound on the offset of the database's clock from a local clock. */
+/**
+ * An upper bound on the offset of the database's clock: its time minus that of a local clock. The database reads its
+ * clock at an unknown moment of a round trip, so each reading puts the offset between `databaseMs - receivedMs` and
+ * `databaseMs - sentMs`. The bound is the lowest such upper end since the last jump, widened for drift.
+ */
 class OffsetBound {
   #maxMs = Number.POSITIVE_INFINITY;
   #atMs = 0;
@@ -52,7 +56,10 @@ export class DatabaseClock {
     return this.#sinceBoot.observe(sent.sinceBootMs, received.sinceBootMs, databaseMs);
   }
 
-  /** Returns the latest database time at which a call sent now is expected to start. */
+  /**
+   * Returns the latest database time at which a call sent at `awakeMs` is expected to start. The database grants
+   * nothing in a call that starts later, because its clock may have jumped since the last reading.
+   */
   latestMs(awakeMs: number): number {
     return awakeMs + this.#awake.maxMs(awakeMs) + STEP_MS;
   }

@@ -6,8 +6,9 @@ import { type Primary, primaryOf } from './lineage.js';
 
 const INTERVAL_MS = 1_000;
 /**
- * How long after a heartbeat the server may send calls. Heartbeats register the server in `holdfast.servers` for 5
- * minutes, which must cover this time, the longest call deadline, and the registration's age at that heartbeat.
+ * How long after a successful heartbeat the server may still change leases. Heartbeats renew the server's row in
+ * `holdfast.servers` once it is 10 s old. The database deletes a row that is 5 minutes old, and may then lower the TTL
+ * ceiling below this server's leases. Those 10 s, this time and the longest call deadline must fit into the 5 minutes.
  */
 const REGISTERED_MS = 180_000;
 /** How long a stopping server tries to confirm a promotion, which the database accepts only after 3 s. */
@@ -199,6 +200,11 @@ export class DatabaseHeartbeat {
   /**
    * Tells the database whether this server knows of any reason not to end the pause early. Runs during a pause, and
    * once on a new primary whose pause has ended without this server.
+   *
+   * The call carries two bounds on the old primary's clock. From the lower one, `oldClockMs`, the database learns how
+   * far its own clock may be ahead, and lengthens the leases by that much. The upper one, `#arrivalMs`, is sent only
+   * with `trustsFailover`. Fencing tokens follow the clock, so grants then stay paused until the new clock has passed
+   * any token that the old primary can have given to a server that does not answer.
    */
   async #confirmPromotion(ask: Ask): Promise<void> {
     const { serverId, clock, clockRateDrift, commits, trustsFailover, hasSeenRivalSince, onCommitsLost } = this.options;

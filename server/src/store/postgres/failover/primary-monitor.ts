@@ -25,8 +25,12 @@ export interface PrimaryMonitorOptions {
 }
 
 /**
- * Keeps all connections of a server on the newest primary. With several hosts it checks each of them continuously, so
- * that a server stops using an old primary within `DETECTION_MS` of a promotion.
+ * Keeps all connections of a server on the newest primary: the one with the highest restore epoch and then, within one
+ * PostgreSQL cluster, the highest timeline. Each connection passes `admit`, and is dropped when the primary changes.
+ *
+ * With several hosts, a round of checks asks them all. A round starts at most every `INTERVAL_MS` and lasts at most
+ * `ROUND_TIMEOUT_MS`, so `isFresh` turns false only if this process stalls. The `Dispatcher` then holds back its calls
+ * until a round ends. A server thus stops using an old primary within `DETECTION_MS` of a reachable host's promotion.
  */
 export class PrimaryMonitor {
   /** Remembers which primary this server follows, and decides whether another is newer or superseded. */

@@ -30,8 +30,11 @@ const rules = {
 } as const;
 
 /**
- * Acquires single exclusive locks. `mayHaveWants` reports whether this server may have rows in `holdfast.wants`, the
- * table that lists which servers wait for which locks.
+ * Acquires single exclusive locks with the SQL function `acquire`, which grants each lock whose row is missing or has
+ * expired. `grantParameters` lets the function refuse if the database may have lost leases.
+ *
+ * `holdfast.wants` lists which servers wait for which locks. A grant deletes this server's row there, but only if
+ * `mayHaveWants` returns true, which saves a statement while this server waits for nothing.
  */
 export function acquireOperation(mayHaveWants: () => boolean): Operation<AcquireEntry, AcquireAnswer> {
   return {

@@ -5,7 +5,11 @@ import { callForMany, compacted, plainArray, uncompacted } from '../sql-call.js'
 import { resourceColumns } from './claimed-resources.js';
 import { type Operation, SHORT_RETRY_MS } from './operation.js';
 
-/** Extends exclusive leases, or read locks with `extend_shared`, by calling the SQL function of that name. */
+/**
+ * Extends exclusive leases, or read locks with `extend_shared`, by calling the SQL function of that name. A lease is
+ * `renewed` if its row is unexpired and has the request's secret hash and token, and otherwise `lost`. If another
+ * transaction keeps the row locked (`busy`) or the call fails, the answer is `unknown`, which does not end the lease.
+ */
 export const extendOperation = (name: 'extend' | 'extend_shared' = 'extend'): Operation<ExtendEntry, ExtendAnswer> => ({
   resources: ({ resource }) => [resource],
   problem: ({ resource, hash, ttlMs }) => resourcesProblem([resource]) ?? hashesProblem([hash]) ?? ttlProblem(ttlMs),

@@ -6,7 +6,12 @@ import { granteeColumns } from './grantee-columns.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
 import { retiring } from './retirement.js';
 
-/** Passes released locks straight to their next waiters. `wanted` reports that another server has waiters too. */
+/**
+ * Passes released locks straight to their next waiters. If a lock's row still has the secret hash and token of `from`,
+ * the SQL function `hand_off` grants it to `to` with a new token, even if the old lease has expired (`previous` is then
+ * `gone`). Otherwise the answer is `lost`, unless `to` already holds the lock, as after a retry. `wanted` reports that
+ * another server has waiters too.
+ */
 export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
   resources: ({ resource }) => [resource],
   problem: ({ resource, from, to }) => resourcesProblem([resource]) ?? hashesProblem([from.hash]) ?? granteeProblem(to),

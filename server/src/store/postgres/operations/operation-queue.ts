@@ -41,8 +41,13 @@ export interface OperationQueuePorts {
  * Queues the requests of one operation of the PostgreSQL store, such as acquire, and hands them to the `Dispatcher` in
  * batches. A request becomes ready when the `sequencer` gives it its turn on its resources.
  *
- * A request that gets no result row may be retried. Either another transaction had its row locked (busy), or the
- * database refused to grant before a new heartbeat, usually because the call started later than expected (late).
+ * A request that gets no result row had no effect, for one of three reasons:
+ *
+ * - busy: another transaction had its row locked. It is retried after the operation's `busyPausesMs`, if there are any.
+ * - late: a granting call carries the latest database time at which it may start, about `STEP_MS` after it is sent. The
+ *   call missed that time, or the database may have lost leases. It is retried as a `#slowCall` after a heartbeat, the
+ *   call in which this server reads the database's clock and checks for lost leases.
+ * - paused: the database grants nothing for now. It fails, or counts as late if this server has not seen the pause yet.
  */
 export class OperationQueue<Request, Answer> implements CallSource {
   readonly changesLeases = true;
@@ -103,9 +108,9 @@ export class OperationQueue<Request, Answer> implements CallSource {
   }
 
   /**
-   * Builds a granting call that is allowed to start late. The database cannot distinguish a late start from a jump of
-   * its clock, which would end the previous lease early. The result is therefore withheld until a heartbeat rules out a
-   * jump, or until the allowed delay has really passed.
+   * Builds a granting call that may start up to `deadlineMs` late. That allowance could hide a forward jump of the
+   * database's clock, which would end the previous lease up to `deadlineMs` early. The result is therefore withheld
+   * until a heartbeat rules out a jump, or else until `deadlineMs` after the call was sent.
    */
   #slowCall(entries: readonly Entry<Request, Answer>[], requests: readonly Request[]): PendingCall {
     const { caller, deadlineMs, nowMs, after, afterHeartbeat } = this.ports;

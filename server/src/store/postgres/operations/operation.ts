@@ -5,7 +5,11 @@ import type { Row, SqlCall } from '../sql-call.js';
 /** The calling server's parameters, common to all operations. */
 export interface Caller extends ExpiryRule {
   readonly serverId: string;
-  /** Returns the extra safety parameters of calls that grant. See `DatabaseHeartbeat`. */
+  /**
+   * Returns the parameters with which a granting SQL function checks that the database has lost no lease: the latest
+   * time at which the call may start, this server's longest lease, and the last WAL position that it saw. If a check
+   * fails, the function grants nothing. `delayMs` lets the call start that much later.
+   */
   grantParameters(delayMs?: number): readonly string[];
 }
 

@@ -6,7 +6,11 @@ import { resourceColumns } from './claimed-resources.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
 import { retiring } from './retirement.js';
 
-/** Releases leases. Calls `wanted` for each released resource that has waiters on other servers. */
+/**
+ * Releases leases by calling the SQL function `name`. A lease is `released` if its row is unexpired and has one of the
+ * request's secret hashes and its token, if given. Otherwise it is `gone`. On an exclusive lock, `waits` records that
+ * this server still has waiters. Calls `wanted` for each released resource that has waiters on other servers.
+ */
 export const releaseOperation = (
   wanted: (resource: ResourceKey) => void,
   name: 'release' | 'release_shared' = 'release',
@@ -16,7 +20,8 @@ export const releaseOperation = (
   call: (requests, { serverId }) => {
     // `compacted` sends one value for a column of equal values, which only the SQL function `release` understands.
     const compact = name === 'release' ? compacted : uncompacted;
-    // Skip the grouping of results for a single exclusive release, where it would only add work.
+    // `callForMany` merges equal result rows; a single exclusive release skips that work. A request can get both a
+    // `released` and a `gone` row, and only its first row counts, so the last argument sorts `released` first.
     const call = (name === 'release' && requests.length === 1 ? callOf : callForMany)(
       name,
       [
