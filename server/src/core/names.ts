@@ -3,7 +3,10 @@ import type { Clock, Random } from './ports/clock.js';
 /** A namespace and a resource name in one string. Built by `resourceKey` and split by `resourceParts`. */
 export type ResourceKey = string & { readonly __brand: 'ResourceKey' };
 
-/** The first 16 bytes of the SHA-256 of a secret, as 32 hexadecimal digits. */
+/**
+ * The first 16 bytes of the SHA-256 of a secret, as 32 hexadecimal digits. A client proves that it owns a lease or a
+ * session with a random secret, of which servers and stores keep only this hash.
+ */
 export type Hash = string & { readonly __brand: 'Hash' };
 
 /**
@@ -20,7 +23,7 @@ const SEAL = '00000000';
 /** A lease's id: a UUIDv7 in canonical text form. */
 export type LeaseId = string & { readonly __brand: 'LeaseId' };
 
-/** A session's id: a UUIDv7 in canonical text form. */
+/** A session's id: a UUIDv7 in canonical text form. A unary (sessionless) lock derives one from its caller's secret. */
 export type SessionId = string & { readonly __brand: 'SessionId' };
 
 /** The id of the frame that made a request. Also identifies the resulting lease. Unique within a session. */

@@ -14,8 +14,9 @@ export class StoreNotifications implements StoreListener {
   ) {}
 
   released(key: ResourceKey, endsYield = false): void {
-    // `endsYield`: another server has had its turn, so this one may ask again. The key of a semaphore slot matches no
-    // resource here, so a semaphore keeps waiting for its pause to end.
+    // A server that has kept a lock among its own waiters for long yields: it stops asking, so that others get a turn.
+    // `endsYield` ends that pause early, except for a semaphore, because a slot's key matches no resource here. In any
+    // case, `onKeyFreed` ends a back-off and has the scheduler serve the queue again.
     const resource = endsYield ? this.ctx.resources.get(key) : undefined;
     if (resource !== undefined) this.ctx.changeMode(resource, 'turn_returned');
     this.ctx.onKeyFreed(key);

@@ -37,6 +37,10 @@ export class AdoptionCalls {
     });
   }
 
+  /**
+   * Turns the store's answer into `lost` if this server has learned during the call that the lease is gone. Otherwise
+   * a confirmed lease displaces the local holders that conflict with it.
+   */
   #reconcile(request: LeaseRequest, token: bigint, answer: AdoptAnswer): AdoptAnswer {
     if (answer.kind === 'lost' || request.hasEnded) return answer;
     // Answers arrive in any order. A higher token seen meanwhile means that another lease has replaced this one.

@@ -49,7 +49,12 @@ export interface GrantCallOutcomes {
 /**
  * Sends the store calls that may grant a waiting request, and reports their outcomes to the scheduler. A lease is
  * stored under the hash of its client's secret. The calls are acquire, hand-off (pass a released lock to the next
- * waiter) and adopt (move a grant to another hash, as when the client has reconnected with a new secret).
+ * waiter) and adopt (move a grant to another hash, as when the client has reconnected with a new secret). A grant is
+ * released again if its request was cancelled meanwhile, its recipient is gone, or too little validity is left.
+ *
+ * The caller of a unary lock has no session, only a secret lock key, which it may send to several servers at once. On a
+ * shared store, such a lock is granted under a provisional hash, and moved to its `stableHash` before delivery. So
+ * undoing a grant under the provisional hash cannot delete a lease that another server has delivered.
  */
 export class GrantCalls {
   readonly #ctx: CoreContext;

@@ -5,8 +5,14 @@ import type { Recipient } from '../model/owner.js';
 import { type Anchor, anchoredValidity, type GrantTiming, minimumValidity, storeExpiry } from '../model/validity.js';
 
 /**
- * Turns a grant from the store into a lease and sends it to the client. The lease's validity counts from an anchor: the
- * last frame that the client sent before the store was called, at `calledAtMs`.
+ * Turns a grant from the store into a lease and sends it to the client.
+ *
+ * `calledAtMs` is when this server called the store, and the TTL counts from then. The client cannot place that moment
+ * on its own clock, but knows when it sent each frame (message). So its validity, the time for which it may rely on the
+ * lease, is sent as a duration from the `anchor`: the last frame that this server received before the store call.
+ *
+ * A lease has three deadlines, all on this server's clock, and each no later than the next. The client stops relying on
+ * the lease by `clientMs`, this server expires it at `serverMs`, and the store may free it from `storeMs` on.
  */
 export class Grants {
   constructor(private readonly ctx: CoreContext) {}
@@ -42,7 +48,8 @@ export class Grants {
   }
 
   /**
-   * Records the request as the holder for one TTL from `calledAtMs`, whether or not the client has received the grant.
+   * Records the request as the holder for one TTL from `calledAtMs`, and sends nothing to the client. `Adoptions` calls
+   * this without `deliver` when the store confirms an existing lease, as after a reconnect, and sends its own answer.
    */
   hold(request: LeaseRequest, token: bigint, calledAtMs: number): void {
     const { ctx } = this;
@@ -60,7 +67,8 @@ export class Grants {
       const isFree = resource.conflictingHolders(request, undefined).length === 0;
       invariant(isFree, 'S1', () => `${resource.key} granted while it is held`);
       resource.addHolder(request);
-      // Forget the store's earlier refusals and errors, and end the back-off.
+      // Forget the store's earlier refusals and errors. The resource's "mode" is not shared or exclusive: it says
+      // whether this server may ask the store for the resource, and `reset` ends a back-off.
       resource.storedHolder = undefined;
       resource.refusals = 0;
       resource.storeProblem = undefined;
@@ -76,7 +84,10 @@ export class Grants {
     ctx.timers.set(request.deadline, request.deadlines.serverMs);
   }
 
-  /** Publishes the holder's value to other servers, for stores that keep only hashes. */
+  /**
+   * Stores the holder's name and published value beside the lock, so that other servers can show them. Only Redis acts
+   * on this: its lock record has just the token and the `hash` of the secret with which the client proves the lease.
+   */
   #introduce({ hash, keys, owner, value }: LeaseRequest, token: bigint): void {
     const { clientName } = owner;
     for (const key of keys) this.ctx.store.introduce({ resource: key, hash, token, clientName, value });

@@ -114,8 +114,9 @@ export class Releases {
   }
 
   /**
-   * Whether this server's turn of local hand-offs is over, so that it must release the resource for other servers.
-   * Turns are unnecessary while another server announces its waiters (`isContended`).
+   * Whether to yield: to release the resource despite a local successor, and not ask for it for up to `YIELD_MS`. A
+   * hand-off never leaves the lock free, so while another server waits, hand-offs go on only for a limited `turn`. The
+   * limit does not apply while another server broadcasts its waiters (`isContended`): the oldest then goes first.
    */
   #mustYield({ key, mode, turn }: Resource): boolean {
     return (mode === 'yielding' || turn?.isOver(this.ctx.nowMs()) === true) && !this.order.isContended(key);

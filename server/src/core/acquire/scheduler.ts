@@ -20,7 +20,12 @@ import { Releases } from './releases.js';
  *
  * An event only marks the resources that it affects. At the end of the event-loop turn, `serveMarked` looks at the
  * state of each marked resource and serves its queue. While a store call may change a resource's holder, no conflicting
- * request is sent. A "try" is a request that does not wait. See docs/internals/scheduling.md.
+ * request is sent. A "try" is a request that does not wait.
+ *
+ * `LockPolicies` chooses the waiters by the rules of their kind of lock, and calls back `#tryGrant`. The request is
+ * then `acquiring`, but stays queued until `GrantCalls` reports the store's answer; a cancellation meanwhile is
+ * `deferred` until then. A resource's `mode` says whether this server may ask the store for it, or is pausing, as after
+ * a refusal. See docs/internals/scheduling.md.
  */
 export class Scheduler {
   readonly #ctx: CoreContext;

@@ -152,6 +152,10 @@ export class Deadlocks {
     if (session.attachment !== undefined) session.attachment.seenElsewhereAtMs = session.movedAtMs;
   }
 
+  /**
+   * The periodic check of one request. Searches this server's graph first. If that has no cycle, a detector collects
+   * the other servers' graphs, and reports any cycle later through `#onCycle`.
+   */
   #check(id: LeaseId): void {
     const tracked = this.#tracked.get(id);
     if (tracked === undefined) return;

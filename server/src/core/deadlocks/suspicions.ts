@@ -20,8 +20,12 @@ interface Suspicion {
 }
 
 /**
- * Remembers which waiting requests seem to be deadlocked, for listings and for the error when a wait times out. A cycle
- * is only suspected if it relies on leases that a client inferred, rather than declared, to be held while it waits.
+ * Remembers which waiting requests seem to be deadlocked, for listings and for the error when a wait times out.
+ *
+ * A request names the leases that its client holds while it waits. The application declares some, and the client
+ * library infers others (`guessed`). An inference may be wrong, so a cycle of waits that depends on one fails no
+ * request, and is recorded here instead. `Deadlocks` checks each such request periodically, numbers those checks, and
+ * reports their results through `add` and `recordMiss`.
  */
 export class Suspicions {
   readonly #byRequest = new Map<LeaseId, Suspicion>();

@@ -116,6 +116,8 @@ export class LeaseEnds {
 
   /**
    * Releases everything that the session has, here or in the store, but that the client did not list on reconnecting.
+   * `unlisted` has the stored leases from before a server restart: those whose request the client listed as still
+   * unanswered (`awaited`), and those that it did not list at all (`rest`).
    */
   releaseUnlisted(session: Session, { unlisted }: Attachment, listed?: ReadonlySet<RequestId>): void {
     this.releaseAll(session, ({ id }) => listed?.has(id) === true);

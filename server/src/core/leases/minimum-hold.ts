@@ -35,8 +35,11 @@ interface ReleasedLease {
 
 /**
  * Keeps resources taken for a minimum time. Without this, a scheduled job could finish on one machine before the others
- * have tried its lock, and run twice. A lease that is released early is moved to a placeholder with a random hash,
- * which is released when the time is up. If this server stops first, the placeholder expires in the store.
+ * have tried its lock, and run twice.
+ *
+ * A lease is stored under the hash of its client's secret. If it is released early, the store's `adopt` moves it to a
+ * placeholder with a random hash, which no client can extend or release. This server releases the placeholder when the
+ * time is up. If this server stops first, the placeholder expires in the store.
  */
 export class MinimumHold {
   readonly #kept = new OrderedMap<ResourceKey, Retention>();
@@ -147,7 +150,7 @@ export class MinimumHold {
     const { hash, of, resources } = retention;
     for (const resource of resources) {
       this.#kept.set(resource, retention);
-      // Refusals should name the last holder, even if the store keeps only hashes.
+      // Store the last holder's name with the placeholder, so that refusals at other servers can show it.
       if (hash !== undefined) this.ctx.store.introduce({ resource, hash, token: of.token, clientName: of.clientName });
     }
     this.ctx.timers.set(new Deadline<Retention>(retention, (over) => this.#end(over)), retention.untilMs);

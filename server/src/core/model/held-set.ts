@@ -23,7 +23,8 @@ interface Grant extends Push {
 }
 
 /**
- * Tracks which leases the client should believe it holds, from the frames exchanged on one stream.
+ * Tracks which leases the client should believe it holds, from the frames exchanged on one stream. A heartbeat renews
+ * leases only if the client's own set agrees, so that a lease that the client has forgotten is not kept alive.
  *
  * A push is a numbered frame that reports a grant or a loss. A heartbeat acknowledges the last push that the client has
  * processed. The set is advanced to that push and compared with the client's by count and hash. It excludes released

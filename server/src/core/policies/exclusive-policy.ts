@@ -5,7 +5,11 @@ import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
 
-/** Exclusive (write) locks: one holder at a time, served in FIFO order and handed directly to the next waiter. */
+/**
+ * Tells the scheduler when to ask the store for an exclusive (write) lock: when the resource has no local holder and no
+ * store call in flight (`isVacant`), and neither a pause nor another server's reservation keeps the request back
+ * (`isHeldBack`). A refusal by the store starts such a pause. A released lock can pass directly to the next waiter.
+ */
 export class ExclusivePolicy implements LockPolicy {
   readonly #sharesStore: boolean;
 

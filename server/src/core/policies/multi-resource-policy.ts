@@ -6,7 +6,8 @@ import { Reservations } from './reservations.js';
 
 /**
  * Multi-resource locks: all resources are acquired at once, and none is held while the request waits. Each resource
- * follows the exclusive or the shared policy, and `Reservations` prevents starvation.
+ * follows the exclusive or the shared policy. Later waiters may overtake a request that is blocked on another resource.
+ * So that it cannot starve, `Reservations` then keeps its free resources idle for part of the time.
  */
 export class MultiResourcePolicy implements LockPolicy {
   readonly #reservations: Reservations;
@@ -58,9 +59,11 @@ export class MultiResourcePolicy implements LockPolicy {
   }
 
   /**
-   * Asks the store for a request whose resources are free, after any earlier waiter that could have one of them now.
-   * Returns false if no request was sent. `before` lists the requests that are giving way, which ends the recursion.
-   * `served` is the resource whose queue is being served.
+   * Asks the store for the request if all its resources are available and it is next in all their queues. A waiter that
+   * is next instead is served first, recursively. Returns whether any request, this or another, was sent to the store.
+   *
+   * @param served the resource whose queue is being served, which must be served again when a rival's resources change
+   * @param before the requests that are giving way to this one; it does not give way to them, which ends the recursion
    */
   serve(served: Resource, request: LeaseRequest, before: readonly LeaseRequest[] = []): boolean {
     let hasServed = false;

@@ -32,16 +32,21 @@ export function phaseAt(elapsedMs: number): { readonly isReserved: boolean; read
 }
 
 /**
- * Prevents starvation of multi-resource requests, which hold nothing while they wait. Once such a request has been
- * overtaken, it alternates between an open phase and an equally long phase in which its free resources are reserved.
- * Each round is twice as long as the last. A free resource is therefore idle at most half of the time, and the request
- * is served at the latest when a reservation outlasts the other holders.
+ * Prevents starvation of multi-resource requests, which hold nothing while they wait, by reserving their resources. A
+ * reservation locks nothing in the store. It takes effect in `nextFor`, which chooses no later waiter for a reserved
+ * resource, so the resource stays idle until the request's other resources are free too. `ReservationAnnouncer`
+ * broadcasts the reservation to the other servers, which then hold back their younger waiters as well.
+ *
+ * Once a request has been overtaken by a later one, it alternates between an open phase, in which others may pass it,
+ * and an equally long reserved phase. Each round is twice as long as the last. A free resource is therefore idle at
+ * most half of the time, and the request is served at the latest when a reserved phase outlasts the other holders.
  *
  * A resource follows the phases of only the first such request in its queue. Overlapping reservations would leave it
  * idle almost always.
  */
 export class Reservations {
   readonly #reservations = new Map<LeaseRequest, Reservation>();
+  /** Broadcasts a reservation only while the request's client can receive a grant (`isListening`). */
   readonly #announcer: ReservationAnnouncer;
 
   constructor(
@@ -57,10 +62,14 @@ export class Reservations {
   }
 
   /**
-   * Returns the waiter to serve once the resource is free. A request that is blocked on another resource is skipped,
-   * unless its reservation is active. A request whose client holds other leases (`under`) ignores reservations, because
-   * the reserving request may be waiting for one of those leases. `leaving` is a holder that is about to release all
-   * its resources.
+   * Returns the waiter to serve once the resource is free, or `undefined` if none may have it now. Not a pure query:
+   * choosing a waiter overtakes the first one that was passed over, which starts that request's phases.
+   *
+   * A waiter that is blocked on another of its resources is always passed over. In its reserved phase, it also blocks
+   * the waiters behind it, except those whose clients hold other leases (`under`): it may be waiting for one of those.
+   *
+   * @param except waiters that the caller has just failed to serve, which count as blocked
+   * @param leaving a holder that is about to release all its resources, which count as free
    */
   nextFor(
     resource: Resource,
@@ -117,7 +126,10 @@ export class Reservations {
     });
   }
 
-  /** Returns the first waiter with a reservation, if it is ahead of this request. */
+  /**
+   * Returns the first waiter with a reservation, if it is ahead of this multi-resource request. Only multi-resource
+   * requests have reservations, so the queue needs no search unless it has a second one.
+   */
   #reserverBefore(request: LeaseRequest, resource: Resource): LeaseRequest | undefined {
     if (resource.multiResourceWaiters < 2) return undefined;
     const first = resource.waiters.find((place) => place.request === request || this.#reservations.has(place.request));
@@ -131,7 +143,8 @@ export class Reservations {
     const sinceMs = this.ctx.nowMs();
     this.#reservations.set(request, { sinceMs, phaseTimer });
     this.ctx.timers.set(phaseTimer, sinceMs + phaseAt(0).leftMs);
-    // Its resources now follow its phases, which ends any reservation of a later request.
+    // Its resources now follow its phases, which ends any reservation of a later request. Marking them makes the
+    // scheduler serve their queues again, through `nextFor`, at the end of the event-loop turn.
     this.ctx.marks.addAll(request);
   }
 
@@ -141,6 +154,10 @@ export class Reservations {
     return reservation !== undefined && phaseAt(this.ctx.nowMs() - reservation.sinceMs).isReserved;
   }
 
+  /**
+   * Tells the other servers and the scheduler that the phase has changed. `begin` starts a repeated broadcast that the
+   * resource is reserved. `refresh` withdraws the broadcast unless a request still reserves the resource.
+   */
   #startNextPhase(request: LeaseRequest): void {
     const reservation = this.#reservations.get(request);
     invariant(reservation !== undefined, 'L4', 'the timer of a reservation outlived it');

@@ -16,6 +16,9 @@ const MAX_SLOT_TRIES = 8;
  * limit N (`use.of`, which each request states) has N numbered slots, and a permit is an exclusive lock on one slot. A
  * weighted request needs several slots (`use.weight`). It takes them in one store call, and blocks the waiters behind
  * it until enough are free.
+ *
+ * Waiters state different limits while a semaphore is resized, and each may use only the slots below its own limit.
+ * "Free" is only this server's belief (`resource.permits`), which it corrects from the store after each refusal.
  */
 export class SemaphorePolicy implements LockPolicy {
   readonly #scans: SlotScans;

@@ -4,7 +4,12 @@ import type { WaitQueues } from '../queues/wait-queues.js';
 import type { ExclusivePolicy } from './exclusive-policy.js';
 import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
 
-/** Shared (read) locks: any number of readers hold together, but a reader does not overtake an earlier writer. */
+/**
+ * Tells the scheduler when to ask the store for a shared (read) lock: when no local writer holds the resource or has a
+ * store call in flight (`isNonExclusive`), and neither a pause nor another server's reservation keeps the request back
+ * (`isHeldBack`). A reader does not overtake an earlier writer, but that rule is not here: `LockPolicies` serves the
+ * queue in order, and `waiting.order` holds readers back behind the writers at other servers.
+ */
 export class SharedPolicy implements LockPolicy {
   constructor(
     private readonly ctx: CoreContext,

@@ -83,8 +83,10 @@ export interface StoreNodes {
   /** Looks for blockers of the lock or semaphore with a name, for diagnosis. */
   blockers?(resource: ResourceKey): Promise<readonly StoreBlocker[]>;
   /**
-   * Stores the lease with this token under its `sealedHash`, so that a server that missed the revocation cannot extend
-   * it. On a read lock, seals the readers with tokens from `oldest` to `token`. `gone`: the lease has ended.
+   * Makes the lease with this token impossible to extend, after an operator has revoked it. An extension must present
+   * the stored hash of the holder's secret. Sealing replaces that hash with one that no secret has (`sealedHash`), so
+   * the lease runs out even if the holder's server never hears of the revocation. On a read lock, seals the readers
+   * with tokens from `oldest` to `token`. `gone`: the lease has ended. `unknown`: the store did not confirm the change.
    */
   seal(resource: ResourceKey, token: bigint, oldest?: bigint): Promise<'sealed' | 'gone' | 'unknown'>;
   /** Returns why nothing can be granted now, or `undefined` if leases can be granted. */

@@ -112,7 +112,10 @@ export class QueueAnnouncer {
     return resource.findWaiting(({ isMultiResource, waitMs }) => waitMs > 0 && !isMultiResource) !== undefined;
   }
 
-  /** Whether to announce again at once. That is unnecessary while this server's next waiter is still first in line. */
+  /**
+   * Whether the heads have changed so that the announcement cannot wait for the next round. One change can wait: the
+   * only head is replaced by a younger one, not a reader, that may still go before the other servers' waiters.
+   */
   #isOutdated(
     resource: Resource,
     { heads: known, namesWriter }: Announcement,

@@ -12,9 +12,10 @@ const NONE: readonly LeaseRequest[] = [];
 const isWriter = ({ demand }: RemoteWaiter): boolean => demand === WRITER;
 
 /**
- * Makes all servers serve the longest-waiting request first (L2, fairness). Each server announces its waiters, and
- * holds back the requests that would overtake another server's. The store alone decides a grant, so lost announcements
- * affect only the order. A request's `under` lists its parents: the leases that its client holds while it waits.
+ * Makes all servers serve the longest-waiting request first (L2, fairness). Each server announces (broadcasts) how long
+ * its waiters have waited. A request that would overtake another server's is held back: it stays queued, and the
+ * scheduler does not ask the store for it. The store alone decides a grant, so lost announcements affect only the
+ * order. A request's `under` lists its parents: the leases that its client holds while it waits.
  */
 export class ServiceOrder {
   /** Multi-resource requests at other servers that have reserved resources. */
@@ -155,7 +156,10 @@ export class ServiceOrder {
     return this.#waiters.hasOlder(key, Math.min(queuedSinceMs, this.#announcer.announcedSinceMs(resource)), 'tie');
   }
 
-  /** A reader passes only if the writer depends on it: it is `under` a current reader, directly or through other waits. */
+  /**
+   * Whether a reader must let an older writer at another server go first. It need not if that would deadlock, because a
+   * current reader waits for it: directly (a parent in `under`), or through other waits (`#exempt`).
+   */
   #isBehindWriter(resource: Resource, reader: LeaseRequest): boolean {
     const { key } = resource;
     const { queuedSinceMs, under } = reader;

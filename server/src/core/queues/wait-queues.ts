@@ -164,8 +164,9 @@ export class WaitQueues {
   }
 
   /**
-   * Returns the first suitable waiter that can receive a grant. Skipped waiters are retried when their client returns.
-   * A waiter that is expected back is not skipped.
+   * Returns the first matching waiter whose client can receive a grant, and that no reservation at another server holds
+   * back. The queue is served again when a skipped client returns. A unary caller between two calls (`expected`) keeps
+   * its turn: if it is first, the result is `undefined`, and nobody is served.
    */
   firstEligible(resource: Resource, matches: (request: LeaseRequest) => boolean = MATCH_ALL): LeaseRequest | undefined {
     if (resource.waiters.size === 0) return undefined;

@@ -3,9 +3,12 @@ import type { Attachment } from '../model/session.js';
 import type { StoreNodes } from '../ports/index.js';
 
 /**
- * Runs at each heartbeat, and advises the client to try another server if this one cannot reach the store. A hung
- * connection shows first as a renewal that is still unconfirmed at the next heartbeat. A store that has answered any
- * session meanwhile is only busy, and moving would add the load of resuming every lease.
+ * Runs at each heartbeat on a client's stream (`attachment`), and advises the client to try another server if this one
+ * cannot reach the store. That is assumed in two cases, measured in heartbeat intervals (`sentIntervalMs`):
+ * - A renewal has been due for half an interval without any answer from the store, as on a hung connection.
+ * - The store has not answered for a quarter of an interval, and too few of its nodes are connected.
+ *
+ * A store that has answered any session meanwhile is only busy, and moving would add the load of resuming every lease.
  */
 export function reportStoreOutage(ctx: CoreContext, attachment: Attachment, needsRenewal: boolean): void {
   const { capabilities, nodes } = ctx.ports.store;

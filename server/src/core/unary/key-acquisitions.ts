@@ -134,7 +134,10 @@ export class KeyAcquisitions {
     }
   }
 
-  /** Returns `undefined` if the key's records changed meanwhile, so that the call has to start over. */
+  /**
+   * Extends the lease if the key already has one. Otherwise joins or creates the key's request, and waits for the
+   * scheduler's answer. Returns `undefined` if the key's records changed meanwhile, so that the call has to start over.
+   */
   async #try(lock: UnaryLock, terms: AcquireTerms, started: StartedCall): Promise<Result | undefined> {
     const { deadlineMs, wait } = started;
     const { extensions, grants, owners, released } = this.parts;

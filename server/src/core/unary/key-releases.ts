@@ -19,7 +19,9 @@ const ANNOUNCE_AFTER_MS = 50;
 
 /**
  * Releases unary locks, whose callers have no session, only a lock key, and may call any server. Also retires the key:
- * records it as released, so that a delayed `Acquire` with that key cannot take a lock that nobody would release.
+ * records it as released, so that a delayed `Acquire` with that key cannot take a lock that nobody would release. The
+ * key is the caller's random secret, from which `lock.id` and the hashes of the stored lease are derived. Each release
+ * is announced to the other servers, which then drop their own request or lease for that key.
  */
 export class KeyReleases {
   readonly released: ReleasedKeys;

@@ -68,7 +68,10 @@ export class OwnGrants {
     else if (request.state === 'held' || request.state === 'lapsed') this.leaseEnds.remove(request, 'displaced');
   }
 
-  /** Drops records that caused a refusal although their leases have ended. Resolves with whether there were any. */
+  /**
+   * Runs when a limit has refused a new request. Leases that were released at other servers may still count here, so
+   * this looks them up in the store and drops those that have ended. Resolves with true if a retry is worthwhile.
+   */
   async dropEnded(lock: UnaryLock, { field }: Failure): Promise<boolean> {
     if (!this.ctx.peers.isShared || this.#isChecking) return false;
     const suspects: KeyOwner[] = [];

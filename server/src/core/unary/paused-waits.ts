@@ -11,16 +11,22 @@ export interface Wait {
 
 type KeyWait = readonly [id: SessionId, waitedMs: number, leftMs: number, hasCall: boolean];
 
-/** A key's call at the sender has ended without an answer, or (`hasCall`) its wait has continued there. */
+/**
+ * Tells other servers that a caller's wait is paused at the sender or (`hasCall`) has continued there. Throttled
+ * messages are sent at the end of the event-loop turn, and dropped beyond a rate limit.
+ */
 const KEY_WAITING: Topic<KeyWait> = {
   ...jsonTopic('key-waiting', tupleOf<KeyWait>(isString, isNumber, isNumber, isBoolean)),
   isThrottled: true,
 };
 
 /**
- * Remembers when the wait for a unary (sessionless) lock began and when it ends. A long wait takes several `Acquire`
- * calls with the same lock key, and is paused between them. Every server is told, because a load balancer may send the
- * next call to any, and the caller must keep its queue position.
+ * Remembers when the wait for a unary lock began and when it ends. The caller of such a lock has no session. It chooses
+ * a random secret, the lock key ("key"), and sends it with every call. `id` is derived from the key, and has the type
+ * `SessionId` because it is stored in place of a session's id.
+ *
+ * A long wait takes several `Acquire` calls, and is paused between them. Every server is told, because a load balancer
+ * may send the next call to any, and the caller must keep its queue position.
  */
 export class PausedWaits {
   /** Oldest first. */

@@ -10,7 +10,8 @@ type Exit = Finish | Failure | undefined;
 
 /**
  * Keeps the `Acquire` calls of unary (sessionless) locks in the admission queue, where new work waits while the server
- * is busy. A call leaves when it may start, reaches its deadline or is cancelled, or when its lock key is released.
+ * is busy. A call leaves when it may start, reaches its deadline or is cancelled, or when its lock key is released. The
+ * lock key is the random secret that a caller sends with all calls for one lock, and `lock.id` is derived from it.
  */
 export class QueuedAcquisitions {
   /** For each lock key, the functions that end its queued calls. */

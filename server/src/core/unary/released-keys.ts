@@ -6,8 +6,9 @@ const MAX_KEYS = { shared: 100_000, alone: 1_000_000 };
 const SWEEP_MS = 1_000;
 
 /**
- * Remembers the keys of recently released unary (sessionless) locks. Without this, an `Acquire` that arrives after its
- * own `Release` would take a lock that nobody uses or releases.
+ * Remembers the keys of recently released unary (sessionless) locks. A key is the random secret that a caller chooses
+ * for one lock, and `id`, which takes the place of a session's id, is derived from it. Without this table, an `Acquire`
+ * that arrives after its own `Release` would take a lock that nobody uses or releases.
  */
 export class ReleasedKeys {
   /** The expiry of each entry, oldest first. */

@@ -33,8 +33,9 @@ export type Search =
 const NONE: Search = { kind: 'none' };
 
 /**
- * Finds the lease of a unary (sessionless) lock in the store, by the hashes of its lock key. The caller keeps nothing
- * but the key, so the fencing token and the settings of its `Acquire` (terms) come from here.
+ * Finds the lease of a unary (sessionless) lock in the store. The caller keeps nothing but its lock key, a random
+ * secret, so the fencing token and the settings of its `Acquire` (terms) come from here. A search reads the holders of
+ * the lock's resources, and picks the records that are stored under a hash derived from that key.
  */
 export class StoredLocks {
   readonly #reader: StoreReader;
