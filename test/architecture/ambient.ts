@@ -38,7 +38,7 @@ export const GRANTS: ReadonlyMap<string, readonly string[]> = new Map([
   ['server/src/telemetry/metrics-endpoint.ts', ['Date.now']],
   ['server/src/telemetry/tracing.ts', ['performance']],
   // Counts turns of the real event loop, which accepts one connection in each.
-  ['server/src/rpc/connections/listener.ts', ['performance', 'setImmediate']],
+  ['server/src/rpc/connections/listener.ts', ['setImmediate']],
   // Measures the event loop itself.
   ['server/src/telemetry/process-metrics.ts', ['setInterval', 'node:perf_hooks']],
   ['testing/src/virtual-clock.ts', ['Date.now', 'setImmediate', 'node:timers']],
