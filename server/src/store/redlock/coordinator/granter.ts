@@ -68,7 +68,8 @@ export class Granter {
         return;
       }
       // The old holder has released the lock, even though the next waiter cannot get it.
-      const release = { resource: request.resource, hashes: [request.from.hash], token: request.from.token };
+      const { from, resource, retires } = request;
+      const release = { resource, hashes: [from.hash], token: from.token, retires };
       this.release(release, () => answered(index, { kind: 'unavailable', message: problem }));
     });
     this.ctx.dispatcher.put('hand_off', calls);

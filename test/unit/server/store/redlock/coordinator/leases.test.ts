@@ -1,7 +1,15 @@
 import { expect } from 'chai';
 import type { AcquireAnswer, HandOffAnswer, ReleaseAnswer } from '../../../../../../server/src/core/ports/store.js';
 import { ReleaseCall } from '../../../../../../server/src/store/redlock/coordinator/calls/release-call.js';
-import { acquireEntry, extendEntry, grantee, hashOf, resource } from '../../../../../contract/store-entries.js';
+import {
+  acquireEntry,
+  adoptEntry,
+  extendEntry,
+  grantee,
+  handOffEntry,
+  hashOf,
+  resource,
+} from '../../../../../contract/store-entries.js';
 import { tokenOf } from '../../../../../contract/store-operations.js';
 import { CoordinatorRig, type RigServer } from '../../../../../support/redlock/coordinator-rig.js';
 import { sharersIn } from '../../../../../support/redlock/model-readers.js';
@@ -342,6 +350,15 @@ describe('a lease on a quorum of nodes', () => {
       await rig.pass(600);
       expect(rig.values('a')).to.deep.equal([undefined, undefined, undefined, undefined, undefined]);
     });
+  });
+
+  it('retires the released key even if the hand-off to the next waiter cannot start (S4)', async () => {
+    const token = await granted('h');
+    const entry = handOffEntry('a', { secret: 'h', token }, grantee('next', { ttlMs: 0 }));
+    const [answer] = await rig.during(server.on.batch.handOff([{ ...entry, retires: grantee('h').sessionId }]));
+    expect(answer?.kind).to.equal('unavailable');
+    const again = { ...adoptEntry('a', ['h'], await granted('h'), grantee('h')), unlessRetired: true };
+    expect(await rig.during(server.on.batch.adopt([again]))).to.deep.equal([{ kind: 'lost', isRetired: true }]);
   });
 });
 
