@@ -110,8 +110,8 @@ export class ObservedNode implements RedisNode {
   #followers({ entries, operation }: NodeBatch): readonly (((vote: string) => void) | undefined)[] {
     if (operation !== 'acquire' && operation !== 'hand_off') return [];
     return entries.map((entry) => {
-      // A lock's value is `hash:token`.
-      const [hash = ''] = 'value' in entry ? entry.value.split(':', 1) : [];
+      // A lock's value is `hash:token`, with `~` in front for a reader.
+      const [hash = ''] = 'value' in entry ? entry.value.replace(/^~/, '').split(':', 1) : [];
       return this.counts.asked?.(this.id, hash);
     });
   }
