@@ -41,7 +41,7 @@ interface Mark {
   readonly lease: string;
   readonly untilMs: number;
   /** The lease must end at once. */
-  readonly now: boolean;
+  now: boolean;
 }
 
 /**
@@ -239,7 +239,9 @@ export class Revocations {
 
   #remember(resource: ResourceKey, token: bigint, leftMs: number, now: boolean): void {
     const lease = leaseKey(resource, token);
-    if (this.#marks.has(lease) || this.#marks.size >= MAX_MARKS) return;
+    const earlier = this.#marks.get(lease);
+    if (earlier !== undefined) earlier.now ||= now;
+    if (earlier !== undefined || this.#marks.size >= MAX_MARKS) return;
     const mark = { lease, untilMs: this.ctx.nowMs() + leftMs, now };
     this.#marks.set(lease, mark);
     this.ctx.timers.set(

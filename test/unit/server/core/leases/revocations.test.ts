@@ -162,12 +162,14 @@ describe('core: revoked leases', () => {
       expect([...first.store.storedLeases()]).to.deep.equal([]);
     });
 
-    it('are freed at that server when forced', async () => {
-      first.core.revocations.revoke(resource('r'), true);
-      await first.clock.advance(1_500);
-      expect(client.all('lost').map(({ reason }) => reason)).to.include('revoked');
-      expect([...first.store.storedLeases()]).to.deep.equal([]);
-    });
+    for (const forced of [[true], [false, true]]) {
+      it(`are freed at that server when forced${forced.length > 1 ? ' after a plain revocation' : ''}`, async () => {
+        for (const now of forced) first.core.revocations.revoke(resource('r'), now);
+        await first.clock.advance(1_500);
+        expect(client.all('lost').map(({ reason }) => reason)).to.include('revoked');
+        expect([...first.store.storedLeases()]).to.deep.equal([]);
+      });
+    }
   });
 
   it('are free as soon as their clients release them', async () => {
