@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import type { EmbeddedStore } from '../../server/src/store/embedded/embedded-store.js';
 import type { StoreNotice } from '../../server/src/store/embedded/open-embedded-store.js';
-import { grantee, resource } from '../contract/store-entries.js';
+import { acquireEntry, grantee, resource } from '../contract/store-entries.js';
 import { StoreOperations } from '../contract/store-operations.js';
 import { openDirectory, refusalOf } from '../support/embedded-directory.js';
 
@@ -111,6 +111,20 @@ describe('a deleted or replaced data directory', function () {
     expect((await ended).message).to.match(/is gone and cannot be recreated: .* is in use by/);
     expect(performance.now() - from).to.be.greaterThan(500);
     await other.close();
+  });
+
+  it('is reported as lost with more leases than a function call has room for arguments', async function () {
+    this.timeout(120_000);
+    const store = await open(() => undefined);
+    const on = new StoreOperations(() => store);
+    const holder = grantee('holder', { ttlMs: 3_000 });
+    await on.batch.acquire(Array.from({ length: 130_000 }, (_, index) => acquireEntry(`n${index}`, holder)));
+    await rename(directory, join(parent, 'elsewhere'));
+    await mkdir(directory);
+    const other = await openDirectory(directory);
+    expect((await on.acquire('b', grantee('b'))).kind).to.equal('unavailable');
+    expect(notices.at(-1)).to.deep.include({ kind: 'lost' });
+    await Promise.all([store.close(), other.close()]);
   });
 
   it('is reported when it is empty or a copy', async () => {

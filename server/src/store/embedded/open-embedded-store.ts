@@ -51,7 +51,8 @@ export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Prom
       return;
     }
     if (leasesExpired !== undefined) return;
-    const endsInMs = Math.max(0, ...Array.from(store.storedLeases(), (lease) => lease.remainingMs));
+    let endsInMs = 0;
+    for (const { remainingMs } of store.storedLeases()) endsInMs = Math.max(endsInMs, remainingMs);
     onNotice({ kind: 'lost', cause: error.message, endsInMs });
     leasesExpired = new Promise((resolve) => void clock.after(endsInMs, resolve));
     void Promise.all([store.close(), leasesExpired]).then(() => onFailure(error));
