@@ -12,7 +12,7 @@ import (
 )
 
 // decodeResult is like json.Unmarshal, but an interface value gets a json.Number where a float64 would print other
-// digits. It fails if the type of the result has rounded such a number.
+// digits. It fails if the result would round such a number, for example in a float64 field.
 func decodeResult(text []byte, result any) error {
 	// roundedTo maps what a float64 would make of each inexact number to the number itself.
 	stored, roundedTo := numbersIn(text), map[string]json.Number{}
@@ -32,14 +32,17 @@ func decodeResult(text []byte, result any) error {
 	// A float64 field, or a type that decodes itself, shows its rounding when it is encoded again. surplus counts how
 	// much more often each float64 occurs in the new encoding than in the stored text.
 	surplus := map[string]int{}
-	encoded, _ := json.Marshal(result)
-	for change, numbers := range map[int][]json.Number{1: numbersIn(encoded), -1: stored} {
+	count := func(numbers []json.Number, change int) {
 		for _, number := range numbers {
 			if value, isExact := toFloat(number); isExact {
 				surplus[scientific(value)] += change
 			}
 		}
 	}
+	// A result that cannot be encoded cannot be checked, and is accepted.
+	encoded, _ := json.Marshal(result)
+	count(numbersIn(encoded), 1)
+	count(stored, -1)
 	for rounded, number := range roundedTo {
 		if surplus[rounded] > 0 {
 			return fmt.Errorf("a float64 would round the number %s", number)

@@ -28,9 +28,12 @@ export class Attachment {
   anchor: Anchor;
   /** The requests listed so far by `Resume`; `undefined` once everything is listed. */
   resuming: Set<RequestId> | undefined;
-  /** The session's stored leases from before a server restart. */
+  /** The session's stored leases from before a server restart that `Resume` has not listed. They will be released. */
   readonly unlisted: UnlistedLeases;
-  /** Set from a heartbeat with a mismatching held set until the client's full list has arrived. */
+  /**
+   * Set from a heartbeat with a mismatching held set until the client's full list has arrived. `pushSeen` is the number
+   * of the last grant or loss that the client had processed, so later grants may be missing from its list.
+   */
   listAwaitedFor:
     | { readonly heartbeatId: number; readonly pushSeen: number; readonly listed: Set<RequestId> }
     | undefined;
@@ -79,6 +82,7 @@ interface SessionRequest<Request> extends Renewable<Request> {
   readonly id: RequestId;
   readonly state: RequestState;
   readonly slots: readonly number[];
+  /** One entry for each resource of the request. A grant repeats the lease's token for each. */
   readonly places: readonly unknown[];
   heldLease(): { readonly leaseId: LeaseId; readonly token: bigint };
 }
@@ -87,18 +91,28 @@ interface SessionRequest<Request> extends Renewable<Request> {
 export interface SessionHost<Session> {
   readonly settings: CoreSettings;
   onGraceOver(session: Session): void;
+  /** Called when a request has ended, so that a session that has nothing left can be closed. */
   settle(session: Session): void;
 }
 
 /**
- * The server's state for one client: its waiting requests and its leases. Outlives the client's streams: after a
- * disconnect, the client opens a new stream and resumes the session by listing its requests.
+ * The server's state for one client: its waiting requests and its leases. Outlives the client's streams. Two mechanisms
+ * keep the client's and the server's views equal:
+ *
+ * - After a disconnect, the client opens a new stream, at any server, and *resumes* the session: it lists its requests,
+ *   with a new secret for each lease. The server *adopts* each lease by asking the store to accept that secret, which
+ *   stops the previous server from extending the lease.
+ * - While connected, each grant and loss is sent as a numbered *push*. Each heartbeat carries the last number that the
+ *   client has processed and a hash of its leases. If the hash differs from `Attachment.held`, the server asks for the
+ *   full list, and stops extending the leases that the client omits.
  */
 export class SessionState<Request extends SessionRequest<Request>, Resource> implements OwnerState<Request, Resource> {
   readonly rules = SESSION_RULES;
   attachment: Attachment | undefined;
   detachedAtMs: number | undefined;
+  /** When another server last reported that the client has moved there. */
   movedAtMs = Number.NEGATIVE_INFINITY;
+  /** The id of the client's latest frame. Ids must increase. */
   lastFrameId = 0;
   clientName: string;
   /** The session's waiters and leases. */
@@ -130,6 +144,7 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
     return this.attachment;
   }
 
+  /** The first millisecond at which `presence` is `silent`. */
   get silentAtMs(): number {
     return this.attachment === undefined ? Number.POSITIVE_INFINITY : this.attachment.silentAfterMs + 1;
   }

@@ -33,7 +33,9 @@ end
 $do$;`;
 /**
  * Writes a test row, then reads the columns of `DryRunResult`. Reports only a pause in granting that has already begun.
- * A pause that the first heartbeat would start is ignored, because it cannot end until a server runs.
+ * A pause that the first heartbeat would start is ignored, because it cannot end until a server runs: the subquery
+ * reads `holdfast.state` as it was before the heartbeat in the same statement. A database identity that starts with
+ * `-/` was made without the WAL functions. `witnesses` are the servers that were registered at the last promotion.
  */
 const writeAndRead = (
   scope: string,

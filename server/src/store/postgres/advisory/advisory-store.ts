@@ -88,8 +88,7 @@ export class AdvisoryStore implements LeaseStore {
 
   /** Acquires the row before the advisory lock, because undoing the row does not disturb SQL clients. */
   acquire(requests: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
-    // The start of the lease. Adding `#coverMs` below gives its expiry.
-    const untilMs = this.options.clock.nowMs();
+    const startMs = this.options.clock.nowMs();
     this.rows.acquire(requests, (index, answer) => {
       const request = requests[index];
       if (request === undefined || (answer.kind !== 'granted' && answer.kind !== 'mine')) {
@@ -101,7 +100,7 @@ export class AdvisoryStore implements LeaseStore {
       // grant that reached its client is lost together with its advisory lock, and is never requested again.
       this.locks.take(resources, (taken) => {
         if (taken === 'locked') {
-          this.#hold(resources, answer.token, untilMs + this.#coverMs(request.grantee.ttlMs));
+          this.#hold(resources, answer.token, startMs + this.#coverMs(request.grantee.ttlMs));
           answered(index, answer);
           return;
         }

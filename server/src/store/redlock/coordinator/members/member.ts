@@ -55,7 +55,17 @@ interface QueuedCommand {
 
 /**
  * This server's view of one Redis node: whether it is connected, responds and may vote. Also sends the node's control
- * commands (pings, membership polls and changes), one at a time. `Membership` has one `Member` per configured node.
+ * commands, one at a time: a `pulse` is a ping that also reads the node's clock, a `poll` reads the node's copy of the
+ * cluster record, and the others change that record. `Membership` has one `Member` per configured node.
+ *
+ * | Connection | `connected` | `reachable` | Entered by |
+ * |---|---|---|---|
+ * | disconnected | no | no | the start, `down`, or `SILENCE_MS` without a reply |
+ * | responding | yes | yes | `verified`, or any reply (`seen`) while faulty |
+ * | faulty | yes | no | a control command that times out, or a failed pulse or poll |
+ *
+ * A connected node `votes` if the cluster record admits it and its clock is not under suspicion. A faulty node keeps
+ * that vote, because it may answer the next call. `canVoteNow` requires both: the node votes and is responding.
  */
 export class Member {
   /** Follows the node's tag, a random id that changes whenever the node may have lost data. */
@@ -66,7 +76,7 @@ export class Member {
   #connected = false;
   /** Why the node is disconnected. */
   #fault: NodeFault | undefined;
-  /** Set while the node is connected but times out or answers with errors. */
+  /** Why the node does not respond. Stays set while a silent connection is being replaced. */
   #activeFault: NodeFault | undefined;
   readonly #commands: QueuedCommand[] = [];
   #askedMs = Number.NEGATIVE_INFINITY;
@@ -222,7 +232,7 @@ export class Member {
   report(address: string, medianOffsetMs: number | undefined): NodeReport {
     const nowMs = this.ports.clock.nowMs();
     const offsetMs = this.offsetMs(nowMs);
-    // The report gives the node's clock relative to the median. `memory` is the random part of the node's tag.
+    // The report gives the node's clock relative to the median. `memory` identifies the node's data by its tag.
     const known = offsetMs !== undefined && medianOffsetMs !== undefined;
     return {
       id: this.node.id,
@@ -314,9 +324,10 @@ export class Member {
   /** Emits an event when the node gains its vote, or enters a quarantine whose remaining time is known. */
   #reportState(): void {
     const status = this.ports.votingStatusOf(this);
-    const now = status.votes ? 'admitted' : (status.leftMs ?? 0) === 0 ? undefined : 'quarantined';
-    if (now === undefined || now === this.#reportedState) return;
-    this.#reportedState = now;
+    if (!status.votes && (status.leftMs ?? 0) === 0) return;
+    const state = status.votes ? 'admitted' : 'quarantined';
+    if (state === this.#reportedState) return;
+    this.#reportedState = state;
     const { events } = this.ports;
     if (status.votes) events.event({ kind: 'node_admitted', node: this.node.id });
     else events.event({ kind: 'node_quarantined', node: this.node.id, leftMs: status.leftMs ?? 0 });
