@@ -280,6 +280,26 @@ describe("once, with records in the application's PostgreSQL", function () {
     expect(await effects('j')).to.equal(0);
   });
 
+  it('J10: does not take over from a later attempt that began while ifUnknown was checking', async () => {
+    const later = { ...(await crashed('j-later')), attemptId: randomUUID(), token: 2n ** 62n };
+    const ifUnknown = async () => {
+      await postgresRecords(pool).begin(later, { fingerprint: '', clientName: 'later', takeOver: true });
+      return { done: false } as const;
+    };
+    expect(await refusal(paying('j-later', { ifUnknown }))).to.be.instanceOf(InProgressError);
+    expect(await effects('j-later')).to.equal(0);
+  });
+
+  it('replays the result of an earlier attempt that finished while ifUnknown was checking (S7)', async () => {
+    const slow = await crashed('j-finished');
+    const ifUnknown = async () => {
+      await postgresRecords(pool).complete(slow, { json: '{"number":7}' });
+      return { done: false } as const;
+    };
+    expect(await paying('j-finished', { ifUnknown })).to.deep.equal({ result: { number: 7 }, replayed: true });
+    expect(await effects('j-finished')).to.equal(0);
+  });
+
   it("J10: returns the later attempt's result to a superseded attempt", async () => {
     const answer = client.once('s', { records: postgresRecords(pool) }, async () => {
       // Simulate a takeover after the attempt's lease expired.

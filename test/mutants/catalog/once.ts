@@ -4,24 +4,36 @@ const ONCE = 'client/src/once/once.ts';
 const INTENT = 'client/src/once/intent.ts';
 const SCHEMA = 'client/src/postgres/records-schema.ts';
 
+/** Lets a takeover begin a finished record again. */
+const REOPENS_FINISHED: Mutant['edits'] = [
+  {
+    file: SCHEMA,
+    original: "if found_one.state <> 'begun' or found_one.attempt = w.attempt",
+    replacement: 'if found_one.attempt = w.attempt',
+  },
+  {
+    file: SCHEMA,
+    original: 'set attempt = w.attempt, token = w.token,',
+    replacement: "set state = 'begun', attempt = w.attempt, token = w.token,",
+  },
+];
+
 /** Mutants of `once` and of its records in PostgreSQL. */
 export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'once-lookup-first',
     title: 'completed work is not repeated',
     edits: [
-      {
-        file: SCHEMA,
-        original: "if found_one.state <> 'begun' or found_one.attempt = w.attempt",
-        replacement: 'if found_one.attempt = w.attempt',
-      },
-      {
-        file: SCHEMA,
-        original: 'set attempt = w.attempt, token = w.token,',
-        replacement: "set state = 'begun', attempt = w.attempt, token = w.token,",
-      },
+      ...REOPENS_FINISHED,
+      { file: ONCE, original: 'this.#begin(id, false)', replacement: 'this.#begin(id, true)' },
     ],
     test: 'J5: runs one of 100 concurrent calls; the others wait for its result or fail fast (S7)',
+  },
+  {
+    id: 'once-finished-meanwhile',
+    title: 'a takeover leaves a record that has just been finished',
+    edits: REOPENS_FINISHED,
+    test: 'replays the result of an earlier attempt that finished while ifUnknown was checking (S7)',
   },
   {
     id: 'once-same-work',
@@ -72,7 +84,7 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     id: 'once-late',
     title: 'a superseded attempt cannot begin',
     edits: [{ file: SCHEMA, original: ' or found_one.token >= w.token', replacement: '' }],
-    test: 'J10: treats an attempt as stale if it was superseded before it began',
+    test: 'J10: does not take over from a later attempt that began while ifUnknown was checking',
   },
   {
     id: 'once-in-transaction',
