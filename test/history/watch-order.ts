@@ -6,8 +6,8 @@ export interface Seen {
   /** `undefined` if unknown. */
   readonly clientName: string | undefined;
   /**
-   * The holder was sent before a crash after which the server's clock went back. The crash may have undone a grant that
-   * no client received, and its token, or a lower one, may then have gone to another client.
+   * The holder was sent before a crash after which the server's clock was behind its token. The crash may have undone a
+   * grant that no client received, and its token, or a lower one, may then have gone to another client.
    */
   readonly mayBeUndone?: boolean;
 }

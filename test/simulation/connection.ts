@@ -28,8 +28,8 @@ const MAX_FRAMES = 4_096;
 export interface Reachable {
   readonly process: SimProcess;
   readonly core: ServerCoreApi | undefined;
-  /** With an embedded store: how often its wall clock has gone back during a restart. */
-  rebootsBehind?: number;
+  /** With an embedded store: for each start, the earliest wall clock time that the store has read since. */
+  readonly earliestWallMs?: readonly number[];
 }
 
 /** Which way messages are lost: from client to server, from server to client, or both. */

@@ -14,7 +14,7 @@ import type { World } from './world.js';
 /** The real core and embedded store on a simulated disk, in a process that can crash. */
 export class EmbeddedServer implements SimServer {
   core: ServerCore | undefined;
-  rebootsBehind = 0;
+  readonly earliestWallMs: number[] = [];
   readonly fatal: readonly string[] = [];
   /** The longest duration of a slow commit. */
   slowestMs = 120;
@@ -50,8 +50,14 @@ export class EmbeddedServer implements SimServer {
         if (process.generation === generation) this.#reached(moment);
       },
     });
+    const start = this.earliestWallMs.push(Infinity) - 1;
+    const wallMs = (): number => {
+      const time = process.wallMs();
+      this.earliestWallMs[start] = Math.min(this.earliestWallMs[start] ?? Infinity, time);
+      return time;
+    };
     const store = new EmbeddedStore({
-      clock: process,
+      clock: { nowMs: () => process.nowMs(), after: process.after.bind(process), wallMs },
       log,
       defersFlush,
       clockRateDrift: settings.clockRateDrift,

@@ -27,8 +27,8 @@ export class NameWatcher {
   /** The last reported holders of each name. */
   readonly #holders = new Map<string, readonly NameHolder[]>();
   readonly #last = new Map<string, NameHolder>();
-  /** For each holder, how many backward reboots there had been when a server first sent it to this watcher. */
-  readonly #sentAfterReboots = new Map<string, number>();
+  /** For each holder, how often the server had started when it first sent that holder to this watcher. */
+  readonly #sentAfterStarts = new Map<string, number>();
   readonly #states: AsyncGenerator<NameState, void, void>;
   #connection: Connection | undefined;
   #moved: () => void = NOTHING;
@@ -92,19 +92,21 @@ export class NameWatcher {
   }
 
   #asSeen({ clientName, token }: NameHolder): Seen {
-    const mayBeUndone = (this.#sentAfterReboots.get(`${token} ${clientName ?? ''}`) ?? Infinity) < this.#reboots();
+    const laterStarts = this.#starts().slice(this.#sentAfterStarts.get(`${token} ${clientName ?? ''}`) ?? Infinity);
+    // Tokens are the wall clock in µs, so only a clock at or before the token can yield that token or a lower one.
+    const mayBeUndone = laterStarts.some((wallMs) => Math.floor(wallMs * 1_000) <= token);
     return { clientName, token, mayBeUndone };
   }
 
   #onSent({ names, parts }: WatchResponse): void {
     for (const { holder, token } of [...names, ...parts]) {
       const id = `${token} ${holder?.clientName}`;
-      if (holder !== undefined && !this.#sentAfterReboots.has(id)) this.#sentAfterReboots.set(id, this.#reboots());
+      if (holder !== undefined && !this.#sentAfterStarts.has(id)) this.#sentAfterStarts.set(id, this.#starts().length);
     }
   }
 
-  #reboots(): number {
-    return this.servers.reduce((sum, { rebootsBehind = 0 }) => sum + rebootsBehind, 0);
+  #starts(): readonly number[] {
+    return this.servers.flatMap(({ earliestWallMs = [] }) => earliestWallMs);
   }
 
   /** Switches to a random server periodically. */

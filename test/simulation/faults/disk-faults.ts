@@ -60,7 +60,6 @@ export class DiskFaults {
       () => {
         server.kill(network);
         process.stepWall(-behindMs);
-        server.rebootsBehind += 1;
       },
       () => server.start(),
     );
