@@ -48,11 +48,24 @@ export async function playLocks(seed: number): Promise<void> {
   await new LocksRun(new SeededRandom(seed)).play();
 }
 
+/** Returns the lock that a request names, and a place for each of its names. */
+function targetOf(operation: Operation, request: Buffer) {
+  const { key, names, namespace, permit, sharedNames } = CODECS[operation].decode(request);
+  const kind: Kind = permit === undefined ? (sharedNames.length > 0 ? 'sharedNames' : 'names') : 'permit';
+  const beside = { names: 0, sharedNames: Infinity, permit: (permit?.of ?? 0) - 1 }[kind];
+  const all = [...names, ...sharedNames, ...(permit === undefined ? [] : [permit.name])].sort();
+  // Semaphores are independent of locks, and the same key with different names is a different lock.
+  const scope = `${kind === 'permit' ? 'permit' : 'lock'} ${namespace || 'default'}`;
+  return { beside, kind, lock: `${all} ${key}`, places: all.map((name) => ({ name, place: `${scope} ${name} ` })) };
+}
+
 class LocksRun {
   readonly #rig = new CoreRig();
   readonly #service: Service;
   /** By name and key. */
   readonly #believed = new Map<string, BelievedLock>();
+  /** The unanswered `Release` calls. The next holder may get its answer first. */
+  readonly #releasing = new Set<Buffer>();
   #unanswered = 0;
   #fault: Error | undefined;
 
@@ -100,9 +113,11 @@ class LocksRun {
     };
     let answers = 0;
     this.#unanswered += 1;
+    if (operation === 'release') this.#releasing.add(request);
     const answered = (error: Partial<ServiceError> | null, response?: unknown): void => {
       answers += 1;
       this.#unanswered -= 1;
+      this.#releasing.delete(request);
       if (answers > 1) this.#accuse(`${operation} had two answers`);
       else if (error !== null) this.#refused(operation, error);
       else this.#served(operation, request, sentMs, response as Partial<{ token: bigint; validMs: bigint }>);
@@ -123,15 +138,12 @@ class LocksRun {
     { token, validMs = 0n }: Partial<{ token: bigint; validMs: bigint }>,
   ): void {
     const nowMs = this.#rig.clock.nowMs();
-    const { key, names, namespace, permit, sharedNames } = CODECS[operation].decode(request);
-    const kind = permit === undefined ? (sharedNames.length > 0 ? 'sharedNames' : 'names') : 'permit';
-    const beside = { names: 0, sharedNames: Infinity, permit: (permit?.of ?? 0) - 1 }[kind];
-    const all = [...names, ...sharedNames, ...(permit === undefined ? [] : [permit.name])].sort();
-    // The same key with different names is a different lock.
-    const lock = `${all} ${key}`;
-    for (const name of all) {
-      // Semaphores are independent of locks.
-      const place = `${kind === 'permit' ? 'permit' : 'lock'} ${namespace || 'default'} ${name} `;
+    const { beside, kind, lock, places } = targetOf(operation, request);
+    const givenUp = [...this.#releasing].flatMap((release) => {
+      const target = targetOf('release', release);
+      return target.places.map(({ place }) => place + target.lock);
+    });
+    for (const { name, place } of places) {
       const known = this.#believed.get(place + lock);
       if (operation === 'release') {
         this.#believed.delete(place + lock);
@@ -140,7 +152,8 @@ class LocksRun {
       const untilMs = sentMs + Number(validMs);
       if (untilMs <= nowMs) continue;
       const others = [...this.#believed].filter(
-        ([other, believed]) => other !== place + lock && other.startsWith(place) && believed.untilMs > nowMs,
+        ([other, believed]) =>
+          other !== place + lock && other.startsWith(place) && believed.untilMs > nowMs && !givenUp.includes(other),
       );
       if (
         others.length > beside ||
