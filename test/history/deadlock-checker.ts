@@ -10,6 +10,8 @@ export interface DeclaredWait {
   readonly isShared?: boolean;
   /** How long it has waited at other servers. It keeps that age. */
   readonly waitedMs?: number | undefined;
+  /** The server that the request has moved from, which may not have noticed. */
+  readonly formerServer?: string | undefined;
 }
 
 interface Holder {
@@ -201,7 +203,7 @@ export class DeadlockChecker {
   /** A reader waits for other readers only if a writer is ahead of it in its server's queue. */
   *#linksFrom(wait: DeclaredWait, counts: IsKnown, staleAt: string | undefined): Iterable<Link> {
     for (const resource of wait.resources) {
-      const waitsForReaders = !wait.isShared || this.#isBehindWriter(wait, resource, counts);
+      const waitsForReaders = !wait.isShared || this.#isBehindWriter(wait, resource, counts, staleAt);
       const all = [...(this.#holders.get(resource)?.values() ?? [])];
       const stale = all.filter(({ isSuperseded, server }) => isSuperseded && server === staleAt);
       for (const holder of stale.length > 0 ? stale : all.filter(({ isSuperseded }) => !isSuperseded)) {
@@ -210,10 +212,12 @@ export class DeadlockChecker {
     }
   }
 
-  #isBehindWriter(reader: DeclaredWait, resource: string, counts: IsKnown): boolean {
-    for (const { id, isShared, resources, server } of this.#queue.values()) {
+  /** The server `staleAt` also counts the writers that have moved away from it and still wait. */
+  #isBehindWriter(reader: DeclaredWait, resource: string, counts: IsKnown, staleAt: string | undefined): boolean {
+    for (const { formerServer, id, isShared, resources, server } of this.#queue.values()) {
       if (id === reader.id) break;
-      if (!isShared && server === reader.server && resources.includes(resource) && counts(id)) return true;
+      const isThere = server === reader.server || (reader.server === staleAt && formerServer === staleAt);
+      if (!isShared && isThere && resources.includes(resource) && counts(id)) return true;
     }
     return false;
   }

@@ -200,7 +200,8 @@ export class WaitObserver {
     const { server, sessionId } = stream;
     const { isShared = false, under = [], waitedMs } = request;
     const id = nameOf(sessionId, requestId);
-    this.cycles.waits({ id, server, resources: lockNames(request), under, isShared, waitedMs });
+    const formerServer = before?.stream.server;
+    this.cycles.waits({ id, server, formerServer, resources: lockNames(request), under, isShared, waitedMs });
   }
 
   #holds(stream: WatchedStream, requestId: number, asked: TrackedRequest & { readonly lease: string }): void {

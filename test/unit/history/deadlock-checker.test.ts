@@ -71,6 +71,13 @@ describe('deadlock checker', () => {
     cycles.waits({ id: 'local writer', server: 's', resources: ['c'], under: [] });
     refuseNestedReader('request 5');
     expect([history.violations.length, cycles.victims]).to.deep.equal([1, 1]);
+    cycles.left('local writer');
+    cycles.waits({ id: 'local writer', server: 't', formerServer: 's', resources: ['c'], under: [] });
+    refuseNestedReader('request 6');
+    expect([history.violations.length, cycles.victims], 'the writer has moved').to.deep.equal([1, 2]);
+    cycles.left('local writer');
+    refuseNestedReader('request 7');
+    expect([history.violations.length, cycles.victims], 'the writer has stopped waiting').to.deep.equal([2, 2]);
   });
 
   it('reports a cycle that lasts more than a second (L5)', () => {
