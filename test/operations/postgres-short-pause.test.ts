@@ -85,11 +85,16 @@ describe(`a PostgreSQL failover with ${LOSSLESS}`, function () {
 
     await a.server.logged(({ event }) => event === 'postgres_commits_lost');
     await expectWholePause();
+    // Each server reconnects after its own backoff, and so does each connection for messages between servers.
+    await b.server.logged(({ event }) => event === 'node_quarantined');
     expect(await b.client.tryAcquire('job').catch(String)).to.include('nothing is granted for another');
     for (const lease of [first, lost]) lease.assertHeld();
     expect(await (await fetch(a.server.metricsUrl ?? '')).text()).to.include('commit_losses_total 1\n');
-    const doctor = await runHoldfast(['doctor'], { server: b.server.address });
-    expect(doctor.stdout).to.include(`${LOSSLESS}: the declaration is false`);
+    const diagnosis = await eventually(PATIENCE_MS, 'a diagnosis of both servers', async () => {
+      const { stdout } = await runHoldfast(['doctor'], { server: b.server.address });
+      return stdout.includes('not checked') ? undefined : stdout;
+    });
+    expect(diagnosis).to.include(`${LOSSLESS}: the declaration is false`);
   });
 
   it('lets a server that stops during the pause confirm the promotion first', async () => {
