@@ -44,11 +44,24 @@ export class TlsCredentials extends ChannelCredentials {
 
   override _createSecureConnector(): Connector {
     const callCredentials = CallCredentials.createEmpty();
+    // grpc-js does not end the handshake of a connection that it has abandoned. With a frozen server, that socket would
+    // stay open and keep the process alive.
+    let handshaking: Socket | undefined;
+    let isAbandoned = false;
     return {
-      connect: (socket) => this.#secure(socket),
+      connect: async (socket) => {
+        if (isAbandoned) throw new Error('the connection is no longer needed');
+        handshaking = socket;
+        return await this.#secure(socket).finally(() => {
+          handshaking = undefined;
+        });
+      },
       waitForReady: () => Promise.resolve(),
       getCallCredentials: () => callCredentials,
-      destroy: () => undefined,
+      destroy: () => {
+        isAbandoned = true;
+        handshaking?.destroy();
+      },
     };
   }
 
