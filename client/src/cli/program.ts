@@ -1,4 +1,5 @@
 import { namespaceWarning } from '../arguments/stray-characters.js';
+import { SystemClock } from '../runtime/system-clock.js';
 import { VERSION } from '../version.js';
 import { readCommandLine, wantsJson } from './args/command-line.js';
 import type { CommandLine } from './args/command-options.js';
@@ -8,6 +9,8 @@ import { createLogger, type Logger } from './output/logger.js';
 import { Output } from './output/stdout.js';
 import { warnUnanswered } from './output/unanswered.js';
 import { checkBytes } from './run/inheritance.js';
+
+const EXIT_CHECK_MS = 100;
 
 /** Parses the command line, runs the subcommand and sets the exit code. Subcommands are loaded lazily. */
 export async function runProgram(args: readonly string[], environment: NodeJS.ProcessEnv): Promise<void> {
@@ -32,9 +35,21 @@ export async function runProgram(args: readonly string[], environment: NodeJS.Pr
       if ('command' in options) checkBytes(options.command, logger);
     }
     await dispatch(line, environment, logger);
+    exitWhenWritten();
   } catch (error) {
     fail(error);
   }
+}
+
+/**
+ * Ends a process that does not end by itself, once its output is written. grpc-js cannot cancel a TCP handshake, so a
+ * dead machine in the list of servers would keep the process alive for minutes.
+ */
+function exitWhenWritten(): void {
+  new SystemClock().after(EXIT_CHECK_MS, () => {
+    if (process.stdout.writableLength + process.stderr.writableLength === 0) process.exit();
+    exitWhenWritten();
+  });
 }
 
 const stdout = (): Output => new Output(process.stdout);
