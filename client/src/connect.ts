@@ -69,6 +69,8 @@ export const CONNECT_OPTIONS: OptionKeys<ConnectOptions> = {
 };
 const MAX_MS = 2 ** 31 - 1;
 const DEFAULT_CONNECT_TIMEOUT_MS = 10_000;
+/** @internal */
+export const DEFAULT_ATTEMPT_TIMEOUT_MS = 3_000;
 
 /**
  * Connects to a Holdfast server, or to one of several that share their store.
@@ -142,7 +144,7 @@ function checkSessionOptions(options: ConnectOptions): SessionOptions {
     namespace: namespace === undefined ? '' : checkName('namespace', namespace),
     abortMarginMs: abortMarginMs === undefined ? undefined : checkInteger('abortMarginMs', abortMarginMs, 0, MAX_MS),
     preferFirst: checkBoolean('preferFirst', options.preferFirst ?? false),
-    attemptTimeoutMs: duration('attemptTimeoutMs', options.attemptTimeoutMs, 3_000),
+    attemptTimeoutMs: duration('attemptTimeoutMs', options.attemptTimeoutMs, DEFAULT_ATTEMPT_TIMEOUT_MS),
     maxBackoffMs: duration('maxBackoffMs', options.maxBackoffMs, 2_000),
     answerTimeoutMs: duration('answerTimeoutMs', options.answerTimeoutMs, 5_000),
     closeTimeoutMs: duration('closeTimeoutMs', options.closeTimeoutMs, 2_000),

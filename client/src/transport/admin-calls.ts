@@ -63,11 +63,12 @@ const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
  * @throws HoldfastError; an `UnavailableError` on timeout.
  */
 export async function listNodes(server: Destination, deadline: number): Promise<ListedNodes> {
-  const { nodes, quorum, generation, problem } = await callOnce<ListNodesResponse>(
-    server,
-    deadline,
-    (client, metadata, options, done) => client.listNodes({}, metadata, options, done),
-  );
+  const client = await AdminClient.open(server);
+  const { nodes, quorum, generation, problem } = await client
+    .call<ListNodesResponse>(deadline, (service, metadata, options, done) =>
+      service.listNodes({}, metadata, options, done),
+    )
+    .finally(() => client.close());
   return { nodes: nodes.map(toListedNode), quorum, generation, ...(problem && { problem }) };
 }
 
@@ -101,8 +102,11 @@ export interface AdminResult {
   readonly freeWithinMs?: bigint | undefined;
 }
 
+/** The timeout of an admin command after connecting. The server has to wait for its nodes. */
+const ADMIN_TIMEOUT_MS = 15_000;
+
 /**
- * Sends an admin command. An empty `namespace` selects the server's default.
+ * Sends an admin command. An empty `namespace` selects the server's default. `deadline` limits connecting.
  *
  * @throws HoldfastError; its code is `REFUSED` if the server rejected the command. It is an `UnavailableError` only if
  *   the command can safely be sent to another server.
@@ -114,8 +118,8 @@ export async function sendAdminCommand(
   deadline: number,
 ): Promise<AdminResult> {
   let wasConnected = false;
-  const result = callOnce<AdminResult>(server, deadline, (client, metadata, options, done) => {
-    client.waitForReady(deadline, (error) => {
+  const send: AdminCall<AdminResult> = (client, metadata, options, done) => {
+    client.waitForReady(deadline + ADMIN_TIMEOUT_MS, (error) => {
       wasConnected ||= error === undefined;
     });
     switch (command.kind) {
@@ -138,28 +142,24 @@ export async function sendAdminCommand(
           : client.revokeHolder({ namespace, name, now, ...lease }, metadata, options, done);
       }
     }
-  });
-  return result.catch((error: unknown) => {
+  };
+  const admin = await AdminClient.open(server);
+  try {
+    return await admin.query(deadline, send, ADMIN_TIMEOUT_MS);
+  } catch (error) {
     // Only a server's own refusal has a `reason`. Without one, the command may have arrived and taken effect.
     const isUnanswered = wasConnected && error instanceof UnavailableError && error.reason === undefined;
     if (!isUnanswered || !endsAnyHolder(command)) throw error;
     const message = `no answer (${error.message}): the command may have taken effect, so check with holdfast explain`;
     throw new HoldfastError('UNAVAILABLE', message, false, { cause: error });
-  });
+  } finally {
+    admin.close();
+  }
 }
 
 /** Whether repeating the command could end the lease of the next holder. */
 function endsAnyHolder(command: AdminCommand): boolean {
   return command.kind === 'revoke' ? command.lease === undefined : command.kind === 'forget' && command.always;
-}
-
-async function callOnce<Response>(server: Destination, deadline: number, call: AdminCall<Response>): Promise<Response> {
-  const client = await AdminClient.open(server);
-  try {
-    return await client.call(deadline, call);
-  } finally {
-    client.close();
-  }
 }
 
 function toListedNode(info: NodeInfo): ListedNode {

@@ -23,14 +23,14 @@ const SEVERITIES: ReadonlyMap<Symptom_Severity, Symptom['severity']> = new Map([
 ]);
 
 /**
- * Runs a server's diagnostics. `deadline` is in wall-clock milliseconds.
+ * Runs a server's diagnostics. `deadline` limits connecting, in wall-clock milliseconds.
  *
  * @throws HoldfastError; an `UnavailableError` on timeout.
  */
 export async function diagnose(server: Destination, deadline: number): Promise<readonly Symptom[]> {
   const client = await AdminClient.open(server);
   try {
-    const { symptoms } = await client.call<DiagnoseResponse>(deadline, (service, metadata, options, done) =>
+    const { symptoms } = await client.query<DiagnoseResponse>(deadline, (service, metadata, options, done) =>
       service.diagnose({}, metadata, options, done),
     );
     return symptoms.map(symptom);

@@ -9,9 +9,6 @@ import { nodeState, problemLines, quorumLines } from '../output/quorum.js';
 import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
 
-/** The timeout of an admin command after connecting. The server has to wait for its nodes. */
-const ADMIN_TIMEOUT_MS = 15_000;
-
 /** Runs `holdfast ls --nodes`: prints the store's nodes as a table or one JSON object. */
 export async function nodesCommand(options: ServerOptions, json: boolean, output: Output): Promise<void> {
   const clock = new SystemClock();
@@ -33,7 +30,7 @@ export async function adminCommand(options: AdminOptions, json: boolean, output:
   // `order` is the operator's command, such as `revoke`, with its arguments.
   const { order, namespace = '', connectTimeoutMs } = options;
   const done = await firstServer(options, (server) =>
-    sendAdminCommand(server, order, namespace, clock.wallMs() + connectTimeoutMs + ADMIN_TIMEOUT_MS),
+    sendAdminCommand(server, order, namespace, clock.wallMs() + connectTimeoutMs),
   );
   output.write(json ? `${JSON.stringify(resultJson(done))}\n` : `${escaped(done.message)}\n`);
 }

@@ -21,10 +21,10 @@ const GROUP_PAGE_MS = 5_000;
 export async function explainCommand(options: ResourceOptions, json: boolean, output: Output): Promise<void> {
   const { name, namespace = '', connectTimeoutMs } = options;
   const clock = new SystemClock();
-  const deadline = clock.wallMs() + connectTimeoutMs;
+  const deadline = (): number => clock.wallMs() + connectTimeoutMs;
   const { explanation, store } = await preferHolder(options, async (server) => ({
-    explanation: await explainResource(server, namespace, name, deadline),
-    store: await nodesOf(server, deadline),
+    explanation: await explainResource(server, namespace, name, deadline()),
+    store: await nodesOf(server, deadline()),
   }));
   const isIdle = explanation.lease === undefined && explanation.waiterCount === 0 && explanation.storeProblem === '';
   // A name without holder and waiters may instead name a group of `runPartitions` workers, whose locks have it as a

@@ -1,16 +1,9 @@
-import {
-  type Client,
-  connect,
-  HoldfastError,
-  InProgressError,
-  UnavailableError,
-  WaitTimeoutError,
-} from '../../index.js';
+import { type Client, HoldfastError, InProgressError, WaitTimeoutError } from '../../index.js';
 import { leaseName } from '../../once/once.js';
 import type { ServerRecords } from '../../once/server-records.js';
 import type { ServerIntent } from '../../transport/intent-calls.js';
 import type { IntentsOptions, ServerOptions, SettleOptions } from '../args/command-options.js';
-import { NoServerError } from '../errors.js';
+import { openSession } from '../open-session.js';
 import { escaped } from '../output/escape.js';
 import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
@@ -105,12 +98,10 @@ export async function settleCommand(options: SettleOptions, json: boolean, outpu
 }
 
 async function withRecords<Answer>(
-  { servers, access, namespace, connectTimeoutMs }: ServerOptions,
+  options: ServerOptions,
   ask: (client: Client, records: ServerRecords) => Promise<Answer>,
 ): Promise<Answer> {
-  const client = await connect(servers, { ...access, namespace, connectTimeoutMs }).catch((error: unknown) => {
-    throw error instanceof UnavailableError ? new NoServerError(servers, error) : error;
-  });
+  const client = await openSession(options);
   try {
     if (client.serverRecords === undefined) throw new Error('assertion failed: a connected client has no records');
     return await ask(client, client.serverRecords);

@@ -1,6 +1,5 @@
 import {
   type Client,
-  connect,
   HoldfastError,
   type Lease,
   LimitReachedError,
@@ -10,8 +9,9 @@ import {
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import type { RunOptions, ServerOptions } from '../args/command-options.js';
 import { durationText } from '../duration.js';
-import { InterruptedError, NoServerError } from '../errors.js';
+import { InterruptedError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
+import { openSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import { terminalSession } from './command-group.js';
 import { type CommandEnd, exitCodeOf } from './command-process.js';
@@ -76,16 +76,10 @@ export async function connectInterruptibly(
   options: ServerOptions & { readonly clientName?: string | undefined },
   signals: SignalTrap,
 ): Promise<Client> {
-  const { servers, access, namespace, connectTimeoutMs, clientName: name } = options;
   const interrupted = new Promise<never>((_, reject) => {
     signals.onTerminating = (signal) => reject(new InterruptedError(signal));
   });
-  try {
-    return await Promise.race([connect(servers, { ...access, name, namespace, connectTimeoutMs }), interrupted]);
-  } catch (error) {
-    if (error instanceof UnavailableError) throw new NoServerError(servers, error);
-    throw error;
-  }
+  return await Promise.race([openSession(options), interrupted]);
 }
 
 async function acquireLease(client: Client, options: RunOptions, signals: SignalTrap, logger: Logger): Promise<Lease> {

@@ -8,8 +8,6 @@ import type { Output } from '../output/stdout.js';
 import { findSeparateServices } from './service-survey.js';
 import { findSimilarNamespaces } from './similar-namespaces.js';
 
-/** The timeout of the server's diagnostics. */
-const DIAGNOSE_TIMEOUT_MS = 10_000;
 const WORST_FIRST: readonly Symptom['severity'][] = ['error', 'warning', 'note'];
 const MARGIN = ' '.repeat(9);
 
@@ -18,8 +16,8 @@ const MARGIN = ' '.repeat(9);
  * rejects if a server cannot grant leases, or if the servers seem to use different stores.
  */
 export async function doctorCommand(options: ServerOptions, json: boolean, output: Output): Promise<void> {
-  const deadline = new SystemClock().wallMs() + options.connectTimeoutMs + DIAGNOSE_TIMEOUT_MS;
-  const reported = await firstServer(options, (server) => diagnose(server, deadline));
+  const clock = new SystemClock();
+  const reported = await firstServer(options, (server) => diagnose(server, clock.wallMs() + options.connectTimeoutMs));
   // `split` reports servers that seem to use different stores, and `similar` namespaces that look like typing errors.
   const [split, similar] = await Promise.all([findSeparateServices(options), findSimilarNamespaces(options)]);
   const symptoms = [...(split === undefined ? [] : [split]), ...reported, ...similar].sort(

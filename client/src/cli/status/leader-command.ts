@@ -1,9 +1,9 @@
-import { connect, type NameHolder, UnavailableError } from '../../index.js';
+import { type NameHolder, UnavailableError } from '../../index.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import type { LeaderOptions } from '../args/command-options.js';
 import { durationText } from '../duration.js';
-import { NoServerError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
+import { openSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import type { Output } from '../output/stdout.js';
 
@@ -17,10 +17,8 @@ export async function leaderCommand(
   output: Output,
   logger: Logger,
 ): Promise<number> {
-  const { access, connectTimeoutMs, name, namespace, servers, waitMs } = options;
-  const client = await connect(servers, { ...access, namespace, connectTimeoutMs }).catch((error: unknown) => {
-    throw error instanceof UnavailableError ? new NoServerError(servers, error) : error;
-  });
+  const { connectTimeoutMs, name, waitMs } = options;
+  const client = await openSession(options);
   const timeoutMs = waitMs > 0 ? waitMs : connectTimeoutMs;
   const overdue = new Promise<undefined>((resolve) => {
     new SystemClock().after(timeoutMs, () => resolve(undefined));

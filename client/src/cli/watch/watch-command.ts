@@ -1,5 +1,5 @@
 import { HoldfastError, UnavailableError } from '../../errors.js';
-import { type Client, connect } from '../../index.js';
+import type { Client } from '../../index.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import type { ListedLease } from '../../transport/lease-listing.js';
 import { LeaseWatchState } from '../../transport/lease-watch-state.js';
@@ -7,6 +7,7 @@ import type { OnUnanswered } from '../../transport/server-listing.js';
 import type { ViewOptions } from '../args/command-options.js';
 import { NoServerError } from '../errors.js';
 import { DEFAULT_NAMESPACE, leaseJson, leasePages } from '../ls/list-command.js';
+import { openSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import type { Output } from '../output/stdout.js';
 import { ChangeNotifier } from './change-notifier.js';
@@ -45,11 +46,10 @@ export async function watchCommand(
 
 /** Prints changes from the Watch RPC. Returns if the server does not support or permit it. */
 async function showWatched(options: ViewOptions, clock: SystemClock, show: Show, logger: Logger): Promise<void> {
-  const { access, connectTimeoutMs, servers } = options;
-  const { namespace = DEFAULT_NAMESPACE } = options;
+  const { namespace = DEFAULT_NAMESPACE, servers } = options;
   let client: Client | undefined;
   try {
-    client = await connect(servers, { ...access, namespace, connectTimeoutMs });
+    client = await openSession({ ...options, namespace });
     warnWhenDisconnected(client, options, clock, logger);
     await showChanges(client, options, clock, show, logger);
   } catch (error) {
