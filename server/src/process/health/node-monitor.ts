@@ -58,7 +58,7 @@ export class NodeMonitor {
     this.#timer = this.ports.clock.after(POLL_MS, () => this.#poll());
   }
 
-  #report({ grantable, voting, quorum, text }: NodeSummary): void {
+  #report({ grantable, voting, quorum, blockingReason: cause = '' }: NodeSummary): void {
     const [before, lastPoll] = [this.#reported, this.#lastPoll];
     this.#lastPoll = { canGrant: grantable, canExtend: this.nodes.canExtend() };
     // Granting pauses for a few round trips during a clock check or a cluster change. So an outage counts only if it
@@ -69,7 +69,7 @@ export class NodeMonitor {
     const { logger, onChange } = this.ports;
     if (canGrant && before?.canGrant !== true) logger.log('granting', { voting, quorum });
     // The initial state is not an outage. The startup message says what the server is waiting for.
-    if (!canGrant && before?.canGrant === true) logger.log('not_granting', { voting, quorum, cause: text });
+    if (!canGrant && before?.canGrant === true) logger.log('not_granting', { voting, quorum, cause });
     this.#reported = { canGrant, canExtend };
     onChange(this.#reported);
   }

@@ -118,6 +118,16 @@ describe('the node monitor', () => {
     expect(logged).to.deep.equal(['granting 2', 'not_granting 2']);
   });
 
+  it("logs the store's own reason for an outage, and does not call a paused database a new node", async () => {
+    const clock = new VirtualClock();
+    const nodes = new ScriptedNodes(nodesIn('admitted'), 1);
+    const logged: object[] = [];
+    new NodeMonitor(nodes, { clock, logger: { log: (_, fields) => logged.push(fields) }, onChange: () => undefined });
+    nodes.reports = nodesIn('quarantined');
+    await clock.advance(500);
+    expect(logged.at(-1)).to.include({ cause: nodes.blockingReason() });
+  });
+
   it('ignores an outage that is over by the next poll', async () => {
     const { clock, nodes, received, become } = watched('admitted', 'admitted');
     for (let round = 0; round < 3; round += 1) {
