@@ -5,6 +5,7 @@ import { type Client, connect, type NameHolder } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { Deployment, type Store } from '../support/deployment.js';
+import { runHoldfast } from '../support/holdfast-command.js';
 import { V0_2 } from '../support/releases.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
@@ -112,6 +113,17 @@ describe('replicas behind one address', function () {
     await leader.release();
     await healthy.acquire('leader', { value: 'new' });
     await expectLeader(observers, 'new');
+  });
+
+  it('keep a command running when its replica freezes just before a renewal', async () => {
+    const deployment = await startStore('postgres');
+    await deployment.addServers([{}, {}]);
+    const { address } = deployment.own(await startTcpBalancer(deployment.addresses));
+    // The heartbeat after 2 s is answered, and the one after 4 s would renew the lease.
+    const script = `sleep 3; kill -STOP ${deployment.server(1).pid}; sleep 10; echo finished`;
+    const run = await runHoldfast(['run', 'job', '--ttl', '12s', '--', 'sh', '-c', script], { server: address });
+    deployment.server(1).signal('SIGCONT');
+    expect(run).to.include({ stderr: '', stdout: 'finished\n', code: 0 });
   });
 
   it("show each other's leaders while one of them runs 0.2.0, and after it is killed", async () => {

@@ -4,6 +4,11 @@ import { OverdueRequests } from './overdue-requests.js';
 
 /** A stream counts as dead after this many unanswered heartbeats, even if TCP is still connected. */
 const MAX_UNANSWERED = 3;
+/**
+ * A client with leases tries another server after this many. By the third, as little as a sixth of the TTL is left, and
+ * `holdfast run` has already begun to stop its command.
+ */
+const MOVE_AFTER_UNANSWERED = 2;
 /** How long send times are kept beyond the maximum TTL. A validity that counts from an older frame has ended anyway. */
 const KEEP_SEND_TIMES_MS = 10_000;
 /** The assumed maximum TTL if the server has reported no limits. */
@@ -80,6 +85,7 @@ export class Heartbeats {
       this.events.onTimeout();
       return;
     }
+    if (this.#unanswered === MOVE_AFTER_UNANSWERED && held.count > 0) this.events.onSilence();
     this.#unanswered += 1;
     this.#lastSentMs = clock.nowMs();
     sendTimes.prune(this.#lastSentMs - (limits?.maxTtlMs ?? FIRST_MAX_TTL_MS) - KEEP_SEND_TIMES_MS);

@@ -99,15 +99,30 @@ describe('client: heartbeats', () => {
     expect(lists.map(({ last }) => last)).to.deep.equal([false, true]);
   });
 
+  it('make a holder try another server after two go unanswered, while it keeps its stream', async () => {
+    const harness = await ClientHarness.connected({}, 2);
+    await harness.hold('r');
+    await harness.clock.advance(2_999);
+    expect(harness.streams).to.have.length(1);
+    await harness.clock.advance(1);
+    expect(harness.streams.map(({ ended, target }) => [target, ended])).to.deep.equal([
+      [0, false],
+      [1, false],
+    ]);
+  });
+
   it('drop the stream after three go unanswered', async () => {
     const harness = await ClientHarness.connected();
     const { lease, id } = await harness.hold('r');
     await harness.clock.advance(3_999);
-    expect(harness.stream.ended).to.equal(false);
+    expect(harness.streams[0]?.ended).to.equal(false);
     await harness.clock.advance(1);
     expect(harness.streams[0]?.ended).to.equal(true);
     expect(harness.states.at(-1)).to.equal('reconnecting');
-    const stream = await harness.reconnect();
+    const { stream } = harness;
+    stream.ready();
+    stream.opened();
+    await harness.clock.settle();
     expect(stream.last('resume').value.entries[0]?.requestId).to.equal(BigInt(id));
     expect(lease.state).to.equal('held');
   });
