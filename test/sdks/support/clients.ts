@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { ROOT } from '../../support/project-root.js';
-import { V0_4, V0_5 } from '../../support/releases.js';
+import { V0_4, V0_5, V0_6 } from '../../support/releases.js';
 
 /** The Python that has the built wheel on its path. */
 export const PYTHON = required('SDK_PYTHON');
@@ -33,7 +33,7 @@ const CURRENT = {
   go: { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'http', lacksPartitions: true },
 } satisfies Record<string, WorkerProgram>;
 
-/** The same workers with the clients of the last two releases, which must work beside the current ones. */
+/** The same workers with the clients of earlier releases, which must work beside the current ones. */
 const RELEASED = {
   'typescript-0.4.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_4.file('client/dist') } },
   'python-0.4.0': { ...CURRENT.python, env: { PYTHONPATH: V0_4.file('sdks/python/src') } },
@@ -41,6 +41,9 @@ const RELEASED = {
   'typescript-0.5.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_5.file('client/dist') } },
   'python-0.5.0': { ...CURRENT.python, env: { PYTHONPATH: V0_5.file('sdks/python/src') } },
   'go-0.5.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.5.0')] },
+  'typescript-0.6.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_6.file('client/dist') } },
+  'python-0.6.0': { ...CURRENT.python, env: { PYTHONPATH: V0_6.file('sdks/python/src') } },
+  'go-0.6.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.6.0')] },
 } satisfies Record<string, WorkerProgram>;
 
 export type Sdk = keyof typeof CURRENT | keyof typeof RELEASED;

@@ -1,6 +1,6 @@
 """Distributed locks, semaphores, leader election and idempotency for the Holdfast lease server."""
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 from ._client import AsyncClient, Client, Holder
 from ._endpoint import Tls
