@@ -124,6 +124,16 @@ describe('holdfast run, when the lease cannot be kept,', function () {
     for (const { pid } of notes(log)) expect(isAlive(pid)).to.equal(false);
   });
 
+  it('warns of a --kill-after that leaves no time to move to another replica', async () => {
+    const run = (killAfter: string): RunningCommand['ended'] =>
+      startHoldfast(['run', 'a', '--ttl', '1m', '--kill-after', killAfter, '--', 'true'], { server: server.address })
+        .ended;
+    expect(await run('15s')).to.include({ code: 0, stderr: '' });
+    const { code, stderr } = await run('20s');
+    expect(code).to.equal(0);
+    expect(stderr).to.match(/^holdfast: --kill-after too long for failover: .* at most 16(\.5|500m)s,/);
+  });
+
   it('lets the command handle SIGTERM, and still exits with 76', async () => {
     const script = "trap 'echo tidied; exit 0' TERM; echo ready; sleep 60 & wait";
     // Long enough for a heavily loaded machine.

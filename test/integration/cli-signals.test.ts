@@ -65,6 +65,18 @@ describe('holdfast run signal handling', function () {
     expect((await client.tryAcquire('passed'))?.state).to.equal('held');
   });
 
+  it('lets a service reload and drain its children with --signal-command-only', async () => {
+    const traps = `trap 'echo reloaded' HUP; trap 'kill -USR1 $!; wait $!; exit $?' TERM`;
+    const script = `${traps}; sh -c "trap 'exit 7' USR1; echo ready; ${REST}" & ${REST}`;
+    const args = ['run', 'service', '--signal-command-only', '--', 'sh', '-c', script];
+    const running = startHoldfast(args, { server: server.address });
+    await running.wrote('ready');
+    running.signal('SIGHUP');
+    await running.wrote('reloaded');
+    running.signal('SIGTERM');
+    expect(await running.ended).to.include({ code: 7 });
+  });
+
   it('kills the command when it dies of a signal that cannot be forwarded', async () => {
     const running = start('killed', 'sh', '-c', "trap '' TERM HUP; sleep 60 & echo ready; sleep 60");
     await running.wrote('ready');
@@ -135,6 +147,20 @@ describe('holdfast run signal handling', function () {
       expect(await client.tryAcquire('step/stopped')).to.equal(undefined);
       expect((await within(10_000, 'the end of the step', running.ended)).code).to.equal(143);
       expect(await client.tryAcquire('step/stopped')).to.include({ state: 'held' });
+    });
+
+    it('stops the step at the end of the lease, also with --signal-command-only', async () => {
+      const running = await startStep('only/lost', "'echo tidied'", '--max-hold', '2s', '--signal-command-only');
+      const { code, stdout } = await within(10_000, 'the end of the step', running.ended);
+      expect(code).to.equal(76);
+      expect(stdout).to.include('tidied');
+    });
+
+    it('stops the step once a signal has ended the command, with --signal-command-only', async () => {
+      const running = await startStep('only/stopped', "'echo tidied; exit'", '--signal-command-only');
+      running.signal('SIGTERM');
+      await running.wrote('tidied');
+      expect((await within(10_000, 'the end of the step', running.ended)).code).to.equal(143);
     });
 
     it('leaves the step running after a normal exit', async () => {

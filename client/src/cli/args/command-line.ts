@@ -51,7 +51,7 @@ export function readCommandLine(args: readonly string[], environment: Environmen
   let command: readonly string[] | undefined;
   const under = enclosingLeaseIds(environment);
   addRun(program, (name, flags) => {
-    const lock = lockOptions(name, flags);
+    const lock = { ...lockOptions(name, flags), ...(flags.signalCommandOnly && { signalCommandOnly: true as const }) };
     const run = { under, command: checkedCommand(command, 'run'), ...serverOptions(flags, environment) };
     const options = { ...lock, ...run, ...runOptions(flags), ...readConflictCode(flags) };
     const json = flags.json === true;
@@ -185,6 +185,10 @@ function addRun(program: Command, onParsed: (name: string, flags: Flags) => void
   ).conflicts(acquireFlags);
   run
     .addOption(useHandle)
+    .option(
+      '--signal-command-only',
+      'Forward signals to the command, but not to its descendants. A lost lease still stops them all.',
+    )
     .addHelpText('after', '\nExample: holdfast run orders/42 --wait 30s -- ./migrate.sh --all')
     .action((name: string, _own: unknown, command: Command) => onParsed(name, command.optsWithGlobals<Flags>()));
 }

@@ -29,6 +29,8 @@ export interface RunOptions extends ServerOptions {
   readonly under: readonly string[];
   /** `undefined`: follows from the TTL. */
   readonly killAfterMs: number | undefined;
+  /** Forwarded signals do not reach the command's descendants. */
+  readonly signalCommandOnly?: true;
   readonly clientName: string | undefined;
   /** The value to publish with the lease. */
   readonly value: string | undefined;
@@ -55,6 +57,8 @@ export interface OnceCommandOptions
   readonly ifUnknown: 'fail' | 'retry';
   /** Exit codes that mean the command had no effect and may run again. */
   readonly againOn: readonly number[];
+  /** Whether exit code 0 after a stop signal also leaves the outcome unknown. */
+  readonly unknownIfStopped?: boolean;
 }
 
 /** `holdfast acquire`. */
@@ -67,7 +71,9 @@ export interface HandleOptions extends ServerOptions {
 }
 
 /** `holdfast run --use-handle`. */
-export interface HandleRunOptions extends HandleOptions, Pick<RunOptions, 'command' | 'killAfterMs' | 'under'> {
+export interface HandleRunOptions
+  extends HandleOptions,
+    Pick<RunOptions, 'command' | 'killAfterMs' | 'signalCommandOnly' | 'under'> {
   /** A name that the handle must hold. */
   readonly name: string;
 }
@@ -173,6 +179,7 @@ export interface Flags extends AccessFlags {
   readonly permitsOf?: string;
   readonly permits?: string;
   readonly resizable?: boolean;
+  readonly signalCommandOnly?: boolean;
   readonly useHandle?: boolean;
   readonly allNamespaces?: boolean;
   readonly nodes?: boolean;
@@ -186,6 +193,7 @@ export interface Flags extends AccessFlags {
   readonly fingerprint?: string;
   readonly ifUnknown?: string;
   readonly againOn?: string;
+  readonly unknownIfStopped?: boolean;
   readonly unfinished?: boolean;
   readonly done?: string;
   readonly notDone?: boolean;

@@ -157,7 +157,8 @@ function textOf(path: string): string {
   }
 }
 
-function trySignal(target: number, signal: NodeJS.Signals | 0): boolean {
+/** Signals a process, or a group if `target` is negative. Returns whether the target exists. */
+export function trySignal(target: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(target, signal);
   } catch (error) {

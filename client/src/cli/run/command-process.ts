@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { constants } from 'node:os';
 import type { Readable } from 'node:stream';
 import { EXIT, SIGNAL_BASE } from '../exit-codes.js';
-import { type CommandGroup, OwnSession, TerminalGroup, terminalSession } from './command-group.js';
+import { type CommandGroup, OwnSession, TerminalGroup, terminalSession, trySignal } from './command-group.js';
 import { INHERITED_DESCRIPTORS } from './inheritance.js';
 import { Watchdog, type WatchdogClock } from './watchdog.js';
 
@@ -101,9 +101,18 @@ export class CommandProcess {
     return pid !== undefined && this.#group.signalAll(pid, signal);
   }
 
+  /** Signals the command, but not its descendants. */
+  signalCommand(signal: NodeJS.Signals): void {
+    const { exitCode, pid, signalCode } = this.#child;
+    // After the command's exit, its pid may belong to another process.
+    if (pid !== undefined && exitCode === null && signalCode === null) trySignal(pid, signal);
+  }
+
   /** Forwards a signal, unless the command has already received it. */
-  async forwardSignal(signal: NodeJS.Signals): Promise<void> {
-    if (!(await this.#watchdog.sharedSignal(signal)) && this.#running) this.signalAll(signal);
+  async forwardSignal(signal: NodeJS.Signals, commandOnly: boolean): Promise<void> {
+    if ((await this.#watchdog.sharedSignal(signal)) || !this.#running) return;
+    if (commandOnly) this.signalCommand(signal);
+    else this.signalAll(signal);
   }
 }
 

@@ -1,21 +1,20 @@
 import type { Lease } from '../../index.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { randomId } from '../../runtime/system-random.js';
+import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../session/timeline.js';
 import { checkKillAfter } from '../args/command-line.js';
 import type { RunOptions } from '../args/command-options.js';
-import { roughDuration } from '../duration.js';
+import { durationText, roughDuration } from '../duration.js';
 import type { Logger } from '../output/logger.js';
 import { type CommandEnd, type CommandOutput, CommandProcess } from './command-process.js';
 import type { SignalTrap } from './signal-trap.js';
 import { type Stop, type SupervisedLease, Supervisor } from './supervisor.js';
 
-const KILL_AFTER_SHARE = 1 / 6;
-const MAX_DEFAULT_KILL_AFTER_MS = 5_000;
 /** How long to wait for killed processes to exit. */
 const EXIT_TIMEOUT_MS = 2_000;
 const EXIT_POLL_MS = 10;
 /** Signals that ask a command to end. Others, such as SIGHUP, may ask it to reload. */
-const STOP_SIGNALS = ['SIGINT', 'SIGQUIT', 'SIGTERM'] as const;
+export const STOP_SIGNALS = ['SIGINT', 'SIGQUIT', 'SIGTERM'] as const;
 
 /** The command's exit, or the loss of its lease. `isGone` is true if all its processes have exited. */
 export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boolean };
@@ -33,7 +32,7 @@ export class HeldCommand {
 
   constructor(
     private readonly lease: CommandLease,
-    private readonly options: Pick<RunOptions, 'command' | 'killAfterMs' | 'maxHoldMs' | 'under'>,
+    private readonly options: Pick<RunOptions, 'command' | 'killAfterMs' | 'maxHoldMs' | 'signalCommandOnly' | 'under'>,
     private readonly signals: SignalTrap,
     private readonly logger: Logger,
   ) {}
@@ -41,6 +40,7 @@ export class HeldCommand {
   /** Runs the command to its end. Without `output`, it inherits stdout and stderr. */
   async run(environment: NodeJS.ProcessEnv, output?: CommandOutput): Promise<HeldEnd> {
     const { lease, signals, logger } = this;
+    const { signalCommandOnly = false } = this.options;
     const killAfterMs = this.#killAfterMs();
     const variables = {
       HOLDFAST_TOKEN: String(lease.token),
@@ -64,19 +64,22 @@ export class HeldCommand {
     const received = new Set<NodeJS.Signals>();
     signals.onTerminating = (signal) => {
       received.add(signal);
-      void command.forwardSignal(signal);
+      void command.forwardSignal(signal, signalCommandOnly);
     };
     signals.onHarmless = (signal) => {
       // This process may have just been resumed, so check the lease first.
       supervisor.check();
-      command.signalAll(signal);
+      // SIGCONT only resumes processes, so all of them get it.
+      if (signalCommandOnly && signal !== 'SIGCONT') command.signalCommand(signal);
+      else command.signalAll(signal);
     };
     supervisor.start();
     const end = await command.ended;
     // Check before the release whether the command finished within its lease.
     const isLost = lease.remainingMs() <= 0 || supervisor.stop !== 'none';
-    // If a signal ended a command that has its own POSIX session, none of its processes may stay behind.
-    const isStopped = !isLost && command.hasOwnSession && wasStopped(end, received);
+    // If a signal ended the command, none of its processes may stay behind. On a terminal, those that got it decide.
+    const isStopped = !isLost && (command.hasOwnSession || signalCommandOnly) && wasStopped(end, received);
+    if (isStopped && signalCommandOnly) command.signalAll('SIGTERM');
     // Wait for the descendants too: a shell script dies at once, while the program that it ran may still clean up.
     if (isStopped) await this.#awaitExit(command, 0, killAfterMs);
     supervisor.end();
@@ -93,9 +96,20 @@ export class HeldCommand {
   #killAfterMs(): number {
     // A short maximum hold leaves less time than the TTL.
     const ttlMs = Math.min(this.lease.ttlMs, this.options.maxHoldMs ?? Number.POSITIVE_INFINITY);
-    const { killAfterMs = Math.min(ttlMs * KILL_AFTER_SHARE, MAX_DEFAULT_KILL_AFTER_MS) } = this.options;
+    const { killAfterMs = defaultKillAfterMs(ttlMs) } = this.options;
     checkKillAfter(killAfterMs, ttlMs);
+    this.#warnIfNoTimeToMove(killAfterMs);
     return killAfterMs;
+  }
+
+  #warnIfNoTimeToMove(killAfterMs: number): void {
+    const { name, ttlMs } = this.lease;
+    const mostMs = Math.floor(maxStopMs(ttlMs) - abortMarginMs(ttlMs));
+    if (killAfterMs <= mostMs) return;
+    const message =
+      '--kill-after too long for failover: if a replica freezes, the command may be stopped before its lease has ' +
+      `moved; use at most ${durationText(mostMs)}, or a longer --ttl`;
+    this.logger.log('kill_after_too_long', message, { resource: name, mostMs });
   }
 
   #stopping(stop: Exclude<Stop, 'none'>, leftMs: number): void {
