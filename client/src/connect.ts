@@ -127,7 +127,7 @@ export async function connectThrough(settings: ConnectOptions, portsFor: () => C
   const connected = (): ReturnType<Connected> => transport.connection;
   const records = new ServerRecords(new IntentCalls(connected, clock), clock);
   const client = inOwnContext(
-    () => new Client({ ...ports, readFailure, unobservedLoss: warnOfLoss }, sessionOptions, records, connected),
+    () => new Client({ ...ports, readFailure, unobservedLoss: warnOfLoss, warn }, sessionOptions, records, connected),
   );
   try {
     await inOwnContext(() => client.open(inBackground ? undefined : connectTimeoutMs));
@@ -153,4 +153,8 @@ function checkSessionOptions(options: ConnectOptions): SessionOptions {
 
 function duration(field: string, value: number | undefined, defaultMs: number): number {
   return checkInteger(field, value ?? defaultMs, 1, MAX_MS);
+}
+
+function warn(code: string, message: string): void {
+  process.emitWarning(message, { code });
 }

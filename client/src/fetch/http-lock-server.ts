@@ -2,6 +2,7 @@ import { IS_NODE } from '../arguments/validation.js';
 import { ProtocolError, UnavailableError } from '../errors.js';
 import { type Holder, toHolder, type WireHolder } from '../locks/holders.js';
 import { errorFromUnaryFailure } from '../session/failures.js';
+import { startCallTimeout } from '../unary/call-timeout.js';
 import type { AcquireFields, CallLimits, Extension, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
 import { USER_AGENT } from '../version.js';
 import { type ErrorDetail, readDetails } from './error-details.js';
@@ -131,7 +132,7 @@ export class HttpLockServer implements LockServer {
     };
     const call = new AbortController();
     const abort = (): void => call.abort();
-    const timer = runtime.after(timeoutMs, abort);
+    const timer = startCallTimeout(runtime, timeoutMs, abort);
     signal?.addEventListener('abort', abort);
     if (signal?.aborted) abort();
     try {

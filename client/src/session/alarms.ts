@@ -1,5 +1,6 @@
 import { DeadlineHeap, type HeapEntry } from '@holdfast/protocol/internal';
 import type { Clock, Timer } from './ports.js';
+import { Stalls } from './stalls.js';
 
 /** A callback that `Alarms` can schedule. It has one due time, `atMs`, so scheduling it again moves that time. */
 export interface Schedulable extends HeapEntry {
@@ -18,11 +19,14 @@ export class Alarm implements Schedulable {
 export class Alarms {
   readonly #heap = new DeadlineHeap<Schedulable>();
   #timer: Timer | undefined;
+  readonly stalls: Stalls;
   /** When the timer fires: at or before the earliest alarm. */
   #wakesMs = Number.POSITIVE_INFINITY;
   #ringing = false;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(private readonly clock: Clock) {
+    this.stalls = new Stalls(clock);
+  }
 
   get size(): number {
     return this.#heap.size;
@@ -51,10 +55,13 @@ export class Alarms {
     if (next === undefined || this.#ringing || this.#wakesMs <= next.atMs) return;
     this.#timer?.cancel();
     this.#wakesMs = next.atMs;
-    this.#timer = this.clock.after(Math.max(0, next.atMs - this.clock.nowMs()), () => this.#wake());
+    const nowMs = this.clock.nowMs();
+    this.stalls.dueMs = Math.max(next.atMs, nowMs);
+    this.#timer = this.clock.after(Math.max(0, next.atMs - nowMs), () => this.#wake());
   }
 
   #wake(): void {
+    this.stalls.onTimer();
     this.#timer = undefined;
     this.#wakesMs = Number.POSITIVE_INFINITY;
     this.#ringing = true;

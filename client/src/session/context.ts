@@ -57,6 +57,8 @@ export class SessionContext {
   /** Operations awaiting a reply on the current stream, by frame id. */
   readonly replies = new IdTable<Reply>();
   limits: Limits | undefined;
+  /** Whether the current server's leases are lost if the session resumes at another server. */
+  leasesPinned = false;
   /** Why there is no connection; `undefined` while there is one. */
   linkError: HoldfastError | undefined;
   /** Called whenever the last keep-alive reference is dropped. */
@@ -82,6 +84,11 @@ export class SessionContext {
 
   set intervalMs(requestedMs: number) {
     this.#intervalMs = Math.max(requestedMs, MIN_INTERVAL_MS);
+  }
+
+  /** Whether going to another server would cost a lease. */
+  get isPinned(): boolean {
+    return this.leasesPinned && this.held.count > 0;
   }
 
   /** The TTL a request without one will have. */

@@ -1,14 +1,9 @@
 import { Alarm } from './alarms.js';
 import type { SessionContext } from './context.js';
 import { OverdueRequests } from './overdue-requests.js';
+import { heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from './timeline.js';
+import { afterReading } from './timeout.js';
 
-/** A stream counts as dead after this many unanswered heartbeats, even if TCP is still connected. */
-const MAX_UNANSWERED = 3;
-/**
- * A client with leases tries another server after this many. By the third, as little as a sixth of the TTL is left, and
- * `holdfast run` has already begun to stop its command.
- */
-const MOVE_AFTER_UNANSWERED = 2;
 /** How long send times are kept beyond the maximum TTL. A validity that counts from an older frame has ended anyway. */
 const KEEP_SEND_TIMES_MS = 10_000;
 /** The assumed maximum TTL if the server has reported no limits. */
@@ -25,6 +20,9 @@ export class Heartbeats {
   /** Heartbeats sent since the last message. Counted, not timed: after a stall, replies may merely be unread. */
   #unanswered = 0;
   readonly #alarm = new Alarm(() => this.#sendHeartbeat());
+  /** When the oldest unanswered heartbeat was sent. */
+  #silentSinceMs = 0;
+  readonly #silenceAlarm = new Alarm(() => this.#checkSilence());
   readonly #overdue: OverdueRequests;
 
   constructor(
@@ -49,13 +47,14 @@ export class Heartbeats {
   /** Starts sending heartbeats once the server has answered `Open`. */
   start(): void {
     this.pushSeen = 0n;
-    this.#unanswered = 0;
     this.#lastSentMs = this.ctx.clock.nowMs();
     this.#schedule();
   }
 
   stop(): void {
     this.ctx.alarms.clear(this.#alarm);
+    this.ctx.alarms.clear(this.#silenceAlarm);
+    this.#unanswered = 0;
     this.#overdue.stop();
   }
 
@@ -78,19 +77,44 @@ export class Heartbeats {
   }
 
   #sendHeartbeat(): void {
-    const { clock, held, limits, outbox, sendTimes } = this.ctx;
+    const { alarms, clock, held, limits, outbox, sendTimes } = this.ctx;
     this.events.beforeHeartbeat();
     if (!outbox.open) return;
-    if (this.#unanswered >= MAX_UNANSWERED) {
+    if (this.#unanswered >= MAX_UNANSWERED_HEARTBEATS) {
       this.events.onTimeout();
       return;
     }
-    if (this.#unanswered === MOVE_AFTER_UNANSWERED && held.count > 0) this.events.onSilence();
     this.#unanswered += 1;
     this.#lastSentMs = clock.nowMs();
+    if (this.#unanswered === 1 && held.count > 0) {
+      this.#silentSinceMs = this.#lastSentMs;
+      // The first check comes at the shortest patience, so an answered heartbeat costs no pass over the leases.
+      alarms.set(this.#silenceAlarm, this.#silentSinceMs + heartbeatPatienceMs(this.ctx.intervalMs, 0));
+    }
     sendTimes.prune(this.#lastSentMs - (limits?.maxTtlMs ?? FIRST_MAX_TTL_MS) - KEEP_SEND_TIMES_MS);
     const value = { pushSeen: this.pushSeen, heldCount: held.count, heldHash: held.hash };
     held.heartbeatSent(outbox.send({ $case: 'heartbeat', value }));
     this.#schedule();
+    outbox.flush();
+  }
+
+  /** Reports a silent server while the most urgent lease still has time to move. */
+  #checkSilence(): void {
+    if (this.#unanswered === 0) return;
+    const { alarms, clock, intervalMs, requests } = this.ctx;
+    const sinceMs = this.#silentSinceMs;
+    let spareMs = Number.POSITIVE_INFINITY;
+    for (const { spec, stage } of requests.values()) {
+      if (stage.kind !== 'held' || spec.manualExtension || !stage.lease.isLive || stage.lease.isRevoked) continue;
+      spareMs = Math.min(spareMs, stage.lease.deadline.monotonicMs - reserveMs(stage.lease.ttlMs) - sinceMs);
+    }
+    const leaveAtMs = sinceMs + heartbeatPatienceMs(intervalMs, spareMs);
+    if (clock.nowMs() < leaveAtMs) {
+      alarms.set(this.#silenceAlarm, leaveAtMs);
+      return;
+    }
+    afterReading(clock, () => {
+      if (this.#unanswered > 0 && this.#silentSinceMs === sinceMs) this.events.onSilence();
+    });
   }
 }

@@ -2,6 +2,7 @@ import type { Granted } from '@holdfast/protocol';
 import { type LossCause, UnavailableError } from '../errors.js';
 import type { SessionContext } from './context.js';
 import { Deadline } from './deadline.js';
+import type { SessionPorts } from './ports.js';
 import type { Releases } from './releases.js';
 import {
   HeldLease,
@@ -10,12 +11,11 @@ import {
   type ReleaseResult,
   type SentRequest,
 } from './request-state.js';
+import { abortMarginMs, maxStopMs, reserveMs } from './timeline.js';
 import type { UnobservedLosses } from './unobserved-losses.js';
 
-const MARGIN_SHARE = 0.05;
-const MAX_MARGIN_MS = 500;
-/** A lease with less than this fraction of its TTL left is always at risk. */
-const RISK_SHARE = 1 / 3;
+export { abortMarginMs };
+
 /** The tolerance for floating-point error in time comparisons. */
 const ROUNDING_MS = 0.001;
 /** Smaller wall clock jumps are ordinary adjustments. */
@@ -34,11 +34,13 @@ const WALL_TOLERANCE_MS = 1;
 export class Leases {
   /** The wall clock minus the monotonic clock, as last noted. A rise shows that the wall clock has jumped ahead. */
   #wallLeadMs: number;
+  #hasWarnedOfMargin = false;
 
   constructor(
     private readonly ctx: SessionContext,
     private readonly releases: Releases,
     private readonly losses: UnobservedLosses,
+    private readonly warn: SessionPorts['warn'],
   ) {
     this.#wallLeadMs = ctx.clock.wallMs() - ctx.clock.nowMs();
   }
@@ -59,6 +61,7 @@ export class Leases {
       this.releases.release(request, granted.ttlMs);
       return undefined;
     }
+    if (!request.spec.manualExtension) this.#checkMargin(marginMs, granted.ttlMs);
     // The anchor frame was sent before the grant, so its send time is a lower bound on the grant time.
     const sinceMs = anchor.monotonicMs;
     const lease = new HeldLease(request, granted.leaseId, granted.tokens, granted.ttlMs, marginMs, deadline, sinceMs);
@@ -206,6 +209,16 @@ export class Leases {
     if (lease.isLive) this.#end(lease, 'released', 'closed');
   }
 
+  #checkMargin(marginMs: number, ttlMs: number): void {
+    if (marginMs <= maxStopMs(ttlMs) || this.#hasWarnedOfMargin) return;
+    this.#hasWarnedOfMargin = true;
+    this.warn?.(
+      'HOLDFAST_ABORT_MARGIN',
+      `abortMarginMs too long for failover: a lease with a TTL of ${ttlMs} ms can be lost before the client has left ` +
+        `a frozen server; use at most ${Math.floor(maxStopMs(ttlMs))}, or a longer TTL`,
+    );
+  }
+
   #release(lease: HeldLease): Promise<ReleaseResult> {
     const { request, ttlMs } = lease;
     const leftMs = this.#leftMs(lease);
@@ -254,6 +267,9 @@ export class Leases {
   #end(lease: HeldLease, state: LeaseState, how: LossCause): void {
     lease.state = state;
     lease.how = how;
+    const wasRenewable = !lease.isRevoked && !lease.request.spec.manualExtension;
+    const hasRunOut = how === 'deadline' || (how === 'expired' && lease.deadline.remainingMs(this.ctx.clock) <= 0);
+    if (hasRunOut && wasRenewable) lease.stall = this.ctx.alarms.stalls.explainLoss(lease.ttlMs);
     if (state === 'lost') this.losses.lost(lease);
     if (lease.extensions.length > 0) this.extendAnswered(lease, false, lease.error);
     lease.listener?.(state, how === 'released' ? undefined : lease.error);
@@ -268,7 +284,7 @@ export class Leases {
    * half the TTL is one heartbeat late.
    */
   #riskMs({ ttlMs, request }: HeldLease): number {
-    const thirdMs = ttlMs * RISK_SHARE;
+    const thirdMs = reserveMs(ttlMs);
     return request.spec.manualExtension ? thirdMs : Math.max(thirdMs, ttlMs / 2 - this.ctx.intervalMs);
   }
 
@@ -278,9 +294,4 @@ export class Leases {
     const thresholdMs = lease.state === 'held' ? this.#riskMs(lease) : lease.marginMs;
     alarms.set(lease.request.alarm, clock.nowMs() + leftMs - thresholdMs);
   }
-}
-
-/** How long before the end of its validity a lease counts as lost. */
-export function abortMarginMs(ttlMs: number, optionMs: number | undefined): number {
-  return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), ttlMs / 2);
 }

@@ -205,6 +205,8 @@ export class Link {
       return;
     }
     if (wasCurrent) {
+      // Only the connection may have failed, so leases that cannot move try their own server first.
+      if (this.ctx.isPinned && this.#leaving === undefined) this.#lastTarget = connection.target - 1;
       this.#current = undefined;
       this.#avoided = -1;
       this.#leaving = undefined;

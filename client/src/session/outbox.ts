@@ -102,6 +102,13 @@ export class Outbox {
     return this.#lastId;
   }
 
+  /** Writes the queued frames now. A renewal needs this, because a long synchronous step may precede the turn's end. */
+  flush(): void {
+    const frames = this.#waiting;
+    this.#waiting = [];
+    this.#write(frames);
+  }
+
   #frame(kind: FrameKind): ClientFrame {
     this.#lastId += 1;
     return { id: BigInt(this.#lastId), kind };
@@ -112,10 +119,7 @@ export class Outbox {
     this.#flushing = true;
     this.clock.atTurnEnd(() => {
       this.#flushing = false;
-      if (!this.#open) return;
-      const frames = this.#waiting;
-      this.#waiting = [];
-      this.#write(frames);
+      this.flush();
     });
   }
 

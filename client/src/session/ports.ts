@@ -95,4 +95,6 @@ export interface SessionPorts {
   readonly engaged: (engaged: boolean) => void;
   /** Called with the loss of a lease whose holder has not noticed it. */
   readonly unobservedLoss?: (loss: LeaseLostError) => void;
+  /** Called when a setting is accepted but puts leases at risk. */
+  readonly warn?: (code: string, message: string) => void;
 }

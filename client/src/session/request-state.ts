@@ -26,6 +26,8 @@ export class HeldLease {
   state: LeaseState = 'held';
   /** Why the lease ended; `undefined` while it is live. */
   how: LossCause | undefined;
+  /** Describes the stall of this process that made the lease run out, if there was one. */
+  stall: string | undefined;
   /** Whether an operator has revoked the lease, which stops extensions. */
   isRevoked = false;
   /** Whether the holder watches for a loss, or has been told of one. */
@@ -70,7 +72,8 @@ const NO_EXTENSIONS: readonly PendingExtension[] = [];
 function lossError(lease: HeldLease, how: LossCause): LeaseLostError {
   const { maxHoldMs, name } = lease.request.spec;
   const isCapped = (how === 'deadline' || how === 'expired') && hasReachedMaxHold(lease);
-  const why = isCapped ? `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)` : LOSS_MESSAGES[how];
+  const cause = lease.stall === undefined ? LOSS_MESSAGES[how] : `was not extended in time: ${lease.stall}`;
+  const why = isCapped ? `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)` : cause;
   return new LeaseLostError(`the lease on ${JSON.stringify(name)} ${why}`, name, lease.leaseId, how);
 }
 

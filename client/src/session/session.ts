@@ -77,7 +77,7 @@ export class Session {
     this.#ctx = ctx;
     this.#releases = new Releases(ctx);
     this.#losses = new UnobservedLosses(ctx, ports.unobservedLoss);
-    this.leases = new Leases(ctx, this.#releases, this.#losses);
+    this.leases = new Leases(ctx, this.#releases, this.#losses, ports.warn);
     this.#acquisitions = new Acquisitions(ctx, this.leases, this.#releases, (request) => this.#requestDue(request));
     this.#disconnectTimer = new DisconnectTimer(ctx, () =>
       this.#acquisitions.failNonWaiting(() => this.#notConnected()),
@@ -92,7 +92,9 @@ export class Session {
     this.#heartbeats = new Heartbeats(ctx, {
       beforeHeartbeat: () => this.leases.watchWallClock(),
       onTimeout: () => this.#link.drop('heartbeat timeout: the server stopped responding'),
-      onSilence: () => this.#link.move(),
+      onSilence: () => {
+        if (!ctx.isPinned) this.#link.move();
+      },
     });
     const receiver = new Receiver(
       ctx,
@@ -107,7 +109,7 @@ export class Session {
         failover: this.#failover,
         storeUnavailable: () => {
           // A single target may be a single server, so there the session waits for the server's advice to move.
-          if (ports.transport.targetCount > 1) this.#failover.start('failed request');
+          if (ports.transport.targetCount > 1 && !ctx.isPinned) this.#failover.start('failed request');
         },
         closed: () => this.#closing.end('released'),
       },
@@ -213,7 +215,7 @@ export class Session {
     this.leases.watchWallClock();
   }
 
-  #opened({ protocolVersion, limits, heartbeatIntervalMs }: Opened): void {
+  #opened({ protocolVersion, limits, heartbeatIntervalMs, leasesPinned = false }: Opened): void {
     if (protocolVersion !== PROTOCOL_VERSION) {
       const message = `the server speaks protocol version ${protocolVersion}, not ${PROTOCOL_VERSION}`;
       this.#fail(() => new ProtocolError(message));
@@ -221,6 +223,7 @@ export class Session {
     }
     const ctx = this.#ctx;
     ctx.limits = limits;
+    ctx.leasesPinned = leasesPinned;
     ctx.linkError = undefined;
     this.#heartbeats.updateInterval(heartbeatIntervalMs);
     this.#acquisitions.failUnsupported();

@@ -5,6 +5,8 @@ import { warnOfLoss } from '../runtime/loss-warning.js';
 import { Deadline } from '../session/deadline.js';
 import type { Timer } from '../session/ports.js';
 import type { SentAt } from '../session/send-times.js';
+import { Stalls } from '../session/stalls.js';
+import { abortMarginMs, extensionDelayMs, MIN_CALL_MS } from '../session/timeline.js';
 import { formatHandle, type HandleState, namesOf } from './handle-text.js';
 import type { Extension, LockServer, Runtime } from './ports.js';
 import { ServerRotation } from './server-rotation.js';
@@ -16,12 +18,8 @@ export interface HandleHost {
   readonly timeoutMs: number;
 }
 
-/** A handle stops being valid this much before the server's deadline, so that aborted work can wind down. */
-const MARGIN_SHARE = 0.05;
-const MAX_MARGIN_MS = 500;
 /** Timers stand still while the machine is suspended, so the wall clock is checked this often. */
 const CHECK_INTERVAL_MS = 250;
-const MIN_CALL_MS = 100;
 
 /**
  * A lock that needs no connection, and that can be handed to another process. Only `using` extends it automatically.
@@ -42,6 +40,10 @@ export class LockHandle implements AsyncDisposable {
   #isLossObserved = false;
   #revokeRequested = false;
   #timer: Timer | undefined;
+  /** Set once the lock is extended in the background. */
+  #stalls: Stalls | undefined;
+  /** The latest validity, which stands in for the TTL if that is the server's default. */
+  #validMs = 0;
   /** Acquires the names again if the first `extend` of a restored handle finds that the lock has ended. */
   #acquireAgain: (() => Promise<LockHandle>) | undefined;
   /** That first `extend` while it is in flight. Concurrent calls share it, so that only one of them acquires. */
@@ -140,8 +142,15 @@ export class LockHandle implements AsyncDisposable {
   #leftMs(): number {
     if (this.#end !== undefined || this.#deadline === undefined) return 0;
     const leftMs = this.#deadline.remainingMs(this.#host.runtime);
-    if (leftMs <= 0) this.#finish('deadline', 'it was not extended in time; call extend(), or run the work in using()');
+    if (leftMs <= 0) this.#finish('deadline', `it was not extended in time${this.#whyNotExtended()}`);
     return Math.max(0, leftMs);
+  }
+
+  #whyNotExtended(): string {
+    if (this.#stalls === undefined) return '; call extend(), or run the work in using()';
+    if (this.#revokeRequested) return ': an operator revoked it';
+    const stall = this.#stalls.explainLoss(this.#state.ttlMs || this.#validMs);
+    return `: ${stall ?? 'no server confirmed an extension, or it reached its maximum hold'}`;
   }
 
   /**
@@ -178,6 +187,7 @@ export class LockHandle implements AsyncDisposable {
 
   /** Extends the lock in the background until `done` aborts or the validity ends. @internal */
   keepAlive(done: AbortSignal): void {
+    this.#stalls = new Stalls(this.#host.runtime);
     this.#watchDeadline();
     void this.#keepAlive(done);
   }
@@ -280,22 +290,27 @@ export class LockHandle implements AsyncDisposable {
     this.#revokeRequested ||= revokeRequested;
     // An answer that arrives after the deadline must not revive a handle whose work may have been aborted.
     this.remainingMs();
-    const durationMs = validMs - Math.min(MAX_MARGIN_MS, validMs * MARGIN_SHARE);
+    const durationMs = validMs - abortMarginMs(validMs);
+    this.#validMs = validMs;
     this.#deadline ??= new Deadline(sentAt, durationMs);
     this.#deadline.raise(sentAt, durationMs);
   }
 
   #watchDeadline(): void {
     this.#isWatched = true;
+    this.#stalls?.onTimer();
     this.#timer?.cancel();
     const leftMs = this.remainingMs();
     if (leftMs === 0) return;
-    this.#timer = this.#host.runtime.after(Math.min(leftMs, CHECK_INTERVAL_MS), () => this.#watchDeadline());
+    const { runtime } = this.#host;
+    const delayMs = Math.min(leftMs, CHECK_INTERVAL_MS);
+    if (this.#stalls !== undefined) this.#stalls.dueMs = runtime.nowMs() + delayMs;
+    this.#timer = runtime.after(delayMs, () => this.#watchDeadline());
   }
 
   async #keepAlive(done: AbortSignal): Promise<void> {
     while (this.remainingMs() > 0) {
-      await this.#host.runtime.sleep(Math.max(MIN_CALL_MS, this.remainingMs() / 3), done);
+      await this.#host.runtime.sleep(extensionDelayMs(this.remainingMs()), done);
       if (done.aborted) return;
       // A failed extension is repeated until the validity ends, which aborts the signal.
       await this.extend().catch(() => undefined);

@@ -1,5 +1,4 @@
 import type { HoldfastError } from '../errors.js';
-import { MIN_PATIENCE_MS } from './overlap-budget.js';
 import type { Runtime } from './ports.js';
 
 /** The result of waiting for tries: an answer, a transient failure, or neither if the servers stayed silent. */
@@ -31,12 +30,12 @@ export class OpenTries<Answer> {
 
   /**
    * Starts tries together. Returns when the call is decided, when these tries have all failed, or when `patienceMs` has
-   * passed and `mayOverlap` allows a further try.
+   * passed and `awaitBudget` has allowed a further try.
    */
   async add(
     tries: readonly ((signal: AbortSignal) => Promise<Answer>)[],
     patienceMs: number,
-    mayOverlap: () => boolean,
+    awaitBudget: (signal: AbortSignal) => Promise<void>,
   ): Promise<Progress<Answer>> {
     const failures = tries.map(
       (send) =>
@@ -48,17 +47,20 @@ export class OpenTries<Answer> {
         }),
     );
     const failed = Promise.all(failures).then(([failure]) => ({ failure }));
-    for (let waitMs = patienceMs; ; waitMs = MIN_PATIENCE_MS) {
-      const progress = await this.wait(waitMs, failed);
-      if (progress.answer !== undefined || progress.failure !== undefined || mayOverlap()) return progress;
-    }
+    const progress = await this.wait(patienceMs, failed);
+    if (progress.answer !== undefined || progress.failure !== undefined) return progress;
+    return await this.#race(awaitBudget, [failed]);
   }
 
   /** Waits for the decision, for one of `others`, or for the time to pass. Rejects with a final error. */
   wait(timeoutMs: number, ...others: Promise<Progress<Answer>>[]): Promise<Progress<Answer>> {
-    const timeout = new AbortController();
-    const passed = this.runtime.sleep(timeoutMs, timeout.signal).then(() => ({}));
-    return Promise.race([this.#decision, ...others, passed]).finally(() => timeout.abort());
+    return this.#race((signal) => this.runtime.sleep(timeoutMs, signal), others);
+  }
+
+  #race(pause: (signal: AbortSignal) => Promise<void>, others: Promise<Progress<Answer>>[]): Promise<Progress<Answer>> {
+    const over = new AbortController();
+    const passed = pause(over.signal).then(() => ({}));
+    return Promise.race([this.#decision, ...others, passed]).finally(() => over.abort());
   }
 
   cancel(): void {

@@ -1,3 +1,4 @@
+import type { Timer } from '../session/ports.js';
 import type { Runtime } from './ports.js';
 
 /** The most overlapping calls in a burst. Behind a balancer, a dozen tries in a row may reach one frozen replica. */
@@ -6,8 +7,11 @@ const CAPACITY = 16;
 const PER_PROMPT_ANSWER = 2;
 /** Time alone restores one overlapping call in this interval. */
 const INTERVAL_MS = 3_000;
-export const MIN_PATIENCE_MS = 100;
-const MAX_PATIENCE_MS = 3_000;
+
+interface Waiter {
+  readonly isWanted: () => boolean;
+  readonly start: () => void;
+}
 
 /**
  * A token bucket for hedged requests: it decides when a lock's extension may be sent again while an earlier try is
@@ -17,19 +21,10 @@ const MAX_PATIENCE_MS = 3_000;
 export class OverlapBudget {
   /** When time alone will have restored the whole budget. */
   #fullAtMs = Number.NEGATIVE_INFINITY;
-  /** How long the latest answer took. */
-  #answerMs = 0;
+  readonly #waiters = new Set<Waiter>();
+  #timer: Timer | undefined;
 
-  constructor(private readonly clock: Pick<Runtime, 'nowMs'>) {}
-
-  /**
-   * Returns how long to wait before a try counts as overdue. The first try gets longer while answers are slow. So does
-   * a try at an address that takes over from a silent one, because all clients of the silent server arrive there at once.
-   */
-  patienceMs(remainingMs: number, { isFirst, takesOver }: Readonly<Record<'isFirst' | 'takesOver', boolean>>): number {
-    const whileSlowMs = isFirst ? Math.min(2 * this.#answerMs, remainingMs / 2) : 0;
-    return Math.max(MIN_PATIENCE_MS, Math.min(remainingMs / (takesOver ? 2 : 4), MAX_PATIENCE_MS), whileSlowMs);
-  }
+  constructor(private readonly clock: Pick<Runtime, 'nowMs' | 'after'>) {}
 
   /** Returns whether one more overlapping call may start. */
   take(): boolean {
@@ -41,8 +36,36 @@ export class OverlapBudget {
     return true;
   }
 
-  noteAnswer(tookMs: number, patienceMs: number): void {
-    this.#answerMs = tookMs;
-    if (tookMs <= patienceMs) this.#fullAtMs -= PER_PROMPT_ANSWER * INTERVAL_MS;
+  /**
+   * Resolves when one more overlapping call may start, and never if `signal` aborts or the call is no longer wanted.
+   * Each prompt answer starts two waiting calls at once, so the rate at which locks leave a frozen server doubles with
+   * every round trip.
+   */
+  wait(isWanted: () => boolean, signal: AbortSignal): Promise<void> {
+    return new Promise((start) => {
+      const waiter = { isWanted, start };
+      signal.addEventListener('abort', () => this.#waiters.delete(waiter));
+      this.#waiters.add(waiter);
+      this.#startWaiters();
+    });
+  }
+
+  notePromptAnswer(): void {
+    this.#fullAtMs -= PER_PROMPT_ANSWER * INTERVAL_MS;
+    this.#startWaiters();
+  }
+
+  #startWaiters(): void {
+    this.#timer?.cancel();
+    for (const waiter of this.#waiters) {
+      if (waiter.isWanted()) {
+        if (!this.take()) break;
+        waiter.start();
+      }
+      this.#waiters.delete(waiter);
+    }
+    if (this.#waiters.size === 0) return;
+    const restoredInMs = this.#fullAtMs - (CAPACITY - 1) * INTERVAL_MS - this.clock.nowMs();
+    this.#timer = this.clock.after(Math.max(1, restoredInMs), () => this.#startWaiters());
   }
 }

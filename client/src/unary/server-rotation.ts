@@ -1,8 +1,9 @@
 import { abortReason } from '../arguments/validation.js';
 import { HoldfastError } from '../errors.js';
 import type { SentAt } from '../session/send-times.js';
+import { extensionPatienceMs, MIN_CALL_MS } from '../session/timeline.js';
 import { OpenTries } from './open-tries.js';
-import { MIN_PATIENCE_MS, OverlapBudget } from './overlap-budget.js';
+import { OverlapBudget } from './overlap-budget.js';
 import type { CallLimits, Runtime } from './ports.js';
 
 const FIRST_PAUSE_MS = 25;
@@ -35,6 +36,8 @@ interface Answer<Result> {
  */
 export class ServerRotation<Server> {
   #current = 0;
+  /** How long the latest extension took. */
+  #answerMs = 0;
   readonly #budget: OverlapBudget;
 
   constructor(
@@ -81,20 +84,21 @@ export class ServerRotation<Server> {
     try {
       for (let tries = 1, overdue = 0; ; tries += 1) {
         const first = this.#current;
-        const takesOver = overdue > 0 && overdue < servers.length;
-        const patienceMs = budget.patienceMs(plan.remainingMs(), { isFirst: tries === 1, takesOver });
+        const patienceMs = extensionPatienceMs(plan.remainingMs(), tries === 1 ? this.#answerMs : 0);
         // Each server's first try gets the full timeout. Later tries get only the time that is left.
-        const callMs = tries > servers.length ? Math.max(MIN_PATIENCE_MS, untilMs - runtime.nowMs()) : plan.callMs;
+        const callMs = tries > servers.length ? Math.max(MIN_CALL_MS, untilMs - runtime.nowMs()) : plan.callMs;
         const sendTo = (index: number) => async (signal: AbortSignal) => {
           const answer = await this.#try(index, send, callMs, signal);
           this.#current = index;
-          budget.noteAnswer(runtime.nowMs() - answer.sentAt.monotonicMs, patienceMs);
+          this.#answerMs = runtime.nowMs() - answer.sentAt.monotonicMs;
+          if (this.#answerMs <= patienceMs) budget.notePromptAnswer();
           return answer;
         };
         const needsTwo = overdue >= Math.max(2, servers.length);
         const indexes = needsTwo && budget.take() ? [first, (first + 1) % servers.length] : [first];
-        const mayOverlap = (): boolean => (tries < servers.length || runtime.nowMs() < untilMs) && budget.take();
-        const { answer, failure } = await open.add(indexes.map(sendTo), patienceMs, mayOverlap);
+        const hasTime = (): boolean => tries < servers.length || runtime.nowMs() < untilMs;
+        const awaitBudget = (signal: AbortSignal): Promise<void> => budget.wait(hasTime, signal);
+        const { answer, failure } = await open.add(indexes.map(sendTo), patienceMs, awaitBudget);
         if (answer !== undefined) return answer;
         this.#leave(first);
         overdue = failure === undefined ? overdue + 1 : 0;

@@ -204,6 +204,8 @@ export type ServerFrame =
       readonly serverId: string;
       readonly heartbeatIntervalMs: number;
       readonly limits: Limits;
+      /** Set if no other server can adopt this server's leases. */
+      readonly leasesPinned?: true;
     }
   | {
       readonly kind: 'resumed';

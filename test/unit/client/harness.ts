@@ -7,6 +7,16 @@ import { readFailure } from '../../../client/src/transport/failure-details.js';
 import { VirtualClock } from '../../support/virtual-clock.js';
 import { INTERVAL_MS, ScriptedStream } from './scripted-stream.js';
 
+export const OPTIONS: SessionOptions = {
+  clientName: 'tester',
+  namespace: '',
+  abortMarginMs: undefined,
+  attemptTimeoutMs: 3_000,
+  maxBackoffMs: 2_000,
+  answerTimeoutMs: 5_000,
+  closeTimeoutMs: 2_000,
+};
+
 /** A client that runs in virtual time against scripted servers. */
 export class ClientHarness implements Transport {
   readonly clock = new VirtualClock();
@@ -31,16 +41,7 @@ export class ClientHarness implements Transport {
           this.engaged = engaged;
         },
       },
-      {
-        clientName: 'tester',
-        namespace: '',
-        abortMarginMs: undefined,
-        attemptTimeoutMs: 3_000,
-        maxBackoffMs: 2_000,
-        answerTimeoutMs: 5_000,
-        closeTimeoutMs: 2_000,
-        ...options,
-      },
+      { ...OPTIONS, ...options },
     );
     this.client.on('state', (state) => this.states.push(state));
   }

@@ -81,7 +81,14 @@ export interface Opened {
   /** Send heartbeats at least this often, even while only waiting. */
   heartbeatIntervalMs: number;
   /** The bounds and defaults this server enforces. */
-  limits?: Limits | undefined;
+  limits?:
+    | Limits
+    | undefined;
+  /**
+   * This server's leases cannot move: any other server reports them as lost. A client that holds one should wait for
+   * this server while it is slow, and try it first after a broken connection. Servers before 0.7.0 never set this.
+   */
+  leasesPinned?: boolean | undefined;
 }
 
 /** The server's limits and defaults. */
@@ -696,7 +703,7 @@ export const Validity: MessageFns<Validity> = {
 };
 
 function createBaseOpened(): Opened {
-  return { protocolVersion: 0, serverId: "", heartbeatIntervalMs: 0, limits: undefined };
+  return { protocolVersion: 0, serverId: "", heartbeatIntervalMs: 0, limits: undefined, leasesPinned: undefined };
 }
 
 export const Opened: MessageFns<Opened> = {
@@ -712,6 +719,9 @@ export const Opened: MessageFns<Opened> = {
     }
     if (message.limits !== undefined) {
       Limits.encode(message.limits, writer.uint32(34).fork()).join();
+    }
+    if (message.leasesPinned !== undefined) {
+      writer.uint32(40).bool(message.leasesPinned);
     }
     return writer;
   },
@@ -761,6 +771,14 @@ export const Opened: MessageFns<Opened> = {
             message.limits = Limits.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.leasesPinned = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -784,6 +802,7 @@ export const Opened: MessageFns<Opened> = {
     message.limits = (object.limits !== undefined && object.limits !== null)
       ? Limits.fromPartial(object.limits)
       : undefined;
+    message.leasesPinned = object.leasesPinned ?? undefined;
     return message;
   },
 };

@@ -59,7 +59,8 @@ export class Sessions {
     session.attachment = attachment;
     session.detachedAtMs = undefined;
     const { serverId, limits } = ctx.settings;
-    session.send({ kind: 'opened', id: frame.id, serverId, heartbeatIntervalMs: intervalMs, limits });
+    const pinned = !ctx.ports.store.capabilities.resumeAfterRestart && { leasesPinned: true as const };
+    session.send({ kind: 'opened', id: frame.id, serverId, heartbeatIntervalMs: intervalMs, limits, ...pinned });
     const { id: sessionId, clientName, identity } = session;
     ctx.telemetry.event({ kind: 'session_opened', sessionId, clientName, identity, resumed: frame.resume });
     this.#onPresenceChanged(session);

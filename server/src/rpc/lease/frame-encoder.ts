@@ -149,6 +149,7 @@ function wireKind(frame: ServerFrame): WireKind {
           serverId: frame.serverId,
           heartbeatIntervalMs: frame.heartbeatIntervalMs,
           limits: wireLimits(frame.limits),
+          leasesPinned: frame.leasesPinned,
         },
       };
     case 'resumed':

@@ -25,7 +25,7 @@ describe('client: a stalled process', () => {
   it('still sends a request queued before the stall and reads the reply', async () => {
     const harness = await ClientHarness.connected();
     const pending = harness.client.acquire('free', { waitMs: 2_000 });
-    await readAfterStall(harness, () => expect(harness.stream.sent('acquire')).to.have.length(0));
+    await readAfterStall(harness, () => expect(harness.stream.sent('acquire')).to.have.length(1));
     await harness.clock.advance(300);
     harness.stream.grantLast();
     expect((await pending).state).to.equal('held');
