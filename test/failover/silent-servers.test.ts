@@ -73,18 +73,26 @@ describe('a PostgreSQL failover while a server is silent', function () {
     ]);
   });
 
-  it('with the trusted option, keeps the whole pause if an idle survivor misses a test commit (S1)', async () => {
-    await openStore({ trustsFailover: true });
-    await configure(pair.old, 'synchronous_standby_names', '');
-    await cutReplication();
-    const total = 'select coalesce(sum(count), 0) as total from holdfast.commits';
-    const [before] = await sql(pair.old, total);
-    // The second commit proves that the first was acknowledged.
-    await until(pair.old, `${total} having sum(count) >= ${before.total} + 2`);
-    await pair.old.halt();
-    await pair.standby.promote();
-    await expectWholePause();
-  });
+  for (const trustsFailover of [false, true]) {
+    describe(`${trustsFailover ? 'with' : 'without'} the trusted option`, () => {
+      it('keeps the whole pause if an idle survivor misses a test commit (S1)', async () => {
+        await openStore({ trustsFailover });
+        await configure(pair.old, 'synchronous_standby_names', '');
+        await cutReplication();
+        const unregistered = await serve(startServer, trustsFailover ? TRUSTED : [LOSSLESS]);
+        await unregistered.client.acquire('job');
+        // The second test commit proves that the first was acknowledged.
+        for (let commits = 0; commits < 2; commits += 1) {
+          const [{ now }] = await sql(pair.old, 'select now()::text');
+          await until(pair.old, `select from holdfast.commits where server = 'a' and written_at > '${now}'`);
+        }
+        await unregistered.server.kill();
+        await pair.old.halt();
+        await pair.standby.promote();
+        await expectWholePause();
+      });
+    });
+  }
 
   it('with the trusted option, raises the token of a lost grant, and pauses when its server returns (S2)', async () => {
     const BEHIND_MS = 4_000;

@@ -5,10 +5,11 @@ import type { Row, SqlCall } from './sql-call.js';
 const INTERVAL_MS = 1_000;
 /** The interval while commits wait, so that the server is ready again soon after they complete. */
 const RETRY_MS = 100;
-/** Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. */
-const COMMIT = 'select holdfast.count_commit($1, 0, 0, 0)';
-/** `CommitCounter` recognises a call that sets `synchronous_commit`, and includes it in its count. */
-const COUNTED_COMMIT = `${COMMIT}, set_config('synchronous_commit', 'on', true)`;
+/**
+ * Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. Setting
+ * `synchronous_commit` makes a `CommitCounter` count the call, so that even an idle server notices a lagging standby.
+ */
+const COMMIT = `select holdfast.count_commit($1, 0, 0, 0), set_config('synchronous_commit', 'on', true)`;
 /** PostgreSQL shows the waits of a role's own sessions without any privilege. */
 const FIND_WAIT: SqlCall = {
   text: `select wait_event_type, wait_event, current_setting('synchronous_standby_names') from pg_stat_activity
@@ -21,8 +22,6 @@ const FIND_WAIT: SqlCall = {
 export interface CommitProbeOptions {
   readonly serverId: string;
   readonly callDeadlineMs: number;
-  /** Set by `--postgres-trusted-failover`. Counts the test commits, to notice a promoted standby that lacks them. */
-  readonly trustsFailover?: boolean;
   readonly clock: Pick<Clock, 'after'>;
 }
 
@@ -44,7 +43,7 @@ export class CommitProbe {
     private readonly options: CommitProbeOptions,
     private readonly ask: (call: SqlCall) => Promise<readonly Row[]>,
   ) {
-    this.#call = { text: options.trustsFailover ? COUNTED_COMMIT : COMMIT, values: [options.serverId] };
+    this.#call = { text: COMMIT, values: [options.serverId] };
     // Starts between two heartbeats, so that both can use one connection.
     this.#schedule(INTERVAL_MS / 2);
   }
