@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [faults, mutants, seeds, fuzz, soak, model, install, incidents, overload, failover, image-node]
+        suite: [faults, mutants, seeds, fuzz, soak, model, install, incidents, overload, failover, image-node, newest-node]
     container:
       image: node:20-bookworm
       # The tests install Debian packages, mount small file systems and create namespaces.

@@ -103,7 +103,7 @@ describe('ListLeases', () => {
       const stdout = new PassThrough();
       const server = { servers: [served.target], access: {}, connectTimeoutMs: 5_000, namespace: undefined };
       await listCommand({ ...server, prefix: '', allNamespaces: false }, json, new Output(stdout));
-      return String(stdout.read());
+      return String(stdout.read(stdout.readableLength));
     };
     const [listed] = JSON.parse(await shown(true));
     expect(listed).to.include({ name: 'n/0', clientName: 'c', sessionState: 'kept', remainingMs: 12_345 });
@@ -119,7 +119,7 @@ describe('ListLeases', () => {
     const ls = () => listCommand({ ...server, prefix: '', allNamespaces: false }, true, new Output(stdout));
     expect(await ls().catch((error: unknown) => error)).to.include({ reason: 'STORE_UNAVAILABLE' });
     await ls();
-    expect(String(stdout.read())).to.equal('[]\n');
+    expect(String(stdout.read(stdout.readableLength))).to.equal('[]\n');
   });
 
   it('pages through all leases, each once and in order', async () => {
