@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -67,6 +67,15 @@ describe('Listening', () => {
     expect(existsSync(path), 'left behind').to.equal(true);
     await rpc.listen({ kind: 'unix', path });
     await serves(`unix:${path}`);
+  });
+
+  it('refuses the path of a file or directory, and leaves it alone', async () => {
+    const file = join(directory, 'tokens');
+    writeFileSync(file, 'content');
+    for (const path of [file, directory]) {
+      expect(await refusalOf({ kind: 'unix', path })).to.include('a file or directory has that path');
+    }
+    expect(readFileSync(file, 'utf8')).to.equal('content');
   });
 
   it('binds several addresses', async () => {

@@ -17,6 +17,19 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     unseen: 'simulated frames are objects, not bytes',
   },
   {
+    id: 'listen-deletes-files',
+    title: 'only a stale socket is replaced',
+    edits: [
+      {
+        file: 'server/src/rpc/connections/listener.ts',
+        original: '!(await stat(address.path)).isSocket()',
+        replacement: 'false',
+      },
+    ],
+    tests: ['test/wire/listen.test.ts'],
+    test: 'refuses the path of a file or directory, and leaves it alone',
+  },
+  {
     id: 'secrets-of-anybody',
     title: 'a secret is valid only for its identity',
     edits: [

@@ -1,4 +1,4 @@
-import { unlink } from 'node:fs/promises';
+import { stat, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { errorCode } from '../../core/error-code.js';
 
@@ -179,7 +179,10 @@ function listen(server: Server, address: ListenAddress): Promise<void> {
 
 /** Replaces a stale Unix socket file, as a killed process leaves behind. A stale socket refuses connections. */
 async function listenOverStaleSocket(server: Server, address: ListenAddress, error: unknown): Promise<void> {
-  if (address.kind !== 'unix' || errorCode(error) !== 'EADDRINUSE' || !(await isAbandoned(address.path))) throw error;
+  if (address.kind !== 'unix' || errorCode(error) !== 'EADDRINUSE') throw error;
+  // An ordinary file refuses connections too.
+  if (!(await stat(address.path)).isSocket()) throw Object.assign(new Error('not a socket'), { code: 'ENOTSOCK' });
+  if (!(await isAbandoned(address.path))) throw error;
   await unlink(address.path);
   await listen(server, address);
 }
@@ -200,6 +203,8 @@ function explain(address: ListenAddress, code: string | undefined, otherwise: st
   switch (code) {
     case 'EADDRINUSE':
       return `${place} is in use; stop the other process or choose another`;
+    case 'ENOTSOCK':
+      return `${place} cannot be created: a file or directory has that path; choose another`;
     case 'EACCES':
     case 'ENOENT':
       return address.kind === 'tcp'
