@@ -129,6 +129,9 @@ spec:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             initialDelaySeconds: 30
             timeoutSeconds: 5
+            # Allows a minute of failures: restarting a busy server would send its load to the others.
+            periodSeconds: 10
+            failureThreshold: 7
           lifecycle:
             # Lets the Service stop sending new connections before the server refuses them.
             preStop:

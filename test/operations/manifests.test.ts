@@ -74,6 +74,8 @@ describe('the manifests in ops', function () {
     await postgres.stop();
     await eventually(30_000, 'not ready', async () => (await probe('readinessProbe')) === 503 || undefined);
     expect(await probe('livenessProbe')).to.equal(200);
+    const { periodSeconds, failureThreshold } = container.livenessProbe;
+    expect(periodSeconds * (failureThreshold - 1), 'seconds of failures before a restart').to.be.at.least(60);
     expect(await checkHealth().catch(String)).to.include('not serving');
   });
 });
