@@ -10,8 +10,8 @@ export interface DeclaredWait {
   readonly isShared?: boolean;
   /** How long it has waited at other servers. It keeps that age. */
   readonly waitedMs?: number | undefined;
-  /** The server that the request has moved from, which may not have noticed. */
-  readonly formerServer?: string | undefined;
+  /** Whether the request has moved away from that server, where its old connection still seems alive. */
+  readonly lingersAt?: (server: string) => boolean;
 }
 
 interface Holder {
@@ -212,11 +212,11 @@ export class DeadlockChecker {
     }
   }
 
-  /** The server `staleAt` also counts the writers that have moved away from it and still wait. */
+  /** The server `staleAt` also counts the writers that linger there and still wait elsewhere. */
   #isBehindWriter(reader: DeclaredWait, resource: string, counts: IsKnown, staleAt: string | undefined): boolean {
-    for (const { formerServer, id, isShared, resources, server } of this.#queue.values()) {
+    for (const { id, isShared, lingersAt, resources, server } of this.#queue.values()) {
       if (id === reader.id) break;
-      const isThere = server === reader.server || (reader.server === staleAt && formerServer === staleAt);
+      const isThere = server === reader.server || (reader.server === staleAt && lingersAt?.(staleAt));
       if (!isShared && isThere && resources.includes(resource) && counts(id)) return true;
     }
     return false;

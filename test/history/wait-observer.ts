@@ -2,6 +2,8 @@ import type { AcquireRequest, ClientFrame, OpenFrame, ServerFrame } from '../../
 import type { ServerCoreApi, StreamHandler } from '../../server/src/core/session-api.js';
 import type { DeadlockChecker } from './deadlock-checker.js';
 
+const MISSED_HEARTBEATS = 3;
+
 interface WatchedStream {
   readonly server: string;
   /** Whether the client still reads this stream. */
@@ -11,6 +13,17 @@ interface WatchedStream {
   openedBy: number;
   /** The server cannot detect a cycle until the client has listed its requests. */
   isResuming: boolean;
+  /** When the last frame arrived, by the server's clock. */
+  heardAtMs: number;
+  /** The heartbeat interval that the server last asked for. In a frame, 0 means unchanged. */
+  intervalMs: number;
+}
+
+/** A server process, from its first stream until it dies. */
+interface WatchedServer {
+  readonly openStreams: Set<WatchedStream>;
+  /** When the last frame of any stream arrived, by the server's clock, which drifts and misses a suspend. */
+  nowMs: number;
 }
 
 /** A pending acquire, or the lease that it became. */
@@ -33,6 +46,7 @@ interface WatchedSession {
 /** Observes the session streams of all servers and feeds waits and grants to the deadlock checker (L5). */
 export class WaitObserver {
   readonly #sessions = new Map<string, WatchedSession>();
+  readonly #servers = new Map<string, WatchedServer>();
 
   constructor(private readonly cycles: DeadlockChecker) {}
 
@@ -40,9 +54,21 @@ export class WaitObserver {
   over(core: Pick<ServerCoreApi, 'connect'>, server: string, listens: () => boolean): Pick<ServerCoreApi, 'connect'> {
     return {
       connect: (port): StreamHandler => {
-        const stream: WatchedStream = { server, listens, sessionId: '', openedBy: 0, isResuming: true };
+        const stream: WatchedStream = {
+          server,
+          listens,
+          sessionId: '',
+          openedBy: 0,
+          isResuming: true,
+          heardAtMs: 0,
+          intervalMs: 0,
+        };
+        const host = this.#servers.get(server) ?? { openStreams: new Set(), nowMs: 0 };
+        this.#servers.set(server, host);
+        host.openStreams.add(stream);
         const handler = core.connect({
           send: (frame) => {
+            if ('heartbeatIntervalMs' in frame) stream.intervalMs = frame.heartbeatIntervalMs || stream.intervalMs;
             if (listens()) this.#onServerFrame(stream, frame);
             port.send(frame);
           },
@@ -53,6 +79,8 @@ export class WaitObserver {
         });
         return {
           receive: (frames, receivedAtMs) => {
+            stream.heardAtMs = receivedAtMs;
+            host.nowMs = receivedAtMs;
             // Deliver frames singly, so that an immediate refusal is not judged by the frames after it.
             const parts = frames.some(isUnderLeases) ? frames.map((frame) => [frame]) : [frames];
             for (const part of parts) {
@@ -71,6 +99,7 @@ export class WaitObserver {
   }
 
   serverDied(server: string): void {
+    this.#servers.delete(server);
     for (const session of this.#sessions.values()) {
       if (session.stream?.server === server) session.stream = undefined;
       for (const asked of session.requests.values()) {
@@ -185,6 +214,7 @@ export class WaitObserver {
   }
 
   #ended(stream: WatchedStream): void {
+    this.#servers.get(stream.server)?.openStreams.delete(stream);
     const session = this.#session(stream.sessionId);
     if (session.stream === stream) session.stream = undefined;
   }
@@ -193,15 +223,24 @@ export class WaitObserver {
     const { requests } = this.#session(stream.sessionId);
     const before = requests.get(requestId);
     // A server that still has the request leaves it in its place, whatever age the client reports.
-    const keepsPlace = before?.isKnown && before.lease === undefined && before.stream.server === stream.server;
+    const queuedAt = before?.isKnown && before.lease === undefined ? before.stream.server : undefined;
+    const keepsPlace = queuedAt === stream.server;
     if (!keepsPlace) this.#over(stream.sessionId, requestId);
     requests.set(requestId, { request, stream, lease: undefined, isKnown: true });
     if (keepsPlace) return;
     const { server, sessionId } = stream;
     const { isShared = false, under = [], waitedMs } = request;
     const id = nameOf(sessionId, requestId);
-    const formerServer = before?.stream.server;
-    this.cycles.waits({ id, server, formerServer, resources: lockNames(request), under, isShared, waitedMs });
+    const lingersAt = (other: string): boolean => other === queuedAt && this.#seemsConnected(sessionId, other);
+    this.cycles.waits({ id, server, lingersAt, resources: lockNames(request), under, isShared, waitedMs });
+  }
+
+  /** Whether the server has an open stream of the session that has not yet missed three heartbeats. */
+  #seemsConnected(sessionId: string, server: string): boolean {
+    const { openStreams = [], nowMs = 0 } = this.#servers.get(server) ?? {};
+    return [...openStreams].some(
+      (stream) => stream.sessionId === sessionId && nowMs <= stream.heardAtMs + MISSED_HEARTBEATS * stream.intervalMs,
+    );
   }
 
   #holds(stream: WatchedStream, requestId: number, asked: TrackedRequest & { readonly lease: string }): void {

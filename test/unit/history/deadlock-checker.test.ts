@@ -1,5 +1,8 @@
 import { expect } from 'chai';
+import type { ClientFrame, ServerFrame } from '../../../server/src/core/frames.js';
+import type { ServerCoreApi, StreamHandler } from '../../../server/src/core/session-api.js';
 import { History } from '../../history/history.js';
+import { WaitObserver } from '../../history/wait-observer.js';
 
 /** Two clients hold one lock each, and the first waits for the second. */
 function twoHolders(): { history: History; passes: (ms: number) => void } {
@@ -72,12 +75,47 @@ describe('deadlock checker', () => {
     refuseNestedReader('request 5');
     expect([history.violations.length, cycles.victims]).to.deep.equal([1, 1]);
     cycles.left('local writer');
-    cycles.waits({ id: 'local writer', server: 't', formerServer: 's', resources: ['c'], under: [] });
+    cycles.waits({ id: 'local writer', server: 't', lingersAt: (at) => at === 's', resources: ['c'], under: [] });
     refuseNestedReader('request 6');
     expect([history.violations.length, cycles.victims], 'the writer has moved').to.deep.equal([1, 2]);
     cycles.left('local writer');
     refuseNestedReader('request 7');
     expect([history.violations.length, cycles.victims], 'the writer has stopped waiting').to.deep.equal([2, 2]);
+  });
+
+  it('counts a moved writer at its old server only while its connection there seems alive (L5)', () => {
+    const ignore = (): void => undefined;
+    const core: Pick<ServerCoreApi, 'connect'> = {
+      connect: (port) => {
+        port.send({ kind: 'opened', heartbeatIntervalMs: 1_000 } as ServerFrame);
+        return { receive: ignore, drain: ignore, closed: ignore };
+      },
+    };
+    const acceptsRefusal = (atMs: number, event: (old: StreamHandler, observer: WaitObserver) => void = ignore) => {
+      const { cycles } = twoHolders().history;
+      const observer = new WaitObserver(cycles);
+      const send = (server: string, nowMs: number, ...frames: readonly object[]): StreamHandler => {
+        const stream = observer.over(core, server, () => true).connect({ send: ignore, end: ignore });
+        stream.receive(frames as ClientFrame[], nowMs);
+        return stream;
+      };
+      const [open, request] = [{ kind: 'open', sessionId: 'writer' }, { names: ['c'] }];
+      cycles.holds('reader', 's', ['c'], true);
+      const old = send('s', 0, { ...open, id: 1 }, { kind: 'acquire', id: 2, request });
+      const entries = [{ stage: 'open', requestId: 2, request }];
+      send('t', 0, { ...open, id: 3, resume: true }, { kind: 'resume', id: 4, entries, last: true });
+      event(old, observer);
+      send('s', atMs, { kind: 'open', sessionId: 'reader', id: 1 });
+      cycles.waits({ id: 'nested reader', server: 's', resources: ['c'], under: ['reader'], isShared: true });
+      cycles.refused('nested reader', 'deadlock');
+      return cycles.victims === 1;
+    };
+    expect({
+      alive: acceptsRefusal(3_000),
+      silent: acceptsRefusal(3_001),
+      closed: acceptsRefusal(0, (old) => old.closed()),
+      restarted: acceptsRefusal(0, (_, observer) => observer.serverDied('s')),
+    }).to.deep.equal({ alive: true, silent: false, closed: false, restarted: false });
   });
 
   it('reports a cycle that lasts more than a second (L5)', () => {
