@@ -92,6 +92,26 @@ describe('a database as administrators set it up', function () {
     expect(await findings()).to.match(/^error .*missing privileges/);
   });
 
+  it('fails the check and the doctor until the sequence of lock keys is advanced', async () => {
+    const scope = 'advisory/registry';
+    expect(await check({ scope })).to.equal('ok');
+    await sql(`insert into holdfast.lock_keys overriding system value
+      select 'default', n, n from generate_series(3, 50) n`);
+    expect(await check(), 'in the row scope').to.equal('ok');
+    expect(await check({ scope }), 'at an unused number').to.include('sequence behind');
+    const failure = (await diagnoseDatabase({ ...options(), scope })).find(({ preventsGrants }) => preventsGrants);
+    expect(failure?.finding, 'at a used number').to.include('sequence behind');
+
+    const store = await openAdvisoryOn(database);
+    stores.push(store);
+    for (const name of ['new', 'newer']) {
+      await sql(failure?.remedy.split(': ')[1] ?? '');
+      expect(await check({ scope })).to.equal('ok');
+      await new StoreOperations(() => store).granted(name, grantee(name));
+    }
+    expect(await sql(`select from holdfast.lock_keys where namespace = ''`)).to.deep.equal([]);
+  });
+
   it('reports servers with another lock scope until they stop', async () => {
     const advisory = await openAdvisoryOn(database);
     stores.push(advisory);

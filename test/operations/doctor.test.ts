@@ -8,8 +8,10 @@ import { eventually } from '../support/deadline.js';
 import { Deployment } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { startPgBouncer } from '../support/postgres/pgbouncer.js';
+import { PostgresServer } from '../support/postgres/postgres-server.js';
 import { V0_4 } from '../support/releases.js';
-import type { ServerProcess } from '../support/server-process.js';
+import { ANY_PORTS, runServer, type ServerProcess } from '../support/server-process.js';
+import { TcpProxy } from '../support/tcp-proxy.js';
 
 const PATIENCE_MS = 40_000;
 
@@ -75,7 +77,7 @@ describe('holdfast doctor at several servers', function () {
 
   it('names a setting that differs, and a caller over HTTP whose requests stay invalid', async () => {
     const deployment = await deploy(0);
-    await deployment.addServers([{ args: ['--max-ttl', '5m'] }, { args: ['--http-listen', '127.0.0.1:0'] }]);
+    await deployment.addServers([{ args: ['--max-ttl', '6m'] }, { args: ['--http-listen', '127.0.0.1:0'] }]);
     await metric(deployment.server(), 'holdfast_servers_known 2');
     for (let count = 0; count < 3; count += 1) {
       await fetch(`${deployment.server(2).httpUrl}/holdfast.v1.LockService/Acquire`, {
@@ -85,8 +87,9 @@ describe('holdfast doctor at several servers', function () {
       });
     }
     const { code, stdout } = await doctor(deployment.server().address);
-    expect(stdout).to.match(/--max-ttl: differs between servers.*: 1m on \S+; 5m on \S+\n/);
+    expect(stdout).to.match(/--max-ttl: differs between servers.*: 1m on \S+; 6m on \S+\n/);
     expect(stdout).to.match(/client "cron": sent 3 invalid requests.*--max-ttl/);
+    expect(stdout).to.include('for 6 minutes, and a failover or restore can pause all grants for as long');
     expect(stdout).to.not.include('more than --max-ttl needs');
     expect(code).to.equal(0);
   });
@@ -172,6 +175,41 @@ describe('holdfast doctor at several servers', function () {
     } finally {
       await setStandby('');
     }
+  });
+
+  it('reports an intents database that hangs or is down, as --check and the log do, while locks work', async () => {
+    const deployment = new Deployment({ store: 'redis', nodes: 1 });
+    deployments.push(deployment);
+    await deployment.start();
+    const postgres = deployment.own(await PostgresServer.start({ durable: true }));
+    const proxy = deployment.own(await TcpProxy.start(`127.0.0.1:${postgres.port}`));
+    const args = ['--intents-url', `postgres://postgres@${proxy.address}/postgres`, '--http-listen', '127.0.0.1:0'];
+    proxy.treat('up', { kind: 'hold' });
+    await deployment.addServers([{ args }, { args }]);
+    const server = deployment.server();
+    await metric(server, 'holdfast_servers_known 2');
+    const logged = (name: string): number => server.logs.filter(({ event }) => event === name).length;
+    const expectReports = async (isReported: boolean): Promise<void> => {
+      const check = await runServer({ args: [...deployment.flags(), ...args, '--check', ...ANY_PORTS] });
+      for (const { code, stdout } of [check, await doctor(server.address)]) {
+        expect(/^error:? +--intents-url: the database cannot be used/m.test(stdout), stdout).to.equal(isReported);
+        expect(stdout).not.to.include('not checked');
+        expect(code).to.equal(0);
+      }
+      expect((await fetch(`${server.httpUrl}/readyz`)).status).to.equal(200);
+    };
+    await expectReports(true);
+    await server.logged(({ event }) => event === 'intents_down');
+    await using client = await connect(server.address);
+    await client.using('report', () => undefined);
+
+    proxy.heal();
+    await server.logged(({ event }) => event === 'intents_up');
+    await expectReports(false);
+    expect(logged('intents_down')).to.equal(1);
+    await postgres.halt();
+    await expectReports(true);
+    await eventually(PATIENCE_MS, 'the second outage', () => logged('intents_down') === 2 || undefined);
   });
 
   it('counts a key with an unknown outcome until it is settled at any server', async () => {

@@ -164,6 +164,12 @@ export const LOG_EVENTS = {
     'scope',
     'others',
   ),
+  intents_down: event(
+    'error',
+    'the database of --intents-url is unavailable: calls with an idempotency key fail',
+    'cause',
+  ),
+  intents_up: event('info', 'the database of --intents-url answers again'),
   intents_apart: event(
     'error',
     'intent databases differ between servers on these Redis nodes: work may run twice; use the same --intents-url',

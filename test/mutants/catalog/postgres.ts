@@ -160,8 +160,8 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
   shortPause(
     'idle',
     'an idle server counts commits',
-    { file: `${STORE}/commit-probe.ts`, original: '? COUNTED_COMMIT :', replacement: '? COMMIT :' },
-    'with the trusted option, keeps the whole pause if an idle survivor misses a test commit (S1)',
+    { file: `${STORE}/commit-probe.ts`, original: ", set_config('synchronous_commit', 'on', true)", replacement: '' },
+    'keeps the whole pause if an idle survivor misses a test commit (S1)',
   ),
 ];
 
@@ -169,6 +169,13 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
 export const POSTGRES_MUTANTS: readonly Mutant[] = [
   ...SHORT_PAUSE_MUTANTS,
   ...SILENT_SERVER_MUTANTS,
+  {
+    id: 'postgres-sequence-gap',
+    title: 'a sequence that is behind is reported even if its next number is unused',
+    edits: [{ file: `${STORE}/advisory/key-sequence.ts`, original: 'where id > last', replacement: '' }],
+    tests: ['test/contract/postgres-setup.test.ts'],
+    test: 'fails the check and the doctor until the sequence of lock keys is advanced',
+  },
   inSql('postgres-shared', 'readers and writers exclude each other (postgres)', [
     'l.hash is distinct from',
     'l.hash is not distinct from',

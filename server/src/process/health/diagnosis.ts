@@ -16,6 +16,12 @@ const EXPIRES_SOON_MS = 14 * DAY_MS;
 /** A short-lived certificate is overdue for renewal when less than this share of its lifetime remains. */
 const EXPIRES_SOON_SHARE = 0.2;
 const LONG_TTL_MS = 5 * 60_000;
+/** How a long `--max-ttl` can stop all grants, by store. */
+const LONG_TTL_PAUSES: Readonly<Record<ServerConfig['store']['kind'], string>> = {
+  embedded: '',
+  postgres: ', and a failover or restore can pause all grants for as long',
+  redlock: ', and all grants pause for as long if most nodes lose their data',
+};
 /** A clock offset above this share of `--redis-window` triggers a warning. */
 const CLOCK_WARNING_SHARE = 0.2;
 const WORST_FIRST: readonly Symptom['severity'][] = ['error', 'warning', 'note'];
@@ -120,7 +126,7 @@ function missingPermissions({ access: { jwt, permissions, tls, tokens } }: Serve
 
 /** Reports expiring certificates, failed reloads, and settings that are valid but probably unintended. */
 function ownSymptoms(
-  { access: { missing }, core, listen, metricsListen }: ServerConfig,
+  { access: { missing }, core, listen, metricsListen, store }: ServerConfig,
   { certificates, reloads, unknownNames }: AccessFacts,
 ): readonly Symptom[] {
   const symptoms: Symptom[] = [];
@@ -154,7 +160,8 @@ function ownSymptoms(
   }
   const { maxTtlMs } = core.limits;
   if (maxTtlMs > LONG_TTL_MS) {
-    const finding = `a crashed client can block a resource for ${Math.round(maxTtlMs / 60_000)} minutes`;
+    const minutes = Math.round(maxTtlMs / 60_000);
+    const finding = `a crashed client can block a resource for ${minutes} minutes${LONG_TTL_PAUSES[store.kind]}`;
     add('note', flagOf('maxTtl'), finding, 'lower it: leases are extended for as long as they are held');
   }
   if (metricsListen === undefined) {

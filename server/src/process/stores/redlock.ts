@@ -1,19 +1,13 @@
-import { flagOf } from '../../config/options.js';
 import type { RedlockConfig, ServerConfig } from '../../config/server-config.js';
-import type { IntentStore } from '../../idempotency/intent-store.js';
+import type { Symptom } from '../../core/symptom.js';
 import type { MembershipEvent } from '../../store/redlock/open-redlock-store.js';
 import type { Logger } from '../../telemetry/logger.js';
 import { NodeMetrics } from '../../telemetry/node-metrics.js';
 import { EXIT, StartRefused } from '../exit-codes.js';
-import { systemClock } from '../system-clock.js';
-import { systemRandom } from '../system-random.js';
 import { IntentsAgreement } from './intents-agreement.js';
-import { addressOf } from './postgres-options.js';
+import { diagnoseIntents, openIntents } from './intents-database.js';
 import { redlockOptions } from './redlock-options.js';
 import type { OpenedStore, StoreContext, StoreDescriptor } from './store-descriptor.js';
-
-/** Call timeout for the `--intents-url` database. */
-const INTENTS_DEADLINE_MS = 5_000;
 
 /**
  * Opens, checks and diagnoses the redlock store, and logs its events. Leases are on a quorum of Redis nodes.
@@ -27,14 +21,7 @@ export function redlockDescriptor(store: RedlockConfig, config: ServerConfig): S
         if (error instanceof StartRefused) return error;
         throw error;
       }),
-    diagnose: async () => {
-      const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
-      // The command's name stands in for the server id. The options fail only if a TLS file is unusable.
-      return redlockOptions(store, config, 'doctor').then(
-        async (options) => (await examineNodes(options)).symptoms,
-        ({ message }: Error) => [{ severity: 'error', subject: 'store', finding: message, remedy: 'fix the file' }],
-      );
-    },
+    diagnose: async () => (await Promise.all([diagnoseNodes(store, config), diagnoseIntents(config)])).flat(),
   };
 }
 
@@ -58,7 +45,7 @@ async function openRedlock(
   });
   const { nodes } = store;
   // A string explains why there is no intent store. `IntentsAgreement` checks that all servers use the same database.
-  const intents = await openIntents(config);
+  const intents = await openIntents(config, logger);
   return {
     store,
     intents,
@@ -69,23 +56,13 @@ async function openRedlock(
   };
 }
 
-/** Opens the `--intents-url` database, or explains that none is configured. */
-async function openIntents({ intents }: ServerConfig): Promise<IntentStore | string> {
-  const { database, keepMs } = intents;
-  if (database === undefined) {
-    const why = 'intents not configured on this server, because Redis can lose acknowledged writes';
-    return `${why}: start it with ${flagOf('intentsUrl')} and a PostgreSQL database`;
-  }
-  const address = addressOf(database, 'intentsUrl');
-  const { openPostgresIntents } = await import('../../store/postgres/intents/open-postgres-intents.js');
-  return openPostgresIntents({
-    address,
-    keepMs,
-    callDeadlineMs: INTENTS_DEADLINE_MS,
-    migrates: true,
-    clock: systemClock,
-    random: systemRandom(),
-  });
+async function diagnoseNodes(store: RedlockConfig, config: ServerConfig): Promise<readonly Symptom[]> {
+  const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
+  // The command's name stands in for the server id. The options fail only if a TLS file is unusable.
+  return redlockOptions(store, config, 'doctor').then(
+    async (options) => (await examineNodes(options)).symptoms,
+    ({ message }: Error) => [{ severity: 'error', subject: 'store', finding: message, remedy: 'fix the file' }],
+  );
 }
 
 async function checkNodes(

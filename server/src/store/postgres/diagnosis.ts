@@ -35,6 +35,7 @@ const NEARLY_ALL = 0.9;
 export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, 'events'>): Promise<readonly Symptom[]> {
   try {
     return await dryRun(options, async (connection, result) => [
+      ...sequenceSymptoms(result),
       ...failoverSymptoms(result, options),
       ...longPauseSymptoms(result, options),
       ...(await checkSettings(connection, options)),
@@ -45,6 +46,10 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
     const remedy = 'start the database, or fix the reported problem';
     return [{ severity: 'error', subject: SUBJECT, finding, remedy, preventsGrants: true }];
   }
+}
+
+function sequenceSymptoms({ sequenceLag }: DryRunResult): readonly Symptom[] {
+  return sequenceLag ? [{ severity: 'error', subject: SUBJECT, ...sequenceLag, preventsGrants: true }] : [];
 }
 
 function failoverSymptoms(

@@ -1,4 +1,5 @@
 import pg from 'pg';
+import { checkKeySequence, type SequenceLag } from './advisory/key-sequence.js';
 import type { Connection } from './connection/connection.js';
 import { ConnectionError, connectionError } from './connection/connection-error.js';
 import type { ServerFacts } from './connection/connection-pool.js';
@@ -81,11 +82,14 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
   readonly unconfirmed: readonly string[];
   /** The `--postgres-scope` values (row or advisory locks) of running servers that differ from this server's. */
   readonly otherScopes: string | undefined;
+  readonly sequenceLag: SequenceLag | undefined;
 }
 
 /** Rejects if a server with these options could not grant now. Changes nothing. */
 export async function checkCanGrant(options: Options): Promise<ServerFacts> {
   const result = await dryRun(options, async (_, found) => found);
+  const { sequenceLag: lag } = result;
+  if (lag !== undefined) throw new ConnectionError(`${lag.finding}; ${lag.remedy}`, undefined);
   const pause = pauseText(result.pauseLeftMs);
   if (pause !== undefined) throw new ConnectionError(pause, undefined);
   return result;
@@ -116,6 +120,7 @@ export async function dryRun<Result>(
       migration,
       options.scope,
     );
+    const numbersNames = hasSchema && options.scope === 'advisory/registry';
     return use(connection, {
       ...facts,
       split: primaries.split,
@@ -128,6 +133,7 @@ export async function dryRun<Result>(
       servers: JSON.parse(servers ?? '[]'),
       unconfirmed: JSON.parse(unconfirmed ?? '[]'),
       otherScopes: otherScopes ?? undefined,
+      sequenceLag: numbersNames ? await checkKeySequence(connection) : undefined,
     });
   }).finally(() => primaries.close());
 }

@@ -1,10 +1,22 @@
 import { checkRequirements, type DatabaseRequirements } from '../connection/requirements.js';
-import { migrate } from '../schema/migrate.js';
+import { onConnection } from '../schema/manual-migration.js';
+import { BEGIN, LOCK_SCHEMA, migrate, missingSteps } from '../schema/migrate.js';
+import { sqlOf } from '../schema/migrations.js';
 import { PostgresIntents, type PostgresIntentsOptions } from './postgres-intents.js';
 
 export interface OpenPostgresIntentsOptions extends Omit<PostgresIntentsOptions, 'verify'>, DatabaseRequirements {
   /** Whether to apply pending migrations on connecting. */
   readonly migrates: boolean;
+}
+
+/** Rejects if the database cannot be reached, migrated or written to. Changes nothing. */
+export function checkPostgresIntents(options: OpenPostgresIntentsOptions): Promise<void> {
+  return onConnection(options, async (connection) => {
+    const steps = await missingSteps(connection, options.migrates);
+    const migration = steps.length === 0 ? '' : LOCK_SCHEMA + steps.map(sqlOf).join('\n');
+    const text = `${BEGIN} ${migration} update holdfast.intents set key = key where false; rollback`;
+    await connection.ask({ text, values: [] });
+  });
 }
 
 /** Creates the PostgreSQL store of intents (idempotency records). Each new connection checks the schema first. */

@@ -45,6 +45,8 @@ export interface PostgresIntentsOptions {
   readonly commits?: CommitCounter | undefined;
   readonly clock: Clock;
   readonly random: Pick<Random, 'unit'>;
+  /** Called once when the last connection is lost or none can be made, and once when that outage ends. */
+  readonly outages?: { began(cause: string): void; ended(): void };
   /** Checks a new connection, and rejects if it must not be used. */
   readonly verify: (connection: Connection) => Promise<ServerFacts>;
 }
@@ -186,12 +188,19 @@ export class PostgresIntents implements IntentStore {
   /** Returns the dispatcher, which sends the queued calls. The first use creates it and starts the purge. */
   #connected(): Dispatcher {
     if (this.#dispatcher === undefined) {
-      const { address, callDeadlineMs: deadlineMs, clock, random, commits } = this.options;
+      const { address, callDeadlineMs: deadlineMs, clock, random, commits, outages } = this.options;
       const primaries = this.options.primaries ?? new PrimaryMonitor(this.options);
       if (primaries !== this.options.primaries) this.#ownPrimaries = primaries;
+      let isDown = false;
+      const down = ({ message }: Error): void => {
+        isDown = true;
+        outages?.began(message);
+      };
       const verify = async (connection: Connection): Promise<ServerFacts> => {
         const facts = await this.options.verify(connection);
         await primaries.admit(connection);
+        if (isDown) outages?.ended();
+        isDown = false;
         return facts;
       };
       // The priority classes, highest first: calls that finish work, calls that start work, and all others.
@@ -201,7 +210,7 @@ export class PostgresIntents implements IntentStore {
         rest: [this.#find.calls, this.#insert.calls, this.#listings],
       };
       const options = { address, connections: CONNECTIONS, deadlineMs, clock, random, verify, primaries, commits };
-      this.#dispatcher = new Dispatcher(options, sources, () => undefined);
+      this.#dispatcher = new Dispatcher({ ...options, down }, sources, () => undefined);
       this.#purgeAfter(BACKLOG_INTERVAL_MS);
     }
     return this.#dispatcher;

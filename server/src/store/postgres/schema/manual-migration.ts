@@ -5,7 +5,7 @@ import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
 import { BEGIN, migrate, missingSteps } from './migrate.js';
 import { MIGRATIONS, type Migration, sqlOf } from './migrations.js';
 
-type Options = Omit<OpenPostgresStoreOptions, 'events'>;
+type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'clock' | 'random' | 'withoutFsync'>;
 
 /** Formats migrations as a single-transaction script for `psql`. */
 export function migrationText(steps: readonly Migration[] = MIGRATIONS): string {

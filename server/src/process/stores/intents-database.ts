@@ -1,0 +1,51 @@
+import { flagOf } from '../../config/options.js';
+import type { PostgresSetting } from '../../config/postgres-values.js';
+import type { ServerConfig } from '../../config/server-config.js';
+import type { Symptom } from '../../core/symptom.js';
+import type { IntentStore } from '../../idempotency/intent-store.js';
+import type { OpenPostgresIntentsOptions } from '../../store/postgres/intents/open-postgres-intents.js';
+import type { Logger } from '../../telemetry/logger.js';
+import { systemClock } from '../system-clock.js';
+import { systemRandom } from '../system-random.js';
+import { addressOf } from './postgres-options.js';
+
+const CALL_DEADLINE_MS = 5_000;
+/** Short enough that `holdfast doctor` still gets its answer if the database hangs. */
+const DIAGNOSIS_DEADLINE_MS = 2_000;
+
+/** Opens the `--intents-url` database and logs its outages, or explains that none is configured. */
+export async function openIntents(
+  { intents }: ServerConfig,
+  logger: Pick<Logger, 'log'>,
+): Promise<IntentStore | string> {
+  const { database, keepMs } = intents;
+  if (database === undefined) {
+    const why = 'intents not configured on this server, because Redis can lose acknowledged writes';
+    return `${why}: start it with ${flagOf('intentsUrl')} and a PostgreSQL database`;
+  }
+  const { openPostgresIntents } = await import('../../store/postgres/intents/open-postgres-intents.js');
+  return openPostgresIntents({
+    ...intentsOptions(database, keepMs, CALL_DEADLINE_MS),
+    outages: { began: (cause) => logger.log('intents_down', { cause }), ended: () => logger.log('intents_up', {}) },
+  });
+}
+
+/** Reports an unusable `--intents-url` database. That prevents no grant, because leases do not need the database. */
+export async function diagnoseIntents({ intents: { database, keepMs } }: ServerConfig): Promise<readonly Symptom[]> {
+  if (database === undefined) return [];
+  const { checkPostgresIntents } = await import('../../store/postgres/intents/open-postgres-intents.js');
+  try {
+    await checkPostgresIntents(intentsOptions(database, keepMs, DIAGNOSIS_DEADLINE_MS));
+    return [];
+  } catch (error) {
+    const cause = error instanceof Error ? error.message : String(error);
+    const finding = `the database cannot be used, so calls with an idempotency key fail: ${cause}`;
+    const remedy = 'start the database, or fix the reported problem; locks are not affected';
+    return [{ severity: 'error', subject: flagOf('intentsUrl'), finding, remedy }];
+  }
+}
+
+function intentsOptions(database: PostgresSetting, keepMs: number, callDeadlineMs: number): OpenPostgresIntentsOptions {
+  const address = addressOf(database, 'intentsUrl');
+  return { address, keepMs, callDeadlineMs, migrates: true, clock: systemClock, random: systemRandom() };
+}
