@@ -449,7 +449,6 @@ describe("once, with records in the application's PostgreSQL", function () {
   it('does not undo completed work whose result cannot be stored', async () => {
     for (const [key, result, why] of [
       ['p', 'x'.repeat(70_000), /70002 bytes/],
-      ['p2', { id: 7n }, /"id" is a bigint/],
       ['p3', new Map([[1, 2]]), /it is a Map/],
       ['p4', { rate: Number.NaN }, /"rate" is NaN/],
     ] as const) {

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import {
   AfterCommitError,
   FinalError,
@@ -8,6 +9,7 @@ import {
   NothingDoneError,
   type OnceAnswer,
   OutcomeUnknownError,
+  UnavailableError,
   type Verdict,
 } from '@holdfast/client';
 import {
@@ -23,11 +25,13 @@ import pg from 'pg';
 import { isSampled } from '../../client/src/once/key.js';
 import { errorOf, type Ledger, pay, startLedger } from '../support/postgres/ledger.js';
 import { endPool, ISOLATION_LEVELS, PostgresServer } from '../support/postgres/postgres-server.js';
+import { TcpProxy } from '../support/tcp-proxy.js';
 
 type Options = TransactionOptions & {
   readonly pool?: pg.Pool;
   readonly fingerprint?: unknown;
   readonly waitMs?: number;
+  readonly signal?: AbortSignal;
 };
 type Run = (key: string, work?: (tx: pg.PoolClient) => unknown, options?: Options) => Promise<OnceAnswer<unknown>>;
 
@@ -62,6 +66,17 @@ describe('once in a real application', function () {
   const isStored = async (): Promise<boolean> =>
     (await ledger.pool.query('select from holdfast_once.intents where key = $1', [key])).rowCount === 1;
 
+  it('repeats a begin whose reply was lost as the same attempt', async () => {
+    const records = postgresRecords(ledger.pool);
+    const begin = records.begin.bind(records);
+    records.begin = async (...args) => {
+      records.begin = begin;
+      await begin(...args);
+      throw new UnavailableError('no reply');
+    };
+    expect(await ledger.client.once(key, { records, ifUnknown: 'fail' }, () => 1)).to.include({ result: 1 });
+  });
+
   for (const [name, run] of Object.entries({ 'with a lease': leased, 'without a lease': leaseFree })) {
     describe(name, () => {
       it('replays a result until it expires, and refuses another fingerprint', async () => {
@@ -71,6 +86,45 @@ describe('once in a real application', function () {
         await age();
         for (const replayed of [false, true])
           expect(await run(key, undefined, { fingerprint: 2 })).to.include({ replayed });
+      });
+
+      it('records a bigint as an integer, and gives the first caller its own value', async () => {
+        const result = { small: 7n, large: [-9007199254740993n], text: '7' };
+        expect((await run(key, () => result)).result).to.equal(result);
+        expect((await run(key)).result).to.deep.equal({ ...result, small: 7 });
+      });
+
+      it('warns the first caller of a result or error data that cannot be recorded', async () => {
+        const [[ofResult]] = await Promise.all([once(process, 'warning'), run(key, () => new Map())]);
+        expect(ofResult.code).to.equal('HOLDFAST_RESULT_MISSING');
+        expect(ofResult.message).to.include(key).and.include('it is a Map');
+        const declined = run(randomUUID(), () => Promise.reject(new FinalError('declined', new Set())));
+        const [[ofData]] = await Promise.all([once(process, 'warning'), errorOf(declined)]);
+        expect(ofData.message).to.include('error data not recorded');
+      });
+
+      it('waits for the database until waitMs, a cancellation or the end of the pool', async () => {
+        const { host } = new URL(ledger.url);
+        const proxy = await TcpProxy.start(host);
+        const pool = new pg.Pool({ connectionString: ledger.url.replace(host, proxy.address) });
+        proxy.cut(true);
+        const abort = new AbortController();
+        const patient = run(key, undefined, { pool, waitMs: 600_000 });
+        const cancelled = errorOf(run(key, undefined, { pool, waitMs: 600_000, signal: abort.signal }));
+        expect(await errorOf(run(key, undefined, { pool, waitMs: 100 }))).to.be.instanceOf(UnavailableError);
+        abort.abort();
+        expect(await cancelled).to.equal(abort.signal.reason);
+        proxy.heal();
+        expect(await patient).to.include({ replayed: false });
+        await endPool(pool);
+        await proxy.stop();
+        expect(await errorOf(run(key, undefined, { pool, waitMs: 600_000 }))).to.be.instanceOf(UnavailableError);
+      });
+
+      it('does not start over after an outage inside the work', async () => {
+        let runs = 0;
+        await errorOf(run(key, () => (runs++ === 0 ? Promise.reject(new UnavailableError('down')) : 1)));
+        expect(runs).to.equal(1);
       });
 
       it('refuses a duplicate that will not wait', async () => {

@@ -1,9 +1,18 @@
-import { connect } from '@holdfast/client';
+import { ClientClosedError, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
 describe('once, with records at an embedded server', function () {
   this.timeout(60_000);
+
+  it('stops waiting for the server when the client closes', async () => {
+    const server = await startServer();
+    const client = await connect(server.address);
+    await server.stop();
+    const waiting = client.once('closed', { waitMs: 600_000 }, () => expect.fail('called')).catch((error) => error);
+    await client.close();
+    expect(await waiting).to.be.instanceOf(ClientClosedError);
+  });
 
   it('records work that finished while the server crashed and restarted', async () => {
     const first = await startServer();

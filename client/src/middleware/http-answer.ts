@@ -39,7 +39,9 @@ export const JSON_TYPE = 'application/json; charset=utf-8';
 export function encodeAnswer(answer: unknown, maxBytes = MAX_TRANSACTIONAL_BYTES): IntentResult {
   const mistake = mistakeOf(answer);
   if (mistake !== undefined) return { missing: mistake };
-  return encodeResult(recordable(answer as HttpAnswer | undefined), maxBytes);
+  const encoded = encodeResult(recordable(answer as HttpAnswer | undefined), maxBytes);
+  // The framework serializes the body, and would throw only after the commit.
+  return 'hasBigint' in encoded ? { missing: 'it has a bigint; convert that to a string or a number' } : encoded;
 }
 
 /** Converts what JSON cannot hold: `Headers` or a `Map` become a plain object, and bytes become base64. */

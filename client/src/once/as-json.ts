@@ -1,17 +1,30 @@
-/** The type of a value after a JSON round trip. A `Date` becomes a string. */
+import { randomId } from '../runtime/system-random.js';
+
+/** The type of a value after a JSON round trip. A `Date` becomes a string, and a small `bigint` a number. */
 export type AsJson<T> = unknown extends T
   ? T
   : T extends string | number | boolean | null | undefined
     ? T
     : T extends { toJSON(): infer Written }
       ? AsJson<Written>
-      : T extends bigint | symbol | ((...args: never[]) => unknown)
-        ? never
-        : { [Key in keyof T]: AsJson<T[Key]> };
+      : T extends bigint
+        ? bigint | number
+        : T extends symbol | ((...args: never[]) => unknown)
+          ? never
+          : { [Key in keyof T]: AsJson<T[Key]> };
 
-/** Serializes a value as JSON. Throws if that would lose data, as with a `Map`. */
-export function toJson(value: unknown): string | undefined {
-  return value === undefined ? undefined : JSON.stringify(value, refuseLoss);
+/** Serializes a value as JSON, and a `bigint` as an integer. Throws if that would lose data, as with a `Map`. */
+export function toJson(value: unknown): { readonly json: string | undefined; readonly hasBigint?: true } {
+  if (value === undefined) return { json: undefined };
+  // `JSON.rawJSON` needs Node.js 21, so the digits pass through a string with a random mark.
+  let mark: string | undefined;
+  const json = JSON.stringify(value, (name, member: unknown) => {
+    if (typeof member !== 'bigint') return refuseLoss(name, member);
+    mark ??= randomId();
+    return `${mark}${member}`;
+  });
+  if (mark === undefined) return { json };
+  return { json: json.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1'), hasBigint: true };
 }
 
 /** A JSON replacer that throws for a value that JSON cannot represent. */

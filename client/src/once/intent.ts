@@ -2,8 +2,9 @@ import { FinalError, KeyReusedError, ResultMissingError } from '../errors.js';
 import { differences, Fingerprint } from './fingerprint.js';
 import { storedKey } from './key.js';
 import type { OnceAnswer } from './options.js';
+import type { OutageWait } from './outage-wait.js';
 import type { IntentRecord, IntentRecords, IntentResult } from './records.js';
-import { decodeJson } from './result.js';
+import { decodeJson, warnUnrecorded } from './result.js';
 
 export type FinishedRecord = Extract<IntentRecord, { readonly finishedAt: Date }>;
 
@@ -36,8 +37,8 @@ export class Intent {
     this.#onReplay = Reflect.get(options, ON_REPLAY);
   }
 
-  async find(): Promise<IntentRecord | undefined> {
-    const record = await this.records.find({ namespace: this.namespace, key: this.key });
+  async find(wait?: OutageWait): Promise<IntentRecord | undefined> {
+    const record = await this.records.find({ namespace: this.namespace, key: this.key }, wait);
     if (record !== undefined) this.checkFingerprint(record);
     return record;
   }
@@ -67,16 +68,20 @@ export class Intent {
       throw new ResultMissingError(`${text}: ${result.missing}`, finishedAt, details);
     }
     this.#onReplay?.(result.json);
-    return answerOf(result, undefined, true);
+    return this.answer(result, undefined, true);
+  }
+
+  /**
+   * Returns a result as its replays will see it. Returns the original if it could not be recorded, or has a `bigint`,
+   * which JSON cannot tell from a number.
+   */
+  answer<Result>(recorded: IntentResult, original: unknown, replayed = false): OnceAnswer<Result> {
+    if ('missing' in recorded) warnUnrecorded(this.key, 'result', recorded.missing);
+    const result = 'missing' in recorded || recorded.hasBigint ? original : decodeJson(recorded.json);
+    return { result: result as OnceAnswer<Result>['result'], replayed };
   }
 }
 
 export function isFinished(record: IntentRecord | undefined): record is FinishedRecord {
   return record?.state === 'done' || record?.state === 'failed';
-}
-
-/** Returns a result as its replays will see it, or the original if it could not be recorded. */
-export function answerOf<Result>(recorded: IntentResult, original: unknown, replayed = false): OnceAnswer<Result> {
-  const result = 'missing' in recorded ? original : decodeJson(recorded.json);
-  return { result: result as OnceAnswer<Result>['result'], replayed };
 }

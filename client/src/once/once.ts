@@ -1,6 +1,14 @@
 import { createHash } from 'node:crypto';
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
-import { abortReason, checkWork, invalid, MAX_NAME_BYTES } from '../arguments/validation.js';
+import {
+  abortReason,
+  checkInteger,
+  checkSignal,
+  checkWork,
+  invalid,
+  MAX_NAME_BYTES,
+  MAX_WAIT_MS,
+} from '../arguments/validation.js';
 import {
   AfterCommitError,
   FinalError,
@@ -16,11 +24,13 @@ import type { Lease } from '../locks/lease.js';
 import { runWithLease } from '../locks/leases-in-use.js';
 import { afterLoss } from '../locks/under-lease.js';
 import type { Clock } from '../session/ports.js';
+import { isOutage } from '../sql/sql-error.js';
 import { Attempt, isTransactional } from './attempt.js';
-import { answerOf, type FinishedRecord, Intent, isFinished } from './intent.js';
+import { type FinishedRecord, Intent, isFinished } from './intent.js';
 import { markLeaving, watchNestedCalls } from './nothing-done.js';
 import type { KeyLeaseOptions, OnceAnswer, OnceOptions, Verdict } from './options.js';
-import type { IntentAttempt, IntentRecord, IntentRecords } from './records.js';
+import { DEFAULT_WAIT_MS, OutageWait } from './outage-wait.js';
+import type { IntentAttempt, IntentRecord, IntentRecords, IntentResult } from './records.js';
 import type { ReleaseBatcher } from './release-batcher.js';
 import { encodeFailure, encodeResult, type ResultFormat, resultFormatOf } from './result.js';
 
@@ -40,6 +50,8 @@ export interface OnceHost {
   readonly releases: ReleaseBatcher;
   /** How long the holder of a lost lease may take to stop. */
   readonly gracePeriodMs: (ttlMs: number) => number;
+  /** Returns the error with which a client that is closing or has failed would refuse the key's lease. */
+  readonly refusal: () => Error | undefined;
 }
 
 const ONCE_OPTIONS: OptionKeys<OnceOptions<unknown>> = {
@@ -84,6 +96,10 @@ class OnceCall<Result> {
   /** Whether all effects commit in the same transaction as the completion, which is the write of the result. */
   readonly #isTransactional: boolean;
   readonly #isFromNestedCall = watchNestedCalls();
+  readonly #waitMs: number;
+  readonly #wait: OutageWait;
+  /** Whether the work or `ifUnknown` has been called. Until then, the call can start over. */
+  #hasStarted = false;
 
   constructor(
     private readonly host: OnceHost,
@@ -95,6 +111,8 @@ class OnceCall<Result> {
     this.#intent = new Intent(options.records, host.namespace, givenKey, options);
     this.#format = resultFormatOf(options);
     this.#isTransactional = isTransactional(options.records) && options.ifUnknown === undefined;
+    this.#waitMs = checkInteger('waitMs', options.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
+    this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), host.refusal);
   }
 
   get #key(): string {
@@ -106,9 +124,17 @@ class OnceCall<Result> {
     return this.#isTransactional || this.options.ifUnknown === 'retry';
   }
 
-  async run(): Promise<OnceAnswer<Result>> {
+  /** Starts over after an outage that precedes the work, even if that outage has cost the key's lease. */
+  run(): Promise<OnceAnswer<Result>> {
+    return this.#wait.retry(
+      () => this.#replayOrAttempt(),
+      (error) => !this.#hasStarted && (isOutage(error) || isExpiry(error)),
+    );
+  }
+
+  async #replayOrAttempt(): Promise<OnceAnswer<Result>> {
     // Replays need no lease, so they do not wait for each other.
-    const known = await this.#intent.find();
+    const known = await this.#intent.find(this.#wait);
     if (isFinished(known)) return this.#intent.replay(known);
     const lease = await this.#acquire();
     // Losing the lease does not fail the call at once, because the record decides whether the work counts.
@@ -128,7 +154,9 @@ class OnceCall<Result> {
   }
 
   async #acquire(): Promise<Lease> {
-    const { maxHoldMs, signal, ttlMs, under, waitMs } = this.options;
+    const { maxHoldMs, signal, ttlMs, under } = this.options;
+    // Rounding up makes a timeout quote the caller's own `waitMs`, unless an outage has used a part of it.
+    const waitMs = Math.min(this.#waitMs, Math.ceil(this.#wait.remainingMs / 100) * 100);
     const name = leaseName(this.#key);
     // The server needs the key behind a hashed name to check permissions.
     const value = name.endsWith(this.#key) ? undefined : this.#key;
@@ -147,11 +175,17 @@ class OnceCall<Result> {
     const attempt = new Attempt(this.givenKey, lease, id, this.#records, this.#format);
     const { ifUnknown } = this.options;
     // Begin without a takeover first: the answer to a takeover does not tell whether an earlier attempt had begun.
-    let record = await this.#begin(id, false);
+    // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
+    let record = await this.#wait.retry(
+      () => this.#begin(id, false),
+      (error) => lease.isLive && isOutage(error),
+    );
     // `new`: this attempt's record. `unknown`: an earlier attempt's, unfinished. `in_progress`: a later attempt's.
     const isFirstAttempt = record.state === 'new';
     if (record.state === 'unknown' && (this.#isRepeatable || typeof ifUnknown === 'function')) {
       this.#throwIfCancelled();
+      lease.assertHeld();
+      if (typeof ifUnknown === 'function') this.#hasStarted = true;
       const verdict = typeof ifUnknown === 'function' ? checkVerdict(await ifUnknown(attempt)) : undefined;
       record = await this.#begin(id, true);
       // `ifUnknown` found that the earlier attempt did the work, so record its result instead of running the work.
@@ -169,6 +203,7 @@ class OnceCall<Result> {
       if (isFirstAttempt) await this.#records.fail(id, undefined).catch(() => undefined);
       throw error;
     }
+    this.#hasStarted = true;
     return this.#work(attempt, id);
   }
 
@@ -209,7 +244,8 @@ class OnceCall<Result> {
       return answer;
     }
     // Unless the only completion is known to have committed, only the record can tell what happened.
-    if (another === undefined && completion.isCommitted()) return answerOf(completion.recorded, completion.result);
+    if (another === undefined && completion.isCommitted())
+      return this.#intent.answer(completion.recorded, completion.result);
     const record = await this.#intent.find();
     if (isFinished(record)) return this.#answer(record, attempt);
     throw record?.attemptId === id.attemptId ? this.#notCommitted() : this.#overtaken(record);
@@ -227,7 +263,7 @@ class OnceCall<Result> {
       }
     }
     if (error instanceof FinalError) {
-      const isRecorded = await this.#records.fail(id, encodeFailure(error, this.#records.maxResultBytes));
+      const isRecorded = await this.#records.fail(id, encodeFailure(this.#key, error, this.#records.maxResultBytes));
       if (!isRecorded) return this.#replayWinner();
     } else if (error instanceof NothingDoneError) {
       // The work had no effect, so its record is deleted, unless the error is only about a nested `once`.
@@ -243,7 +279,7 @@ class OnceCall<Result> {
       const text = `outcome unknown: the work of ${this.#key} is done but could not be recorded: ${String(cause)}`;
       throw new OutcomeUnknownError(text, undefined, { resource: this.#key, cause });
     });
-    return isRecorded ? answerOf(encoded, result, replayed) : this.#replayWinner();
+    return isRecorded ? this.#intent.answer(encoded, result, replayed) : this.#replayWinner();
   }
 
   /** Answers with the outcome of the attempt that overtook this one. */
@@ -258,7 +294,9 @@ class OnceCall<Result> {
     if (record.attemptId !== attempt.lease.id || record.state !== 'done') return this.#intent.replay(record);
     // One transaction of this attempt committed, and the record refused another.
     if (attempt.refusal !== undefined) throw this.#afterCommit(attempt.refusal);
-    return answerOf(record.result, attempt.completions.at(-1)?.result);
+    const jsonOf = (result: IntentResult): string | undefined | null => ('json' in result ? result.json : null);
+    const committed = attempt.completions.findLast(({ recorded }) => jsonOf(recorded) === jsonOf(record.result));
+    return this.#intent.answer(committed?.recorded ?? record.result, committed?.result);
   }
 
   /** Wraps Holdfast's own errors, which would otherwise tell the caller that the work was not done. */
@@ -311,6 +349,10 @@ function checkVerdict<Result>(verdict: Verdict<Result>): Verdict<Result> {
   const isBare = Object.values(rest).every((value) => value === undefined || value === null);
   if (done === true || (done === false && isBare)) return verdict;
   throw invalid('ifUnknown', verdict, '{ done: false } or { done: true, result }', 'the verdict of ifUnknown');
+}
+
+function isExpiry(error: unknown): boolean {
+  return error instanceof LeaseLostError && (error.how === 'deadline' || error.how === 'expired');
 }
 
 /** Work can still commit after its lease is lost, so the caller must retry with the same key to learn the outcome. */

@@ -33,7 +33,7 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
     | 'retry'
     | ((attempt: Attempt) => Verdict<Result> | PromiseLike<Verdict<Result>>)
     | undefined;
-  /** How long to wait for a running attempt before `InProgressError`, in milliseconds. Default: 30,000. */
+  /** How long to wait before the work, for a running attempt or through an outage, in milliseconds. Default: 30,000. */
   readonly waitMs?: number | undefined;
 }
 
@@ -43,8 +43,8 @@ export type Verdict<Result> = { readonly done: false } | { readonly done: true; 
 /** What `once` resolves to. */
 export interface OnceAnswer<Result> {
   /**
-   * The result as recorded, so that it equals every replay. A number from another language that a double would round
-   * is a `bigint`, or a string if it has a fraction or an exponent.
+   * The result as recorded, so that it equals every replay. A number that a double would round is a `bigint`, or a
+   * string if it has a fraction or an exponent. A result that contains a `bigint` reaches its first caller unchanged.
    */
   readonly result: AsJson<Result>;
   /** Whether an earlier attempt has done the work. */

@@ -1,4 +1,5 @@
 import type { Database } from '../sql/database.js';
+import type { OutageWait } from './outage-wait.js';
 
 /**
  * The port between `client.once` and a record store: the application's database or the server.
@@ -12,8 +13,11 @@ export interface IntentRecords {
   /** The maximum result size in bytes of UTF-8. `once` records a larger result as missing. */
   readonly maxResultBytes: number;
 
-  /** Reads a record without a lease. Returns `undefined` if there is none or it has expired. */
-  find(key: IntentKey): Promise<IntentRecord | undefined>;
+  /**
+   * Reads a record without a lease. Returns `undefined` if there is none or it has expired. A store that pauses between
+   * retries does so through `wait`, so that the caller can extend or cancel them.
+   */
+  find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined>;
 
   /**
    * Records that an attempt is about to act, in one atomic step:
@@ -94,8 +98,8 @@ export type IntentRecord = {
 
 /** The result that retries receive. */
 export type IntentResult =
-  /** JSON text; `undefined` when there was nothing to return. */
-  | { readonly json: string | undefined }
+  /** JSON text; `undefined` when there was nothing to return. `hasBigint` is not stored. */
+  | { readonly json: string | undefined; readonly hasBigint?: true }
   /** Done, but the result could not be kept, and why. */
   | { readonly missing: string };
 

@@ -23,9 +23,9 @@ export function resultFormatOf(options: object): ResultFormat | undefined {
 /** Encodes a result for its record. Never throws: the work is done even if its result cannot be kept. */
 export function encodeResult(value: unknown, maxBytes: number): IntentResult {
   try {
-    const json = toJson(value);
-    const bytes = json === undefined ? 0 : Buffer.byteLength(json);
-    return bytes > maxBytes ? { missing: `it has ${bytes} bytes of JSON; at most ${maxBytes} are kept` } : { json };
+    const encoded = toJson(value);
+    const bytes = Buffer.byteLength(encoded.json ?? '');
+    return bytes > maxBytes ? { missing: `it has ${bytes} bytes of JSON; at most ${maxBytes} are kept` } : encoded;
   } catch (error) {
     return {
       missing: storable(`it cannot be written as JSON: ${error instanceof Error ? error.message : String(error)}`),
@@ -33,8 +33,17 @@ export function encodeResult(value: unknown, maxBytes: number): IntentResult {
   }
 }
 
-export function encodeFailure({ data, message }: FinalError, maxBytes: number): IntentFailure {
+/** Tells the first caller, whose own call succeeds, what its retries will lack. */
+export function warnUnrecorded(key: string, what: 'result' | 'error data', why: string): void {
+  const effect = what === 'result' ? 'ResultMissingError' : 'the FinalError without its data';
+  process.emitWarning(`${what} not recorded: retries of ${key} will get ${effect}, because ${why}`, {
+    code: 'HOLDFAST_RESULT_MISSING',
+  });
+}
+
+export function encodeFailure(key: string, { data, message }: FinalError, maxBytes: number): IntentFailure {
   const encoded = encodeResult(data, maxBytes);
+  if ('missing' in encoded) warnUnrecorded(key, 'error data', encoded.missing);
   return { message: storable(message.slice(0, maxBytes)), json: 'json' in encoded ? encoded.json : undefined };
 }
 

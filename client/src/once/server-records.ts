@@ -1,6 +1,7 @@
 import { HoldfastError, UnavailableError } from '../errors.js';
 import type { Clock } from '../session/ports.js';
 import type { IntentCalls, ServerAttempt, ServerIntent } from '../transport/intent-calls.js';
+import { OutageWait } from './outage-wait.js';
 import type {
   BeginOptions,
   IntentAttempt,
@@ -10,6 +11,7 @@ import type {
   IntentRecords,
   IntentResult,
 } from './records.js';
+import { warnUnrecorded } from './result.js';
 
 /** Leaves space for the other fields within the server's message size limit. */
 const MAX_RESULT_BYTES = 60 * 1_024;
@@ -18,10 +20,8 @@ const MAX_MESSAGE_CHARACTERS = 1_300;
 const MAX_FAILURE_BYTES = 56 * 1_024;
 /** The timeout of each call. */
 const CALL_TIMEOUT_MS = 5_000;
-/** How long transient failures are retried. */
+/** How long transient failures are retried at least. */
 const RETRY_FOR_MS = 20_000;
-const FIRST_PAUSE_MS = 25;
-const MAX_PAUSE_MS = 1_000;
 
 /** The result of `settle`. An intent is the server's record of one idempotency key. */
 export interface Settled {
@@ -40,8 +40,8 @@ export class ServerRecords implements IntentRecords {
     private readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>,
   ) {}
 
-  async find(key: IntentKey): Promise<IntentRecord | undefined> {
-    const found = await this.#withRetries(() => this.calls.find(key));
+  async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
+    const found = await this.#withRetries(() => this.calls.find(key), wait);
     // By its contract, `find` reports every unfinished record as in progress.
     return found && record(found.state === 'unknown' ? { ...found, state: 'in_progress' } : found);
   }
@@ -64,6 +64,8 @@ export class ServerRecords implements IntentRecords {
       message: failure.message.slice(0, MAX_MESSAGE_CHARACTERS),
       json: Buffer.byteLength(failure.json ?? '') > MAX_FAILURE_BYTES ? undefined : failure.json,
     };
+    if (kept?.json !== failure?.json)
+      warnUnrecorded(attempt.key, 'error data', `it exceeds ${MAX_FAILURE_BYTES} bytes`);
     return this.#withRetries(() => this.calls.fail(serverAttempt(attempt), kept));
   }
 
@@ -88,17 +90,11 @@ export class ServerRecords implements IntentRecords {
   }
 
   /** Retries transient failures such as a server restart or a failover. All calls are idempotent. */
-  async #withRetries<Answer>(call: (deadline: number) => Promise<Answer>): Promise<Answer> {
-    const { clock } = this;
-    const untilMs = clock.nowMs() + RETRY_FOR_MS;
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
-      try {
-        return await call(clock.wallMs() + CALL_TIMEOUT_MS);
-      } catch (error) {
-        if (!isTransient(error) || clock.nowMs() + pauseMs > untilMs) throw error;
-      }
-      await new Promise<void>((resolve) => void clock.after(pauseMs, resolve));
-    }
+  #withRetries<Answer>(
+    call: (deadline: number) => Promise<Answer>,
+    wait = new OutageWait(this.clock, 0),
+  ): Promise<Answer> {
+    return wait.retry(() => call(this.clock.wallMs() + CALL_TIMEOUT_MS), isTransient, RETRY_FOR_MS);
   }
 }
 

@@ -9,21 +9,23 @@ import {
   MAX_WAIT_MS,
 } from '../arguments/validation.js';
 import { FinalError, InProgressError, KeyReusedError, LeaseLostError, OutcomeUnknownError } from '../errors.js';
-import { answerOf, Intent, isFinished } from '../once/intent.js';
+import { Intent, isFinished } from '../once/intent.js';
 import { markLeaving } from '../once/nothing-done.js';
 import type { OnceAnswer, OnceOptions } from '../once/options.js';
+import { DEFAULT_WAIT_MS, OutageWait } from '../once/outage-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentResult } from '../once/records.js';
 import { encodeFailure, encodeResult, resultFormatOf } from '../once/result.js';
-import { KeepAlive, SystemClock } from '../runtime/system-clock.js';
+import { SystemClock } from '../runtime/system-clock.js';
 import { randomId } from '../runtime/system-random.js';
 import { rowsOf } from '../sql/database.js';
-import { recordsError } from '../sql/sql-error.js';
+import { isOutage, recordsError } from '../sql/sql-error.js';
 import {
   beginStatements,
   inTransaction,
   type ManagedTransaction,
   type Pool,
   type PooledClient,
+  type PoolOf,
   type TransactionOptions,
 } from '../sql/transaction.js';
 import { PostgresRecords, type PostgresRecordsOptions } from './records.js';
@@ -65,7 +67,6 @@ const CALL_OPTIONS: OptionKeys<PostgresOnceCallOptions> = {
   isolation: true,
   withinMs: true,
 };
-const DEFAULT_WAIT_MS = 30_000;
 const FIRST_POLL_MS = 5;
 const MAX_POLL_MS = 200;
 /** Without access to leases, age is the only sign that a `client.once` attempt has died. It only selects the error. */
@@ -76,12 +77,12 @@ const CLOCK = new SystemClock();
  * Creates a `once` for work that consists of one transaction on a pg pool. Call `installRecords` first.
  *
  * ```ts
- * const payments = postgresOnce<pg.PoolClient>(pool);
+ * const payments = postgresOnce(pool);
  * await payments.once(key, { fingerprint: request }, (tx) => pay(tx, request));
  * ```
  */
 export function postgresOnce<Client extends PooledClient>(
-  pool: Pool<Client> & Pick<PooledClient, 'query'>,
+  pool: PoolOf<Client> & Pick<PooledClient, 'query'>,
   defaults: PostgresOnceOptions = {},
 ): PostgresOnce<Client> {
   if (typeof pool?.connect !== 'function') throw invalid('pool', typeof pool, 'a pg pool', 'the type of pool');
@@ -121,6 +122,9 @@ export function postgresOnce<Client extends PooledClient>(
  * another attempt has the key, the seal fails with `LeaseLostError` and the work rolls back.
  */
 class LeaseFreeCall<Client extends PooledClient, Result> {
+  /** Whether the work has been called. Until then, the call waits through an outage. */
+  #hasStarted = false;
+
   constructor(
     private readonly pool: Pool<Client>,
     private readonly records: PostgresRecords,
@@ -129,16 +133,27 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     private readonly work: (transaction: Client) => Result | PromiseLike<Result>,
   ) {}
 
+  run(): Promise<OnceAnswer<Result>> {
+    const { signal, waitMs } = this.options;
+    const wait = new OutageWait(
+      CLOCK,
+      checkInteger('waitMs', waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS),
+      checkSignal(signal),
+    );
+    return wait.retry(
+      () => this.#poll(wait),
+      (error) => !this.#hasStarted && isOutage(error),
+    );
+  }
+
   /** Polls while another attempt has the key, so that waiting duplicates do not occupy connections. */
-  async run(): Promise<OnceAnswer<Result>> {
+  async #poll(wait: OutageWait): Promise<OnceAnswer<Result>> {
     const { intent, options } = this;
-    const signal = checkSignal(options.signal);
-    const deadlineMs = CLOCK.nowMs() + checkInteger('waitMs', options.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
     let remainingMs = Number.POSITIVE_INFINITY;
     for (let pollMs = FIRST_POLL_MS; ; pollMs = Math.min(2 * pollMs, MAX_POLL_MS)) {
       const record = await intent.find();
       if (isFinished(record)) return intent.replay(record);
-      if (signal?.aborted) throw abortReason(signal);
+      if (options.signal?.aborted) throw abortReason(options.signal);
       if (remainingMs <= 0) {
         throw new InProgressError(`${intent.key} is in progress: retry with the same key`, { resource: intent.key });
       }
@@ -147,8 +162,8 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
         const answer = await this.#attempt();
         if (answer !== undefined) return answer;
       } else this.#refuseAbandoned(record);
-      remainingMs = deadlineMs - CLOCK.nowMs();
-      if (remainingMs > 0) await sleep(Math.min(pollMs, remainingMs));
+      remainingMs = wait.remainingMs;
+      if (remainingMs > 0) await wait.pause(Math.min(pollMs, remainingMs));
     }
   }
 
@@ -158,21 +173,22 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     // Without a lease there is no fencing token, so the token is 0.
     const id: IntentAttempt = { namespace: intent.namespace, key: intent.key, attemptId: randomId(), token: 0n };
     let started: ManagedTransaction | undefined;
-    let answer: OnceAnswer<Result> | undefined;
+    let answer: (() => OnceAnswer<Result>) | undefined;
     const runIfClaimed = async (client: Client, transaction: ManagedTransaction, reply: unknown): Promise<void> => {
       if (rowsOf<{ claimed: boolean }>(reply)[0]?.claimed === false || options.signal?.aborted) return;
       started = transaction;
+      this.#hasStarted = true;
       records.purgeSometimes(id);
       const result = await this.work(client);
       const encoded =
         resultFormatOf(options)?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
       // `inTransaction` sends these statements together with the commit.
       transaction.completions.push(this.#seal(id, encoded));
-      answer = answerOf(encoded, result);
+      answer = () => intent.answer(encoded, result);
     };
     try {
       await inTransaction(this.pool, options, () => [records.claimStatement(id)], runIfClaimed);
-      return answer;
+      return answer?.();
     } catch (error) {
       if (started === undefined) throw recordsError(error);
       if (started.commitError instanceof LeaseLostError) return undefined;
@@ -182,13 +198,13 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
         throw lookupError instanceof KeyReusedError ? lookupError : error;
       });
       if (!isFinished(record)) throw error;
-      return record.attemptId === id.attemptId ? answer : intent.replay(record);
+      return record.attemptId === id.attemptId ? answer?.() : intent.replay(record);
     }
   }
 
   /** Records and throws a final error after the rollback, unless another attempt got the key first. */
   async #fail(id: IntentAttempt, error: FinalError): Promise<undefined> {
-    const seal = this.#seal(id, encodeFailure(error, this.records.maxResultBytes));
+    const seal = this.#seal(id, encodeFailure(id.key, error, this.records.maxResultBytes));
     try {
       await inTransaction(
         this.pool,
@@ -215,11 +231,4 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
       "Finish it with client.once, or set `ifUnknown: 'retry'` if its work was purely transactional";
     throw new OutcomeUnknownError(text, begunAt, { resource: key });
   }
-}
-
-async function sleep(ms: number): Promise<void> {
-  const keepAlive = new KeepAlive();
-  keepAlive.set(true);
-  await new Promise<void>((resolve) => void CLOCK.after(ms, resolve));
-  keepAlive.set(false);
 }

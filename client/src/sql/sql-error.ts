@@ -67,6 +67,12 @@ export function isTransient(error: unknown): boolean {
   return code === undefined ? error instanceof Error && !(error instanceof TypeError) : TRANSIENT.test(code);
 }
 
+/** Whether waiting may help. A pg pool that the application has ended, or a broken pg client, never recovers. */
+export function isOutage(error: unknown): boolean {
+  if (!(error instanceof UnavailableError)) return false;
+  return !errorChain(error).some(({ message }) => /after calling end|not queryable/.test(String(message)));
+}
+
 /** Whether an error of unknown origin reports the loss of a PostgreSQL connection. */
 export function isConnectionLoss(error: unknown): boolean {
   if (/^(08|57P)/.test(sqlState(error) ?? '')) return true;

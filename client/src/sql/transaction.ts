@@ -22,6 +22,14 @@ export interface Pool<Client extends PooledClient> {
   connect(): Promise<Client>;
 }
 
+/**
+ * A pool from which TypeScript can infer the type of its clients. Inference pairs overloads from the last one, and the
+ * last `connect` of a pg pool takes a callback and returns nothing.
+ */
+export type PoolOf<Client extends PooledClient> =
+  | Pool<Client>
+  | { connect(): Promise<Client>; connect(callback: never): void };
+
 export interface PooledClient {
   query(text: string): PromiseLike<unknown>;
   release(broken?: boolean): void;
