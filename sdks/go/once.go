@@ -88,6 +88,12 @@ func once[T any](
 	if call.records, err = newRecords(c, intent.Key, intent.Fingerprint); err != nil {
 		return none, err
 	}
+	// If the key is too long for a lock name, the name is a hash and the lease's value carries the key.
+	name, value := leaseNameOf(call.key)
+	terms, err := termsOf(Exclusive(name), options)
+	if err != nil {
+		return none, err
+	}
 	stopping, err := c.beginWork(ctx)
 	if err != nil {
 		return none, err
@@ -95,7 +101,8 @@ func once[T any](
 	defer c.endWork()
 	// Replays need no lease, so they do not wait for each other.
 	finding, cancel := until(ctx, stopping)
-	known, err := call.find(finding)
+	started := time.Now()
+	known, err := call.waiting(terms.wait).find(finding)
 	if cancel(); err != nil && stopping.Err() != nil {
 		return none, ErrClosed
 	} else if err != nil {
@@ -103,9 +110,14 @@ func once[T any](
 	} else if known.isFinished() {
 		return call.replay(known)
 	}
-	// If the key is too long for a lock name, the name is a hash and the lease's value carries the key.
-	name, value := leaseNameOf(call.key)
-	options = append(options[:len(options):len(options)], Value(value))
+	// The lookup and the lease share one wait.
+	wait := terms.wait
+	if used := time.Since(started).Truncate(100 * time.Millisecond); used >= wait {
+		wait = 0
+	} else if wait != Forever {
+		wait -= used
+	}
+	options = append(options[:len(options):len(options)], Value(value), Wait(wait))
 	lease, err := c.acquire(ctx, uncancelled{ctx}, Exclusive(name), options)
 	if errors.Is(err, ErrHeld) {
 		return none, causedBy(err, ErrInProgress, "another attempt at %s is running", call.key)

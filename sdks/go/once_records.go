@@ -3,14 +3,16 @@ package holdfast
 import (
 	"context"
 	"encoding/json"
+	"log"
 	"strconv"
 	"strings"
 	"time"
 )
 
+// The calls for a record are repeated at least this long, which covers a restart or a failover. Tests shorten it.
+var recordRetries = 20 * time.Second
+
 const (
-	// The calls for a record are repeated this long, which covers a restart or a failover.
-	recordRetries   = 20 * time.Second
 	maxFailureBytes = 56 << 10
 	maxMessageBytes = 3_900
 	maxMissingBytes = 900
@@ -41,15 +43,25 @@ func (r record) isFinished() bool { return r.State == stateDone || r.State == st
 type records struct {
 	client           *Client
 	key, fingerprint string
+	// retryFor is how long a call is repeated during an outage.
+	retryFor time.Duration
 }
 
 func newRecords(client *Client, key string, request any) (r records, err error) {
 	if r.key, err = storedKey(key); err != nil {
 		return r, err
 	}
-	r.client = client
+	r.client, r.retryFor = client, recordRetries
 	r.fingerprint, err = fingerprintOf(request)
 	return r, err
+}
+
+// waiting returns a copy whose calls are repeated for at least wait.
+func (r records) waiting(wait time.Duration) records {
+	if wait > r.retryFor {
+		r.retryFor = wait
+	}
+	return r
 }
 
 func (r records) find(ctx context.Context) (record, error) {
@@ -84,6 +96,7 @@ func (r records) read(ctx context.Context, method string, request any) (record, 
 func (r records) complete(ctx context.Context, lease *Lease, result []byte, problem error) (bool, error) {
 	// The fields of the message IntentResult are json (1) and missing (2).
 	if problem != nil {
+		r.warn("result not recorded: retries of %s will get ErrResultMissing: %v", r.key, problem)
 		return r.write(ctx, "Complete", lease, protobuf{}.withBytes(2, storableText(problem.Error(), maxMissingBytes)))
 	}
 	return r.write(ctx, "Complete", lease, protobuf{}.withBytes(1, result))
@@ -98,6 +111,8 @@ func (r records) fail(ctx context.Context, lease *Lease, final *FinalError) (boo
 	failure := protobuf{}.withBytes(1, storableText(final.Message, maxMessageBytes))
 	if data := final.Data; len(data) <= maxFailureBytes && json.Valid(data) && checkText(string(data)) == nil {
 		failure = failure.withBytes(2, data)
+	} else if len(data) > 0 {
+		r.warn("error data not recorded: the data of %s is not JSON of at most %d bytes", r.key, maxFailureBytes)
 	}
 	return r.write(ctx, "Fail", lease, failure)
 }
@@ -118,7 +133,16 @@ func (r records) write(ctx context.Context, method string, lease *Lease, outcome
 
 func (r records) call(ctx context.Context, method string, request, response any) error {
 	c := call{service: "IdempotencyService", method: method, request: func() any { return request }, response: response}
-	return r.client.transport.repeat(ctx, c, recordRetries)
+	return r.client.transport.repeat(ctx, c, r.retryFor)
+}
+
+// warn tells the first caller what its retries will lack. No error says so, so this is logged even without an ErrorLog.
+func (r records) warn(format string, args ...any) {
+	logger := r.client.transport.log
+	if logger == nil {
+		logger = log.Default()
+	}
+	logger.Printf("holdfast: "+format, args...)
 }
 
 // storableText replaces what a store cannot hold, and shortens the text to whole characters.

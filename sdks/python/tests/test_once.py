@@ -44,6 +44,28 @@ class Once(unittest.TestCase):
             self.once()
         self.assertEqual(repr(self.once().result), repr(expected))
 
+    def test_the_first_caller_is_warned_of_what_cannot_be_recorded(self):
+        with self.assertLogs("holdfast") as logs:
+            self.assertEqual(self.once(lambda _: {1}).result, {1})
+            self.key += "+"
+            self.fail_with(FinalError("declined", {1}))
+        self.assertRegex(" ".join(logs.output), "result not recorded.*error data not recorded")
+
+    def test_the_wait_covers_an_outage(self):
+        send, outage = holdfast._transport.Transport.send, []
+
+        async def fail_first(transport, *args, **options):
+            if len(outage) <= transport.patience:
+                outage.append(holdfast.UnavailableError("down"))
+                raise outage[-1]
+            return await send(transport, *args, **options)
+
+        self.enterContext(mock.patch("holdfast._transport.Transport.send", fail_first))
+        self.enterContext(mock.patch("holdfast._client.RECORD_RETRIES", 0))
+        self.assertRaises(holdfast.UnavailableError, self.once, wait=0)
+        outage.clear()
+        self.assertEqual(self.once(wait=600), Answer("paid", False))
+
     def test_a_lease_that_ends_before_the_work_leaves_the_key_free(self):
         begin = holdfast._once.OnceCall._begin
 

@@ -3,13 +3,29 @@ package servertests
 import (
 	"context"
 	"fmt"
+	"log"
 	"math"
+	"strings"
 	"testing"
 
 	"holdfast"
 )
 
+func warnsOfWhatItCannotRecord(t *testing.T) {
+	var logged strings.Builder
+	client := connect(t, holdfast.Config{ErrorLog: log.New(&logged, "", 0)})
+	for key, failure := range map[string]error{"result": nil, "error data": &holdfast.FinalError{Data: []byte("{")}} {
+		work := func(*holdfast.Lease) (float64, error) { return math.NaN(), failure }
+		_, err := holdfast.Once(ctx, client, holdfast.Intent[float64]{Key: key}, work)
+		expect(t, err, failure)
+		if !strings.Contains(logged.String(), key+" not recorded") {
+			t.Errorf("no warning about the %s in %q", key, logged.String())
+		}
+	}
+}
+
 func TestOnce(t *testing.T) {
+	t.Run("warnings", warnsOfWhatItCannotRecord)
 	client := connect(t, holdfast.Config{})
 	once := func(ctx context.Context, key string, work func(*holdfast.Lease) (float64, error)) (any, error) {
 		return holdfast.Once(ctx, client, holdfast.Intent[float64]{Key: key}, work)

@@ -260,6 +260,21 @@ class BaseClient(Generic[B]):
         )
 
     @contextlib.contextmanager
+    def _lookup(self, once: OnceCall, lock: B) -> Iterator[Future[Any]]:
+        """Reads a key's record through an outage, and leaves the rest of the wait to the key's lock."""
+        since, retry_for = Stopwatch(), max(lock._wait, RECORD_RETRIES)
+
+        async def call(transport: Transport) -> Any:
+            return await transport.call(lambda: once.get_request, persist=lambda: since.elapsed < retry_for)
+
+        try:
+            yield self._background().submit(call).outcome
+        finally:
+            # A caller that was cancelled must not leave its retries behind.
+            retry_for = 0
+        lock._wait = max(0, lock._wait - round(since.elapsed, 1))
+
+    @contextlib.contextmanager
     def _key_lock(self, key: str, ttl: Duration | None, wait: Duration) -> Iterator[B]:
         """Prepares the lock of an idempotency key."""
         name = lease_name(key)
@@ -418,8 +433,9 @@ class Client(BaseClient[Lock]):
         host = Host(self._namespace, self.name, self._call, result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
-            if answer := _finish(once.replay()):
-                return answer
+            with self._lookup(once, lock) as lookup:
+                if answer := _finish(once.replay(lookup)):
+                    return answer
             lease = None
             try:
                 with lock as lease:
@@ -587,8 +603,9 @@ class AsyncClient(BaseClient[AsyncLock]):
         host = Host(self._namespace, self.name, self._call, _result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
-            if answer := await once.replay():
-                return answer
+            with self._lookup(once, lock) as lookup:
+                if answer := await once.replay(lookup):
+                    return answer
             lease = None
             try:
                 async with lock as lease:

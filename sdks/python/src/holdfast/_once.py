@@ -24,6 +24,7 @@ from ._errors import (
 )
 from ._future import Future
 from ._lease import BaseLease, LeaseState
+from ._loop import warn
 from .v1 import idempotency_service_pb2 as pb
 
 L = TypeVar("L", bound=BaseLease)
@@ -92,6 +93,7 @@ class OnceCall:
         if not callable(if_unknown) and if_unknown not in ("fail", "retry"):
             raise ValueError("invalid if_unknown: give 'fail', 'retry' or a function")
         self.key = stored_key(key)
+        self.get_request = pb.GetRequest(namespace=host.namespace, key=self.key)
         self._given_key = key
         self._host = host
         self._work = work
@@ -99,9 +101,9 @@ class OnceCall:
         self._if_unknown = if_unknown
         self._lease: LeaseState | None = None
 
-    async def replay(self) -> Answer | None:
+    async def replay(self, lookup: Future[Any] | None = None) -> Answer | None:
         """Answers from a finished record. Needs no lease, so replays do not wait for each other."""
-        response = await self._call(pb.GetRequest(namespace=self._host.namespace, key=self.key))
+        response = await self._host.result_of(lookup or self._send(self.get_request))
         if not response.HasField("intent"):
             return None
         record = self._check(response.intent)
@@ -169,10 +171,15 @@ class OnceCall:
             result = await self._host.invoke(self._work, attempt)
         except FinalError as error:
             failure = pb.IntentFailure(message=storable_message(str(error), MAX_MESSAGE_BYTES))
-            if error.data is not None:
-                with contextlib.suppress(Exception):
+            problem = None
+            try:
+                if error.data is not None:
                     failure.json = to_json(error.data, MAX_FAILURE_BYTES)
+            except Exception as cause:
+                problem = cause
             if (await self._call(pb.FailRequest(attempt=self._id, failure=failure))).recorded:
+                if problem:
+                    warn(f"error data not recorded: retries of {self.key} will get only the message: {problem}")
                 raise
             return await self._replay_winner()
         except NothingDoneError as error:
@@ -203,6 +210,9 @@ class OnceCall:
             raise OutcomeUnknownError(
                 f"outcome unknown: the work of {self.key} is done but could not be recorded: {error}"
             ) from error
+        # The record comes first, because an application can turn warnings into exceptions.
+        if response.recorded and encoded.missing:
+            warn(f"result not recorded: retries of {self.key} will get ResultMissingError: {encoded.missing}")
         return Answer(result, replayed) if response.recorded else await self._replay_winner()
 
     async def _replay_winner(self) -> Answer:

@@ -1,0 +1,28 @@
+package holdfast
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestOnceWaitsThroughAnOutage(t *testing.T) {
+	defer func(usual time.Duration) { recordRetries = usual }(recordRetries)
+	recordRetries = 0
+	var failures atomic.Int32
+	f := start(t, map[string]http.HandlerFunc{"Get": func(w http.ResponseWriter, r *http.Request) {
+		if failures.Add(-1) >= 0 {
+			reply(503, `{"code":"unavailable"}`)(w, r)
+		} else {
+			reply(200, `{"intent":{"state":"STATE_DONE"}}`)(w, r)
+		}
+	}})
+	for wait, want := range map[time.Duration]error{0: ErrUnavailable, time.Hour: nil} {
+		failures.Store(int32(f.transport.minTries() + 1))
+		never := func(*Lease) (int, error) { panic("the work ran") }
+		_, err := Once(context.Background(), f.Client, Intent[int]{Key: "a"}, never, Wait(wait))
+		expect(t, err, want)
+	}
+}
