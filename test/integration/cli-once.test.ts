@@ -70,6 +70,38 @@ describe('holdfast once', function () {
     expect((await holdfast('once', 'busy', '--', 'echo', 'now')).stdout).to.equal('now\n');
   });
 
+  /** Signals a run whose command then exits by itself. Returns that run and the next one with its key. */
+  async function signalled(signal: NodeJS.Signals, code: number, ...flags: readonly string[]) {
+    const key = [signal, code, ...flags].join('/');
+    const script = `process.on('${signal}', () => process.exit(${code})); console.log('begun'); setTimeout(Date, 30e3)`;
+    const run = startHoldfast(['once', key, ...flags, '--', process.execPath, '-e', script], {
+      server: server.address,
+    });
+    await run.wrote('begun');
+    run.signal(signal);
+    return { first: await run.ended, next: await holdfast('once', key, '--', 'echo', 'again') };
+  }
+
+  it('leaves the outcome unknown if the command fails after a stop signal', async () => {
+    const runs = await Promise.all(
+      (['SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGHUP'] as const).map((signal) => signalled(signal, 3)),
+    );
+    expect(runs.map(({ first }) => first.code)).to.deep.equal([3, 3, 3, 3]);
+    expect(runs.map(({ next }) => next.code)).to.deep.equal([79, 79, 79, 3]);
+    expect((await signalled('SIGTERM', 3, '--again-on', '3')).next.stdout).to.equal('again\n');
+  });
+
+  it('records exit code 0 after a stop signal with a warning, unless --unknown-if-stopped is set', async () => {
+    const [plain, strict] = await Promise.all([
+      signalled('SIGTERM', 0),
+      signalled('SIGTERM', 0, '--unknown-if-stopped'),
+    ]);
+    expect(plain.first.stderr).to.include('returned 0 after SIGTERM');
+    expect([plain.first.code, plain.next.code, plain.next.stdout]).to.deep.equal([0, 0, 'begun\n']);
+    expect([strict.first.code, strict.next.code]).to.deep.equal([79, 79]);
+    expect((await holdfast('once', 'undisturbed', '--unknown-if-stopped', '--', 'true')).code).to.equal(0);
+  });
+
   it('reruns a command that reported no effect or failed to start', async () => {
     const busy = ['once', 'import', '--again-on', '3,5', '--'];
     expect((await holdfast(...busy, 'sh', '-c', 'exit 5')).code).to.equal(5);

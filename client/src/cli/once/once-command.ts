@@ -10,7 +10,7 @@ import { escaped } from '../output/escape.js';
 import type { Logger } from '../output/logger.js';
 import { shellWord } from '../output/shell-word.js';
 import { exitCodeOf } from '../run/command-process.js';
-import { HeldCommand, type HeldEnd } from '../run/held-command.js';
+import { HeldCommand, type HeldEnd, STOP_SIGNALS } from '../run/held-command.js';
 import { connectInterruptibly, trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
 import { bytesOf, OutputRecorder, type RecordedStream } from './output-recorder.js';
@@ -31,7 +31,7 @@ interface CommandResult {
   readonly endedAt: string;
 }
 
-/** The command was killed or lost its lease, so its outcome is unknown. */
+/** The command was killed, was stopped or lost its lease, so its outcome is unknown. */
 class UnfinishedError extends Error {
   override readonly name = 'UnfinishedError';
 }
@@ -106,6 +106,12 @@ class LocalRun {
     const environment = { ...this.environment, HOLDFAST_KEY: key };
     // `HeldCommand` replaces the signal handler, so the present one is restored afterwards.
     const { onTerminating } = this.signals;
+    let stoppedBy: NodeJS.Signals | undefined;
+    for (const signal of STOP_SIGNALS) {
+      process.once(signal, () => {
+        stoppedBy ??= signal;
+      });
+    }
     this.#running = new HeldCommand(lease, this.options, this.signals, this.logger).run(environment, output);
     const end = await this.#running.catch((error: unknown) => {
       // The flags may not suit the server's default TTL, or the system may refuse to spawn the command.
@@ -116,6 +122,14 @@ class LocalRun {
     if (end.kind === 'notStarted') throw new NothingDoneError(end.problem);
     if (end.kind !== 'exited') throw new UnfinishedError(end.kind);
     if (this.options.againOn.includes(end.code)) throw new NothingDoneError(`it returned ${end.code}`);
+    if (stoppedBy !== undefined) {
+      // A command that handles the signal exits by itself, whether or not its work is finished.
+      if (end.code !== 0 || this.options.unknownIfStopped) throw new UnfinishedError(stoppedBy);
+      const message =
+        `recording ${key} as done: its command returned 0 after ${stoppedBy}; ` +
+        'if it can do so with unfinished work, use --unknown-if-stopped';
+      this.logger.log('done_after_signal', message, { key, signal: stoppedBy });
+    }
     const endedAt = new Date(new SystemClock().wallMs()).toISOString();
     return { exitCode: end.code, ...output.recorded(), client: this.client.name, endedAt };
   }
@@ -132,7 +146,7 @@ class LocalRun {
       this.logger.log('unknown', `outcome unknown: the command of ${key} was stopped; ${remedy}`, {
         key,
       });
-      return code;
+      return code === 0 ? EXIT.outcomeUnknown.code : code;
     }
     const why = error instanceof Error ? error.message : String(error);
     const message = `the command of ${key} returned ${code}, which could not be recorded (${why}); ${remedy}`;

@@ -33,13 +33,16 @@ export function addOnce(program: Command, onParsed: (key: string, flags: Flags) 
       '--again-on <codes>',
       'Comma-separated exit codes that mean the command had no effect, so the next call runs it again.',
     )
+    .option('--unknown-if-stopped', 'After SIGINT, SIGQUIT or SIGTERM, treat even exit code 0 as an unknown outcome.')
     .addHelpText('after', '\nExample: holdfast once "report-$(date +%F)" --wait 10m -- ./report.sh')
     .action((key: string, _own: unknown, command: Command) => onParsed(key, command.optsWithGlobals<Flags>()));
 }
 
 /** Parses the flags specific to `once`. */
-export function onceOptions(flags: Flags): Pick<OnceCommandOptions, 'fingerprint' | 'ifUnknown' | 'againOn'> {
-  const { fingerprint, ifUnknown = 'fail', againOn } = flags;
+export function onceOptions(
+  flags: Flags,
+): Pick<OnceCommandOptions, 'fingerprint' | 'ifUnknown' | 'againOn' | 'unknownIfStopped'> {
+  const { fingerprint, ifUnknown = 'fail', againOn, unknownIfStopped = false } = flags;
   if (ifUnknown !== 'fail' && ifUnknown !== 'retry') {
     throw new UsageError(`--if-unknown is ${JSON.stringify(ifUnknown)}; it must be fail or retry`);
   }
@@ -47,7 +50,7 @@ export function onceOptions(flags: Flags): Pick<OnceCommandOptions, 'fingerprint
   if (!codes.every((code) => Number.isInteger(code) && code >= 0 && code <= MAX_EXIT_CODE)) {
     throw new UsageError(`--again-on is ${JSON.stringify(againOn)}; it must be exit codes such as 75, or 3,75`);
   }
-  return { fingerprint, ifUnknown, againOn: codes };
+  return { fingerprint, ifUnknown, againOn: codes, unknownIfStopped };
 }
 
 /** Adds `intents` and its subcommands. */
