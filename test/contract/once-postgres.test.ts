@@ -23,9 +23,6 @@ import {
   RECORDS_SCHEMA,
 } from '@holdfast/client/postgres';
 import { expect } from 'chai';
-import { sql } from 'drizzle-orm';
-import { drizzle } from 'drizzle-orm/node-postgres';
-import knex from 'knex';
 import pg from 'pg';
 import { endPool, sharedPostgres, type TestDatabase } from '../support/postgres/postgres-server.js';
 import { type ServerProcess, startServer } from '../support/server-process.js';
@@ -475,36 +472,6 @@ describe("once, with records in the application's PostgreSQL", function () {
     }
     const empty = await refusal(paying(''));
     expect(empty).to.have.property('message', 'key is ""; it must be 1 to 256 bytes long; it has 0');
-  });
-
-  it('works with Knex and Drizzle', async () => {
-    const builder = knex({ client: 'pg', connection: database.url });
-    const orm = drizzle(pool);
-    const throughKnex = () =>
-      client.once('u ? :b', { records: postgresRecords((text) => builder.raw(text)) }, (attempt) =>
-        builder.transaction(async (trx) => {
-          await trx('effects').insert({ key: 'u' });
-          return await attempt.complete((text) => trx.raw(text), { by: 'knex ? :b' });
-        }),
-      );
-    const throughDrizzle = () =>
-      client.once('v', { records: postgresRecords((text) => orm.execute(sql.raw(text))) }, (attempt) =>
-        orm.transaction(async (tx) => {
-          await tx.execute(sql`insert into effects (key) values ('v')`);
-          return await attempt.complete((text) => tx.execute(sql.raw(text)), { by: 'drizzle' });
-        }),
-      );
-    for (const [key, by, through] of [
-      ['u', 'knex ? :b', throughKnex],
-      ['v', 'drizzle', throughDrizzle],
-    ] as const) {
-      expect([await through(), await through()]).to.deep.equal([
-        { result: { by }, replayed: false },
-        { result: { by }, replayed: true },
-      ]);
-      expect(await effects(key)).to.equal(1);
-    }
-    await builder.destroy();
   });
 
   it("does not fail other calls when the database rejects one call's data", async () => {

@@ -84,6 +84,14 @@ describe('examples in the documents', function () {
     expect(inJavaScript).not.to.be.empty;
   });
 
+  it('fence the read of a read-modify-write in Redis', async () => {
+    const recipe = blocks.find(({ text }) => text.startsWith('const FENCE')) as Block;
+    const lateWrite = `import { rejects } from 'node:assert';
+      await redis.eval(READ, 2, 'token', 'balance', 34);
+      await rejects(redis.eval(WRITE, 2, 'token', 'balance', 33, 10), /STALE/);`;
+    await import(folder.write({ ...recipe, line: 0, text: recipe.text + lateWrite }, server.address));
+  });
+
   it('are all run, but for these', () => {
     const notRun = examples.filter(({ notRunBecause }) => notRunBecause !== undefined);
     expect(notRun.map((block) => `${title(block)}: ${block.notRunBecause}`)).to.deep.equal([]);

@@ -9,11 +9,11 @@ import type {
   IntentResult,
   TransactionalRecords,
 } from '../once/records.js';
-import { callVerified, type Database, installSchema, rowsOf, run } from '../sql/database.js';
-import { isTransient, recordsError, sqlState } from '../sql/sql-error.js';
-import { jsonLiteral, textLiteral } from '../sql/sql-text.js';
+import { callVerified, type Database, installSchema, run } from '../sql/database.js';
+import { adapterError, recordsError } from '../sql/sql-error.js';
+import { jsonLiteral, raising, textLiteral } from '../sql/sql-text.js';
 import { managedTransaction, markTransaction } from '../sql/transaction.js';
-import { CallBatcher } from './call-batcher.js';
+import { type OpenTransaction, RecordStatements, type Row } from './record-statements.js';
 import { RECORDS_SCHEMA } from './records-schema.js';
 
 const DEFAULT_KEEP_DAYS = 7;
@@ -23,8 +23,6 @@ const MIN_KEEP_MS = 60_000;
 const MAX_RESULT_BYTES = 65_536;
 /** How many expired records one purge deletes. One new key in 256 triggers a purge, so purging outpaces inserts. */
 const PURGE_BATCH = 1_000;
-/** Statements on neighboring keys can conflict if the database's default isolation is serializable. */
-const SERIALIZATION_RETRIES = 30;
 
 export interface PostgresRecordsOptions {
   /** How long a finished record is kept and replayed, in milliseconds; at least a minute. Default: 7 days. */
@@ -37,71 +35,12 @@ export async function installRecords(database: Database): Promise<void> {
 }
 
 /**
- * Keeps the records of `once` in your PostgreSQL database. Takes a pg pool, or a function that runs a statement outside
- * any transaction and returns its result. Call `installRecords` first.
+ * Keeps the records of `once` in your PostgreSQL database. Takes a pg pool, or a function that runs a statement and
+ * returns its rows. If that function runs in its caller's open transaction, `once` refuses work that is neither
+ * transactional nor safe to retry. Call `installRecords` first.
  */
 export function postgresRecords(database: Database, options: PostgresRecordsOptions = {}): TransactionalRecords {
   return new PostgresRecords(database, options);
-}
-
-/** Records objects on the same database share their batches. */
-const STATEMENTS = new WeakMap<Database, Statements>();
-
-interface Beginning {
-  readonly row: Row;
-  readonly repeatable: boolean;
-}
-
-/** A row of the records table. Times are in ISO 8601. */
-interface Row {
-  readonly namespace: string;
-  readonly key: string;
-  readonly attempt: string;
-  readonly token: number | string;
-  readonly client?: string;
-  readonly fingerprint?: string;
-  readonly begun_at?: string;
-  readonly state?: 'begun' | 'done' | 'failed';
-  readonly finished_at?: string | null;
-  readonly expires_at?: string | null;
-  readonly result?: string | null;
-  readonly message?: string | null;
-}
-
-/** Sends the SQL calls for one database, and batches concurrent lookups and inserts. */
-class Statements {
-  readonly found = new CallBatcher<IntentKey, Row | undefined>((keys) => this.#find(keys));
-  readonly begun = new CallBatcher<Beginning, Row | undefined>((beginnings) => this.#begin(beginnings));
-
-  constructor(private readonly database: Database) {}
-
-  async #find(keys: readonly IntentKey[]): Promise<readonly (Row | undefined)[]> {
-    return inOrder(keys, (await this.ask(`find(${jsonLiteral(keys)})`)) as readonly Row[]);
-  }
-
-  async #begin(beginnings: readonly Beginning[]): Promise<readonly (Row | undefined)[]> {
-    const rows = beginnings.map(({ row }) => row);
-    // The insert must reach the disk first if any of the work is not safe to run again.
-    const durable = beginnings.some(({ repeatable }) => !repeatable);
-    return inOrder(rows, (await this.ask(`begin(${jsonLiteral(rows)}, ${durable})`)) as readonly Row[]);
-  }
-
-  /** Calls a function of the schema. All are idempotent, so transient failures are retried. */
-  async ask(call: string): Promise<unknown> {
-    for (let retries = 0; ; retries += 1) {
-      try {
-        const [row] = rowsOf<{ answer?: string }>(
-          await run(this.database, `select holdfast_once.${call}::text as answer`),
-        );
-        if (row?.answer !== undefined) return JSON.parse(row.answer);
-        throw new TypeError('the function given to postgresRecords has to return the rows of its statement');
-      } catch (error) {
-        // SQLSTATE 40001 is a serialization failure.
-        const limit = sqlState(error) === '40001' ? SERIALIZATION_RETRIES : 1;
-        if (retries >= limit || !isTransient(error)) throw recordsError(error);
-      }
-    }
-  }
 }
 
 /**
@@ -110,7 +49,9 @@ class Statements {
  */
 export class PostgresRecords implements TransactionalRecords {
   readonly maxResultBytes = MAX_RESULT_BYTES;
-  private readonly statements: Statements;
+  private readonly statements: RecordStatements;
+  /** The attempts whose record was written in a transaction of the application. */
+  readonly #enclosing = new WeakMap<IntentAttempt, OpenTransaction>();
   private readonly keepMs: number;
 
   constructor(database: Database, { keepMs = DEFAULT_KEEP_DAYS * DAY_MS }: PostgresRecordsOptions) {
@@ -119,12 +60,11 @@ export class PostgresRecords implements TransactionalRecords {
       throw new InvalidArgumentError(`keepMs is ${keepMs}; it must be ${limit}`, { field: 'keepMs', limit });
     }
     this.keepMs = keepMs;
-    this.statements = STATEMENTS.get(database) ?? new Statements(database);
-    STATEMENTS.set(database, this.statements);
+    this.statements = RecordStatements.of(database);
   }
 
   async find({ key, namespace }: IntentKey): Promise<IntentRecord | undefined> {
-    const row = await this.statements.found.call({ namespace, key });
+    const row = await this.statements.find({ namespace, key });
     return row === undefined ? undefined : recordOf(row);
   }
 
@@ -133,26 +73,48 @@ export class PostgresRecords implements TransactionalRecords {
     // The record must outlast the attempt, however short the retention is.
     const keep = transactional ? `${Math.max(this.keepMs, DAY_MS)} milliseconds` : undefined;
     const row = { ...rowOf(attempt), client: clientName, fingerprint, keep };
-    this.purgeSometimes(attempt);
-    const begun = await this.statements.begun.call({ row, repeatable });
+    const { begun, open } = await this.statements.begin({ row, repeatable });
+    if (open === undefined) this.purgeSometimes(attempt);
+    else if (!repeatable) throw externalWorkError(attempt.key);
     if (begun?.attempt === attempt.attemptId) return recordOf(begun, attempt);
-    // The key already has a record. `resume` returns it, and takes it over if that is requested and allowed.
-    return recordOf((await this.statements.ask(`resume(${jsonLiteral(row)}, ${takeOver})`)) as Row, attempt);
+    // `resume` inserts a missing record. It returns an existing one, and takes it over if that is requested and allowed.
+    const resumed = (await this.statements.ask(`resume(${jsonLiteral(row)}, ${takeOver})`)) as Row;
+    if (open !== undefined) {
+      this.#enclosing.set(attempt, open);
+      await this.statements.restore(open);
+      // In the background, a purge could fail the transaction unnoticed, or outlast it.
+      if (isSampled(attempt.key)) await this.statements.ask(`purge(${PURGE_BATCH})`);
+    }
+    return recordOf(resumed, attempt);
   }
 
-  async complete(attempt: IntentAttempt, result: IntentResult): Promise<boolean> {
-    return (await this.statements.ask(`finish(${this.#outcomeArguments(rowOf(attempt), result)})`)) as boolean;
+  complete(attempt: IntentAttempt, result: IntentResult): Promise<boolean> {
+    return this.#write(attempt, `finish(${this.#outcomeArguments(rowOf(attempt), result)})`);
   }
 
-  async fail(attempt: IntentAttempt, failure: IntentFailure | undefined): Promise<boolean> {
+  fail(attempt: IntentAttempt, failure: IntentFailure | undefined): Promise<boolean> {
     const row = rowOf(attempt);
     const call =
       failure === undefined ? `forget(${jsonLiteral(row)})` : `finish(${this.#outcomeArguments(row, failure)})`;
-    return (await this.statements.ask(call)) as boolean;
+    return this.#write(attempt, call);
+  }
+
+  async #write(attempt: IntentAttempt, call: string): Promise<boolean> {
+    const isRecorded = (await this.statements.ask(call)) as boolean;
+    await this.#keepAsynchronous(attempt);
+    return isRecorded;
+  }
+
+  /** Writing an outcome turns `synchronous_commit` on if it was off, but an enclosing transaction keeps its choice. */
+  async #keepAsynchronous(attempt: IntentAttempt): Promise<void> {
+    const open = this.#enclosing.get(attempt);
+    if (open?.settings['synchronous_commit'] === 'off') await this.statements.restore(open);
   }
 
   async completeWithin(transaction: Database, attempt: IntentAttempt, result: IntentResult): Promise<() => boolean> {
     const complete = `holdfast_once.complete(${this.#outcomeArguments(rowOf(attempt), result)})`;
+    const open = this.#enclosing.get(attempt);
+    if (open !== undefined) await run(transaction, refusalOutside(open));
     // If Holdfast manages the transaction, the statement is sent with the commit, and the commit's outcome is known.
     const managed = managedTransaction(transaction);
     if (managed !== undefined) {
@@ -161,8 +123,9 @@ export class PostgresRecords implements TransactionalRecords {
     }
     await markTransaction(transaction, {});
     await callVerified(transaction, complete).catch((error: unknown) => {
-      throw recordsError(error);
+      throw recordsError(adapterError(error));
     });
+    await this.#keepAsynchronous(attempt);
     return () => false;
   }
 
@@ -193,6 +156,22 @@ export class PostgresRecords implements TransactionalRecords {
   }
 }
 
+function externalWorkError(key: string): TypeError {
+  return new TypeError(
+    `once inside an open transaction: a rollback would erase the record of ${key}, and a retry would repeat its ` +
+      'work. Call once outside the transaction, or keep the records at the server or on a pg pool of their own',
+  );
+}
+
+/** Builds a statement that fails in any other transaction, which would wait forever for the uncommitted record. */
+function refusalOutside({ id }: OpenTransaction): string {
+  return raising(
+    'completion in another transaction: once was called inside an open transaction. ' +
+      'Complete the attempt in that transaction, or call once outside it',
+    `txid_current() <> ${id} and txid_status(${id}) = 'in progress'`,
+  );
+}
+
 function rowOf({ attemptId, key, namespace, token }: IntentAttempt): Row {
   return { namespace, key, attempt: attemptId, token: String(token) };
 }
@@ -219,11 +198,4 @@ function recordOf(row: Row, own?: IntentAttempt): IntentRecord {
   // Only purely transactional attempts give an unfinished row an expiry.
   const isEarlier = own !== undefined && BigInt(token) < own.token;
   return { ...common, state: isEarlier ? 'unknown' : 'in_progress', transactional: Boolean(row.expires_at) };
-}
-
-/** Rows come in any order, and not for every key. */
-function inOrder(keys: readonly IntentKey[], rows: readonly Row[]): readonly (Row | undefined)[] {
-  const name = ({ key, namespace }: IntentKey): string => JSON.stringify([namespace, key]);
-  const byKey = new Map(rows.map((row) => [name(row), row]));
-  return keys.map((key) => byKey.get(name(key)));
 }

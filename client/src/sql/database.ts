@@ -7,12 +7,32 @@ export type Database = { query(text: string): PromiseLike<unknown> } | ((text: s
 const PROBE = raising(
   'Holdfast is testing a query adapter; return the query result from the adapter to skip this test',
 );
-const INSTALL_LOCK = "select pg_advisory_xact_lock(hashtextextended('holdfast install', 2));\n";
+const INSTALL_LOCK = "pg_advisory_xact_lock(hashtextextended('holdfast install', 2))";
 /** Duplicate object, deadlock and "tuple concurrently updated". */
 const INSTALL_CONFLICT = /^(23505|42P0[67]|42710|42723|40|XX000)/;
 const INSTALL_RETRIES = 5;
 
+/** Refuses a library's own object in place of an adapter. */
+export function checkDatabase(database: Database): void {
+  // The objects of Knex and postgres.js are functions, which would take a statement for the name of a table.
+  const isValid =
+    typeof database === 'function'
+      ? !('raw' in database || 'unsafe' in database)
+      : typeof database?.query === 'function';
+  if (isValid) return;
+  throw new TypeError(
+    'query adapter missing: for a library other than pg, pass a function that runs a statement, ' +
+      'such as (text) => db.execute(sql.raw(text))',
+  );
+}
+
+/** Whether statements are known to run outside any transaction. A `query` method proves nothing: ORMs have one too. */
+export function isPgPool(database: Database): boolean {
+  return 'totalCount' in database && 'idleCount' in database;
+}
+
 export function run(database: Database, text: string): PromiseLike<unknown> {
+  checkDatabase(database);
   return typeof database === 'function' ? database(text) : database.query(text);
 }
 
@@ -56,9 +76,11 @@ async function reportsErrors(transaction: Database): Promise<boolean> {
 
 /** Applies a schema under an advisory lock. Retries conflicts with migrations and 0.2.0 clients, which do not lock. */
 export async function installSchema(database: Database, schema: string): Promise<void> {
+  // Prisma accepts only one statement per query.
+  const block = `do $install$ begin perform ${INSTALL_LOCK}; execute $schema$${schema}$schema$; end $install$`;
   for (let retries = 0; ; retries += 1) {
     try {
-      await run(database, INSTALL_LOCK + schema);
+      await run(database, block);
       return;
     } catch (error) {
       if (retries === INSTALL_RETRIES || !INSTALL_CONFLICT.test(sqlState(error) ?? '')) throw error;

@@ -18,6 +18,11 @@ const SQLSTATE = /^(?!E|P[1-9])[0-9A-Z]{5}$/;
 const TRANSIENT = /^(08|53|57P|40|25006)/;
 /** Recognizes SQLSTATE HF001, which Holdfast's SQL functions raise for a stale holder, if only the message is left. */
 const STALE_MESSAGE = /fencing token \d+ of .* is stale|a later attempt at .* has taken over/;
+/** The codes of failed connections and exhausted pools in Node.js, postgres.js and Prisma. */
+const CONNECTION_CODE = /^(E(?!RR_)[A-Z_]+|CONNECT\w+|UND_ERR_\w+|P10(01|02|08|17)|P20(24|37))$/;
+/** Many such failures have only a message. */
+const CONNECTION_MESSAGE =
+  /\b(connection|timeout|timed out|(web)?socket|network|not queryable|after calling end|reach database)\b/i;
 
 interface ErrorFields {
   readonly code?: unknown;
@@ -65,6 +70,20 @@ export function staleError(error: unknown, hint = ''): LeaseLostError | undefine
 export function isTransient(error: unknown): boolean {
   const code = sqlState(error);
   return code === undefined ? error instanceof Error && !(error instanceof TypeError) : TRANSIENT.test(code);
+}
+
+/** Blames the adapter for an error that comes from neither the database nor the way to it. Returns others unchanged. */
+export function adapterError(error: unknown): unknown {
+  const chain = errorChain(error);
+  const state = sqlState(error);
+  if (state === '42601' && /\$1\b/.test(String(driverError(error)?.message))) {
+    const text = "query adapter sent the statement as a parameter: use the library's raw form, such as sql.raw(text)";
+    return new TypeError(text, { cause: error });
+  }
+  if (state !== undefined || error instanceof TypeError || staleError(error) !== undefined) return error;
+  if (chain.some(({ code, message }) => CONNECTION_CODE.test(String(code)) || CONNECTION_MESSAGE.test(String(message))))
+    return error;
+  return new TypeError(`query adapter failed: ${String(chain[0]?.message ?? error).trim()}`, { cause: error });
 }
 
 /** Whether waiting may help. A pg pool that the application has ended, or a broken pg client, never recovers. */

@@ -1,6 +1,6 @@
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
 import { type Database, run } from './database.js';
-import { isConnectionLoss, sqlState, staleError } from './sql-error.js';
+import { adapterError, isConnectionLoss, sqlState, staleError } from './sql-error.js';
 import { TransactionScope } from './transaction-scope.js';
 
 const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
@@ -64,7 +64,7 @@ export async function inTransaction<Client extends PooledClient, Result>(
   work: (client: Client, transaction: ManagedTransaction, opened: unknown) => PromiseLike<Result> | Result,
 ): Promise<Result> {
   const begin = beginStatements(options);
-  const client = await pool.connect();
+  const client = await takeClient(pool);
   const scope = new TransactionScope(client);
   const transaction: ManagedTransaction = { isCommitted: false, completions: [] };
   let isBroken = false;
@@ -90,6 +90,17 @@ export async function inTransaction<Client extends PooledClient, Result>(
     client.release(isBroken);
     client.off?.('error', ignore);
   }
+}
+
+/** Takes a connection from the pool. A pg client and a TypeORM data source have a `connect` of another meaning. */
+async function takeClient<Client extends PooledClient>(pool: Pool<Client>): Promise<Client> {
+  try {
+    const client = await pool?.connect?.();
+    if (typeof client?.release === 'function') return client;
+  } catch (error) {
+    if (!/already (been connected|established)/.test(String(error))) throw error;
+  }
+  throw new TypeError('pg pool required: with anything else, call guard or attempt.complete in your own transaction');
 }
 
 /** Sends statements in one round trip and returns the last result. */
@@ -137,7 +148,11 @@ export function beginStatements(options: TransactionOptions): readonly string[] 
  * `set_config` is avoided because it can pin a connection at a proxy.
  */
 export async function markTransaction(database: Database, options: TransactionOptions): Promise<void> {
-  for (const statement of settings(options)) await run(database, statement);
+  try {
+    for (const statement of settings(options)) await run(database, statement);
+  } catch (error) {
+    throw adapterError(error);
+  }
 }
 
 function settings({ withinMs }: TransactionOptions): readonly string[] {

@@ -2,6 +2,9 @@ import { lines, type Mutant } from '../mutant.js';
 
 const ONCE = 'client/src/once/once.ts';
 const INTENT = 'client/src/once/intent.ts';
+const RECORDS = 'client/src/postgres/records.ts';
+const STATEMENTS = 'client/src/postgres/record-statements.ts';
+const COMMAND = 'client/src/cli/once/once-command.ts';
 const SCHEMA = 'client/src/postgres/records-schema.ts';
 
 /** Lets a takeover begin a finished record again. */
@@ -151,6 +154,42 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     title: 'an attempt without a lease cannot replace a finished or external attempt',
     edits: [{ file: SCHEMA, original: 'where i.expires_at <= clock_timestamp()', replacement: 'where true' }],
     test: 'commits only the faster of two attempts, whichever has the lease',
+  },
+  {
+    id: 'once-open-transaction',
+    title: 'a rollback cannot erase the record of external work',
+    edits: [{ file: RECORDS, original: 'else if (!repeatable) throw', replacement: 'else if (false) throw' }],
+    test: 'refuses external work whose record a rollback would erase, and leaves its key free',
+  },
+  {
+    id: 'once-own-context',
+    title: 'only pg pools share batches',
+    edits: [{ file: STATEMENTS, original: 'isPgPool(database);', replacement: "typeof database === 'object';" }],
+    test: "keeps one caller's statements out of another caller's transaction",
+  },
+  {
+    id: 'once-open-durability',
+    title: 'an enclosing transaction keeps its durability',
+    edits: [{ file: STATEMENTS, original: "then 'null' else", replacement: "and false then 'null' else" }],
+    test: "leaves the transaction's durability and lock timeout as they were",
+  },
+  {
+    id: 'once-outage-in-work',
+    title: 'a call starts over only before its work',
+    edits: [{ file: ONCE, original: '!this.#hasStarted && ', replacement: '' }],
+    test: 'does not start over after an outage inside the work',
+  },
+  {
+    id: 'once-stopped-command',
+    title: 'a command that fails after a stop signal is not done',
+    edits: [{ file: COMMAND, original: 'end.code !== 0 || ', replacement: '' }],
+    test: 'leaves the outcome unknown if the command fails after a stop signal',
+  },
+  {
+    id: 'once-stopped-success',
+    title: '--unknown-if-stopped distrusts exit code 0',
+    edits: [{ file: COMMAND, original: ' || this.options.unknownIfStopped', replacement: '' }],
+    test: 'records exit code 0 after a stop signal with a warning, unless --unknown-if-stopped is set',
   },
   {
     id: 'once-early-commit',

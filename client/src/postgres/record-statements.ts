@@ -1,0 +1,142 @@
+import type { IntentKey } from '../once/records.js';
+import { checkDatabase, type Database, isPgPool, rowsOf, run } from '../sql/database.js';
+import { adapterError, isTransient, recordsError, sqlState } from '../sql/sql-error.js';
+import { jsonLiteral, textLiteral } from '../sql/sql-text.js';
+import { CallBatcher } from './call-batcher.js';
+
+/** Statements on neighboring keys can conflict if the database's default isolation is serializable. */
+const SERIALIZATION_RETRIES = 30;
+/** Precedes each answer, because some libraries parse any text that looks like JSON, and the results inside it too. */
+const PREFIX = 'json ';
+/** Records objects on the same database share their batches. */
+const STATEMENTS = new WeakMap<Database, RecordStatements>();
+
+/** A row of the records table. Times are in ISO 8601. */
+export interface Row {
+  readonly namespace: string;
+  readonly key: string;
+  readonly attempt: string;
+  readonly token: number | string;
+  readonly client?: string;
+  readonly fingerprint?: string;
+  readonly begun_at?: string;
+  readonly state?: 'begun' | 'done' | 'failed';
+  readonly finished_at?: string | null;
+  readonly expires_at?: string | null;
+  readonly result?: string | null;
+  readonly message?: string | null;
+}
+
+interface Beginning {
+  readonly row: Row;
+  readonly repeatable: boolean;
+}
+
+/** A transaction of the application, with the settings that the schema's functions change. */
+export interface OpenTransaction {
+  readonly id: string;
+  readonly settings: Readonly<Record<string, string>>;
+}
+
+const DESCRIBE_TRANSACTION = `json_build_object('id', txid_current()::text, 'settings', json_build_object(
+  'synchronous_commit', current_setting('synchronous_commit'), 'lock_timeout', current_setting('lock_timeout')))`;
+
+/**
+ * Sends the SQL calls for the idempotency records in one database. Only a pg pool batches concurrent lookups and
+ * inserts. An ORM may find its transaction in the asynchronous context, where one caller's rollback would erase the
+ * records of a whole batch. Leaving that context is no remedy: if every connection is in such a transaction, a
+ * statement would wait forever for another one.
+ */
+export class RecordStatements {
+  readonly #found = new CallBatcher<IntentKey, Row | undefined>((keys) => this.#find(keys));
+  readonly #begun = new CallBatcher<Beginning, Row | undefined>((beginnings) => this.#begin(beginnings));
+  readonly #isPool: boolean;
+
+  private constructor(private readonly database: Database) {
+    checkDatabase(database);
+    this.#isPool = isPgPool(database);
+  }
+
+  static of(database: Database): RecordStatements {
+    const statements = STATEMENTS.get(database) ?? new RecordStatements(database);
+    STATEMENTS.set(database, statements);
+    return statements;
+  }
+
+  async find(key: IntentKey): Promise<Row | undefined> {
+    return this.#isPool ? await this.#found.call(key) : (await this.#find([key]))[0];
+  }
+
+  /** Inserts and commits the record of a new key. If the caller is in a transaction, only reports that transaction. */
+  async begin(beginning: Beginning): Promise<{ readonly begun?: Row | undefined; readonly open?: OpenTransaction }> {
+    if (this.#isPool) return { begun: await this.#begun.call(beginning) };
+    // Two statements have the same transaction id only inside an open transaction.
+    const first = (await this.#select(DESCRIBE_TRANSACTION)) as OpenTransaction;
+    const rows = (await this.#select(
+      `case when txid_current() = ${first.id} then 'null' else holdfast_once.${beginCall([beginning])} end`,
+    )) as readonly Row[] | null;
+    return rows === null ? { open: first } : { begun: rows[0] };
+  }
+
+  /** Undoes a function's changes to the settings, which would last until the application's commit. */
+  async restore({ settings }: OpenTransaction): Promise<void> {
+    const calls = Object.entries(settings).map(([name, value]) => `set_config('${name}', ${textLiteral(value)}, true)`);
+    await this.#select(`json_build_array(${calls.join(', ')})`);
+  }
+
+  /** Calls a function of the schema. */
+  ask(call: string): Promise<unknown> {
+    return this.#select(`holdfast_once.${call}`);
+  }
+
+  async #find(keys: readonly IntentKey[]): Promise<readonly (Row | undefined)[]> {
+    return inOrder(keys, (await this.ask(`find(${jsonLiteral(keys)})`)) as readonly Row[]);
+  }
+
+  async #begin(beginnings: readonly Beginning[]): Promise<readonly (Row | undefined)[]> {
+    const rows = beginnings.map(({ row }) => row);
+    return inOrder(rows, (await this.ask(beginCall(beginnings))) as readonly Row[]);
+  }
+
+  /** Evaluates an expression as JSON. All are idempotent, so transient failures are retried. */
+  async #select(expression: string): Promise<unknown> {
+    let previous: unknown;
+    for (let retries = 0; ; retries += 1) {
+      try {
+        return answerIn(await run(this.database, `select '${PREFIX}' || (${expression})::text as answer`));
+      } catch (thrown) {
+        // 25P02: the previous error has failed the application's transaction, which only the application can repeat.
+        if (sqlState(thrown) === '25P02') throw previous ?? thrown;
+        previous = thrown;
+        const error = this.#isPool ? thrown : adapterError(thrown);
+        // SQLSTATE 40001 is a serialization failure.
+        const limit = sqlState(error) === '40001' ? SERIALIZATION_RETRIES : 1;
+        if (retries >= limit || !isTransient(error)) throw recordsError(error);
+      }
+    }
+  }
+}
+
+function beginCall(beginnings: readonly Beginning[]): string {
+  // The insert must reach the disk first if any of the work is not safe to run again.
+  const durable = beginnings.some(({ repeatable }) => !repeatable);
+  return `begin(${jsonLiteral(beginnings.map(({ row }) => row))}, ${durable})`;
+}
+
+function answerIn(result: unknown): unknown {
+  // Sequelize returns [rows, metadata].
+  const answer = rowsOf<{ answer?: unknown } | undefined>(result).flat()[0]?.answer;
+  if (typeof answer === 'string' && answer.startsWith(PREFIX)) return JSON.parse(answer.slice(PREFIX.length));
+  const got = typeof result === 'number' ? 'a row count' : result === undefined ? 'nothing' : 'something else';
+  throw new TypeError(
+    `query adapter returned no rows: the function given to postgresRecords returned ${got}. It must execute its ` +
+      'statement and return the rows as objects, as in (text) => prisma.$queryRawUnsafe(text)',
+  );
+}
+
+/** Rows come in any order, and not for every key. */
+function inOrder(keys: readonly IntentKey[], rows: readonly Row[]): readonly (Row | undefined)[] {
+  const name = ({ key, namespace }: IntentKey): string => JSON.stringify([namespace, key]);
+  const byKey = new Map(rows.map((row) => [name(row), row]));
+  return keys.map((key) => byKey.get(name(key)));
+}

@@ -1,0 +1,85 @@
+/** How an application uses a library, as source text that sees the database's `url`. */
+interface Library {
+  /** The value of `db`. */
+  readonly open: string;
+  /** A function that runs a callback in a transaction. */
+  readonly transaction: string;
+  readonly close: string;
+  readonly imports: string;
+  /** Wrong arguments for `postgresRecords`, each with a part of its error. */
+  readonly mistakes: Readonly<Record<string, string>>;
+}
+
+/** A pg pool that survives broken connections, whether they are idle or in use. */
+const POOL = `new pg.Pool({ connectionString: url })
+  .on('error', () => {})
+  .on('connect', (client) => client.on('error', () => {}))`;
+
+/** Source text that passes the statement to a tagged template. */
+const tagged = (tag: string): string => `${tag}\`\${text}\``;
+
+/** The libraries of the table in the ORM guide. */
+export const LIBRARIES: Readonly<Record<string, Library>> = {
+  Prisma: {
+    imports: "import { PrismaPg } from '@prisma/adapter-pg'; import { PrismaClient } from '@prisma/client';",
+    open: 'new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) })',
+    transaction: 'db.$transaction',
+    close: 'db.$disconnect()',
+    mistakes: {
+      db: 'adapter missing',
+      '(text) => db.$executeRawUnsafe(text)': 'returned a row count',
+      '(text) => db.$queryRaw(text as never)': 'is a tag function',
+      [`(text) => ${tagged('db.$queryRaw')}`]: 'as a parameter',
+    },
+  },
+  Drizzle: {
+    imports:
+      "import { sql } from 'drizzle-orm'; import { drizzle } from 'drizzle-orm/node-postgres'; import pg from 'pg';",
+    open: `drizzle(${POOL})`,
+    transaction: 'db.transaction',
+    close: 'db.$client.end()',
+    mistakes: { db: 'adapter missing', [`(text) => db.execute(${tagged('sql')})`]: 'as a parameter' },
+  },
+  Kysely: {
+    imports: "import * as kysely from 'kysely'; import { sql } from 'kysely'; import pg from 'pg';",
+    open: `new kysely.Kysely({
+      dialect: new kysely.PostgresDialect({ pool: ${POOL} }),
+      plugins: [new kysely.ParseJSONResultsPlugin(), new kysely.CamelCasePlugin()],
+    })`,
+    transaction: 'db.transaction().execute',
+    close: 'db.destroy()',
+    mistakes: { db: 'adapter missing', '(text) => sql.raw(text)': 'must execute its statement' },
+  },
+  Knex: {
+    imports: "import knex from 'knex';",
+    open: "knex({ client: 'pg', connection: url, log: { warn: () => {} } })",
+    transaction: 'db.transaction',
+    close: 'db.destroy()',
+    mistakes: { db: 'adapter missing', '(text) => { db.raw(text); }': 'returned nothing' },
+  },
+  TypeORM: {
+    imports: "import { DataSource } from 'typeorm';",
+    open: "await new DataSource({ type: 'postgres', url }).initialize()",
+    transaction: 'db.transaction',
+    close: 'db.destroy()',
+    mistakes: { "(text) => new DataSource({ type: 'postgres', url }).query(text)": 'Driver not Connected' },
+  },
+  Sequelize: {
+    imports: "import { Sequelize } from 'sequelize';",
+    open: 'new Sequelize(url, { logging: false })',
+    transaction: 'db.transaction',
+    close: 'db.close()',
+    mistakes: { '(text) => db.query(text, { plain: true })': 'returned no rows' },
+  },
+  'postgres.js': {
+    imports: "import postgres from 'postgres';",
+    open: 'postgres(url, { onnotice: () => {} })',
+    transaction: 'db.begin',
+    close: 'db.end()',
+    mistakes: {
+      db: 'adapter missing',
+      '(text) => db(text)': 'NOT_TAGGED_CALL',
+      [`(text) => ${tagged('db')}`]: 'as a parameter',
+    },
+  },
+};
