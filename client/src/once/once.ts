@@ -11,6 +11,7 @@ import {
 } from '../arguments/validation.js';
 import {
   AfterCommitError,
+  ClientClosedError,
   FinalError,
   HoldfastError,
   InProgressError,
@@ -38,6 +39,7 @@ import { encodeFailure, encodeResult, type ResultFormat, resultFormatOf } from '
 export interface OnceHost {
   readonly client: {
     readonly name: string;
+    readonly state?: string;
     acquire(
       name: string,
       options: KeyLeaseOptions & { waitMs: number | undefined; value: string | undefined },
@@ -51,7 +53,7 @@ export interface OnceHost {
   /** How long the holder of a lost lease may take to stop. */
   readonly gracePeriodMs: (ttlMs: number) => number;
   /** Returns the error with which a client that is closing or has failed would refuse the key's lease. */
-  readonly refusal: () => Error | undefined;
+  readonly refusal?: () => Error | undefined;
 }
 
 const ONCE_OPTIONS: OptionKeys<OnceOptions<unknown>> = {
@@ -112,7 +114,8 @@ class OnceCall<Result> {
     this.#format = resultFormatOf(options);
     this.#isTransactional = isTransactional(options.records) && options.ifUnknown === undefined;
     this.#waitMs = checkInteger('waitMs', options.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
-    this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), host.refusal);
+    const { refusal = () => (host.client.state === 'closed' ? new ClientClosedError() : undefined) } = host;
+    this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), refusal);
   }
 
   get #key(): string {
