@@ -53,11 +53,12 @@ describe(`${PAGE}, in a new clone`, function () {
   });
 
   it('installs the packages in a project, from tarballs and from git', async () => {
-    const check =
-      'node --input-type=module -e \'import { connect } from "@holdfast/client"; console.log(typeof connect)\'';
-    expect(await runIn(checkout, 'bash', '-ec', install + check)).to.match(/^function$/m);
+    const check = (kit: string): string =>
+      `node --input-type=module -e 'import { connect } from "@holdfast/client"; import { startTestServer } from "${kit}";
+        console.log(typeof connect)'`;
+    expect(await runIn(checkout, 'bash', '-ec', install + check('@holdfast/testing'))).to.match(/^function$/m);
     const project = join(folder, 'my-project');
-    const command = fromGit.replace('/path/to/checkout', checkout) + check;
+    const command = fromGit.replace('/path/to/checkout', checkout) + check('@holdfast/client');
     expect(await runIn(project, 'bash', '-ec', command)).to.match(/^function$/m);
   });
 });
