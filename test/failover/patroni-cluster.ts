@@ -1,12 +1,12 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chownSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { parse } from 'yaml';
 import { eventually } from '../support/deadline.js';
-import { freePort } from '../support/free-port.js';
 import { blocksOf, pageText } from '../support/markdown-blocks.js';
 import { ownerOfClusters } from '../support/postgres/postgres-server.js';
 import { postgresPrograms } from '../support/postgres/provide-postgres.js';
@@ -21,6 +21,24 @@ interface Member {
   readonly port: number;
   readonly apiPort: number;
   readonly patroni: ChildProcess;
+}
+
+let lastPort = 12_000;
+
+/**
+ * Returns a free port below those that the kernel assigns. A standby binds its port only many seconds later, and any
+ * other socket could get an assigned port in the meantime.
+ */
+async function freePort(): Promise<number> {
+  const port = ++lastPort;
+  const probe = createServer().listen(port, '127.0.0.1');
+  try {
+    await once(probe, 'listening');
+  } catch {
+    return freePort();
+  }
+  await once(probe.close(), 'close');
+  return port;
 }
 
 /** Returns the code block of the page that contains a word. */
