@@ -7,9 +7,8 @@ import (
 )
 
 const (
-	releasePatience   = 2 * time.Second
-	minExtendPatience = 100 * time.Millisecond
-	minTickInterval   = 2 * time.Millisecond
+	releasePatience = 2 * time.Second
+	minTickInterval = 2 * time.Millisecond
 )
 
 // keeper extends, ends and releases all leases of a client with one timer. It holds the secret keys that these
@@ -79,12 +78,12 @@ func (k *keeper) endAll() {
 	}
 }
 
-// scheduleLocked plans the next extension for when a third of the remaining time has passed.
+// scheduleLocked plans the next extension.
 func (k *keeper) scheduleLocked(lease *Lease) {
 	if h := k.held[lease]; h != nil {
 		remaining := lease.Remaining()
-		h.due, h.isExtending = remaining/3*2, false
-		k.tickWithinLocked(remaining / 3)
+		h.due, h.isExtending = remaining-extensionDelay(remaining), false
+		k.tickWithinLocked(extensionDelay(remaining))
 	}
 }
 
@@ -155,17 +154,10 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 			// slow.
 			return callTimeout
 		}
-		patience := longer(minExtendPatience, shorter(remaining/4, callTimeout))
-		if e.overdueTries > 0 && e.overdueTries < len(k.client.transport.servers) {
-			// This address takes over from a silent one. It is probably just busy, because all other clients of the
-			// silent server arrive at the same moment.
-			return longer(patience, shorter(remaining/2, callTimeout))
-		}
 		if e.failures > 0 {
-			return patience
+			return extensionPatience(remaining, 0)
 		}
-		// While answers are slow, the first try gets more time.
-		return longer(patience, shorter(2*k.extensions.answerTime, remaining/2))
+		return extensionPatience(remaining, k.extensions.answerTime)
 	}
 	e.finish = func(sent instant, a answer, err *Error) bool {
 		switch {

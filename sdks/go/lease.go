@@ -8,10 +8,7 @@ import (
 	"time"
 )
 
-const (
-	maxMargin   = 500 * time.Millisecond
-	releaseWait = 5 * time.Second
-)
+const releaseWait = 5 * time.Second
 
 var errLostByClose = &Error{How: LossClosed, kind: ErrLost, message: "lease lost: client closed", cause: ErrClosed}
 
@@ -119,7 +116,7 @@ func (c *Client) newLease(parent context.Context, target Target, grant answer, s
 	l.confirmLocked(sent, grant)
 	// The validity of a grant includes the wait for it, which is subtracted so that later extensions compare fairly.
 	l.fullValidity = longer(0, l.validity-c.now().since(sent))
-	l.margin = shorter(l.fullValidity/20, maxMargin)
+	l.margin = abortMargin(l.fullValidity)
 	return l
 }
 

@@ -84,20 +84,6 @@ func TestTheFirstTryOfAnExtensionGetsMoreTimeWhileAnswersAreSlow(t *testing.T) {
 	}
 }
 
-func TestOnlyAnAddressThatTakesOverGetsHalfOfTheRemainingTime(t *testing.T) {
-	f := start(t, nil)
-	lease := f.hold(t)
-	first := f.transport.servers[0]
-	f.transport.servers = append(f.transport.servers, &server{index: 1, url: first.url, host: first.host})
-	e := f.keeper.extension(lease, nil, f.now())
-	f.monotonic.Add(int64(lease.Remaining() - 2*time.Second))
-	for overdueTries, want := range []time.Duration{time.Second / 2, time.Second, time.Second / 2} {
-		if e.overdueTries, e.failures = overdueTries, overdueTries; e.patience() != want {
-			t.Error(overdueTries, e.patience())
-		}
-	}
-}
-
 func TestCallsThatAFullServerRefusesAreRepeated(t *testing.T) {
 	const retryIn300ms = `,{"type":"google.rpc.RetryInfo","value":"CgYQgMaGjwE"}]`
 	refusing := func(status int, body, then string) http.HandlerFunc {

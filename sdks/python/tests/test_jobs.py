@@ -144,7 +144,7 @@ class Jobs(unittest.TestCase):
         stop = asyncio.Event()
         with self.assertLogs("holdfast") as logs:
             asyncio.run(work())
-        self.assertRegex("".join(logs.output), "partition/0 was not extended in time .the event loop is blocked")
+        self.assertRegex("".join(logs.output), r"partition/0 was not extended .*event loop was blocked for \d+\.\d s")
 
     def test_a_new_worker_joins_only_when_no_dead_member_unsettles_the_group(self):
         dead = self.client.lock(f"{self.name}/partition-worker/dead", value=_partitions.digest_of(["0", "1"]))

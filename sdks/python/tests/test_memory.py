@@ -55,7 +55,7 @@ class Loops(unittest.TestCase):
             client.run_partitions(self.name, 2, print, stop=stop)
 
         self.enterContext(mock.patch("holdfast._partitions.PartitionWorker.pause", return_value=0))
-        self.enterContext(mock.patch("holdfast._lease.MAX_MARGIN", 0))
+        self.enterContext(mock.patch("holdfast._timeline.MAX_MARGIN", 0))
         for call in (
             lock(lambda: None),
             lambda: lock.acquire().release(),

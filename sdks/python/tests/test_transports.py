@@ -242,13 +242,6 @@ class Http(unittest.TestCase):
             until(lambda: lease.remaining > 600)
         self.assertEqual(len(self.requests("Extend")), 4)
 
-    def test_only_an_address_that_takes_over_gets_half_of_the_remaining_time(self):
-        keeper = _keeper.Keeper(None, mock.Mock(addresses=["first", "second"]))
-        for overdue, expected in enumerate([0.5, 1, 0.5]):
-            entry = mock.Mock(patience=0.5, failures=overdue, overdue_tries=overdue, releasing_since=None)
-            entry.state.remaining.return_value = 2
-            self.assertEqual(keeper._patience(entry), expected)
-
     def test_overlapping_tries_stop_at_the_budget_until_time_or_prompt_answers_restore_it(self):
         over = threading.Event()
         self.addCleanup(over.set)

@@ -16,11 +16,11 @@ from ._endpoint import unavailable
 from ._errors import HoldfastError, LeaseLostError, LossCause, UnavailableError
 from ._loop import POLL_INTERVAL, TIMER_RESOLUTION, Loop, Task, sleep, wait, warn
 from ._overlap import OverlapBudget
-from ._transport import CALL_TIMEOUT, Transport, backoff
+from ._timeline import MIN_INTERVAL, extension_delay, extension_patience, patience_while_slow
+from ._transport import Transport, backoff
 from .v1 import lock_service_pb2 as pb
 
 RELEASE_TIMEOUT = 2.0
-MIN_INTERVAL = 0.1
 # Calls that a frozen server keeps must not hold up the rest, so a call counts as recent only for a multiple of
 # the latest answer's time. A fixed time would send ever more calls to servers that are merely overloaded.
 RECENT_FACTOR = 4
@@ -59,7 +59,7 @@ class Entry:
         """How long a try may take before the next one starts."""
         if self.releasing_since:
             return RELEASE_TIMEOUT
-        return min(max(self.state.remaining() / 4, MIN_INTERVAL), CALL_TIMEOUT)
+        return extension_patience(self.state.remaining())
 
 
 class Keeper:
@@ -104,13 +104,13 @@ class Keeper:
             entry.state.end(HoldfastError(f"client failure: {error!r}"))
 
     def _schedule(self, entry: Entry) -> None:
-        """Extends after a third of the remaining time. Rounding that time puts many locks into one batch."""
+        """Plans the next extension. Rounding its time puts many locks into one batch."""
         entry.failures, entry.tried, entry.overdue_tries, entry.batch_refusals = 0, None, 0, 0
         self._extensions.pop(entry, None)
         if (remaining := entry.state.remaining()) > 0:
             # The resolution is a power of two, so that locks with similar TTLs round to the same times.
             resolution = max(2.0 ** math.floor(math.log2(remaining / 16)), TIMER_RESOLUTION)
-            delay = min(max(remaining / 3 - resolution / 2, MIN_INTERVAL), remaining)
+            delay = min(max(extension_delay(remaining) - resolution / 2, MIN_INTERVAL), remaining)
             self._loop.set_timer(entry, delay, partial(self._enqueue, entry), resolution)
 
     def _on_end(self, entry: Entry) -> None:
@@ -155,7 +155,8 @@ class Keeper:
             self._releases[entry] = None
         elif entry.state.is_work_blocked and entry.state.remaining() > 0:
             # Work whose event loop is stuck must not keep its lease, so the extension is put off.
-            entry.state.last_failure = HoldfastError("the event loop is blocked")
+            blocked_for = entry.state.blocked_for()
+            entry.state.last_failure = HoldfastError(f"the event loop was blocked for {blocked_for:.1f} s")
             self._loop.set_timer(entry, MIN_INTERVAL, partial(self._enqueue, entry))
         elif (remaining := entry.state.remaining()) > 0:
             self._extensions[entry] = None
@@ -199,16 +200,10 @@ class Keeper:
         self._loop.spawn(self._supervise(route, batch, tries, sent, min(patience)))
 
     def _patience(self, entry: Entry) -> float:
-        """Gives a try of an extension more time if its server is probably just busy.
-
-        That holds for the first try while answers are slow. It also holds for an address that takes over from a silent
-        one, because all other clients of the silent server arrive there at the same moment.
-        """
-        if 0 < entry.overdue_tries < len(self._transport.addresses) and not entry.releasing_since:
-            return max(entry.patience, min(entry.state.remaining() / 2, CALL_TIMEOUT))
+        """Gives the first try of an extension more time while answers are slow."""
         if entry.failures or entry.releasing_since:
             return entry.patience
-        return max(entry.patience, min(2 * self._answer_time, entry.state.remaining() / 2))
+        return max(entry.patience, patience_while_slow(entry.state.remaining(), self._answer_time))
 
     async def _supervise(
         self, route: int, batch: list[Entry], tries: list[Task[None]], sent: Stopwatch, patience: float

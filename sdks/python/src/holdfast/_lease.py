@@ -10,10 +10,9 @@ from ._clock import Duration, Stopwatch, seconds
 from ._errors import HoldfastError, LeaseLostError, LossCause
 from ._future import Future, await_done, may_block
 from ._loop import log
+from ._timeline import abort_margin
 from .v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 
-MARGIN_SHARE = 0.05
-MAX_MARGIN = 0.5
 # How long leaving a `with` block waits for the release to be confirmed.
 RELEASE_WAIT = 5.0
 MIN_BLOCKED_TIME = 0.5
@@ -98,7 +97,7 @@ class LeaseState:
         remaining_ms = max(0, grant.valid_ms - sent.elapsed * 1000)
         # The lease is capped from the start if its first validity already reaches about to the maximum hold.
         is_capped = 0 < self.request.max_hold_ms < remaining_ms * 1.1
-        self.grant, self.margin = grant, min(remaining_ms / 1000 * MARGIN_SHARE, MAX_MARGIN)
+        self.grant, self.margin = grant, abort_margin(remaining_ms / 1000)
         self._validity = Validity(sent, Stopwatch(), grant.valid_ms / 1000, is_capped)
         self._note_revocation(grant)
         self.answered.set_result()

@@ -1,0 +1,26 @@
+package holdfast
+
+import "time"
+
+// This file has the times that follow from a lease's validity: when the client extends the lease, asks another server
+// and gives the lease up. With one frozen and one healthy replica, they must leave time for the healthy one to answer.
+// docs/internals/clients.md draws them and states the limits of that rule.
+
+const (
+	minExtendPatience = 100 * time.Millisecond
+	maxExtendPatience = 3 * time.Second
+	maxMargin         = 500 * time.Millisecond
+)
+
+// extensionDelay returns the time until the next extension.
+func extensionDelay(remaining time.Duration) time.Duration { return remaining / 3 }
+
+// extensionPatience returns how long a server may be silent before the next one is asked too. expected is how long
+// answers take at present, so that servers that are all slow do not get each call twice.
+func extensionPatience(remaining, expected time.Duration) time.Duration {
+	usual := longer(minExtendPatience, shorter(remaining/4, maxExtendPatience))
+	return longer(usual, shorter(2*expected, remaining/2))
+}
+
+// abortMargin returns how long before the end of its validity a lease counts as lost.
+func abortMargin(validity time.Duration) time.Duration { return shorter(validity/20, maxMargin) }

@@ -1,0 +1,99 @@
+"""The rule for leaving a frozen server, in virtual time, and work that blocks its event loop."""
+
+import asyncio
+import queue
+import threading
+import time
+import unittest
+from collections import deque
+from functools import partial
+from types import SimpleNamespace
+from unittest import mock
+
+import holdfast
+from holdfast import _clock
+from holdfast._acquisition import Acquisition
+from holdfast._future import Future
+from holdfast._keeper import Keeper
+from holdfast._loop import Loop
+from holdfast._transport import Transport
+from holdfast.v1 import lock_service_pb2 as pb
+from support import HTTP_SERVER
+
+
+class VirtualTime(deque):
+    """The inbox of a loop, which advances the clocks of this thread instead of waiting."""
+
+    now = 0.0
+    put = deque.append
+
+    def get(self, timeout):
+        if self:
+            return self.popleft()
+        self.now += max(timeout, 1e-6)
+        raise queue.Empty
+
+    def replace(self, name):
+        real, thread = getattr(_clock, name), threading.get_ident()
+        return mock.patch.object(_clock, name, lambda: self.now if threading.get_ident() == thread else real())
+
+
+class Replica:
+    host = SimpleNamespace(addresses=[])
+
+    def __init__(self, loop, ttl):
+        self.loop, self.ttl, self.is_frozen = loop, ttl, False
+
+    def start(self, call):
+        future, valid_ms = Future(), self.ttl * 990 - 5
+        response = pb.ExtendResponse(valid_ms=valid_ms)
+        if isinstance(call.request, pb.BatchLocksRequest):
+            response = pb.BatchLocksResponse(extensions=[{"response": response}] * len(call.request.extensions))
+        if isinstance(call.request, pb.AcquireRequest):
+            future.set_result(pb.AcquireResponse(token=1, lease_id="id", valid_ms=valid_ms))
+        else:
+            self.loop.set_timer(future, min(self.ttl / 30, 1), lambda: self.is_frozen or future.set_result(response))
+        return future, lambda: None
+
+    def reconnect(self):
+        pass
+
+
+def count_losses(ttl, count, freeze_after):
+    clock = VirtualTime()
+    with clock.replace("monotonic"), clock.replace("wall"):
+        loop = Loop()
+        loop._inbox = clock
+        replicas = [Replica(loop, ttl), Replica(loop, ttl)]
+        servers = SimpleNamespace(
+            addresses=["a", "b"], uses_http=False, prefer_first=False, credentials=dict, connect=lambda _: replicas
+        )
+        keeper = Keeper(loop, Transport(loop, servers))
+        locks = [Acquisition(pb.AcquireRequest(names=[str(i)], ttl_ms=ttl * 1000), 0, {}) for i in range(count)]
+        for index, lock in enumerate(locks):
+            loop.set_timer(lock, ttl * min(index, 40) / 100, partial(keeper.add, lock))
+        loop.set_timer("freeze", ttl / 2 + freeze_after, partial(setattr, replicas[0], "is_frozen", True))
+        loop.set_timer("end", 2 * ttl, loop.stop)
+        loop._run()
+        return sum(lock.state.remaining() == 0 for lock in locks)
+
+
+class Timeline(unittest.TestCase):
+    def test_a_client_that_lists_a_frozen_and_a_healthy_replica_loses_no_lease(self):
+        for ttl in (1, 3, 12, 30, 300):
+            for count, moments in ((1, 12), (40, 4), (2000, 1)):
+                for moment in range(moments):
+                    with self.subTest(ttl=ttl, count=count, moment=moment):
+                        self.assertEqual(count_losses(ttl, count, ttl / 2 * moment / moments), 0)
+
+
+class BlockingSteps(unittest.IsolatedAsyncioTestCase):
+    async def test_work_that_yields_between_steps_of_a_fifth_of_the_ttl_keeps_its_lease(self):
+        asyncio.get_running_loop().set_debug(False)
+        async with holdfast.AsyncClient(HTTP_SERVER) as client, client.lock("steps", ttl=3) as lease:
+            for _ in range(6):
+                until = time.monotonic() + 0.6
+                while time.monotonic() < until:
+                    pass
+                await asyncio.sleep(0)
+            self.assertGreater(lease.remaining, 0)
