@@ -71,15 +71,4 @@ export const CHECKS: readonly Check[] = [
             bound: `at most ${durationText(minTtl / 10)}`,
           },
   },
-  {
-    reportedFor: 'keepaliveTimeout',
-    needs: ['keepaliveTimeout', 'keepaliveInterval'],
-    test: ({ keepaliveTimeout, keepaliveInterval }) =>
-      keepaliveTimeout <= keepaliveInterval
-        ? undefined
-        : {
-            message: `is longer than ${flagOf('keepaliveInterval')}`,
-            bound: `at most ${durationText(keepaliveInterval)}`,
-          },
-  },
 ];

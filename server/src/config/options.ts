@@ -83,7 +83,8 @@ export const OPTIONS = {
   keepaliveInterval: option(duration(SECOND, 2 * HOUR), '10s', 'Interval between keepalive pings on a connection.'),
   keepaliveTimeout: option(
     duration(100, 10 * MINUTE),
-    '5s',
+    // A busy client answers no ping during a synchronous step, which may last for a fifth of the default --max-ttl.
+    '15s',
     'Drop a connection whose ping stays unanswered this long.',
   ),
   idleConnection: option(duration(SECOND, 24 * HOUR), '5m', 'Close a connection that has had no call for this long.'),

@@ -34,7 +34,7 @@ export interface RpcSettings {
 export function rpcDefaults(limits: Limits): RpcSettings {
   return {
     keepaliveIntervalMs: 10_000,
-    keepaliveTimeoutMs: 5_000,
+    keepaliveTimeoutMs: 15_000,
     idleConnectionMs: 300_000,
     maxConnectionAgeMs: Infinity,
     moveWithinMs: 30_000,

@@ -35,6 +35,11 @@ describe('settings', () => {
     expect(problemsOf({})).to.deep.equal([]);
   });
 
+  it('lets a client block for a fifth of the longest TTL before a ping ends its connection', () => {
+    expect(settled('keepaliveTimeout', {})).to.be.above(settled('maxTtl', {}) / 5);
+    expect(problemsOf({ keepaliveInterval: '5s' })).to.deep.equal([]);
+  });
+
   it('prefers a flag to the environment and the environment to the default, ignoring empty variables', () => {
     const environment = { HOLDFAST_DEFAULT_TTL: '20s' };
     expect(settled('defaultTtl', { defaultTtl: '10s' }, environment)).to.equal(10_000);
@@ -163,7 +168,6 @@ describe('settings', () => {
       ['a default TTL below the minimum', { defaultTtl: '500ms' }, 'defaultTtl', /not between/, /1s to 1m/],
       ['a margin too large for short leases', { clockMargin: '101ms' }, 'clockMargin', /a tenth/, /at most 100ms/],
       ['a validity no short lease has', { minValidity: '501ms' }, 'minValidity', /half/, /at most 500ms/],
-      ['pings that overlap', { keepaliveTimeout: '11s' }, 'keepaliveTimeout', /longer than/, /at most 10s/],
       ['an open address', { listen: '0.0.0.0:7420' }, 'listen', /other machines/, /--insecure/],
       ['an open IPv6 address', { listen: '[::]:7420' }, 'listen', /other machines/, /--insecure/],
       ['a name that may be anywhere', { listen: 'db.internal:7420' }, 'listen', /other machines/, /--insecure/],
