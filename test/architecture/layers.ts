@@ -82,9 +82,15 @@ export const LAYERS: readonly Layer[] = [
   // The client's layers, from the bottom up.
   { path: 'client/src/errors.ts', layers: [], packages: [] },
   { path: 'client/src/version.ts', layers: [], packages: [] },
+  { path: 'client/src/timeline.ts', layers: [], packages: [] },
   { path: 'client/src/arguments', layers: inClient('errors.ts'), packages: ['node:'], typesOf: ['@holdfast/protocol'] },
   // The session logic is pure like the server core, and uses only the protocol's types.
-  { path: 'client/src/session', layers: inClient('errors.ts'), packages: [], typesOf: ['@holdfast/protocol'] },
+  {
+    path: 'client/src/session',
+    layers: inClient('errors.ts', 'timeline.ts'),
+    packages: [],
+    typesOf: ['@holdfast/protocol'],
+  },
   // This runs inside the application's transactions, so it must not depend on a driver.
   { path: 'client/src/sql', layers: inClient('errors.ts'), packages: [] },
   {
@@ -99,7 +105,11 @@ export const LAYERS: readonly Layer[] = [
     typesOf: ['@holdfast/protocol'],
   },
   // These two run wherever there is a `fetch`.
-  { path: 'client/src/unary', layers: inClient('arguments', 'errors.ts', 'runtime', 'session'), packages: [] },
+  {
+    path: 'client/src/unary',
+    layers: inClient('arguments', 'errors.ts', 'runtime', 'session', 'timeline.ts'),
+    packages: [],
+  },
   {
     path: 'client/src/fetch',
     layers: inClient('arguments', 'errors.ts', 'locks', 'session', 'unary', 'version.ts'),
@@ -142,6 +152,7 @@ export const LAYERS: readonly Layer[] = [
       'runtime',
       'session',
       'settings',
+      'timeline.ts',
       'transport',
       'watching',
     ),
@@ -169,6 +180,7 @@ export const LAYERS: readonly Layer[] = [
       'once',
       'runtime',
       'settings',
+      'timeline.ts',
       'transport',
       'unary',
       'version.ts',

@@ -1,4 +1,6 @@
+import { setImmediate as turn } from 'node:timers/promises';
 import { type Client, connect, UnavailableError } from '@holdfast/client';
+import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { type ServerProcess, startServer } from '../support/server-process.js';
 
@@ -18,12 +20,25 @@ describe('a process with a blocked event loop', function () {
   let client: Client;
 
   before(async () => {
-    server = await startServer();
+    server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
     client = await connect(server.address);
   });
   after(async () => {
     await client.close();
     await server.stop();
+  });
+
+  it('keeps a lease and a lock handle while it yields before each step of a fifth of the TTL', async () => {
+    const ttlMs = 4_000;
+    const handle = await new LockClient(server.httpUrl).acquire('steps/handle', { ttlMs });
+    const work = async (): Promise<string> => {
+      for (let step = 0; step < 8; step += 1) {
+        await turn();
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs / 5);
+      }
+      return 'done';
+    };
+    expect(await handle.using(() => client.using('steps/lease', { ttlMs }, work))).to.equal('done');
   });
 
   for (const [what, turns] of [

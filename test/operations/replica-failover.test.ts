@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createConnection, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
+import { setTimeout } from 'node:timers/promises';
 import { type Client, connect, type NameHolder } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
@@ -124,6 +125,18 @@ describe('replicas behind one address', function () {
     const run = await runHoldfast(['run', 'job', '--ttl', '12s', '--', 'sh', '-c', script], { server: address });
     deployment.server(1).signal('SIGCONT');
     expect(run).to.include({ stderr: '', stdout: 'finished\n', code: 0 });
+  });
+
+  it('keep the holder of an advisory lease, which cannot move, at a replica that stalls', async () => {
+    const deployment = await startStore('postgres');
+    const args = ['--postgres-scope', 'advisory'];
+    await deployment.addServers([{ args }, { args }]);
+    const lease = await (await client(deployment.addresses)).acquire('job');
+    deployment.server(1).signal('SIGSTOP');
+    // A client whose leases can move leaves after 2.5 s without an answer.
+    const thawed = setTimeout(3_500).then(() => deployment.server(1).signal('SIGCONT'));
+    await lease.extend().finally(() => thawed);
+    expect(lease.state).to.equal('held');
   });
 
   it("show each other's leaders while one of them runs 0.2.0, and after it is killed", async () => {

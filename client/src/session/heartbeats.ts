@@ -1,7 +1,7 @@
+import { heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from '../timeline.js';
 import { Alarm } from './alarms.js';
 import type { SessionContext } from './context.js';
 import { OverdueRequests } from './overdue-requests.js';
-import { heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from './timeline.js';
 import { afterReading } from './timeout.js';
 
 /** How long send times are kept beyond the maximum TTL. A validity that counts from an older frame has ended anyway. */

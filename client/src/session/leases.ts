@@ -1,5 +1,6 @@
 import type { Granted } from '@holdfast/protocol';
 import { type LossCause, UnavailableError } from '../errors.js';
+import { abortMarginMs, maxStopMs, reserveMs } from '../timeline.js';
 import type { SessionContext } from './context.js';
 import { Deadline } from './deadline.js';
 import type { SessionPorts } from './ports.js';
@@ -11,7 +12,6 @@ import {
   type ReleaseResult,
   type SentRequest,
 } from './request-state.js';
-import { abortMarginMs, maxStopMs, reserveMs } from './timeline.js';
 import type { UnobservedLosses } from './unobserved-losses.js';
 
 export { abortMarginMs };

@@ -1,10 +1,10 @@
 import type { Clock } from './ports.js';
 
 /** A timer that is less late than this shows only ordinary load. */
-const MIN_STALL_MS = 50;
+export const MIN_STALL_MS = 50;
 const MAX_KEPT = 16;
-/** A stall below this share of the TTL does not explain a loss. */
-const BLAMED_SHARE = 0.1;
+/** A stall below this share of the TTL does not endanger a lease. */
+const HARMFUL_SHARE = 0.1;
 
 /** Measures stalls of this process by how late one recurring timer runs, so that a lost lease can name that cause. */
 export class Stalls {
@@ -24,12 +24,18 @@ export class Stalls {
     this.#past = [...this.#past.filter((stall) => stall.forMs > forMs), { endMs, forMs }].slice(-MAX_KEPT);
   }
 
-  /** Describes the longest stall of the last TTL, including one that is still going on, if it explains a loss. */
+  /** Returns the longest stall that ended after `sinceMs` or is still going on, or 0 if it is short for this TTL. */
+  longestMs(sinceMs: number, ttlMs: number): number {
+    const pastMs = this.#past.find(({ endMs }) => endMs > sinceMs)?.forMs ?? 0;
+    const forMs = Math.max(pastMs, this.clock.nowMs() - this.dueMs);
+    return forMs < ttlMs * HARMFUL_SHARE ? 0 : forMs;
+  }
+
+  /** Describes the longest stall of the last TTL, if it explains a loss. */
   explainLoss(ttlMs: number): string | undefined {
-    const nowMs = this.clock.nowMs();
-    const forMs = Math.max(nowMs - this.dueMs, this.#past.find(({ endMs }) => endMs > nowMs - ttlMs)?.forMs ?? 0);
-    if (forMs < ttlMs * BLAMED_SHARE) return undefined;
-    const remedy = 'keep each synchronous step below a fifth of the TTL';
+    const forMs = this.longestMs(this.clock.nowMs() - ttlMs, ttlMs);
+    if (forMs === 0) return undefined;
+    const remedy = 'shorten synchronous steps, or raise the TTL';
     return `the event loop was blocked, or the process paused, for at least ${Math.floor(forMs)} ms; ${remedy}`;
   }
 }

@@ -6,7 +6,7 @@ import { Deadline } from '../session/deadline.js';
 import type { Timer } from '../session/ports.js';
 import type { SentAt } from '../session/send-times.js';
 import { Stalls } from '../session/stalls.js';
-import { abortMarginMs, extensionDelayMs, MIN_CALL_MS } from '../session/timeline.js';
+import { abortMarginMs, extensionDelayMs, MIN_CALL_MS } from '../timeline.js';
 import { formatHandle, type HandleState, namesOf } from './handle-text.js';
 import type { Extension, LockServer, Runtime } from './ports.js';
 import { ServerRotation } from './server-rotation.js';
@@ -189,7 +189,7 @@ export class LockHandle implements AsyncDisposable {
   keepAlive(done: AbortSignal): void {
     this.#stalls = new Stalls(this.#host.runtime);
     this.#watchDeadline();
-    void this.#keepAlive(done);
+    void this.#keepAlive(done, this.#stalls);
   }
 
   async #extend(acquireAgain?: () => Promise<LockHandle>): Promise<void> {
@@ -308,9 +308,13 @@ export class LockHandle implements AsyncDisposable {
     this.#timer = runtime.after(delayMs, () => this.#watchDeadline());
   }
 
-  async #keepAlive(done: AbortSignal): Promise<void> {
-    while (this.remainingMs() > 0) {
-      await this.#host.runtime.sleep(extensionDelayMs(this.remainingMs()), done);
+  async #keepAlive(done: AbortSignal, stalls: Stalls): Promise<void> {
+    const { runtime } = this.#host;
+    for (let startMs = runtime.nowMs(); this.remainingMs() > 0; ) {
+      // In a process that works in synchronous steps, both the timer and the answer will be late, so extend sooner.
+      const isBusy = stalls.longestMs(startMs, this.#validMs) > 0;
+      startMs = runtime.nowMs();
+      await runtime.sleep(isBusy ? MIN_CALL_MS : extensionDelayMs(this.remainingMs()), done);
       if (done.aborted) return;
       // A failed extension is repeated until the validity ends, which aborts the signal.
       await this.extend().catch(() => undefined);

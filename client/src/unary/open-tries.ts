@@ -1,4 +1,5 @@
 import type { HoldfastError } from '../errors.js';
+import { MIN_STALL_MS } from '../session/stalls.js';
 import type { Runtime } from './ports.js';
 
 /** The result of waiting for tries: an answer, a transient failure, or neither if the servers stayed silent. */
@@ -17,6 +18,7 @@ export class OpenTries<Answer> {
   readonly #decision: Promise<Progress<Answer>>;
   #resolve: (decision: Progress<Answer>) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
+  #wasBlocked = false;
 
   constructor(
     private readonly runtime: Runtime,
@@ -47,7 +49,9 @@ export class OpenTries<Answer> {
         }),
     );
     const failed = Promise.all(failures).then(([failure]) => ({ failure }));
+    const overdueAtMs = this.runtime.nowMs() + patienceMs;
     const progress = await this.wait(patienceMs, failed);
+    this.#wasBlocked ||= this.runtime.nowMs() - overdueAtMs >= MIN_STALL_MS;
     if (progress.answer !== undefined || progress.failure !== undefined) return progress;
     return await this.#race(awaitBudget, [failed]);
   }
@@ -63,7 +67,12 @@ export class OpenTries<Answer> {
     return Promise.race([this.#decision, ...others, passed]).finally(() => over.abort());
   }
 
+  /**
+   * Cancels the tries that are still open. A blocked process lets them run to their timeouts instead: cancelling closes
+   * their connections, and its next extension cannot spare the turns of the event loop that a new connection takes.
+   */
   cancel(): void {
+    if (this.#wasBlocked) return;
     for (const cancellation of this.#cancellations) cancellation.abort();
   }
 

@@ -1,7 +1,7 @@
 import { abortReason } from '../arguments/validation.js';
 import { HoldfastError } from '../errors.js';
 import type { SentAt } from '../session/send-times.js';
-import { extensionPatienceMs, MIN_CALL_MS } from '../session/timeline.js';
+import { extensionPatienceMs, MIN_CALL_MS } from '../timeline.js';
 import { OpenTries } from './open-tries.js';
 import { OverlapBudget } from './overlap-budget.js';
 import type { CallLimits, Runtime } from './ports.js';

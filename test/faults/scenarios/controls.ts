@@ -87,7 +87,7 @@ export const NO_REPAIR: Control = {
 /** The client uses a lease up to its deadline, with no safety margin. */
 export const NO_SAFETY_MARGIN: Control['edits'] = [
   {
-    file: 'client/src/session/timeline.ts',
+    file: 'client/src/timeline.ts',
     original: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), ttlMs / 2);',
     replacement: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), 0);',
   },

@@ -82,6 +82,16 @@ describe('the retries of lock handles', () => {
     expect(calls.slice(3)).to.deep.equal([2]);
   });
 
+  it('leave an overtaken call and its connection open if this process was blocked', async () => {
+    const lock = await acquireLock(hostOf([() => SILENT, () => 5]), 'a');
+    const extended = lock.extend();
+    clock.stall(TTL_MS / 3);
+    await Promise.all([extended, clock.advance(10)]);
+    expect(openCalls).to.equal(1);
+    await clock.advance(TTL_MS);
+    expect(openCalls).to.equal(0);
+  });
+
   it('take the late answer of the server that takes over from a frozen one', async () => {
     expect(await keeps(await acquireLock(hostOf([() => SILENT, () => 700]), 'a'), 10_000)).to.equal(true);
   });

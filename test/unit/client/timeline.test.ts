@@ -6,7 +6,7 @@ import { UnavailableError } from '../../../client/src/errors.js';
 import { HttpLockServer } from '../../../client/src/fetch/http-lock-server.js';
 import type { Lease } from '../../../client/src/locks/lease.js';
 import type { Stream, StreamHandler, Timer, Transport } from '../../../client/src/session/ports.js';
-import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../../client/src/session/timeline.js';
+import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../../client/src/timeline.js';
 import { readFailure } from '../../../client/src/transport/failure-details.js';
 import { acquireLock } from '../../../client/src/unary/acquire-lock.js';
 import type { LockHandle } from '../../../client/src/unary/lock-handle.js';
@@ -265,6 +265,21 @@ describe('a process that works in blocking steps', () => {
         for (let workedMs = 0; workedMs < 24_000; workedMs += stepMs) await step(replicas.clock, stepMs);
         expect(lease?.remainingMs(), `steps of ${stepMs} ms from ${startMs} ms`).to.be.above(0);
         expect(replicas.streams).to.have.length(1);
+      }
+    }
+  });
+
+  it('keeps a lock handle with such steps, even if a call takes a further turn to connect', async () => {
+    for (const stepMs of [500, 1_300, 1_900, 2_400]) {
+      for (const startMs of moments(12, 3_700)) {
+        const replicas = new Replicas(1);
+        const [handle] = await replicas.handles(1, 12_000);
+        await replicas.clock.advance(startMs);
+        for (let workedMs = 0; workedMs < 36_000; workedMs += stepMs) {
+          replicas.answerMs = workedMs % (7 * stepMs) === 0 ? stepMs + 1 : 1;
+          await step(replicas.clock, stepMs);
+        }
+        expect(handle?.remainingMs(), `steps of ${stepMs} ms from ${startMs} ms`).to.be.above(0);
       }
     }
   });

@@ -1,7 +1,7 @@
 import type { Lease } from '../../index.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { randomId } from '../../runtime/system-random.js';
-import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../session/timeline.js';
+import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../timeline.js';
 import { checkKillAfter } from '../args/command-line.js';
 import type { RunOptions } from '../args/command-options.js';
 import { durationText, roughDuration } from '../duration.js';
