@@ -21,7 +21,7 @@ export const DEFAULT_MAX_QUEUED_CALLS = 10_000;
 /** Rounds are suspended while connections keep arriving, but each queue still gets one round in this time. */
 const GIVE_WAY_MS = 250;
 /** A call that is queued for this long shows that the server is overloaded. */
-const OVERLOAD_MS = 1_000;
+export const OVERLOAD_MS = 1_000;
 /** How many of the busiest clients an `Overload` names. */
 const NAMED_CLIENTS = 3;
 const REFUSALS_PER_ROUND = 16;
@@ -42,20 +42,30 @@ export interface QueuedCall {
 }
 
 /** A moment at which a queue was slow or full. */
-export interface Overload {
-  readonly queue: QueueName;
+export interface Overload extends QueueStatus {
   readonly atMs: number;
-  readonly calls: number;
-  readonly delayMs: number;
   /** The clients with the most queued calls, and their numbers of calls. */
   readonly busiest: readonly (readonly [clientName: string, calls: number])[];
 }
 
 export interface QueueStatus {
-  readonly queue: QueueName;
+  readonly queue: QueueName | 'session';
   readonly calls: number;
   /** The longest time that one of the calls has spent in the queue. */
   readonly delayMs: number;
+}
+
+/** A queue that the metrics and `holdfast doctor` report. */
+export interface ReportedQueue {
+  status(): QueueStatus;
+  lastOverload(): Overload | undefined;
+}
+
+/** Adds up the calls of each client name, and returns the largest totals. */
+export function busiestClients(calls: Overload['busiest']): Overload['busiest'] {
+  const totals = new Map<string, number>();
+  for (const [clientName, count] of calls) totals.set(clientName, (totals.get(clientName) ?? 0) + count);
+  return [...totals].sort(([, one], [, other]) => other - one).slice(0, NAMED_CLIENTS);
 }
 
 interface Entry {
@@ -72,6 +82,9 @@ type AdmissionClock = Pick<Clock, 'nowMs' | 'atTurnEnd'>;
  */
 export class Admission {
   readonly queues: Readonly<Record<QueueName, AdmissionQueue>>;
+  /** Whether session streams have input that waits for a later turn. Set by the transport. */
+  hasUnreadFrames = (): boolean => false;
+  readonly #reported: ReportedQueue[];
   #acceptingListeners = 0;
 
   constructor(
@@ -86,6 +99,12 @@ export class Admission {
       read: create('read'),
       listing: create('listing'),
     };
+    this.#reported = Object.values(this.queues);
+  }
+
+  /** Includes another queue in `status` and `overloads`. */
+  report(queue: ReportedQueue): void {
+    this.#reported.push(queue);
   }
 
   /** Holds calls back while a listener accepts connections, until the returned function is called. */
@@ -97,13 +116,13 @@ export class Admission {
   }
 
   status(): readonly QueueStatus[] {
-    return Object.values(this.queues).map((queue) => queue.status());
+    return this.#reported.map((queue) => queue.status());
   }
 
   /** Returns the latest overload of each queue that had one recently. */
   overloads(): readonly (Overload & { readonly agoMs: number })[] {
     const nowMs = this.clock.nowMs();
-    return Object.values(this.queues)
+    return this.#reported
       .flatMap((queue) => queue.lastOverload() ?? [])
       .map((overload) => ({ ...overload, agoMs: Math.max(0, nowMs - overload.atMs) }))
       .filter(({ agoMs }) => agoMs <= RECENT_MS);
@@ -230,9 +249,7 @@ export class AdmissionQueue {
       this.#overload = { ...peak, atMs };
       return;
     }
-    const counts = new Map<string, number>();
-    for (const { call } of this.#entries) counts.set(call.clientName, (counts.get(call.clientName) ?? 0) + 1);
-    const busiest = [...counts].sort(([, one], [, other]) => other - one).slice(0, NAMED_CLIENTS);
+    const busiest = busiestClients(this.#entries.map(({ call }) => [call.clientName, 1]));
     this.#overload = { ...this.status(), atMs, busiest };
   }
 }

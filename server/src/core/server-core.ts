@@ -1,3 +1,4 @@
+import { Backlog } from './acquire/backlog.js';
 import { RequestFactory } from './acquire/request-factory.js';
 import { Scheduler } from './acquire/scheduler.js';
 import type { Admission } from './admission.js';
@@ -61,7 +62,10 @@ export class ServerCore implements ServerCoreApi {
     const { limits } = settings;
     const maxNamesPerLease = Math.min(limits.maxNamesPerLease, ports.store.capabilities.maxClaims);
     this.settings = { ...settings, limits: { ...limits, maxNamesPerLease } };
-    const ctx = new CoreContext(this.settings, ports, () => scheduler.serveMarked());
+    const ctx = new CoreContext(this.settings, ports, () => {
+      backlog.runRound();
+      scheduler.serveMarked();
+    });
     const waiting = new WaitQueues(ctx);
     const scheduler: Scheduler = new Scheduler(ctx, waiting, (holder, from) => leaseEnds.onDisplaced(holder, from));
     const leaseEnds = new LeaseEnds(ctx, scheduler);
@@ -70,6 +74,8 @@ export class ServerCore implements ServerCoreApi {
       pauseDue: (resource) => ctx.changeMode(resource, 'due'),
       positionsDue: (resource) => waiting.sendPositions(resource),
     });
+    const backlog: Backlog = new Backlog(ctx, requests, scheduler);
+    ctx.admission.report(backlog);
     const revocations = new Revocations(ctx, leaseEnds, scheduler.minimumHold);
     const adoptions = new Adoptions(ctx, scheduler, leaseEnds, revocations);
     const resumption = new Resumption(ctx, scheduler, leaseEnds, requests, adoptions, revocations);
@@ -87,7 +93,7 @@ export class ServerCore implements ServerCoreApi {
     this.admission = ctx.admission;
     this.quotas = ctx.quotas;
     this.revocations = revocations;
-    this.#parts = { ctx, sessions, requests, scheduler, leaseEnds, extensions, resumption };
+    this.#parts = { ctx, sessions, requests, backlog, scheduler, leaseEnds, extensions, resumption };
   }
 
   connect(stream: StreamPort): StreamHandler {

@@ -31,7 +31,7 @@ export const METRICS = {
   holdfast_queued_calls: metric(
     'gauge',
     ['queue'],
-    'Unary calls that wait to start; the queue is acquire, begin, read or listing.',
+    'Requests that wait to start; the queue is session, acquire, begin, read or listing.',
   ),
   holdfast_queue_delay_seconds: metric(
     'gauge',

@@ -28,4 +28,60 @@ export const OVERLOAD_MUTANTS: readonly Mutant[] = [
     },
     'extends a lease although an acquire of its name is at the end of the backlog (L7)',
   ),
+  overload(
+    'frames',
+    'a turn handles only a few frames',
+    {
+      file: 'server/src/rpc/lease/read-rounds.ts',
+      original: 'this.#budget -= source.handle(maxFrames);',
+      replacement: 'source.handle(maxFrames);',
+    },
+    'handles 256 frames in a round, over all streams and inside a message (L7)',
+  ),
+  overload(
+    'shares',
+    'session streams take turns',
+    {
+      file: 'server/src/rpc/lease/read-rounds.ts',
+      original: 'Math.min(share, this.#budget)',
+      replacement: 'this.#budget',
+    },
+    'serves the streams in turn, and a small message at once (L7)',
+  ),
+  overload(
+    'progress',
+    'a stream that is behind is not silent',
+    {
+      file: 'server/src/rpc/lease/inbox.ts',
+      original: 'if (this.call.isPaused()) this.stream.showProgress();',
+      replacement: '',
+    },
+    'sends an empty message every 500 ms while a stream is behind, so that its client stays (L7)',
+  ),
+  overload(
+    'in-flight',
+    'sessions have a bounded number of acquires at the store',
+    {
+      file: 'server/src/core/acquire/backlog.ts',
+      original: 'this.scheduler.firstCallsInFlight < MAX_IN_FLIGHT',
+      replacement: 'true',
+    },
+    'keeps at most 1,024 acquires at a slow store, and still extends and releases (L7)',
+  ),
+  overload(
+    'expired',
+    'an expired acquire is not sent to the store',
+    {
+      file: 'server/src/core/acquire/backlog.ts',
+      original: 'if (waitMs > 0) ctx.timers.set(',
+      replacement: 'if (false) ctx.timers.set(',
+    },
+    'denies an acquire at the end of its wait, and never sends it (L7)',
+  ),
+  overload(
+    'late',
+    'an acquire that is about to expire goes last',
+    { file: 'server/src/core/acquire/backlog.ts', original: 'entry?.isLate(nowMs)', replacement: 'false' },
+    'starts an acquire that is about to expire only after the others (L7)',
+  ),
 ];

@@ -2,7 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { invariant } from '../invariant.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
-import type { Recipient } from '../model/owner.js';
+import { type Recipient, SESSION_RULES } from '../model/owner.js';
 import { Turn } from '../model/turn.js';
 import type { Anchor } from '../model/validity.js';
 import type { Hash, LeaseId, SessionId } from '../names.js';
@@ -62,6 +62,8 @@ export class GrantCalls {
   readonly #waiting: WaitQueues;
   readonly #adoptionCalls: AdoptionCalls;
   readonly #outcomes: GrantCallOutcomes;
+  /** Omits unary locks and the retries of waiters, which could otherwise keep the `Backlog` from ever moving. */
+  firstCallsInFlight = 0;
 
   constructor(ctx: CoreContext, waiting: WaitQueues, adoptionCalls: AdoptionCalls, outcomes: GrantCallOutcomes) {
     this.#ctx = ctx;
@@ -73,6 +75,8 @@ export class GrantCalls {
 
   /** Tries to acquire the request's resources. The request has one `place` for each of them. */
   acquire(request: LeaseRequest): void {
+    const isFirst = request.owner.rules === SESSION_RULES && request.acquiringSinceMs === Number.POSITIVE_INFINITY;
+    if (isFirst) this.firstCallsInFlight += 1;
     const call = this.#begin(request);
     for (const { resource } of request.places) {
       resource.beginCall(request);
@@ -92,6 +96,7 @@ export class GrantCalls {
       },
       (answer, calledAtMs) => {
         answered?.(answer.kind);
+        if (isFirst) this.firstCallsInFlight -= 1;
         for (const { resource } of request.places) resource.endCall(request);
         this.#onAcquireAnswer(call, answer, calledAtMs);
       },

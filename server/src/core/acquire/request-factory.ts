@@ -97,10 +97,10 @@ export class RequestFactory {
     return undefined;
   }
 
-  /** Returns a failure if the session has reached its request limit. */
-  checkSessionLimit(session: Session): Failure | undefined {
+  /** Returns a failure if the session has reached its request limit, counting `unstarted` acquires as well. */
+  checkSessionLimit(session: Session, unstarted = 0): Failure | undefined {
     const limit = this.#ctx.settings.limits.maxRequestsPerSession;
-    const { size } = session.requests;
+    const size = session.requests.size + unstarted;
     return size < limit ? undefined : tooMany('requests of the session', size + 1, limit);
   }
 

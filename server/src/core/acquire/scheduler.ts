@@ -70,6 +70,11 @@ export class Scheduler {
     this.releases = new Releases(ctx, waiting.order, this.#policies, this.#grantCalls, this.minimumHold);
   }
 
+  /** How many requests of sessions await their first answer from the store. */
+  get firstCallsInFlight(): number {
+    return this.#grantCalls.firstCallsInFlight;
+  }
+
   /** Puts a request in the queues of its resources, unless it closes a deadlock, or does not wait and cannot be served. */
   enqueue(request: LeaseRequest): void {
     // Only a nested request, whose client holds other leases while it waits, can deadlock.

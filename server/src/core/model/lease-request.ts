@@ -55,8 +55,8 @@ export class LeaseRequest {
   readonly stableHash: Hash | undefined;
   /** When the request began to wait, here or elsewhere. Queues are ordered by this time. */
   queuedSinceMs: number;
-  /** When its latest grant call was sent to the store. */
-  acquiringSinceMs = 0;
+  /** When its latest grant call was sent to the store; infinite before the first. */
+  acquiringSinceMs = Number.POSITIVE_INFINITY;
   /** Whether its next grant call overrides the store's record of who has waited longest, which can be outdated. */
   isNext = false;
   /** Whether the store refused its latest grant call without showing a holder. */

@@ -11,7 +11,7 @@ export interface StreamPort {
 
 /** The core's side of a live stream. */
 export interface StreamHandler {
-  /** Handles the frames of one message, in order. `receivedAtMs` is the monotonic time of its arrival. */
+  /** Handles the next frames, in order. `receivedAtMs` is a monotonic time at or after their arrival. */
   receive(frames: readonly ClientFrame[], receivedAtMs: number): void;
   /** Asks the client to move to another stream within that time. */
   drain(remainingMs: number): void;

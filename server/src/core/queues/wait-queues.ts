@@ -26,6 +26,10 @@ function countWaiter({ request: { isMultiResource, use, waitMs }, resource }: Pl
   if (waitMs === 0) resource.tries += change;
 }
 
+function isBehindYounger({ inQueue: { before }, request }: Place): boolean {
+  return before !== undefined && goesBefore(request.queuedSinceMs, before.owner.request.queuedSinceMs, 'exact');
+}
+
 /** Whether hand-offs from and to the request may be written to disk in advance: only for a session's exclusive lock. */
 function mayWriteAhead({ owner, use }: LeaseRequest): boolean {
   return owner.rules.writesAhead && use === EXCLUSIVE;
@@ -57,8 +61,9 @@ export class WaitQueues {
       place.resource.waiters.append(place.inQueue);
       countWaiter(place, 1);
     }
-    // The request has already waited, at another server or in an earlier call.
-    if (request.queuedSinceMs < request.arrivedAtMs) this.backdate(request, request.queuedSinceMs);
+    // The request may have waited already: at another server, in an earlier call or in the backlog.
+    const { arrivedAtMs, queuedSinceMs } = request;
+    if (queuedSinceMs < arrivedAtMs && places.some(isBehindYounger)) this.backdate(request, queuedSinceMs);
   }
 
   /** Moves a waiter ahead of those that began to wait after `sinceMs`. */

@@ -1,3 +1,4 @@
+import type { Backlog } from '../acquire/backlog.js';
 import type { RequestFactory } from '../acquire/request-factory.js';
 import type { Scheduler } from '../acquire/scheduler.js';
 import type { CoreContext } from '../core-context.js';
@@ -17,6 +18,7 @@ export interface CoreParts {
   readonly ctx: CoreContext;
   readonly sessions: Sessions;
   readonly requests: RequestFactory;
+  readonly backlog: Backlog;
   readonly scheduler: Scheduler;
   readonly leaseEnds: LeaseEnds;
   readonly extensions: Extensions;
@@ -87,6 +89,7 @@ export class CoreStreamHandler implements StreamHandler {
   }
 
   #markEnded(): void {
+    if (this.#stage.name === 'open') this.#parts.backlog.forget(this.#stage.session);
     this.#stage = { name: 'ended' };
     this.#onEnded(this);
   }
@@ -109,6 +112,8 @@ export class CoreStreamHandler implements StreamHandler {
 
   /** After a stall, frames may be read before the timer fires. A late frame must not revive an expired lease. */
   #runOverdue(): void {
+    // Listing the requests of a large session costs more than handling its frames.
+    if (!this.#parts.ctx.timers.hasDue) return;
     this.#parts.ctx.timers.runDue(this.#stage.name === 'open' ? this.#stage.session.requests.values() : []);
   }
 
@@ -158,7 +163,7 @@ export class CoreStreamHandler implements StreamHandler {
   }
 
   #dispatch(frame: ClientFrame, session: Session, attachment: Attachment): void {
-    const { ctx, scheduler, leaseEnds, extensions } = this.#parts;
+    const { ctx, backlog, scheduler, leaseEnds, extensions } = this.#parts;
     switch (frame.kind) {
       case 'resume':
         this.#resume(session, attachment, frame);
@@ -182,16 +187,20 @@ export class CoreStreamHandler implements StreamHandler {
       case 'cancel': {
         const request = session.requests.get(frame.requestId);
         if (request !== undefined) scheduler.cancel(request);
+        else backlog.cancel(session, frame.requestId);
         return;
       }
       case 'release':
-        leaseEnds.release(session, frame.requestId, frame.id);
+        if (backlog.cancel(session, frame.requestId))
+          session.send({ kind: 'released', id: frame.id, outcome: 'released' });
+        else leaseEnds.release(session, frame.requestId, frame.id);
         return;
       case 'extend':
         extensions.extendNow(session, attachment, frame.requestId, frame.id);
         return;
       case 'close':
         session.closing = { frameId: frame.id };
+        backlog.cancelAll(session);
         leaseEnds.releaseAll(session);
         ctx.settleSession(session);
         return;
@@ -202,7 +211,7 @@ export class CoreStreamHandler implements StreamHandler {
   }
 
   #acquire(session: Session, frame: AcquireFrame): void {
-    const { ctx, requests, scheduler } = this.#parts;
+    const { ctx, requests, backlog } = this.#parts;
     const { quota } = session;
     const rateLimited = quota.isLimited ? quota.request() : undefined;
     if (rateLimited !== undefined) {
@@ -210,8 +219,7 @@ export class CoreStreamHandler implements StreamHandler {
       return;
     }
     const failure = requests.check(frame.request) ?? (ctx.draining ? draining() : undefined);
-    const admitted = failure ? { failure } : requests.admitToSession(session, frame.id, frame.request);
-    if ('failure' in admitted) ctx.fail(session, frame.id, admitted.failure);
-    else scheduler.enqueue(admitted);
+    if (failure === undefined) backlog.add(session, frame);
+    else ctx.fail(session, frame.id, failure);
   }
 }

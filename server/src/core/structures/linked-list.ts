@@ -17,6 +17,14 @@ export class LinkedList<Owner> {
     return this.#size;
   }
 
+  get first(): Owner | undefined {
+    return this.#first?.owner;
+  }
+
+  get last(): Owner | undefined {
+    return this.#last?.owner;
+  }
+
   /** Adds a link that is in no list, or moves one of this list, to the end. */
   append(link: Link<Owner>): void {
     if (link === this.#last) return;

@@ -31,7 +31,7 @@ export function limitSymptoms(core: Pick<ServerCoreApi, 'recent' | 'settings' | 
   ];
 }
 
-/** Reports the queues of unary calls that were recently slow or full, and the clients that filled them. */
+/** Reports the queues of new work that were recently slow or full, and the clients that filled them. */
 export function overloadSymptoms(core: Pick<ServerCoreApi, 'admission'>): readonly Symptom[] {
   return core.admission.overloads().map(({ agoMs, busiest, calls, delayMs, queue }) => ({
     severity: 'warning',

@@ -1,21 +1,19 @@
 import type { handleBidiStreamingCall, ServerDuplexStream, ServiceDefinition } from '@grpc/grpc-js';
 import { LeaseServiceService } from '@holdfast/protocol';
 import type { Failure } from '../../core/failure.js';
-import type { Quota, Quotas } from '../../core/model/quotas.js';
-import type { Clock } from '../../core/ports/index.js';
+import type { Quotas } from '../../core/model/quotas.js';
 import { type Caller, callerNamed } from '../../handlers/caller.js';
 import type { AuthenticatedStreams } from '../connections/authenticated-streams.js';
 import type { AuthenticatedCaller, CallAuthenticator } from '../connections/call-authenticator.js';
 import type { StreamAge } from '../connections/stream-age.js';
 import { grpcStatus } from '../failure-status.js';
 import type { RpcSettings } from '../rpc-settings.js';
+import { Inbox } from './inbox.js';
 import type { OpenCalls } from './open-calls.js';
+import { ReadRounds } from './read-rounds.js';
 import { type SessionCall, SessionStream, type SessionStreamParts } from './session-stream.js';
 
 type RawCall = ServerDuplexStream<Buffer, Buffer>;
-
-/** After this much input, a stream waits for the next event loop turn, so that it cannot delay others' heartbeats. */
-const READ_BYTES_PER_TURN = 8 * 1_024;
 
 const raw = (bytes: Buffer): Buffer => bytes;
 
@@ -51,6 +49,8 @@ export function leaseService(
   { guard, calls, age, admitted, quotas }: StreamControls,
   settings: Pick<RpcSettings, 'maxStreams'>,
 ): { readonly session: handleBidiStreamingCall<Buffer, Buffer> } {
+  const lanes = { small: new ReadRounds(parts.clock), large: new ReadRounds(parts.clock) };
+  parts.core.admission.hasUnreadFrames = () => lanes.small.isBehind || lanes.large.isBehind;
   const refuse = (call: RawCall, failure: Failure): void => {
     finish(call, failure);
     // Discard what the client has sent, because an unread stream stays open.
@@ -72,7 +72,7 @@ export function leaseService(
       quota.streams -= 1;
     });
     const stream = new SessionStream(sessionCall(call, callerNamed(caller.identity.name)), parts);
-    attach(call, stream, quota, parts.clock);
+    new Inbox(call, stream, quota, parts.clock).start(lanes);
     // End the stream at its maximum age, or when its credential lapses. `watch` and `add` return cleanup functions.
     call.once('cancelled', age.watch(stream));
     call.once('cancelled', admitted.add(stream, caller));
@@ -85,23 +85,6 @@ export function leaseService(
         (failure) => refuse(call, failure),
       ),
   };
-}
-
-function attach(call: RawCall, stream: SessionStream, quota: Quota, clock: Pick<Clock, 'after'>): void {
-  let bytesSincePause = 0;
-  call.on('data', (message: Buffer) => {
-    stream.received(message);
-    bytesSincePause += message.length;
-    // A client that exceeds its rate limit is read more slowly, because refusing its requests costs CPU time too.
-    const pauseMs = quota.isLimited ? quota.readPauseMs() : 0;
-    if (pauseMs === 0 && bytesSincePause < READ_BYTES_PER_TURN) return;
-    bytesSincePause = 0;
-    call.pause();
-    clock.after(pauseMs, () => call.resume());
-  });
-  call.on('end', () => stream.halfClosed());
-  // grpc-js itself turns an error of the call into a status; either way `cancelled` follows.
-  call.on('cancelled', () => stream.gone());
 }
 
 function sessionCall(call: RawCall, caller: Caller): SessionCall {

@@ -1,5 +1,5 @@
 import type { Failure } from '../../core/failure.js';
-import type { ServerFrame } from '../../core/frames.js';
+import type { ClientFrame, ServerFrame } from '../../core/frames.js';
 import { InvariantViolation } from '../../core/invariant.js';
 import type { Clock, Timer } from '../../core/ports/index.js';
 import type { ServerCoreApi, StreamHandler, StreamPort } from '../../core/session-api.js';
@@ -38,6 +38,8 @@ export interface SessionStreamParts {
 const MAX_IN_FLIGHT = 4;
 /** A full message is sent without waiting for the end of the event loop turn. */
 const EARLY_FLUSH_BYTES = 64 * 1_024;
+/** Clients leave a server that has sent nothing for a few times this long. */
+const MAX_SILENCE_MS = 500;
 
 type State =
   /** Frames go both ways. */
@@ -104,21 +106,39 @@ export class SessionStream implements StreamPort, AgingStream, Flushable {
     this.#beginEnding(failure);
   }
 
-  /** Handles a message from the client. */
+  /** Handles a whole message from the client at once. */
   received(message: Buffer): void {
-    if (this.#state.kind !== 'open') return;
-    const receivedAtMs = this.#parts.clock.nowMs();
+    this.dispatch(this.decode(message));
+  }
+
+  /** Returns the frames of a message from the client. A malformed message has none, and ends the stream. */
+  decode(message: Buffer): readonly ClientFrame[] {
+    if (this.#state.kind !== 'open') return [];
     const { maxFramesPerMessage } = this.#parts.core.settings.limits;
     const decoded = decodeMessage(message, maxFramesPerMessage, this.#call.caller);
     if (decoded.kind === 'refused') {
       this.#endAndNotify(decoded.failure);
-      return;
+      return [];
     }
     this.#parts.traffic.received(decoded.frames.length);
-    if (decoded.frames.some(({ kind }) => kind === 'close')) this.#closeReceived = true;
-    if (decoded.frames.length > 0) {
-      this.#catchErrors('receive', () => this.#handler?.receive(decoded.frames, receivedAtMs));
-    }
+    return decoded.frames;
+  }
+
+  /** Passes the next frames to the core. They count as received now, which can only shorten a client's validity. */
+  dispatch(frames: readonly ClientFrame[]): void {
+    if (this.#state.kind !== 'open' || frames.length === 0) return;
+    if (frames.some(({ kind }) => kind === 'close')) this.#closeReceived = true;
+    this.#catchErrors('receive', () => this.#handler?.receive(frames, this.#parts.clock.nowMs()));
+  }
+
+  /**
+   * Sends an empty message if the client has heard nothing for a while. Call this while the stream's input is behind:
+   * its heartbeat is then still unread, so the client would take the server for frozen, and send everything again.
+   */
+  showProgress(): void {
+    if (this.#state.kind !== 'open' || this.#inFlight > 0 || !this.#outbox.isEmpty) return;
+    if (this.#parts.clock.nowMs() - this.#progressAtMs < MAX_SILENCE_MS) return;
+    this.#catchErrors('progress', () => this.#write(Buffer.alloc(0), 0));
   }
 
   /** Handles the client's half-close: ends the stream, unless a `Close` frame still needs its response. */
@@ -177,13 +197,17 @@ export class SessionStream implements StreamPort, AgingStream, Flushable {
       const waiting = this.#outbox.frames;
       const message = this.#outbox.takeMessage();
       if (message === undefined) break;
-      this.#parts.traffic.sent(waiting - this.#outbox.frames);
-      if (this.#inFlight === 0) this.#progressAtMs = this.#parts.clock.nowMs();
-      this.#inFlight += 1;
-      this.#call.write(message, this.#written);
+      this.#write(message, waiting - this.#outbox.frames);
     }
     if (this.#inFlight > 0) this.#watchForStall();
     if (this.#state.kind === 'ending' && this.#outbox.isEmpty) this.#finish(this.#state.failure);
+  }
+
+  #write(message: Buffer, frames: number): void {
+    this.#parts.traffic.sent(frames);
+    if (this.#inFlight === 0) this.#progressAtMs = this.#parts.clock.nowMs();
+    this.#inFlight += 1;
+    this.#call.write(message, this.#written);
   }
 
   readonly #written = (): void => {

@@ -43,12 +43,11 @@ export class FakeCall implements SessionCall {
 /** A session stream between a fake call and a scripted core, in virtual time. */
 export class SessionRig {
   readonly clock = new VirtualClock();
-  readonly core = new ScriptedCore();
   readonly call = new FakeCall();
   readonly traffic = new Traffic();
   readonly defects: unknown[] = [];
 
-  constructor() {
+  constructor(readonly core = new ScriptedCore()) {
     this.core.script = () => undefined;
   }
 
