@@ -39,6 +39,8 @@ interface Scene {
   /** Default: the server gets a quarter of a core, which is what the chart requests. */
   readonly hasSlowStore?: true;
   readonly usesTls?: true;
+  /** Default: `CALLERS`. */
+  readonly callers?: number;
 }
 
 const SCENES: readonly Scene[] = [
@@ -46,7 +48,10 @@ const SCENES: readonly Scene[] = [
   { store: 'embedded', kind: 'idempotency keys' },
   { store: 'postgres', kind: 'listings and reads' },
   { store: 'redis', kind: 'HTTP locks on new connections' },
-  { store: 'embedded', kind: 'HTTP locks', usesTls: true },
+  { store: 'embedded', kind: 'HTTP locks', usesTls: true, callers: Math.min(CALLERS, MAX_TLS_CALLERS) },
+  { store: 'embedded', kind: 'session locks with a short wait', callers: 10 * CALLERS },
+  { store: 'postgres', kind: 'session locks with a short wait', callers: 10 * CALLERS },
+  { store: 'redis', kind: 'session locks with a short wait', callers: 10 * CALLERS },
   { store: 'embedded', kind: 'HTTP locks', hasSlowStore: true },
   { store: 'postgres', kind: 'session locks', hasSlowStore: true },
   { store: 'postgres', kind: 'waits for the held names', hasSlowStore: true },
@@ -54,7 +59,7 @@ const SCENES: readonly Scene[] = [
   { store: 'redis', kind: 'listings and reads', hasSlowStore: true },
 ];
 
-describe(`holders of every SDK keep their leases, and probes pass, while up to ${CALLERS} callers (L7)`, function () {
+describe('holders of every SDK keep their leases, and probes pass (L7), while', function () {
   this.timeout(180_000);
   let deployment: Deployment;
 
@@ -64,8 +69,8 @@ describe(`holders of every SDK keep their leases, and probes pass, while up to $
   });
 
   for (const scene of SCENES) {
-    const { hasSlowStore, kind, store, usesTls } = scene;
-    it(`send ${kind}${usesTls ? ' with TLS' : ''} to ${hasSlowStore ? 'a slow' : 'a small server on'} ${store}`, async () => {
+    const { callers = CALLERS, hasSlowStore, kind, store, usesTls } = scene;
+    it(`${callers} callers send ${kind}${usesTls ? ' with TLS' : ''} to ${hasSlowStore ? 'a slow' : 'a small server on'} ${store}`, async () => {
       deployment = await new Deployment({ store, servers: store === 'embedded' ? 0 : 1, args: HTTP }).start();
       const { ca, server } = await addServerFor(scene, deployment);
       const job = { ttl: TTL_SECONDS, ...(ca && { ca }) };
@@ -75,7 +80,6 @@ describe(`holders of every SDK keep their leases, and probes pass, while up to $
         return holder;
       });
       const { address, httpUrl } = server;
-      const callers = usesTls ? Math.min(CALLERS, MAX_TLS_CALLERS) : CALLERS;
       const rush = deployment.own(startRush({ kind, callers, address, httpUrl, ca, heldNames: SDKS }));
       // L7 does not cover a probe in the middle of thousands of TLS handshakes. The leases must last through them.
       if (usesTls) await eventually(60_000, 'the handshakes', () => (rush.completed() > callers ? true : undefined));
@@ -93,7 +97,7 @@ describe(`holders of every SDK keep their leases, and probes pass, while up to $
     });
   }
 
-  it('fill the queue, so that the SDKs are refused and retry, and doctor names the busiest client', async () => {
+  it('callers fill the queue, so that the SDKs are refused and retry, and doctor names the busiest client', async () => {
     deployment = await new Deployment({ store: 'embedded', args: [...HTTP, '--max-queued-calls', '100'] }).start();
     const server = await deployment.addServer({ env: { LD_PRELOAD: slowWriteLibrary(1_000) } });
     const { address, httpUrl } = server;

@@ -95,6 +95,8 @@ const KINDS = {
   'HTTP locks on new connections': () => byHttp((agent) => lockByHttp(agent).finally(() => agent.destroy())),
   'gRPC locks': () => byGrpc(openStub, lockByGrpc),
   'session locks': () => byGrpc(openSession, (client) => client.using(`cart/${randomUUID()}`, () => undefined)),
+  'session locks with a short wait': () =>
+    byGrpc(openSession, (client) => client.using(`cart/${randomUUID()}`, { waitMs: 5_000 }, () => undefined)),
   'idempotency keys': () =>
     byGrpc(openSession, (client) => client.once(randomUUID(), { fingerprint: 'order' }, () => 'done')),
   'waits for the held names': () =>

@@ -2,6 +2,8 @@ import type { LockLoad } from './job.js';
 
 /** Adapts a system to the load generator, so that all get the same load. Unmeasured features are omitted. */
 export interface Driver {
+  /** Connects clients that each hold one short lease. The returned function ends them, and counts the lost leases. */
+  holders?(count: number): Promise<() => Promise<number>>;
   /** Creates the clients of a load. */
   readonly locks?: (load: LockLoad) => Promise<readonly LockClient[]>;
   /** Creates a client with one stream and manually extended leases. */

@@ -4,6 +4,7 @@ import { type Driver, type LockClient, times } from './driver.js';
 import type { LockLoad } from './job.js';
 
 const WAIT_MS = 60_000;
+const HOLDER_TTL_MS = 2_000;
 const EXTENDED_TTL_MS = 60_000;
 
 /**
@@ -18,6 +19,17 @@ export function holdfastDriver(target: string, preferFirst = false): Driver {
     connect(preferFirst ? replicas : (replicas[index % replicas.length] ?? ''), { tls, token, preferFirst });
   return {
     locks: (load) => times(load.clients, async (index) => lockClient(await connectTo(index), load)),
+    holders: async (count) => {
+      const clients = await times(count, connectTo);
+      const leases = await Promise.all(
+        clients.map((client) => client.acquire(`bench/holder/${client.sessionId}`, { ttlMs: HOLDER_TTL_MS })),
+      );
+      return async () => {
+        const lost = leases.filter(({ signal }) => signal.aborted).length;
+        await Promise.all(clients.map((client) => client.close()));
+        return lost;
+      };
+    },
     extender: async (count) => {
       const client = await connectTo(0);
       const options = { waitMs: WAIT_MS, ttlMs: EXTENDED_TTL_MS, autoExtend: false };

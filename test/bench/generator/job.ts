@@ -27,7 +27,7 @@ export interface LockLoad {
   readonly use?: 'permits' | 'readers';
   /** Further leases that are held throughout. */
   readonly held?: number;
-  /** Further clients that each extend one short lease, and report its loss. Only the Go generator has them. */
+  /** Further clients that each extend one short lease, and report its loss. Not every driver has them. */
   readonly holders?: number;
 }
 

@@ -19,11 +19,13 @@ export function jobRunner(
   let kept: Workers | undefined;
   return async ({ target, load, window, keepsClients }) => {
     const workers = kept ?? (await connectWorkers(await openDriver(target), load));
-    const perSecond = load.kind === 'locks' ? load.perSecond : undefined;
+    const { holders, perSecond }: Partial<LockLoad> = load.kind === 'locks' ? load : {};
+    const stopHolders = holders ? await needed(await openDriver(target), 'holders')(holders) : undefined;
     const measurement = await measure(workers.steps, window, send, perSecond, workers.occupancy);
+    const losses = stopHolders && { leasesLost: await stopHolders() };
     kept = keepsClients ? workers : undefined;
     if (!keepsClients) await workers.close();
-    return measurement;
+    return { ...measurement, ...losses };
   };
 }
 

@@ -180,17 +180,27 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'overload',
     description:
-      'The clients of unary-64, which saturate each server, and then ten times as many. In each of the three ' +
+      'The clients of unary-64, which saturate each server, and then ten times as many. Likewise, ten sessions ' +
+      'have 500 and then 5,000 requests in flight. In each of the three ' +
       'measurements of 15,000 locks, 20 further clients each extend a lease with a TTL of 2 s.',
     load: locks(64, 1),
     measureOperations: 15_000,
-    contestants: [UNARY_HTTP, UNARY_POSTGRES, ETCD].flatMap((each) =>
-      [64, 640].map((clients) => ({
-        ...each,
-        label: `${each.label}, ${clients} clients`,
-        load: locks(clients, 1, { holders: 20 }),
-      })),
-    ),
+    contestants: [
+      ...[UNARY_HTTP, UNARY_POSTGRES, ETCD].flatMap((each) =>
+        [64, 640].map((clients) => ({
+          ...each,
+          label: `${each.label}, ${clients} clients`,
+          load: locks(clients, 1, { holders: 20 }),
+        })),
+      ),
+      ...[EMBEDDED, POSTGRES].flatMap((each) =>
+        [50, 500].map((inFlight) => ({
+          ...each,
+          label: `${each.label}, sessions, ${(10 * inFlight).toLocaleString('en')} in flight`,
+          load: locks(10, inFlight, { holders: 20 }),
+        })),
+      ),
+    ],
   }),
   loadRow({
     name: 'cold',
