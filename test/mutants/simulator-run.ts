@@ -29,6 +29,7 @@ const NOT_SIMULATED: readonly string[] = [
   'server/src/process/',
   'server/src/rpc/call-context.ts',
   'server/src/rpc/connections/authenticated-streams.ts',
+  'server/src/rpc/connections/listener.ts',
   'server/src/rpc/http/',
   'server/src/store/embedded/intents/',
   'server/src/store/embedded/lmdb/',
