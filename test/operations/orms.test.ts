@@ -49,6 +49,8 @@ guardedTransaction<pg.PoolClient, number>(pool, attempt.lease, () => 1);
 guardedTransaction(pool, attempt.lease, (tx: PooledClient) => tx.query(''));
 attempt.transaction<PooledClient, number>(pool, () => 1);
 postgresOnce<pg.PoolClient>(pool);
+class OwnPool implements Pool<Own> { async connect() { return own.connect(); } }
+guardedTransaction(new OwnPool(), attempt.lease, (tx) => tx.own);
 guardedTransaction(typed, attempt.lease, (tx) => tx.own);
 attempt.transaction({ connect: () => own.connect() }, (tx) => tx.own);
 postgresOnce(own).once('', {}, (tx) => tx.own);

@@ -1,17 +1,15 @@
 import { randomId } from '../runtime/system-random.js';
 
-/** The type of a value after a JSON round trip. A `Date` becomes a string, and a small `bigint` a number. */
+/** The type of a value after a JSON round trip. A `Date` becomes a string. Read a `bigint` with `String()`. */
 export type AsJson<T> = unknown extends T
   ? T
   : T extends string | number | boolean | null | undefined
     ? T
     : T extends { toJSON(): infer Written }
       ? AsJson<Written>
-      : T extends bigint
-        ? bigint | number
-        : T extends symbol | ((...args: never[]) => unknown)
-          ? never
-          : { [Key in keyof T]: AsJson<T[Key]> };
+      : T extends bigint | symbol | ((...args: never[]) => unknown)
+        ? never
+        : { [Key in keyof T]: AsJson<T[Key]> };
 
 /** Serializes a value as JSON, and a `bigint` as an integer. Throws if that would lose data, as with a `Map`. */
 export function toJson(value: unknown): { readonly json: string | undefined; readonly hasBigint?: true } {

@@ -7,8 +7,8 @@ import {
   inTransaction,
   type ManagedTransaction,
   managedTransaction,
+  type Pool,
   type PooledClient,
-  type PoolOf,
   type TransactionOptions,
 } from '../sql/transaction.js';
 import type { IntentAttempt, IntentRecords, IntentResult, TransactionalRecords } from './records.js';
@@ -62,7 +62,7 @@ export class Attempt {
    * @throws LeaseLostError if the lease is lost, a later attempt has taken over or this attempt has already committed.
    */
   async transaction<Client extends PooledClient, Result>(
-    pool: PoolOf<Client>,
+    pool: Pool<Client>,
     work: (transaction: Client) => PromiseLike<Result> | Result,
     options: TransactionOptions = {},
   ): Promise<Result> {

@@ -6,8 +6,8 @@ import { textLiteral } from '../sql/sql-text.js';
 import {
   inTransaction,
   markTransaction,
+  type Pool,
   type PooledClient,
-  type PoolOf,
   type TransactionOptions,
 } from '../sql/transaction.js';
 import { GUARD_SCHEMA } from './guard-schema.js';
@@ -92,7 +92,7 @@ function entriesOf({ mode, slot, slots, tokens }: GuardingLease): readonly (read
  * @throws LeaseLostError if the guard has seen a greater token.
  */
 export async function guardedTransaction<Client extends PooledClient, Result>(
-  pool: PoolOf<Client>,
+  pool: Pool<Client>,
   fence: Fence,
   work: (client: Client) => PromiseLike<Result> | Result,
   options: GuardOptions = {},

@@ -25,7 +25,6 @@ import {
   type ManagedTransaction,
   type Pool,
   type PooledClient,
-  type PoolOf,
   type TransactionOptions,
 } from '../sql/transaction.js';
 import { PostgresRecords, type PostgresRecordsOptions } from './records.js';
@@ -82,7 +81,7 @@ const CLOCK = new SystemClock();
  * ```
  */
 export function postgresOnce<Client extends PooledClient>(
-  pool: PoolOf<Client> & Pick<PooledClient, 'query'>,
+  pool: Pool<Client> & Pick<PooledClient, 'query'>,
   defaults: PostgresOnceOptions = {},
 ): PostgresOnce<Client> {
   if (typeof pool?.connect !== 'function') throw invalid('pool', typeof pool, 'a pg pool', 'the type of pool');

@@ -20,15 +20,12 @@ export interface TransactionOptions {
 /** The part of a pg pool that a transaction needs. */
 export interface Pool<Client extends PooledClient> {
   connect(): Promise<Client>;
+  /**
+   * Never called. TypeScript infers from the last overloads, and the last `connect` of a pg pool takes a callback and
+   * returns nothing. A pool with only the first form still fits.
+   */
+  connect(callback: never): unknown;
 }
-
-/**
- * A pool from which TypeScript can infer the type of its clients. Inference pairs overloads from the last one, and the
- * last `connect` of a pg pool takes a callback and returns nothing.
- */
-export type PoolOf<Client extends PooledClient> =
-  | Pool<Client>
-  | { connect(): Promise<Client>; connect(callback: never): void };
 
 export interface PooledClient {
   query(text: string): PromiseLike<unknown>;
