@@ -1,7 +1,12 @@
 import { abortReason } from '../arguments/validation.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { KeepAlive } from '../runtime/system-clock.js';
-import type { Clock } from '../session/ports.js';
+
+/** Declared here, because the session's ports would bring the protocol's types into the public ones. */
+interface Clock {
+  nowMs(): number;
+  after(delayMs: number, callback: () => void): { cancel(): void };
+}
 
 /** The default `waitMs` of `once`. */
 export const DEFAULT_WAIT_MS = 30_000;
@@ -13,7 +18,7 @@ export class OutageWait {
   readonly #untilMs: number;
 
   constructor(
-    private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
+    private readonly clock: Clock,
     waitMs: number,
     /** Ends the wait between two calls. A call in flight is awaited, because it may write a record. */
     private readonly signal?: AbortSignal,
