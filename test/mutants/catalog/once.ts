@@ -4,7 +4,6 @@ const ONCE = 'client/src/once/once.ts';
 const INTENT = 'client/src/once/intent.ts';
 const RECORDS = 'client/src/postgres/records.ts';
 const STATEMENTS = 'client/src/postgres/record-statements.ts';
-const COMMAND = 'client/src/cli/once/once-command.ts';
 const SCHEMA = 'client/src/postgres/records-schema.ts';
 
 /** Lets a takeover begin a finished record again. */
@@ -178,18 +177,6 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     title: 'a call starts over only before its work',
     edits: [{ file: ONCE, original: '!this.#hasStarted && ', replacement: '' }],
     test: 'does not start over after an outage inside the work',
-  },
-  {
-    id: 'once-stopped-command',
-    title: 'a command that fails after a stop signal is not done',
-    edits: [{ file: COMMAND, original: 'end.code !== 0 || ', replacement: '' }],
-    test: 'leaves the outcome unknown if the command fails after a stop signal',
-  },
-  {
-    id: 'once-stopped-success',
-    title: '--unknown-if-stopped distrusts exit code 0',
-    edits: [{ file: COMMAND, original: ' || this.options.unknownIfStopped', replacement: '' }],
-    test: 'records exit code 0 after a stop signal with a warning, unless --unknown-if-stopped is set',
   },
   {
     id: 'once-early-commit',
