@@ -1,7 +1,7 @@
 import { IdTable } from '@holdfast/protocol/internal';
 import { busiestClients, OVERLOAD_MS, type Overload, type QueueStatus, type ReportedQueue } from '../admission.js';
 import type { CoreContext } from '../core-context.js';
-import type { AcquireFrame, AcquireRequest, Denial } from '../frames.js';
+import type { AcquireFrame, Denial } from '../frames.js';
 import type { Session } from '../model/lease-request.js';
 import type { RequestId } from '../names.js';
 import { Link, LinkedList } from '../structures/linked-list.js';
@@ -78,7 +78,7 @@ export class Backlog implements ReportedQueue {
   add(session: Session, frame: AcquireFrame): void {
     const { ctx } = this;
     if (this.#size === 0 && this.#hasRoom(BURST)) {
-      this.#start(session, frame.id, frame.request);
+      this.#start(session, frame);
       return;
     }
     const entries = this.#bySession.get(session) ?? new IdTable<Entry>();
@@ -115,7 +115,7 @@ export class Backlog implements ReportedQueue {
       if (entry.deadline.index >= 0 && entry.deadline.atMs <= nowMs) this.#expire(entry);
       else {
         this.#remove(entry);
-        this.#start(entry.session, entry.frame.id, afterDelay(entry.frame.request, nowMs - entry.arrivedAtMs));
+        this.#start(entry.session, entry.frame, entry.arrivedAtMs);
       }
     }
   }
@@ -167,11 +167,19 @@ export class Backlog implements ReportedQueue {
     return this.#timely.first ?? this.#late.last;
   }
 
-  #start(session: Session, id: RequestId, request: AcquireRequest): void {
+  /** With `sinceMs`, the time in the backlog counts towards the wait, and towards the place among the waiters. */
+  #start(session: Session, { id, request }: AcquireFrame, sinceMs?: number): void {
     this.#startedInRound += 1;
     const admitted = this.requests.admitToSession(session, id, request);
-    if ('failure' in admitted) this.ctx.fail(session, id, admitted.failure);
-    else this.scheduler.enqueue(admitted);
+    if ('failure' in admitted) {
+      this.ctx.fail(session, id, admitted.failure);
+      return;
+    }
+    if (sinceMs !== undefined && request.waitMs > 0) {
+      admitted.queuedSinceMs = sinceMs - (request.waitedMs ?? 0);
+      admitted.waitUntilMs = Math.max(sinceMs + request.waitMs, admitted.arrivedAtMs + 1);
+    }
+    this.scheduler.enqueue(admitted);
   }
 
   readonly #expire = (entry: Entry): void => this.#deny(entry, EXPIRED);
@@ -190,11 +198,4 @@ export class Backlog implements ReportedQueue {
     entries?.delete(frame.id);
     if (entries?.size === 0) this.#bySession.delete(session);
   }
-}
-
-/** Counts the time in the backlog towards a request's wait, and towards its place among the waiters. */
-function afterDelay(request: AcquireRequest, delayMs: number): AcquireRequest {
-  const { waitedMs = 0, waitMs } = request;
-  if (waitMs === 0) return request;
-  return { ...request, waitMs: Math.max(1, Math.ceil(waitMs - delayMs)), waitedMs: waitedMs + delayMs };
 }

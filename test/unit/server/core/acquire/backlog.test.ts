@@ -72,6 +72,22 @@ describe('the backlog of session acquires', () => {
     expect(granted()).to.include(free);
   });
 
+  it('keeps the order of waiters although time passes during a round (L2)', async () => {
+    const ids = Array.from({ length: 400 }, () => client.acquire('hot', { waitMs: 60_000 }));
+    const nowMs = rig.clock.nowMs.bind(rig.clock);
+    let spentMs = 0;
+    rig.clock.nowMs = () => nowMs() + spentMs;
+    rig.mayAcquire = () => {
+      spentMs += 1;
+      return true;
+    };
+    for (const id of ids) {
+      await rig.clock.settle();
+      client.release(id);
+    }
+    expect(granted()).to.deep.equal(ids);
+  });
+
   it('answers every acquire although the store fails', async () => {
     rig.store.unavailable = true;
     rig.store.answerDelayMs = () => STORE_MS;
