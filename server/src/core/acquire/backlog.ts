@@ -11,6 +11,8 @@ import type { Scheduler } from './scheduler.js';
 
 /** How many acquires may await their first answer from the store. */
 const MAX_IN_FLIGHT = 1_024;
+/** Beyond this, each new entry pushes one out, to meet the limits of its name and of the store. That bounds memory. */
+const MAX_ENTRIES = 40_000;
 /** How many acquires may start between two batches of store calls while the backlog is empty. */
 const BURST = 256;
 /** How many acquires leave the backlog per batch. */
@@ -95,29 +97,16 @@ export class Backlog implements ReportedQueue {
     ctx.store.schedule();
     const { waitMs } = frame.request;
     if (waitMs > 0) ctx.timers.set(entry.deadline, entry.arrivedAtMs + Math.max(MIN_STAY_MS, waitMs));
+    if (this.#size > MAX_ENTRIES) this.#startNext();
   }
 
   /** Starts the next acquires. Runs before each batch of store calls, which every answer to an acquire leads to. */
   runRound(): void {
     const skips = this.ctx.admission.hasUnreadFrames() && this.#skippedRounds < SKIPPED_ROUNDS;
     this.#skippedRounds = skips ? this.#skippedRounds + 1 : 0;
-    if (!skips && this.#size > 0) this.#startSome();
+    while (!skips && this.#size > 0 && this.#hasRoom(PER_ROUND)) this.#startNext();
     this.#startedInRound = 0;
     if (this.#size > 0 && this.#hasRoom(PER_ROUND)) this.ctx.store.schedule();
-  }
-
-  #startSome(): void {
-    const nowMs = this.ctx.nowMs();
-    while (this.#hasRoom(PER_ROUND)) {
-      const entry = this.#next(nowMs);
-      if (entry === undefined) break;
-      // After a stall, this round may run before the entry's timer.
-      if (entry.deadline.index >= 0 && entry.deadline.atMs <= nowMs) this.#expire(entry);
-      else {
-        this.#remove(entry);
-        this.#start(entry.session, entry.frame, entry.arrivedAtMs);
-      }
-    }
   }
 
   /** Denies an acquire as cancelled. Returns false if it is not in the backlog. */
@@ -156,6 +145,17 @@ export class Backlog implements ReportedQueue {
 
   #hasRoom(perRound: number): boolean {
     return this.#startedInRound < perRound && this.scheduler.firstCallsInFlight < MAX_IN_FLIGHT;
+  }
+
+  #startNext(): void {
+    const nowMs = this.ctx.nowMs();
+    const entry = this.#next(nowMs) as Entry;
+    // After a stall, the entry's timer may not have fired yet.
+    if (entry.deadline.index >= 0 && entry.deadline.atMs <= nowMs) this.#expire(entry);
+    else {
+      this.#remove(entry);
+      this.#start(entry.session, entry.frame, entry.arrivedAtMs);
+    }
   }
 
   #next(nowMs: number): Entry | undefined {

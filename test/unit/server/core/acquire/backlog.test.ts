@@ -156,6 +156,14 @@ describe('the backlog of session acquires', () => {
       });
     }
 
+    it('holds at most 40,000 acquires of all sessions (L4)', async () => {
+      for (let count = 0; count < 10; count += 1) {
+        client = await rig.client(`crowd ${count}`);
+        rush(4_001);
+      }
+      expect(rig.core.admission.status()).to.deep.include({ queue: 'session', calls: 40_000, delayMs: 0 });
+    });
+
     it('counts towards the limits of a session and of an identity', async () => {
       const last = rush(SETTINGS.limits.maxRequestsPerSession - 1_024 + 1).at(-1);
       expect(client.all('failed').map(({ id }) => id)).to.deep.equal([last]);
