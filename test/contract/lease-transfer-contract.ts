@@ -37,7 +37,7 @@ export function describeAdopt(subject: Subject): void {
       await on.adopt('a', ['h'], token, grantee('h', { secret: 'h2' }));
       await subject.passTime(TTL_MS - 1);
       await on.adopt('a', ['h2'], token, grantee('h', { secret: 'h3', ttlMs: 2 * TTL_MS }));
-      await on.adopt('a', ['h3'], token, grantee('h', { secret: 'h4', ttlMs: 1 }));
+      expect(await on.adopt('a', ['h3'], token, grantee('h', { secret: 'h4' }))).to.include({ kind: 'adopted' });
       await subject.passTime(2 * TTL_MS - 1);
       expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'held' });
     });

@@ -15,6 +15,8 @@ import { randomSteps } from './random-steps.js';
 const ARGS = [
   ...['--max-ttl', '2s', '--default-ttl', '1s', '--grace', '1s', '--max-frames-per-message', '16'],
   ...['--max-requests-per-session', '8'],
+  // After some HTTP/2 errors, only an unanswered ping ends the connection.
+  ...['--keepalive-interval', '2s', '--keepalive-timeout', '5s'],
 ];
 const LIMITS = {
   minTtlMs: 1_000,
