@@ -25,8 +25,11 @@ import {
   UnavailableError,
 } from './errors.js';
 import type { Handling, JobHost } from './jobs/host.js';
+import { JobStates } from './jobs/job-states.js';
 import { type PartitionFunction, type PartitionHost, type PartitionOptions, runPartitions } from './jobs/partitions.js';
-import { runScheduled, type TickOptions, type TickOutcome } from './jobs/scheduled.js';
+import type { JobOptions, TickOptions, TickOutcome } from './jobs/schedule-options.js';
+import { runScheduled } from './jobs/scheduled.js';
+import { checkSetup } from './jobs/setup-check.js';
 import { terms } from './locks/campaign.js';
 import type { Holder } from './locks/holders.js';
 import { Lease } from './locks/lease.js';
@@ -41,7 +44,9 @@ import { ReleaseBatcher } from './once/release-batcher.js';
 import type { ServerRecords } from './once/server-records.js';
 import { whenAborted } from './runtime/abort-watch.js';
 import { withCallerStack } from './runtime/caller-stack.js';
+import { endingOnClose } from './runtime/interruptible.js';
 import { Listeners } from './runtime/listeners.js';
+import { rejectNextTurn } from './runtime/next-turn.js';
 import { activeTraceContext } from './runtime/trace-context.js';
 import { Alarms } from './session/alarms.js';
 import type { SessionOptions } from './session/context.js';
@@ -160,6 +165,8 @@ export class Client implements AsyncDisposable {
   readonly #options: SessionOptions;
   readonly #listeners = new Listeners<Parameters<StateListener>>();
   readonly #releases: ReleaseBatcher;
+  readonly #jobs = new JobStates();
+  readonly #warn: SessionPorts['warn'];
   /** One listener per running watch, called when the connection may have changed, or with the error that ends it. */
   readonly #watches = new Set<(error?: HoldfastError) => void>();
 
@@ -173,6 +180,7 @@ export class Client implements AsyncDisposable {
     if (typeof ports?.transport !== 'object') throw internalConstructorError('Client', 'connect(targets, options)');
     this.#clock = ports.clock;
     this.#random = ports.random;
+    this.#warn = ports.warn;
     this.#releases = new ReleaseBatcher(ports.clock);
     this.serverRecords = records;
     this.#options = options;
@@ -203,6 +211,14 @@ export class Client implements AsyncDisposable {
    */
   get state(): ClientState {
     return this.#session.state;
+  }
+
+  /**
+   * Aborts with `ClientClosedError` as soon as `close` is called, and so before its grace period. End your loops with
+   * it. As the `signal` of `campaign`, `observe` or `watch`, it ends their loop without an error.
+   */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
   }
 
   /** Adds a listener for changes of `state`. It receives the cause of `reconnecting` and `failed`. */
@@ -313,8 +329,12 @@ export class Client implements AsyncDisposable {
     if (fn === optionsOrFn && maybeFn !== undefined) {
       warnIgnored('using', 'an argument after the function', 'call using(name, options, fn)');
     }
-    checkOptions('using', options, ACQUIRE_OPTIONS);
-    checkWork('fn', fn, 'a function to run under the lease');
+    try {
+      checkOptions('using', options, ACQUIRE_OPTIONS);
+      checkWork('fn', fn, 'a function to run under the lease');
+    } catch (error) {
+      return await rejectNextTurn(error);
+    }
     return await this.#runUnder(await this.acquire(name, options), fn);
   }
 
@@ -341,7 +361,7 @@ export class Client implements AsyncDisposable {
     // A term is new work, so a client that is closing refuses it even inside another lease's `using`.
     const acquire = (signal: AbortSignal): Promise<Lease> =>
       this.#acquire(name, { ...settings, signal, waitMs: MAX_WAIT_MS }, { continuesWork: false });
-    return terms(acquire, settings.signal);
+    return endingOnClose(terms(acquire, settings.signal), settings.signal);
   }
 
   /**
@@ -349,7 +369,8 @@ export class Client implements AsyncDisposable {
    * `await client.runScheduled('report', { everyMs: 60_000 }, (lease) => report(lease.signal))`. Waits for the tick's
    * time, then runs the function as `using` does, under the lock `name`.
    *
-   * @throws UnavailableError if no server can decide within `toleranceMs` of the tick.
+   * @throws UnavailableError if no server can decide within `toleranceMs` of the tick, or within `catchUp.withinMs`.
+   * @throws OutcomeUnknownError with `catchUp`, if an earlier run of the tick recorded no outcome.
    * @throws InvalidArgumentError, LeaseLostError, ClientClosedError; the reason of `signal`; what the function throws.
    */
   runScheduled<T>(
@@ -357,7 +378,12 @@ export class Client implements AsyncDisposable {
     options: TickOptions,
     fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
   ): Promise<TickOutcome<T>> {
-    return runScheduled(this.#jobHost(), name, options, fn);
+    return runScheduled(this.#jobHost(), name, options, fn).catch(rejectNextTurn);
+  }
+
+  /** Warns of a job that cannot run, for schedulers that call `runScheduled` only when a tick is due. @internal */
+  checkJob(name: string, options: JobOptions): void {
+    checkSetup(this.#jobHost(), name, options, Math.floor(this.#clock.wallMs()));
   }
 
   /**
@@ -392,7 +418,7 @@ export class Client implements AsyncDisposable {
         return watchFor(view, this.#watchHost(), { namespace, what, signal, resyncTimeoutMs: Infinity });
       },
     };
-    return runPartitions(host, group, partitions, options, fn);
+    return runPartitions(host, group, partitions, options, fn).catch(rejectNextTurn);
   }
 
   /** Lends parts of this client to jobs. `refusal(true)` reports a closed or failed client, but no disconnection. */
@@ -406,7 +432,26 @@ export class Client implements AsyncDisposable {
       random: this.#random,
       closing: this.#closing.signal,
       engage: () => this.#session.engage(),
+      whenConnected: (callback) => this.#whenConnected(callback),
+      warn: (code, message) => this.#warn?.(code, message),
+      records: () => {
+        if (this.serverRecords === undefined) throw new Error('assertion failed: this client has no records');
+        return this.serverRecords;
+      },
+      namespace: this.#options.namespace || 'default',
+      clientName: this.name,
+      jobs: this.#jobs,
     };
+  }
+
+  #whenConnected(callback: () => void): void {
+    const onState = (): void => {
+      if (this.state !== 'connected') return;
+      this.off('state', onState);
+      callback();
+    };
+    this.on('state', onState);
+    onState();
   }
 
   /**
@@ -416,7 +461,11 @@ export class Client implements AsyncDisposable {
    * @throws UnavailableError if the store cannot be read within `answerTimeoutMs`.
    * @throws InvalidArgumentError, AccessDeniedError, ClientClosedError.
    */
-  async holders(name: string): Promise<readonly Holder[]> {
+  holders(name: string): Promise<readonly Holder[]> {
+    return this.#holders(name).catch(rejectNextTurn);
+  }
+
+  async #holders(name: string): Promise<readonly Holder[]> {
     const { answerTimeoutMs, namespace } = this.#options;
     const request = { namespace, name: checkName('name', name, this.#session.limits?.maxNameBytes) };
     const host = { ...this.#watchHost(), refusal: () => this.#session.refusal(true) };
@@ -446,7 +495,7 @@ export class Client implements AsyncDisposable {
     if (resyncTimeoutMs !== Infinity) checkInteger('resyncTimeoutMs', resyncTimeoutMs, 1, MAX_WAIT_MS);
     const what = checkWatched(names, this.#session.limits?.maxNameBytes);
     const spec = { namespace: this.#options.namespace, what, lockOnly, resyncTimeoutMs, signal: checkSignal(signal) };
-    return watchFor(new NameWatchState(), this.#watchHost(), spec);
+    return endingOnClose(watchFor(new NameWatchState(), this.#watchHost(), spec), signal);
   }
 
   /** Watches lease details for the CLI. @internal */
@@ -499,9 +548,16 @@ export class Client implements AsyncDisposable {
       namespace: namespace === '' ? 'default' : namespace,
       clock: this.#clock,
       releases: this.#releases,
+      refusal: () => this.#refusalOfOnce(options?.under),
       gracePeriodMs: (ttlMs: number) => abortMarginMs(ttlMs, marginMs),
     };
-    return await once(host, key, options, fn);
+    return await once(host, key, options, fn).catch(rejectNextTurn);
+  }
+
+  /** A closing client still serves `once` for work that holds a lease. */
+  #refusalOfOnce(under: TryAcquireOptions['under']): Error | undefined {
+    const isNested = this.#enclosing({ under }).some((lease) => lease.isLive);
+    return this.#session.refusal(true, isNested);
   }
 
   /**
@@ -622,10 +678,8 @@ function tooManyWatches(count: number): HoldfastError | undefined {
 }
 
 /** Returns a rejection handler that adds context to errors. This is cheaper than an `await` in every call. */
-function rethrowFor(name: Wanted): (error: unknown) => never {
-  return (error) => {
-    throw withCallerStack(error, namesText(name));
-  };
+function rethrowFor(name: Wanted): (error: unknown) => Promise<never> {
+  return (error) => rejectNextTurn(withCallerStack(error, namesText(name)));
 }
 
 /**

@@ -6,6 +6,7 @@ import { useTokenDialog } from './components/sign-in.js';
 import { link, type Route, useRoute } from './route.js';
 import { HealthView } from './views/health.js';
 import { IdempotencyView } from './views/idempotency.js';
+import { JobsView } from './views/jobs.js';
 import { LockView } from './views/lock.js';
 import { LocksView } from './views/locks.js';
 import { OverviewView } from './views/overview.js';
@@ -18,6 +19,7 @@ const TABS = {
   waits: 'Waits',
   health: 'Health',
   idempotency: 'Idempotency',
+  jobs: 'Jobs',
 } as const;
 
 function View({ route }: { readonly route: Route }): JSX.Element {
@@ -35,6 +37,8 @@ function View({ route }: { readonly route: Route }): JSX.Element {
       return <HealthView />;
     case 'idempotency':
       return <IdempotencyView route={route} />;
+    case 'jobs':
+      return <JobsView route={route} />;
     default:
       return <h1>There is no such page</h1>;
   }

@@ -1,20 +1,25 @@
 /** A scheduled job that runs on one of several replicas. Start any number of copies. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connectFromEnv, LeaseLostError, UnavailableError } from '@holdfast/client';
+import { ClientClosedError, connectFromEnv } from '@holdfast/client';
 
 const { EVERY_MS = '5000' } = process.env;
 const everyMs = Number(EVERY_MS);
 
 const client = await connectFromEnv();
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, async () => {
+    await client.close({ finishWithinMs: 20_000 });
+    process.exit();
+  });
+}
 
 async function sendReport(lease, at) {
   process.stdout.write(`report for ${at.toISOString()} by process ${process.pid}, fencing token ${lease.token}\n`);
   await sleep(everyMs / 5, undefined, { signal: lease.signal });
 }
 
-for (;;) {
+while (!client.closing.aborted) {
   await client.runScheduled('report', { everyMs }, sendReport).catch((error) => {
-    if (!(error instanceof UnavailableError || error instanceof LeaseLostError)) throw error;
-    process.stderr.write(`run skipped or interrupted: ${error.message}\n`);
+    if (!(error instanceof ClientClosedError)) process.stderr.write(`report failed: ${error.message}\n`);
   });
 }

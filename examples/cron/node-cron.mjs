@@ -5,7 +5,8 @@ import cron from 'node-cron';
 
 const { SCHEDULE = '*/5 * * * * *' } = process.env;
 
-const coordinator = runCoordinator(await connectFromEnv());
+const client = await connectFromEnv();
+const coordinator = runCoordinator(client);
 cron.setRunCoordinator(coordinator);
 
 function sendReport(context) {
@@ -14,3 +15,11 @@ function sendReport(context) {
 }
 
 cron.schedule(SCHEDULE, sendReport, { name: 'report', distributed: true });
+
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, async () => {
+    await cron.shutdown(20_000);
+    await client.close({ finishWithinMs: 5_000 });
+    process.exit();
+  });
+}

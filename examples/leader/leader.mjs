@@ -4,27 +4,24 @@ import { connectFromEnv } from '@holdfast/client';
 
 const { TTL_MS = '5000' } = process.env;
 const client = await connectFromEnv();
-
-const shutdown = new AbortController();
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => shutdown.abort());
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, async () => {
+    await client.close({ finishWithinMs: 20_000 });
+    process.exit();
+  });
+}
 
 /** Works until the term ends. Reading `term.token` throws once it has, even after a pause of this process. */
 async function lead(term) {
-  for (;;) {
+  while (!term.signal.aborted) {
     process.stdout.write(`process ${process.pid} leads with fencing token ${term.token}\n`);
     await sleep(1_000, undefined, { signal: term.signal });
   }
 }
 
-try {
-  const options = { ttlMs: Number(TTL_MS), value: `process ${process.pid}`, signal: shutdown.signal };
-  for await (const term of client.campaign('scheduler', options)) {
-    await lead(term).catch((error) => {
-      if (!term.signal.aborted) throw error;
-    });
-  }
-} catch (error) {
-  if (!shutdown.signal.aborted) throw error;
-} finally {
-  await client.close();
+const options = { ttlMs: Number(TTL_MS), value: `process ${process.pid}`, signal: client.closing };
+for await (const term of client.campaign('scheduler', options)) {
+  await lead(term).catch((error) => {
+    if (!term.signal.aborted) throw error;
+  });
 }

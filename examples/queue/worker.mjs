@@ -26,4 +26,10 @@ const worker = new Worker(
 );
 worker.on('failed', (_job, error) => process.stdout.write(`attempt failed: ${error.message}\n`));
 
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close().then(() => client.close()));
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, async () => {
+    await worker.close(); // waits for the running jobs
+    await client.close();
+    process.exit();
+  });
+}

@@ -53,6 +53,7 @@ type Client struct {
 	queues    queues
 	keeper    *keeper
 	accepted  acceptedTerms
+	jobs      jobStates
 	now       func() instant
 	lifetime
 }
@@ -137,15 +138,32 @@ func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error,
 	// An unconfirmed release does not undo the work, and the lock expires by itself.
 	defer lease.Release()
 	err = work(lease)
-	var loss *Error
-	if !errors.As(lease.Err(), &loss) || loss.kind != ErrLost {
-		return false, err
-	}
-	if err == nil || errors.Is(err, loss) {
+	if loss := lease.lossAfter(err); loss != nil {
 		return true, loss
 	}
+	return false, err
+}
+
+// lossAfter returns nil unless the lease was lost. Otherwise its result also matches the error of the work.
+func (l *Lease) lossAfter(err error) error {
+	var loss *Error
+	if !errors.As(l.Err(), &loss) || loss.kind != ErrLost {
+		return nil
+	}
+	if err == nil || errors.Is(err, loss) {
+		return loss
+	}
 	message := fmt.Sprintf("%v; the work returned: %v", loss, err)
-	return true, &Error{How: loss.How, kind: ErrLost, message: message, cause: err}
+	return &Error{How: loss.How, kind: ErrLost, message: message, cause: err}
+}
+
+// warn reports a mistake that no error tells of yet, so it is logged even without an ErrorLog.
+func (c *Client) warn(format string, args ...any) {
+	logger := c.transport.log
+	if logger == nil {
+		logger = log.Default()
+	}
+	logger.Printf("holdfast: "+format, args...)
 }
 
 // acquire waits for a lock until ctx ends. The lease's context derives from parent.

@@ -3,7 +3,6 @@ package holdfast
 import (
 	"context"
 	"encoding/json"
-	"log"
 	"strconv"
 	"strings"
 	"time"
@@ -20,17 +19,18 @@ const (
 
 const (
 	// stateNew lets the calling attempt do the work. stateUnknown means that an earlier attempt reported no outcome.
-	stateNew     = "STATE_NEW"
-	stateUnknown = "STATE_UNKNOWN"
-	stateDone    = "STATE_DONE"
-	stateFailed  = "STATE_FAILED"
+	stateNew        = "STATE_NEW"
+	stateUnknown    = "STATE_UNKNOWN"
+	stateInProgress = "STATE_IN_PROGRESS"
+	stateDone       = "STATE_DONE"
+	stateFailed     = "STATE_FAILED"
 )
 
 // record is what the servers keep for an idempotency key of Once (the protocol's message Intent): whether the work has
 // begun, and its outcome. State is empty if the key has no record.
 type record struct {
-	State, Fingerprint, BegunAt string
-	Result                      struct {
+	State, Fingerprint, BegunAt, LeaseID string
+	Result                               struct {
 		JSON    string
 		Missing *string
 	}
@@ -96,7 +96,7 @@ func (r records) read(ctx context.Context, method string, request any) (record, 
 func (r records) complete(ctx context.Context, lease *Lease, result []byte, problem error) (bool, error) {
 	// The fields of the message IntentResult are json (1) and missing (2).
 	if problem != nil {
-		r.warn("result not recorded: retries of %s will get ErrResultMissing: %v", r.key, problem)
+		r.client.warn("result not recorded: retries of %s will get ErrResultMissing: %v", r.key, problem)
 		return r.write(ctx, "Complete", lease, protobuf{}.withBytes(2, storableText(problem.Error(), maxMissingBytes)))
 	}
 	return r.write(ctx, "Complete", lease, protobuf{}.withBytes(1, result))
@@ -112,7 +112,7 @@ func (r records) fail(ctx context.Context, lease *Lease, final *FinalError) (boo
 	if data := final.Data; len(data) <= maxFailureBytes && json.Valid(data) && checkText(string(data)) == nil {
 		failure = failure.withBytes(2, data)
 	} else if len(data) > 0 {
-		r.warn("error data not recorded: the data of %s is not JSON of at most %d bytes", r.key, maxFailureBytes)
+		r.client.warn("error data not recorded: the data of %s is not JSON of at most %d bytes", r.key, maxFailureBytes)
 	}
 	return r.write(ctx, "Fail", lease, failure)
 }
@@ -134,15 +134,6 @@ func (r records) write(ctx context.Context, method string, lease *Lease, outcome
 func (r records) call(ctx context.Context, method string, request, response any) error {
 	c := call{service: "IdempotencyService", method: method, request: func() any { return request }, response: response}
 	return r.client.transport.repeat(ctx, c, r.retryFor)
-}
-
-// warn tells the first caller what its retries will lack. No error says so, so this is logged even without an ErrorLog.
-func (r records) warn(format string, args ...any) {
-	logger := r.client.transport.log
-	if logger == nil {
-		logger = log.Default()
-	}
-	logger.Printf("holdfast: "+format, args...)
 }
 
 // storableText replaces what a store cannot hold, and shortens the text to whole characters.

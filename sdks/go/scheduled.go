@@ -28,6 +28,8 @@ type Tick struct {
 	// Tolerance is how far the replicas' clocks may differ, and how late a tick may start. All replicas must use the
 	// same value, and 2.1 times the value must be within the server's maximum TTL. It defaults to 20 seconds.
 	Tolerance time.Duration
+	// CatchUp, if set, lets a tick start later than the tolerance, and records its outcome.
+	CatchUp *CatchUp
 }
 
 // TickOutcome says what became of a tick on this replica. It is empty if an error prevented a decision.
@@ -49,7 +51,7 @@ type tickKey struct{}
 
 // RunScheduled waits for a tick of a job, and calls run on at most one of the replicas that make this call. The run
 // holds the lock with the job's name, as in Do and with these options, so runs do not overlap. A skip is no error.
-// An outage delays the tick, and ends it with ErrUnavailable only if it outlasts the tolerance.
+// An outage delays the tick, and ends it with ErrUnavailable only if it outlasts the tolerance or CatchUp.Within.
 func (c *Client) RunScheduled(
 	ctx context.Context, name string, tick Tick, run func(lease *Lease, at time.Time) error, options ...Option,
 ) (TickOutcome, error) {
@@ -64,13 +66,24 @@ func (c *Client) RunScheduled(
 	if tick, err = tick.resolve(c.wallTime()); err != nil {
 		return "", err
 	}
+	if err := tick.checkCatchUp(name); err != nil {
+		return "", err
+	}
 	runTerms.wait = 0
-	t := &tickCall{Client: c, name: name, tick: tick, runTerms: runTerms}
+	t := &tickCall{Client: c, name: name, job: c.jobs.of(name), tick: tick, runTerms: runTerms}
+	if tick.CatchUp != nil {
+		if outcome, err := t.catchUp(ctx, run); outcome != "" || err != nil {
+			return outcome, err
+		}
+	}
 	if t.isLate() {
 		return TickLate, nil
 	}
 	// A refusal is returned when the tick is due. Otherwise a loop that logs errors would flood the server.
-	refusal := t.checkTerms(ctx)
+	refusal := t.checkTerms(ctx, t.runTerms)
+	if tick.At.Sub(c.wallTime()) > tickLockWait && t.warnOf(refusal) && refusal == nil && !t.job.hasWarned.Load() {
+		t.warnOf(t.explainTolerance(t.checkTerms(ctx, terms{ttl: t.tickLockTTL()})))
+	}
 	if err := c.sleepUntil(ctx, tick.At); err != nil {
 		return "", err
 	}
@@ -100,6 +113,7 @@ func (c *Client) RunScheduled(
 type tickCall struct {
 	*Client
 	name     string
+	job      *jobState
 	tick     Tick
 	runTerms terms
 }
@@ -117,10 +131,20 @@ func (t *tickCall) decided(base terms, wait time.Duration) Option {
 	}
 }
 
-// checkTerms lets a server check the terms of the run on an unused name, so that a call which could not run the tick
-// claims nothing.
-func (t *tickCall) checkTerms(ctx context.Context) error {
-	if t.runTerms == (terms{}) || t.accepted.has(t.runTerms) {
+func withTerms(base terms) Option { return func(request *terms) { *request = base } }
+
+// warnOf logs once per job that a server refuses it. It returns whether the error, if any, is a server's judgement.
+func (t *tickCall) warnOf(err error) bool {
+	isRefusal := errors.Is(err, ErrRefused)
+	if isRefusal && !t.job.hasWarned.Swap(true) {
+		t.warn("job cannot run: %s: %v", t.name, err)
+	}
+	return err == nil || isRefusal
+}
+
+// checkTerms lets a server check terms on an unused name, so that a call which could not run the tick claims nothing.
+func (t *tickCall) checkTerms(ctx context.Context, checked terms) error {
+	if checked == (terms{}) || t.accepted.has(checked) {
 		return nil
 	}
 	// The name is as long as that of a tick lock.
@@ -128,16 +152,37 @@ func (t *tickCall) checkTerms(ctx context.Context) error {
 	if _, err := rand.Read(random[:]); err != nil {
 		return err
 	}
-	target := Exclusive(fmt.Sprintf("%s/tick/check-%.7s", t.name, hex.EncodeToString(random[:])))
-	lease, err := t.Acquire(ctx, target, t.decided(t.runTerms, 0))
+	name := fmt.Sprintf("%s/tick/check-%.7s", t.name, hex.EncodeToString(random[:]))
+	if err := t.touch(ctx, name, t.decided(checked, 0)); err != nil {
+		return missed(ctx, err)
+	}
+	t.accepted.add(checked)
+	return nil
+}
+
+// touch acquires and releases a lock. A lock that is held is no error.
+func (t *tickCall) touch(ctx context.Context, name string, option Option) error {
+	lease, err := t.Acquire(ctx, Exclusive(name), option)
 	if err == nil {
 		// end starts the release without waiting for it.
 		lease.end(ErrReleased)
-	} else if !errors.Is(err, ErrHeld) {
-		return missed(ctx, err)
+	} else if errors.Is(err, ErrHeld) {
+		return nil
 	}
-	t.accepted.add(t.runTerms)
-	return nil
+	return err
+}
+
+// tickLockTTL covers clocks that differ by the tolerance, a tick that starts as much too late, and drift.
+func (t *tickCall) tickLockTTL() time.Duration {
+	return 2*t.tick.Tolerance + (t.tick.Tolerance / 10).Truncate(time.Millisecond)
+}
+
+// explainTolerance names the cause if a server has refused the TTL of a tick lock.
+func (t *tickCall) explainTolerance(err error) error {
+	if errors.Is(err, ErrRefused) && strings.Contains(strings.ToLower(err.Error()), "ttl") {
+		return fmt.Errorf("%w; a tick's claim has a TTL of 2.1 times the tolerance of %v", err, t.tick.Tolerance)
+	}
+	return err
 }
 
 // claim takes the tick lock. It returns why the tick must be skipped, if it must.
@@ -146,8 +191,7 @@ func (t *tickCall) claim(ctx context.Context) (TickOutcome, error) {
 		return TickLate, nil
 	}
 	target := Exclusive(fmt.Sprintf("%s/tick/%d", t.name, t.tick.At.UnixMilli()))
-	// Clocks may differ by the tolerance, and a tick may start as much too late. The lock covers both, plus drift.
-	ttl := 2*t.tick.Tolerance + (t.tick.Tolerance / 10).Truncate(time.Millisecond)
+	ttl := t.tickLockTTL()
 	tickLock, err := t.Acquire(ctx, target, t.decided(terms{ttl: ttl, holdLeast: ttl}, tickLockWait))
 	switch {
 	case err == nil:
@@ -160,10 +204,8 @@ func (t *tickCall) claim(ctx context.Context) (TickOutcome, error) {
 		return "", nil
 	case ctx.Err() == nil && errors.Is(err, ErrHeld):
 		return TickClaimed, nil
-	case errors.Is(err, ErrRefused) && strings.Contains(strings.ToLower(err.Error()), "ttl"):
-		return "", fmt.Errorf("%w; a tick's claim has a TTL of 2.1 times the tolerance of %v", err, t.tick.Tolerance)
 	}
-	return "", missed(ctx, err)
+	return "", missed(ctx, t.explainTolerance(err))
 }
 
 // run calls the function under the job's lock.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net/http"
 	"strings"
 	"sync"
@@ -152,6 +153,36 @@ func TestRefusedTermsAreReportedOnlyWhenTheTickIsDue(t *testing.T) {
 	defer cancel()
 	_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour}, idle, TTL(time.Hour))
 	expect(t, err, context.DeadlineExceeded)
+}
+
+func TestARefusedToleranceIsLoggedOnceBeforeTheTick(t *testing.T) {
+	refusal := strings.Replace(failure("invalid_argument", "FIELD_INVALID", "holdfast"), `"no"`, `"TTL too long"`, 1)
+	f := start(t, map[string]http.HandlerFunc{"Acquire": reply(400, refusal)})
+	var logged strings.Builder
+	f.transport.log = log.New(&logged, "", 0)
+	for i := 0; i < 3; i++ {
+		brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)
+		cancel()
+		expect(t, err, context.DeadlineExceeded)
+	}
+	if text := logged.String(); strings.Count(text, "job cannot run") != 1 || !strings.Contains(text, "tolerance") {
+		t.Fatal(text)
+	}
+}
+
+func TestOnlyTheNewestTickOfAJobWaits(t *testing.T) {
+	var job jobState
+	older, endOlder := context.WithCancel(context.Background())
+	newer, endNewer := context.WithCancel(context.Background())
+	defer endNewer()
+	got := fmt.Sprint([]TickOutcome{
+		job.takeTurn(time.Unix(1, 0), older, endOlder), job.takeTurn(time.Unix(2, 0), newer, endNewer),
+		job.takeTurn(time.Unix(2, 0), nil, nil), job.takeTurn(time.Unix(1, 0), nil, nil),
+	})
+	if got != "[  claimed late]" || older.Err() == nil || newer.Err() != nil {
+		t.Fatal(got, older.Err(), newer.Err())
+	}
 }
 
 func TestShutdownWaitsForATickThatIsBeingClaimed(t *testing.T) {

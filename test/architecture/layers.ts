@@ -129,7 +129,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     path: 'client/src/jobs',
-    layers: inClient('arguments', 'errors.ts', 'locks', 'runtime', 'session', 'watching'),
+    layers: inClient('arguments', 'errors.ts', 'locks', 'once', 'runtime', 'session', 'watching'),
     packages: ['node:'],
     typesOf: ['@holdfast/protocol'],
   },

@@ -266,6 +266,24 @@ describe('the console at three replicas on Redis', function () {
     }
   });
 
+  it('shows the latest tick of each job, and the recent ticks of one', async () => {
+    const client = await connect('biller');
+    const catchUp = { withinMs: 3_600_000, since: new Date(0) };
+    const firstMs = Date.now() - 600_000;
+    const run = (name: string, second: number, fn: () => unknown = String) =>
+      client.runScheduled(name, { at: new Date(firstMs + 1_000 * second), catchUp }, fn).catch(String);
+    for (let second = 0; second < 25; second += 1) await run('billing@ü', second);
+    await run('mail', 0, () => Promise.reject(new Error('<b>no server</b>')));
+    const page = await open('jobs');
+    const rows = rowsOf(page, 'Ticks');
+    await rows.filter({ hasText: /mail.*biller.*failed <b>no server<\/b>/ }).waitFor();
+    expect(await rows.count()).to.equal(2);
+    await page.getByRole('link', { name: 'billing@ü' }).click();
+    await rows.nth(19).waitFor();
+    await page.getByRole('button', { name: 'Next' }).click();
+    await eventually(30_000, 'the second page', async () => (await rows.count()) === 5 || undefined);
+  });
+
   it('settles an unknown outcome, but not one that another attempt has replaced', async () => {
     const long = 'settle/'.padEnd(256, 'x');
     await Promise.all([unknownOutcome(long), unknownOutcome('settle/again')]);

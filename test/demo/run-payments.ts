@@ -1,7 +1,6 @@
 /** `make payments`: runs the payments example with a temporary PostgreSQL and Holdfast server. Ctrl-C stops them. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { join } from 'node:path';
 import { PostgresServer } from '../support/postgres/postgres-server.js';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { ROOT } from '../support/project-root.js';
@@ -14,7 +13,8 @@ if (presence.kind !== 'present') {
 }
 const [postgres, server] = await Promise.all([PostgresServer.start({ durable: true }), startServer()]);
 const env = { ...process.env, DATABASE_URL: postgres.url(), HOLDFAST_SERVER: server.address };
-const service = spawn(process.execPath, [join(ROOT, 'examples/payments/service.mjs')], { env, stdio: 'inherit' });
+const args = ['--import', 'tsx', 'examples/payments/service.ts'];
+const service = spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' });
 for (const event of ['exit', 'SIGINT', 'SIGTERM', 'SIGHUP']) process.on(event, () => service.kill());
 const [code] = (await once(service, 'exit')) as [number | null];
 await Promise.all([server.stop(), postgres.stop()]);

@@ -56,6 +56,35 @@ feature('scheduled jobs', (deployment) => {
     expect(first.ran && next.ran && next.result > first.result).to.equal(true);
   });
 
+  it('record ticks that were caught up, and show them with holdfast jobs', async () => {
+    const namespace = 'caught-up';
+    const client = await deployment.connect({ name: 'biller', namespace });
+    const jobs = async (...args: string[]) => await deployment.cli('jobs', '--namespace', namespace, ...args);
+    const catchUp = { withinMs: 3_600_000, since: new Date(0) };
+    const firstMs = Date.now() - 600_000;
+    const run = (name: string, second: number, fn: () => unknown = String) =>
+      client.runScheduled(name, { at: new Date(firstMs + 1_000 * second), catchUp }, fn).catch(String);
+    // More than a page of ticks, and names that would sort among them without the separator.
+    for (let second = 0; second < 55; second += 1) await run('a', second);
+    await run('a@9', 0);
+    await run('a/9', 0, () => Promise.reject(new Error('no\u001b mail')));
+    await run('b', 0);
+
+    const latest = JSON.parse((await jobs('--json')).stdout);
+    expect(latest.map(({ name }: { name: string }) => name)).to.have.members(['a', 'a@9', 'a/9', 'b']);
+    const newest = { name: 'a', at: new Date(firstMs + 54_000).toISOString(), clientName: 'biller', outcome: 'done' };
+    const healthy = await jobs('a', '--expect-within', '25h', '--json');
+    expect(healthy.code).to.equal(0);
+    expect(JSON.parse(healthy.stdout)).to.have.lengthOf(20);
+    expect(JSON.parse(healthy.stdout)[0]).to.include(newest);
+    const failed = await jobs('a/9', '--expect-within', '25h');
+    expect(failed.code).to.equal(80);
+    expect(failed.stdout).to.match(/a\/9 .* biller +failed: no\\u001b mail/);
+    expect((await jobs('b', '--expect-within', '1ms')).code).to.equal(80);
+    const beyond = await jobs('b', '--expect-within', '200h');
+    expect([beyond.code, beyond.stderr.includes('--intents-keep')]).to.deep.equal([64, true]);
+  });
+
   it('stop waiting for a tick when the signal aborts or the client closes', async () => {
     const [ada] = replicas;
     const [at, stop] = [new Date(Date.now() + 3_600_000), new AbortController()];

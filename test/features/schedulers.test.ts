@@ -107,6 +107,28 @@ feature('NestJS', (deployment) => {
     await Promise.all(checks);
   });
 
+  it('catches up on the previous tick of @Cron and @Interval at startup, on one replica', async () => {
+    // Both schedules were last due over 20 minutes ago, and are next due in over 20 minutes.
+    const nowMs = Date.now();
+    const everyMs = Array.from({ length: 600 }, (_, index) => 3_600_000 + index).find(
+      (each) => Math.abs((nowMs % each) - each / 2) < 500_000,
+    ) as number;
+    const cronTime = `${(new Date(nowMs).getUTCMinutes() + 30) % 60} * * * *`;
+    const catchUp = { withinMs: 3_000_000, since: new Date(0) };
+    const schedules = {
+      'nest/owed-cron': () => Cron(cronTime, { timeZone: 'UTC' }),
+      'nest/owed-interval': () => Interval(everyMs),
+    };
+    for (const [name, schedule] of Object.entries(schedules)) {
+      let runs = 0;
+      const startOne = () => start([schedule(), Scheduled(name, { catchUp })], async () => (runs += 1));
+      const started = await Promise.all([startOne(), startOne()]);
+      await eventually(30_000, `the run of ${name}`, () => runs || undefined);
+      await Promise.all(started.map(({ app }) => app.close()));
+      expect(runs).to.equal(1);
+    }
+  });
+
   it('runs a @Locked method under the lock that its arguments name, and keeps other metadata', async () => {
     const observer = await deployment.connect();
     const decorators = [Locked((id: string) => `nest/orders/${id}`), SetMetadata('role', 'admin')];

@@ -167,6 +167,121 @@ describe('every SDK, together with the others,', function () {
     });
   });
 
+  describe('with a job that catches up,', () => {
+    const owed = (name: string, agoMs = 60_000): TickStep => ({
+      step: 'tick',
+      name: `owed@${name}`,
+      at: Date.now() - agoMs,
+      tolerance: 5,
+      ttl: 5,
+      within: 600,
+    });
+    const revoke = (name: string) => deployment.cli('revoke', name, '--now', '--yes', '--namespace', namespace);
+
+    it('shares one job among all languages, and runs each tick once, whether it succeeds or fails', async () => {
+      const workers = await withEachSdk((sdk) => ready(sdk));
+      for (const first of workers) {
+        for (const [work, outcome] of [
+          [{}, 'ran'],
+          [{ work: 'fail' }, 'failed'],
+        ] as const) {
+          const step = owed('shared');
+          await first.does({ ...step, ...work }, outcome);
+          await awaitAll(workers.map((worker) => worker.does({ ...step, ifUnknown: 'retry' }, 'claimed')));
+        }
+      }
+      const contested = owed('shared', 0);
+      const answers = await awaitAll(workers.map((worker) => worker.step(contested)));
+      expect(answers.map(({ outcome }) => outcome)).to.have.members(['ran', ...workers.slice(1).map(() => 'claimed')]);
+      const { stdout } = await deployment.cli('jobs', 'owed@shared', '--namespace', namespace);
+      for (const { sdk } of workers) expect(stdout).to.match(new RegExp(` ${sdk} +failed: the work failed`));
+    });
+
+    it('owes no tick beyond the window or up to `since`, and refuses a window beyond the retention', async () => {
+      await withEachSdk(async (sdk) => {
+        const worker = await ready(sdk);
+        await worker.does(owed(sdk, 601_000), 'late');
+        await worker.does({ ...owed(sdk), since: Date.now() - 30_000 }, 'late');
+        await worker.does({ ...owed(sdk, -3_000), within: 7 * 86_400 }, 'refused');
+        expect(worker.output).to.match(/job cannot run: .*--intents-keep/);
+      });
+    });
+
+    it('keeps the last release from a timely tick', async () => {
+      await withEachSdk(async (sdk) => {
+        const [worker, released] = await awaitAll([ready(sdk), ready('typescript-0.6.0')]);
+        const { within: _, ...step } = { ...owed(`timely/${sdk}`, 0), tolerance: 28 };
+        await worker?.does({ ...step, within: 600 }, 'ran');
+        await released?.does(step, 'claimed');
+      });
+    });
+
+    it('waits for an earlier run and through an outage, until the window has passed', async () => {
+      await withEachSdk(async (sdk) => {
+        const { proxy, endpoint } = await proxied(sdk);
+        const worker = await ready(sdk, [endpoint]);
+        const name = `waiting/${sdk}`;
+        const running = await client.acquire(`owed@${name}`);
+        await worker.does(owed(name, 596_000), 'overlap');
+        const outage = async (): Promise<void> => {
+          await sleep(500);
+          proxy.cut(true);
+          await running.release();
+          await sleep(3_000);
+          proxy.heal();
+        };
+        await awaitAll<unknown>([worker.does(owed(name), 'ran'), outage()]);
+      });
+    });
+
+    it('leaves a crashed run unknown for every language, until one retries it', async () => {
+      await withEachSdk(async (sdk) => {
+        const [victim, worker] = (await awaitAll([ready(sdk), ready(SDKS.at(SDKS.indexOf(sdk) - 1) as Sdk)])) as [
+          Worker,
+          Worker,
+        ];
+        const step = owed(`crash/${sdk}`);
+        victim.send({ ...step, work: 'hang' });
+        await victim.next('held');
+        victim.signal('SIGKILL');
+        await worker.does(step, 'unknown');
+        await worker.does({ ...step, ifUnknown: 'retry' }, 'ran');
+      });
+    });
+
+    it('repeats a run that lost its lease only with retry', async () => {
+      await withEachSdk(async (sdk) => {
+        const [worker, step] = [await ready(sdk), { ...owed(`lost/${sdk}`), work: 'hang' } as const];
+        worker.send(step);
+        await worker.next('held');
+        await revoke(step.name);
+        expect((await worker.next('done')).outcome, worker.output).to.equal('lost');
+        worker.send({ ...step, ifUnknown: 'retry' });
+        await worker.next('held');
+        await revoke(step.name);
+        await worker.next('held');
+      });
+    });
+
+    it('begins an interval with its latest tick, and reports an unknown outcome only once', async () => {
+      await withEachSdk(async (sdk) => {
+        const worker = await ready(sdk);
+        // The latest tick of this interval was a minute ago, and the next comes in 30 s.
+        const nowMs = Date.now();
+        const everyMs = Array.from({ length: 2_000 }, (_, index) => 90_000 + index).find(
+          (each) => Math.abs((nowMs % each) - 60_000) < 1_000,
+        ) as number;
+        const { at: _, ...step } = { ...owed(`interval/${sdk}`), every: everyMs / 1_000 };
+        worker.send({ ...step, work: 'hang' });
+        await worker.next('held');
+        await revoke(step.name);
+        expect((await worker.next('done')).outcome, worker.output).to.equal('lost');
+        await worker.does(step, 'unknown');
+        await worker.does(step, 'ran');
+      });
+    });
+  });
+
   describe('with partitions,', () => {
     it('shares a group evenly, also with the last release, and takes over from workers that end', async () => {
       const sdks = SDKS_AND_RELEASED.filter((sdk) => !PROGRAMS[sdk].lacksPartitions);
@@ -247,10 +362,8 @@ describe('every SDK, together with the others,', function () {
       for (const first of workers) {
         const step: OnceStep = { step: 'once', key: `${first.sdk}/id`, ...numbers };
         expect(await first.does(step, 'ok')).to.include({ ...numbers, replayed: false });
-        // TypeScript does not record a bigint.
-        const isKept = first.sdk !== 'typescript';
-        const replays = await awaitAll(workers.map((worker) => worker.does(step, isKept ? 'ok' : 'missing')));
-        if (isKept) for (const replay of replays) expect(replay).to.include({ ...numbers, replayed: true });
+        const replays = await awaitAll(workers.map((worker) => worker.does(step, 'ok')));
+        for (const replay of replays) expect(replay).to.include({ ...numbers, replayed: true });
       }
     });
 

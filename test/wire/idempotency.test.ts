@@ -27,6 +27,7 @@ import { detailsOf } from './support/wire-client.js';
 
 /** An intent store with one in-memory record. */
 class OneIntent implements IntentStore {
+  readonly keepMs = 60_000;
   known: Intent | undefined;
   isDown = false;
 

@@ -15,6 +15,7 @@ export const EXIT = {
     meaning: 'The server refused the request, or could not confirm all of it. The message says which.',
   },
   outcomeUnknown: { code: 79, meaning: 'The outcome of the work is unknown: check it, then settle the key.' },
+  jobOverdue: { code: 80, meaning: 'No run of the job has succeeded within `--expect-within`.' },
   notExecutable: { code: 126, meaning: 'The command was found but could not be started.' },
   notFound: { code: 127, meaning: 'The command was not found.' },
 } as const;

@@ -86,6 +86,8 @@ async function dispatch(line: CommandLine, environment: NodeJS.ProcessEnv, logge
       return (await import('./intents/intents-command.js')).intentsCommand(line.options, line.json, stdout());
     case 'settle':
       return (await import('./intents/intents-command.js')).settleCommand(line.options, line.json, stdout());
+    case 'jobs':
+      return (await import('./jobs/jobs-command.js')).jobsCommand(line.options, line.json, stdout(), logger);
     case 'transfer': {
       const { transferCommand } = await import('./intents/transfer-command.js');
       process.exitCode = await transferCommand(line.options, line.json, stdout(), logger);
@@ -104,20 +106,14 @@ async function dispatch(line: CommandLine, environment: NodeJS.ProcessEnv, logge
       const { leaderCommand } = await import('./status/leader-command.js');
       return process.exit(await leaderCommand(line.options, line.json, stdout(), logger));
     }
-    case 'sessions':
-      return (await import('./status/sessions-command.js')).sessionsCommand(
-        line.options,
-        line.json,
-        stdout(),
-        warnUnanswered(logger),
-      );
-    case 'servers':
-      return (await import('./status/servers-command.js')).serversCommand(
-        line.options,
-        line.json,
-        stdout(),
-        warnUnanswered(logger),
-      );
+    case 'sessions': {
+      const { sessionsCommand } = await import('./status/sessions-command.js');
+      return sessionsCommand(line.options, line.json, stdout(), warnUnanswered(logger));
+    }
+    case 'servers': {
+      const { serversCommand } = await import('./status/servers-command.js');
+      return serversCommand(line.options, line.json, stdout(), warnUnanswered(logger));
+    }
     case 'doctor':
       return (await import('./status/doctor-command.js')).doctorCommand(line.options, line.json, stdout());
     case 'watch':

@@ -1,8 +1,10 @@
 import type { Limits } from '@holdfast/protocol';
 import type { Lease } from '../locks/lease.js';
+import type { ServerRecords } from '../once/server-records.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import type { Clock, Random } from '../session/ports.js';
 import type { AcquireSpec } from '../session/request-state.js';
+import type { JobStates } from './job-states.js';
 
 /** Internal acquire options: whether a closing client still serves the request, and how long it retries. @internal */
 export type Handling = Pick<AcquireSpec, 'continuesWork' | 'decideWithinMs'>;
@@ -32,6 +34,14 @@ export interface JobHost {
   readonly closing: AbortSignal;
   /** Keeps the process alive until the returned function is called. */
   engage(): () => void;
+  /** Calls back as soon as the client is connected. */
+  whenConnected(callback: () => void): void;
+  warn(code: string, message: string): void;
+  /** The server's idempotency records. */
+  records(): ServerRecords;
+  readonly namespace: string;
+  readonly clientName: string;
+  readonly jobs: JobStates;
 }
 
 /** Resolves after `delayMs`, or as soon as one of the signals aborts. @internal */

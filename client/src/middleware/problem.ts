@@ -1,4 +1,5 @@
 import {
+  ClientClosedError,
   InProgressError,
   KeyReusedError,
   LeaseLostError,
@@ -55,5 +56,5 @@ export function problemOf(error: unknown): Problem | undefined {
 }
 
 function isTransient(error: unknown): boolean {
-  return [UnavailableError, NothingDoneError, LeaseLostError].some((each) => error instanceof each);
+  return [UnavailableError, ClientClosedError, NothingDoneError, LeaseLostError].some((each) => error instanceof each);
 }

@@ -6,11 +6,11 @@ import { checkName, checkWork } from '../arguments/validation.js';
 import type { Wanted } from '../arguments/wanted.js';
 import type { AcquireOptions } from '../client.js';
 import { InvalidArgumentError } from '../errors.js';
-import { checkSchedule, SCHEDULE_OPTIONS, type ScheduleOptions } from '../jobs/scheduled.js';
+import { checkCatchUp, checkSchedule, JOB_OPTIONS, type JobOptions } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
-import { SCHEDULED } from './interval-methods.js';
 import { MethodRunner } from './method-runner.js';
 import { callLocked, callToEnd } from './observables.js';
+import { SCHEDULED } from './scheduled-methods.js';
 
 /** The property through which Nest injects the runner into a class with a decorated method. */
 const RUNNER = Symbol('HoldfastMethodRunner');
@@ -44,16 +44,17 @@ export function Locked(name: Wanted | ((...args: never[]) => Wanted), options: A
 }
 
 /** Runs each tick of a `@Cron` or `@Interval` method on at most one replica, as `client.runScheduled` does. */
-export function Scheduled(name: string, options?: ScheduleOptions): MethodDecorator {
+export function Scheduled(name: string, options?: JobOptions): MethodDecorator {
   checkName('name', name, Number.POSITIVE_INFINITY);
-  const settings = checkOptions('@Scheduled', options, SCHEDULE_OPTIONS);
+  const settings = checkOptions('@Scheduled', options, JOB_OPTIONS);
   checkSchedule(settings);
+  checkCatchUp(name, settings);
   const decorate = around(({ decorated, invoke, runner }) =>
     runner.runTick(name, settings, decorated, (lease) => methodLease.run(lease, callToEnd, lease, invoke)),
   );
   return (prototype, key, descriptor) => {
     decorate(prototype, key, descriptor);
-    Reflect.defineMetadata(SCHEDULED, true, descriptor.value as object);
+    Reflect.defineMetadata(SCHEDULED, { name, options: settings }, descriptor.value as object);
   };
 }
 

@@ -4,6 +4,7 @@ import { InvalidArgumentError } from '../errors.js';
 
 /** How early a timer may fire. */
 const EARLY_MS = 100;
+const FIRST_RANGE_MS = 60_000;
 /** No change to or from daylight saving time moves a call further than this. */
 const MAX_SHIFT_MS = 3 * 3_600_000;
 
@@ -13,7 +14,7 @@ type CronJob = ReturnType<Schedule.SchedulerRegistry['getCronJob']>;
 /**
  * Returns the tick, or scheduled time, for which a `@Cron` method is being called. Replicas need it to agree on which
  * run they compete for, and `@nestjs/schedule` does not pass it on. It is the schedule's latest time, or `undefined` if
- * that is more than `toleranceMs` ago.
+ * that is more than `withinMs` ago.
  *
  * @internal
  */
@@ -21,16 +22,32 @@ export async function dueTick(
   method: object,
   modules: ModuleRef,
   nowMs: number,
-  toleranceMs: number,
+  withinMs: number,
 ): Promise<number | undefined> {
-  const cron: CronOptions | undefined = Reflect.getMetadata('SCHEDULE_CRON_OPTIONS', method);
+  const cron = cronOf(method);
   if (cron === undefined) {
     throw new InvalidArgumentError('schedule missing: @Scheduled needs @Cron or @Interval; otherwise use @Locked');
   }
   // A date instead of a cron expression schedules a single run.
   if (typeof cron.cronTime !== 'string') return cron.cronTime.valueOf();
   const job = await findJob(modules, cron);
-  return job && latestTime(job, nowMs, toleranceMs);
+  if (job === undefined) return undefined;
+  // The search visits every time in its range, so a long range is tried only if a short one has none.
+  for (let rangeMs = FIRST_RANGE_MS; ; rangeMs *= 4) {
+    const atMs = latestTime(job, nowMs, Math.min(rangeMs, withinMs));
+    if (atMs !== undefined || rangeMs >= withinMs) return atMs;
+  }
+}
+
+/** Whether Nest has a running timer for a `@Cron` method. @internal */
+export async function isCronActive(method: object, modules: ModuleRef): Promise<boolean> {
+  const cron = cronOf(method);
+  // The lookup throws unless the application imports `ScheduleModule`.
+  return cron !== undefined && (await findJob(modules, cron).catch(() => undefined))?.isActive === true;
+}
+
+function cronOf(method: object): CronOptions | undefined {
+  return Reflect.getMetadata('SCHEDULE_CRON_OPTIONS', method);
 }
 
 /** Returns the last time within the tolerance at which a job's timer was due. @internal */

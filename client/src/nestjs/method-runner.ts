@@ -1,12 +1,16 @@
 import { Logger } from '@nestjs/common';
 import type { DiscoveryService, ModuleRef } from '@nestjs/core';
 import type { Client } from '../client.js';
-import { DEFAULT_TOLERANCE_MS, type ScheduleOptions } from '../jobs/scheduled.js';
+import { DEFAULT_TOLERANCE_MS, isRecorded, type JobOptions } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { dueTick } from './due-tick.js';
-import { type IntervalMethod, intervalMethods, intervalOf } from './interval-methods.js';
+import { intervalOf, type ScheduledMethod, scheduledMethods } from './scheduled-methods.js';
+
+/** `ScheduleModule` starts its timers in a bootstrap hook of its own, which slow hooks of other modules can delay. */
+const TIMER_CHECK_MS = 100;
+const MAX_BOOTSTRAP_MS = 600_000;
 
 /**
  * The provider behind `@Locked` and `@Scheduled`. It supplies the client, and turns each call from `@nestjs/schedule`
@@ -34,45 +38,61 @@ export class MethodRunner {
 
   /**
    * Arranges the first tick of each interval job. Nest's own timer first fires a whole interval after the start, so
-   * without this no replica would run the tick that follows a rolling deploy.
+   * without this no replica would run the tick that follows a rolling deploy. Also catches up on the latest ticks.
    */
   onApplicationBootstrap(): void {
     this.#startedMs = this.#clock.wallMs();
-    for (const method of intervalMethods(this.discovery, this.modules)) {
-      this.#callAt(nextMultiple(this.#startedMs, method.everyMs), method);
+    for (const method of scheduledMethods(this.discovery, this.modules)) {
+      // An application's tests may replace the client with an object that has only its public methods.
+      this.client.checkJob?.(method.name, method.options);
+      const everyMs = intervalOf(method.decorated);
+      const callIfActive = async (): Promise<unknown> => (await method.isActive()) && method.call();
+      if (everyMs !== undefined) this.#callAt(nextMultiple(this.#startedMs, everyMs), callIfActive);
+      if (method.options.catchUp !== undefined) this.#callAt(this.#startedMs, () => this.#catchUp(method));
     }
   }
 
-  #callAt(atMs: number, method: IntervalMethod): void {
+  /** Calls a method whose latest tick may be owed, as soon as Nest has started its timer. */
+  async #catchUp(method: ScheduledMethod): Promise<void> {
+    const { decorated, options } = method;
+    const nowMs = this.#clock.wallMs();
+    if (!(await method.isActive())) {
+      if (nowMs < this.#startedMs + MAX_BOOTSTRAP_MS) this.#callAt(nowMs + TIMER_CHECK_MS, () => this.#catchUp(method));
+    } else if (intervalOf(decorated) !== undefined || (await this.#cronTick(decorated, options)) !== undefined) {
+      await method.call();
+    }
+  }
+
+  #cronTick(method: object, options: JobOptions): Promise<number | undefined> {
+    const nowMs = this.#clock.wallMs();
+    return dueTick(method, this.modules, nowMs, lookBackMs(options, nowMs));
+  }
+
+  #callAt(atMs: number, call: () => Promise<unknown>): void {
+    if (this.#stopping.signal.aborted) return;
     const timer = this.#clock.after(atMs - this.#clock.wallMs(), () => {
       unsubscribe();
       // The timer can fire before the wall clock has reached the tick.
-      if (this.#clock.wallMs() < atMs) this.#callAt(atMs, method);
-      else method.callIfActive().catch((error: unknown) => this.#logger.error(error));
+      if (this.#clock.wallMs() < atMs) this.#callAt(atMs, call);
+      else call().catch((error: unknown) => this.#logger.error(error));
     });
     const unsubscribe = whenAborted(this.#stopping.signal, () => timer.cancel());
   }
 
   /** Runs the tick for which `@nestjs/schedule` has called `method`. Resolves to `undefined` if it is skipped. */
-  async runTick(
-    name: string,
-    options: ScheduleOptions,
-    method: object,
-    fn: (lease: Lease) => unknown,
-  ): Promise<unknown> {
-    const { toleranceMs = DEFAULT_TOLERANCE_MS } = options;
+  async runTick(name: string, options: JobOptions, method: object, fn: (lease: Lease) => unknown): Promise<unknown> {
     const everyMs = intervalOf(method);
     if (everyMs !== undefined) {
-      const ticks = this.#intervalTicks(name, everyMs, toleranceMs);
+      const ticks = this.#intervalTicks(name, everyMs, options);
       return (await Promise.all(ticks.map((atMs) => this.#run(name, options, atMs, fn)))).at(-1);
     }
-    const atMs = await dueTick(method, this.modules, this.#clock.wallMs(), toleranceMs);
+    const atMs = await this.#cronTick(method, options);
     if (atMs === undefined) return this.#skip(name, 'was called late, or not by its schedule');
     return await this.#run(name, options, atMs, fn);
   }
 
-  /** Returns the ticks that this call runs: the next one, preceded by the last one if timer drift skipped it. */
-  #intervalTicks(name: string, everyMs: number, toleranceMs: number): readonly number[] {
+  /** Returns the ticks that this call runs: the next one, preceded by the last one if it was skipped or is owed. */
+  #intervalTicks(name: string, everyMs: number, options: JobOptions): readonly number[] {
     const nowMs = this.#clock.wallMs();
     const nextMs = nextMultiple(nowMs, everyMs);
     const lastMs = nextMs - everyMs;
@@ -80,16 +100,17 @@ export class MethodRunner {
     this.#awaitedTicks.set(name, nextMs);
     // An earlier call is already waiting for the next tick.
     if (awaitedMs === nextMs) return [];
-    const isLastOpen = awaitedMs !== lastMs && lastMs > this.#startedMs && nowMs - lastMs <= toleranceMs;
+    const isLastOurs = lastMs > this.#startedMs || isRecorded(options, lastMs);
+    const isLastOpen = awaitedMs !== lastMs && isLastOurs && nowMs - lastMs <= lookBackMs(options, nowMs);
     return isLastOpen ? [lastMs, nextMs] : [nextMs];
   }
 
-  async #run(name: string, options: ScheduleOptions, atMs: number, fn: (lease: Lease) => unknown): Promise<unknown> {
+  async #run(name: string, options: JobOptions, atMs: number, fn: (lease: Lease) => unknown): Promise<unknown> {
     if (this.#stopping.signal.aborted) return undefined;
     const waiting = new AbortController();
-    // Shutdown cancels only a tick that is not due yet. A due tick may already be claimed, so no other replica runs it.
+    // Shutdown does not cancel a due tick without `catchUp`: it may already be claimed, so no other replica runs it.
     const unsubscribe = whenAborted(this.#stopping.signal, () => {
-      if (this.#clock.wallMs() < atMs) waiting.abort();
+      if (this.#clock.wallMs() < atMs || isRecorded(options, atMs)) waiting.abort();
     });
     const running = this.client.runScheduled(name, { ...options, at: new Date(atMs), signal: waiting.signal }, fn);
     this.#ticks.add(running);
@@ -130,6 +151,11 @@ export class MethodRunner {
   async onApplicationShutdown(): Promise<void> {
     await this.client.close({ finishWithinMs: Math.max(0, Math.floor(this.#graceEndsMs - this.#clock.nowMs())) });
   }
+}
+
+/** Returns how long ago a tick can be, and still run. */
+function lookBackMs({ catchUp, toleranceMs = DEFAULT_TOLERANCE_MS }: JobOptions, nowMs: number): number {
+  return Math.max(toleranceMs, catchUp ? Math.min(catchUp.withinMs, nowMs - catchUp.since.getTime()) : 0);
 }
 
 function nextMultiple(nowMs: number, everyMs: number): number {

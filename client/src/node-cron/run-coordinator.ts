@@ -1,7 +1,7 @@
 import { checkOptions } from '../arguments/option-keys.js';
 import { invalid } from '../arguments/validation.js';
 import type { Client } from '../client.js';
-import { checkSchedule, SCHEDULE_OPTIONS, type ScheduleOptions } from '../jobs/scheduled.js';
+import { checkSchedule, SCHEDULE_OPTIONS, type ScheduleOptions } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
 import { AbandonedRuns } from './abandoned-runs.js';
 import { SkippedTicks } from './skipped-ticks.js';
@@ -38,6 +38,7 @@ export function runCoordinator(client: Client, options?: ScheduleOptions): Holdf
   if (typeof client?.runScheduled !== 'function') throw invalid('client', client, 'the result of `await connect(…)`');
   const settings = checkOptions('runCoordinator', options, SCHEDULE_OPTIONS);
   checkSchedule(settings);
+  client.checkJob?.('node-cron', settings);
   const runs = new Map<string, Run>();
   const abandonedRuns = new AbandonedRuns();
   const skipped = new SkippedTicks(client);

@@ -1,5 +1,5 @@
 import type { Client } from '../client.js';
-import type { TickOutcome } from '../jobs/scheduled.js';
+import type { TickOutcome } from '../jobs/schedule-options.js';
 
 /**
  * Warns of scheduled times (ticks) of a node-cron task that perhaps no replica ran: the call came too late, or an

@@ -11,7 +11,6 @@ import {
 } from '../arguments/validation.js';
 import {
   AfterCommitError,
-  ClientClosedError,
   FinalError,
   HoldfastError,
   InProgressError,
@@ -39,7 +38,6 @@ import { encodeFailure, encodeResult, type ResultFormat, resultFormatOf } from '
 export interface OnceHost {
   readonly client: {
     readonly name: string;
-    readonly state?: string;
     acquire(
       name: string,
       options: KeyLeaseOptions & { waitMs: number | undefined; value: string | undefined },
@@ -114,8 +112,7 @@ class OnceCall<Result> {
     this.#format = resultFormatOf(options);
     this.#isTransactional = isTransactional(options.records) && options.ifUnknown === undefined;
     this.#waitMs = checkInteger('waitMs', options.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
-    const { refusal = () => (host.client.state === 'closed' ? new ClientClosedError() : undefined) } = host;
-    this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), refusal);
+    this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), host.refusal);
   }
 
   get #key(): string {

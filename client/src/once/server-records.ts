@@ -1,6 +1,6 @@
 import { HoldfastError, UnavailableError } from '../errors.js';
 import type { Clock } from '../session/ports.js';
-import type { IntentCalls, ServerAttempt, ServerIntent } from '../transport/intent-calls.js';
+import type { IntentCalls, Lookup, ServerAttempt, ServerIntent } from '../transport/intent-calls.js';
 import { OutageWait } from './outage-wait.js';
 import type {
   BeginOptions,
@@ -41,9 +41,19 @@ export class ServerRecords implements IntentRecords {
   ) {}
 
   async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
-    const found = await this.#withRetries(() => this.calls.find(key), wait);
+    const { intent: found } = await this.lookUp(key, wait);
     // By its contract, `find` reports every unfinished record as in progress.
     return found && record(found.state === 'unknown' ? { ...found, state: 'in_progress' } : found);
+  }
+
+  /** Reads a record as the server reports it, and how long the server keeps records. */
+  lookUp(key: IntentKey, wait?: OutageWait): Promise<Lookup> {
+    return this.#withRetries(() => this.read(key), wait);
+  }
+
+  /** Like `lookUp`, without retries. */
+  read(key: IntentKey): Promise<Lookup> {
+    return this.calls.get(key);
   }
 
   async begin(attempt: IntentAttempt, { fingerprint, clientName, takeOver }: BeginOptions): Promise<IntentRecord> {
@@ -87,6 +97,21 @@ export class ServerRecords implements IntentRecords {
       yield page.intents;
       pageToken = page.nextPageToken;
     } while (pageToken !== '');
+  }
+
+  /** Lists up to `pageSize` records with a prefix whose keys follow `afterKey`. Returns none only at the end. */
+  async listAfter(
+    namespace: string,
+    keyPrefix: string,
+    afterKey: string,
+    pageSize: number,
+  ): Promise<readonly ServerIntent[]> {
+    const query = { namespace, keyPrefix, unfinished: false, pageSize };
+    for (let pageToken = Buffer.from(`${namespace}\0${afterKey}`).toString('base64url'); ; ) {
+      const page = await this.#withRetries((deadline) => this.calls.list({ ...query, pageToken }, deadline));
+      if (page.intents.length > 0 || page.nextPageToken === '') return page.intents;
+      pageToken = page.nextPageToken;
+    }
   }
 
   /** Retries transient failures such as a server restart or a failover. All calls are idempotent. */

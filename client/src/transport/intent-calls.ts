@@ -29,6 +29,12 @@ export interface ServerIntent {
   readonly failure: { readonly message: string; readonly json: string | undefined } | undefined;
 }
 
+/** A key's record, if any, and how long the server keeps finished records. Servers before 0.7.0 do not tell that. */
+export interface Lookup {
+  readonly intent: ServerIntent | undefined;
+  readonly keepMs: number | undefined;
+}
+
 /** Identifies an attempt, which is one run of the work for a key, by the lease that it runs under. */
 export type ServerAttempt = IntentAttempt;
 type Result = NonNullable<ServerIntent['result']>;
@@ -78,9 +84,10 @@ export class IntentCalls {
     return answer.$case === 'fail' && answer.value.recorded;
   }
 
-  async find(id: { readonly namespace: string; readonly key: string }): Promise<ServerIntent | undefined> {
+  async get(id: { readonly namespace: string; readonly key: string }): Promise<Lookup> {
     const answer = await this.#batches.enqueue({ $case: 'get', value: { ...id } });
-    return answer.$case === 'get' ? serverIntent(answer.value.intent) : undefined;
+    const { intent, keepMs } = answer.$case === 'get' ? answer.value : {};
+    return { intent: serverIntent(intent), keepMs: keepMs === undefined ? undefined : Number(keepMs) };
   }
 
   /** Records an operator's finding about an attempt that never finished. No result means that the work was not done. */
@@ -107,11 +114,12 @@ export class IntentCalls {
       readonly keyPrefix: string;
       readonly unfinished: boolean;
       readonly pageToken: string;
+      readonly pageSize?: number;
     },
     deadline: number,
   ): Promise<{ readonly intents: readonly ServerIntent[]; readonly nextPageToken: string }> {
     const { intents, nextPageToken } = await this.#call<ListResponse>(deadline, (client, metadata, options, done) =>
-      client.list({ ...query, pageSize: 1_000 }, metadata, options, done),
+      client.list({ pageSize: 1_000, ...query }, metadata, options, done),
     );
     return { intents: intents.flatMap((intent) => serverIntent(intent) ?? []), nextPageToken };
   }

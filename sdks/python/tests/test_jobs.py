@@ -34,7 +34,7 @@ class Jobs(unittest.TestCase):
         self.assertRaises(holdfast.HeldError, self.tick, mock.Mock(side_effect=holdfast.HeldError), every=0.01)
 
     def test_a_claim_that_is_granted_too_late_does_not_run(self):
-        with mock.patch.object(_schedule.Schedule, "now_ms", side_effect=[1000, 1000, 21_001]):
+        with mock.patch.object(_schedule.Schedule, "now_ms", side_effect=[1000, 1000, 1000, 21_001]):
             self.assertEqual(self.tick(self.fail, at=datetime.fromtimestamp(1, UTC)).reason, "late")
 
     def test_invalid_schedules_and_partitions_are_refused(self):
@@ -53,6 +53,43 @@ class Jobs(unittest.TestCase):
         for work in (None, lambda: 1, lambda *_: (yield), asyncio.sleep):
             self.assertRaises(TypeError, self.tick, work, at=at)
         self.assertTrue(self.tick(at=at, ttl=5).ran)
+
+    def test_a_job_that_cannot_run_gets_one_warning_before_its_tick(self):
+        with self.assertLogs("holdfast", "WARNING") as logs:
+            for _ in range(2):
+                at = datetime.now(UTC) + timedelta(seconds=2)
+                self.assertRaisesRegex(holdfast.HoldfastError, "invalid tolerance", self.tick, at=at, tolerance=180)
+        self.assertEqual([record.getMessage().split(":")[0] for record in logs.records], ["job cannot run"])
+
+    def test_a_newer_tick_ends_the_wait_for_an_older_one(self):
+        catch_up, now = holdfast.CatchUp(within=600, since=datetime.fromtimestamp(0, UTC)), datetime.now(UTC)
+        with ThreadPoolExecutor(2) as pool:
+            with self.client.lock(self.name):
+                older = pool.submit(self.tick, at=now - timedelta(seconds=90), catch_up=catch_up)
+                until(lambda: len(self.client._background()._leases) > 1)
+                newer = pool.submit(self.tick, at=now - timedelta(seconds=60), catch_up=catch_up)
+                self.assertEqual(older.result().reason, "overlap")
+            self.assertTrue(newer.result().ran)
+
+    def test_a_closed_asyncio_client_lets_other_tasks_run_before_it_raises(self):
+        async def main():
+            client = holdfast.AsyncClient(SERVER)
+            await client.close()
+            for call in (
+                lambda: client.lock("a").acquire(),
+                lambda: client.run_scheduled("a", mock.AsyncMock(), every=1),
+                lambda: client.run_partitions("a", 1, mock.AsyncMock()),
+                lambda: client.campaign("a", mock.AsyncMock()),
+                lambda: client.once("a", mock.AsyncMock()),
+                lambda: client.holders("a"),
+            ):
+                other = mock.Mock()
+                asyncio.get_running_loop().call_soon(other)
+                with self.assertRaisesRegex(holdfast.HoldfastError, "client closed"):
+                    await call()
+                other.assert_called_once()
+
+        asyncio.run(main())
 
     def test_refused_options_are_reported_only_when_the_tick_is_due(self):
         at = datetime.now(UTC) + timedelta(seconds=0.3)

@@ -9,6 +9,7 @@ import type { Intent, IntentAttempt, IntentId, IntentOutcome } from './intent.js
  * A finished record expires after `keepMs`, and its key then counts as unused.
  */
 export interface IntentStore {
+  readonly keepMs: number;
   find(id: IntentId): Promise<Intent | undefined>;
   begin(attempt: IntentAttempt, beginning: BeginOptions): Promise<BeginResult>;
   /** Records an attempt's outcome, or deletes the record if there is none. Returns whether that was applied. */

@@ -1,19 +1,20 @@
 import type { Mutant } from '../mutant.js';
 
-const SCHEDULED = 'client/src/jobs/scheduled.ts';
+const TICK = 'client/src/jobs/tick.ts';
+const OWED = 'client/src/jobs/owed-tick.ts';
 
 /** Mutants of scheduled jobs and partitions. */
 export const JOBS_MUTANTS: readonly Mutant[] = [
   {
     id: 'tick-lock-stays',
     title: 'a tick lock stays taken after its release',
-    edits: [{ file: SCHEDULED, original: 'holdLeastMs: ttlMs, ', replacement: '' }],
+    edits: [{ file: TICK, original: 'holdLeastMs: ttlMs, ', replacement: '' }],
     test: 'runs once, however late the timer of a replica whose clock is behind by the tolerance',
   },
   {
     id: 'tick-lock-length',
     title: 'a tick lock outlasts the window of the slowest clock',
-    edits: [{ file: SCHEDULED, original: '2 * toleranceMs + Math.floor', replacement: 'toleranceMs + Math.floor' }],
+    edits: [{ file: TICK, original: '2 * toleranceMs + Math.floor', replacement: 'toleranceMs + Math.floor' }],
     test: 'runs once, however late the timer of a replica whose clock is behind by the tolerance',
   },
   {
@@ -21,7 +22,7 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     title: 'a tick lock that was granted late runs nothing',
     edits: [
       {
-        file: SCHEDULED,
+        file: TICK,
         original: "had ended.\n      if (this.#leftMs() < 0) return 'late';",
         replacement: 'had ended.',
       },
@@ -31,8 +32,22 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
   {
     id: 'tick-until-decided',
     title: 'a request for a tick is not abandoned before it is decided',
-    edits: [{ file: SCHEDULED, original: 'Math.max(0, Math.ceil(this.#leftMs()))', replacement: 'undefined' }],
+    edits: [{ file: TICK, original: 'Math.max(0, Math.ceil(this.#leftMs()))', replacement: 'undefined' }],
     test: 'outlasts an outage within the tolerance, and reports a longer one',
+  },
+  {
+    id: 'owed-tick-recorded',
+    title: 'a tick that has run gets a finished record',
+    edits: [
+      { file: OWED, original: 'records.complete(id, { json: undefined })', replacement: 'records.fail(id, undefined)' },
+    ],
+    test: 'runs a finished tick only once, long after its tick lock has ended',
+  },
+  {
+    id: 'owed-tick-unknown',
+    title: 'a run with an unknown outcome is repeated only with retry',
+    edits: [{ file: OWED, original: "begin(this.options.catchUp.ifUnknown === 'retry')", replacement: 'begin(true)' }],
+    test: 'tells a loop once of a run that lost its lease, and then waits for the next tick',
   },
   {
     id: 'partition-until-return',

@@ -53,9 +53,14 @@ export interface WriteStep {
 export interface TickStep {
   readonly step: 'tick';
   readonly name: string;
-  readonly at: number;
+  readonly at?: number;
+  readonly every?: number;
   readonly tolerance: number;
   readonly ttl?: number;
+  readonly within?: number;
+  readonly since?: number;
+  readonly ifUnknown?: 'retry';
+  readonly work?: 'fail' | 'hang';
 }
 
 export interface OnceStep {

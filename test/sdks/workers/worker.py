@@ -126,8 +126,28 @@ def record(step, lease):
 
 
 def tick_options(step):
-    at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=step["at"])
-    return {"at": at, "tolerance": step["tolerance"], "ttl": step.get("ttl")}
+    def date(ms):
+        return datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms)
+
+    options = {"at": date(step["at"])} if "at" in step else {"every": step["every"]}
+    if "within" in step:
+        since, if_unknown = date(step.get("since", 0)), step.get("ifUnknown", "fail")
+        options["catch_up"] = holdfast.CatchUp(within=step["within"], since=since, if_unknown=if_unknown)
+    return {**options, "tolerance": step["tolerance"], "ttl": step.get("ttl")}
+
+
+def tick_work(step):
+    """Returns a function whose result the asyncio worker awaits."""
+
+    def work(lease, _):
+        if step.get("work") == "fail":
+            raise WorkError("the work failed")
+        hangs = step.get("work") == "hang"
+        if hangs:
+            emit("held")
+        return lease.wait_lost(3600 if hangs else 0)
+
+    return work
 
 
 def once_options(step, wrap):
@@ -179,7 +199,7 @@ def run_blocking(client, outside):
                 outside.submit(client.close, step["grace"])
                 outside.submit(lambda: client.lock(name).acquire()).result()
             elif step["step"] == "tick":
-                tick = client.run_scheduled(step["name"], lambda *_: None, **tick_options(step))
+                tick = client.run_scheduled(step["name"], tick_work(step), **tick_options(step))
                 fields["outcome"] = tick.reason or "ran"
             else:
                 answer = client.once(step["key"], **once_options(step, lambda function: function))
@@ -248,7 +268,7 @@ async def run_async(client, closing):
                 closing.append(asyncio.create_task(client.close(step["grace"])))
                 await asyncio.create_task(wait_outside())
             elif step["step"] == "tick":
-                tick = await client.run_scheduled(step["name"], as_coroutine(lambda *_: None), **tick_options(step))
+                tick = await client.run_scheduled(step["name"], tick_work(step), **tick_options(step))
                 fields["outcome"] = tick.reason or "ran"
             else:
                 try:

@@ -5,7 +5,7 @@ import { appendFileSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client, Lease, OnceOptions } from '@holdfast/client';
-import type { FullJob, OnceStep, Outcome, Step, WorkerEvent, WriteStep } from '../support/protocol.js';
+import type { FullJob, OnceStep, Outcome, Step, TickStep, WorkerEvent, WriteStep } from '../support/protocol.js';
 
 type Fields = Partial<WorkerEvent>;
 
@@ -15,7 +15,7 @@ const holdfast: typeof import('@holdfast/client') = await import(`${dist}/index.
 
 const job: FullJob = JSON.parse(process.argv[2] ?? '');
 const [name = ''] = job.names;
-const ms = (seconds: number | undefined): number | undefined => seconds && seconds * 1_000;
+const ms = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds * 1_000);
 const interrupt = new AbortController();
 const terms = { ttlMs: ms(job.ttl), value: job.value, maxHoldMs: ms(job.maxHold), signal: interrupt.signal };
 const options = {
@@ -113,6 +113,23 @@ async function runOnce(client: Client, step: OnceStep): Promise<Fields> {
   return { id: String(integer), result: rest, replayed: answer.replayed };
 }
 
+async function runTick(client: Client, step: TickStep): Promise<Fields> {
+  const { at, every, ifUnknown, since = 0, within, work } = step;
+  const settings = {
+    ...(at === undefined ? { everyMs: ms(every) } : { at: new Date(at) }),
+    ...(within && { catchUp: { withinMs: within * 1_000, since: new Date(since), ifUnknown } }),
+    toleranceMs: ms(step.tolerance),
+    ttlMs: ms(step.ttl),
+  };
+  const tick = await client.runScheduled(step.name, settings, async ({ signal }) => {
+    if (work === 'fail') throw workError;
+    if (work !== 'hang') return;
+    emit('held');
+    await once(signal, 'abort');
+  });
+  return { outcome: tick.ran ? 'ran' : tick.reason };
+}
+
 async function take(client: Client, step: Step, lease?: Lease): Promise<Fields | undefined> {
   switch (step.step) {
     case 'write':
@@ -124,11 +141,8 @@ async function take(client: Client, step: Step, lease?: Lease): Promise<Fields |
         closing = client.close({ finishWithinMs: ms(step.grace) });
         return client.using(name, () => undefined);
       });
-    case 'tick': {
-      const settings = { at: new Date(step.at), toleranceMs: ms(step.tolerance), ttlMs: ms(step.ttl) };
-      const tick = await client.runScheduled(step.name, settings, () => undefined);
-      return { outcome: tick.ran ? 'ran' : tick.reason };
-    }
+    case 'tick':
+      return await runTick(client, step);
     case 'once':
       return await runOnce(client, step);
   }

@@ -6,6 +6,7 @@ import { addAdminCommands, addWait } from '../admin/admin-flags.js';
 import { durationText, readDuration } from '../duration.js';
 import { EXIT, SIGNAL_BASE } from '../exit-codes.js';
 import { addAcquire, addHandleCommands } from '../handle/handle-flags.js';
+import { addJobs } from '../jobs/jobs-flags.js';
 import { addIntents, addOnce, onceOptions } from '../once/once-flags.js';
 import { DEFAULT_WAIT, lockFlags, runFlags } from '../run/run-flags.js';
 import { addAccessFlags } from './access-flags.js';
@@ -80,21 +81,12 @@ export function readCommandLine(args: readonly string[], environment: Environmen
   const onlyRun = (): void => {
     if (command !== undefined) throw new UsageError('only run takes a command after --');
   };
-  addLockCommands(program, environment, (line) => {
+  const withoutCommand = (line: CommandLine): void => {
     onlyRun();
     parsed.line = line;
-  });
-  addExplain(program, (name, flags) => {
-    onlyRun();
-    const options = { name: readName('the resource', name), ...serverOptions(flags, environment) };
-    parsed.line = { kind: 'explain', json: flags.json === true, options };
-  });
-  addLeader(program, (name, flags) => {
-    onlyRun();
-    const waitMs = readDuration('--wait', flags.wait ?? DEFAULT_WAIT, 0, DAY);
-    const options = { name: readName('the resource', name), waitMs, ...serverOptions(flags, environment) };
-    parsed.line = { kind: 'leader', json: flags.json === true, options };
-  });
+  };
+  addLockCommands(program, environment, withoutCommand);
+  addLookups(program, environment, withoutCommand);
   addViews(program, (view, flags) => {
     onlyRun();
     const { json = false } = flags;
@@ -202,6 +194,26 @@ function addLockCommands(program: Command, environment: Environment, onParsed: (
   addHandleCommands(program, (kind, argument, flags) => {
     const handle = readHandle(argument, environment);
     onParsed({ kind, json: flags.json === true, options: { handle, ...serverOptions(flags, environment) } });
+  });
+}
+
+/** Adds `explain`, `leader` and `jobs`. */
+function addLookups(program: Command, environment: Environment, onParsed: (line: CommandLine) => void): void {
+  addExplain(program, (name, flags) => {
+    const options = { name: readName('the resource', name), ...serverOptions(flags, environment) };
+    onParsed({ kind: 'explain', json: flags.json === true, options });
+  });
+  addLeader(program, (name, flags) => {
+    const waitMs = readDuration('--wait', flags.wait ?? DEFAULT_WAIT, 0, DAY);
+    const options = { name: readName('the resource', name), waitMs, ...serverOptions(flags, environment) };
+    onParsed({ kind: 'leader', json: flags.json === true, options });
+  });
+  addJobs(program, (options, flags) => {
+    onParsed({
+      kind: 'jobs',
+      json: flags.json === true,
+      options: { ...options, ...serverOptions(flags, environment) },
+    });
   });
 }
 

@@ -116,6 +116,13 @@ export interface SettleOptions extends ServerOptions {
   readonly result: string | undefined;
 }
 
+/** `holdfast jobs`, which shows the recorded ticks of scheduled jobs. */
+export interface JobsOptions extends ServerOptions {
+  /** `undefined`: all jobs. */
+  readonly name: string | undefined;
+  readonly expectWithinMs: number | undefined;
+}
+
 /** `holdfast intents export` and `import`. */
 export interface TransferOptions extends ServerOptions {
   readonly operation: 'export' | 'import';
@@ -145,6 +152,7 @@ export type CommandLine =
   | { readonly kind: 'acquire'; readonly json: boolean; readonly options: AcquireCommandOptions }
   | { readonly kind: 'extend' | 'release'; readonly json: boolean; readonly options: HandleOptions }
   | { readonly kind: 'intents'; readonly json: boolean; readonly options: IntentsOptions }
+  | { readonly kind: 'jobs'; readonly json: boolean; readonly options: JobsOptions }
   | { readonly kind: 'settle'; readonly json: boolean; readonly options: SettleOptions }
   | { readonly kind: 'transfer'; readonly json: boolean; readonly options: TransferOptions }
   | { readonly kind: 'ls'; readonly json: boolean; readonly options: ListOptions }
@@ -171,6 +179,7 @@ export interface Flags extends AccessFlags {
   readonly killAfter?: string;
   readonly holdAtLeast?: string;
   readonly maxHold?: string;
+  readonly expectWithin?: string;
   readonly conflictExitCode?: string;
   readonly and?: readonly string[];
   readonly name?: string;

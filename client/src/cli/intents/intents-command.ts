@@ -1,9 +1,8 @@
-import { type Client, HoldfastError, InProgressError, WaitTimeoutError } from '../../index.js';
+import { HoldfastError, InProgressError, WaitTimeoutError } from '../../index.js';
 import { leaseName } from '../../once/once.js';
-import type { ServerRecords } from '../../once/server-records.js';
 import type { ServerIntent } from '../../transport/intent-calls.js';
-import type { IntentsOptions, ServerOptions, SettleOptions } from '../args/command-options.js';
-import { openSession } from '../open-session.js';
+import type { IntentsOptions, SettleOptions } from '../args/command-options.js';
+import { withRecords } from '../open-session.js';
 import { escaped } from '../output/escape.js';
 import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
@@ -95,19 +94,6 @@ export async function settleCommand(options: SettleOptions, json: boolean, outpu
     throw new HoldfastError('REFUSED', `${key} cannot be settled: ${why}`, false);
   });
   output.write(json ? `${JSON.stringify({ message })}\n` : `${message}\n`);
-}
-
-async function withRecords<Answer>(
-  options: ServerOptions,
-  ask: (client: Client, records: ServerRecords) => Promise<Answer>,
-): Promise<Answer> {
-  const client = await openSession(options);
-  try {
-    if (client.serverRecords === undefined) throw new Error('assertion failed: a connected client has no records');
-    return await ask(client, client.serverRecords);
-  } finally {
-    await client.close();
-  }
 }
 
 function stateText(state: ServerIntent['state']): string {

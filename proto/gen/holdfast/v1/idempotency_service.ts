@@ -169,7 +169,11 @@ export interface GetRequest {
 /** The record. */
 export interface GetResponse {
   /** Absent if there is no record or it has expired. */
-  intent?: Intent | undefined;
+  intent?:
+    | Intent
+    | undefined;
+  /** How long this server keeps a finished record: its `--intents-keep`. Servers before 0.7.0 never set this. */
+  keepMs?: bigint | undefined;
 }
 
 /** Which records to list. */
@@ -182,7 +186,10 @@ export interface ListRequest {
   unfinished: boolean;
   /** The maximum number of records to return: 1 to 1,000. 0 means 100. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /**
+   * `next_page_token` of the previous page; empty for the first page. To start after any key, pass the namespace, a zero
+   * byte and the key, in unpadded base64url.
+   */
   pageToken: string;
 }
 
@@ -1229,13 +1236,19 @@ export const GetRequest: MessageFns<GetRequest> = {
 };
 
 function createBaseGetResponse(): GetResponse {
-  return { intent: undefined };
+  return { intent: undefined, keepMs: undefined };
 }
 
 export const GetResponse: MessageFns<GetResponse> = {
   encode(message: GetResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.intent !== undefined) {
       Intent.encode(message.intent, writer.uint32(10).fork()).join();
+    }
+    if (message.keepMs !== undefined) {
+      if (BigInt.asUintN(64, message.keepMs) !== message.keepMs) {
+        throw new globalThis.Error("value provided for field message.keepMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.keepMs);
     }
     return writer;
   },
@@ -1261,6 +1274,14 @@ export const GetResponse: MessageFns<GetResponse> = {
             message.intent = Intent.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keepMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1281,6 +1302,7 @@ export const GetResponse: MessageFns<GetResponse> = {
     message.intent = (object.intent !== undefined && object.intent !== null)
       ? Intent.fromPartial(object.intent)
       : undefined;
+    message.keepMs = (object.keepMs !== undefined && object.keepMs !== null) ? BigInt(object.keepMs) : undefined;
     return message;
   },
 };

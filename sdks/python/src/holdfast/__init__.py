@@ -2,6 +2,7 @@
 
 __version__ = "0.7.0"
 
+from ._catch_up import CatchUp
 from ._client import AsyncClient, Client, Holder
 from ._endpoint import Tls
 from ._errors import (
@@ -30,6 +31,7 @@ __all__ = [
     "AsyncLock",
     "AsyncWatch",
     "Attempt",
+    "CatchUp",
     "Client",
     "Done",
     "FinalError",

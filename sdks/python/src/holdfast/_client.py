@@ -18,11 +18,12 @@ from typing import Any, Generic, Literal, Self, TypeVar, cast, overload
 from . import _environment
 from ._acquisition import Acquisition
 from ._background import Background, closed_error
+from ._catch_up import CatchUp, CatchUpCall, JobHost
 from ._clock import Duration, Stopwatch, milliseconds, monotonic, time_limit
 from ._encoding import lease_name
 from ._endpoint import Tls
 from ._errors import HeldError, InProgressError, LeaseLostError, NothingDoneError
-from ._future import Future, await_done, awaitable, may_block, refuse_while_finalizing
+from ._future import Future, await_done, awaitable, may_block, refuse_while_finalizing, yielding
 from ._lease import RELEASE_WAIT, AsyncLease, BaseLease, Lease
 from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
 from ._loop import log
@@ -30,7 +31,7 @@ from ._loop import wait as wait_for
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from ._partition_work import run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
-from ._schedule import Schedule, Skipped, Tick, TickAcquisition
+from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
 from ._stopping import StoppableAcquisition, cancelled_by
 from ._transport import Transport
@@ -47,6 +48,7 @@ DEFAULT_TOLERANCE = 20.0
 RECORD_RETRIES = 20.0
 RESYNC_TIMEOUT = 30.0
 REJOIN_DELAY = 1.0
+MAX_JOBS = 10_000
 
 
 @dataclass(frozen=True)
@@ -85,6 +87,7 @@ class BaseClient(Generic[B]):
         self._backgrounds: dict[int, Background] = {}
         # The terms of scheduled runs that a server has accepted.
         self._checked_terms: set[tuple[int, int]] = set()
+        self._jobs: dict[tuple[int, str], Job] = {}
         self._is_closed = False
 
     @classmethod
@@ -238,8 +241,17 @@ class BaseClient(Generic[B]):
         """Describes a job's run lock, whose request raises `Skipped` unless this call is to run the tick."""
         lock = self.lock(name, wait=0, ttl=ttl, max_hold=max_hold)
         closing = self._background().closing
-        lock._acquisition_type = functools.partial(TickAcquisition, schedule, self.lock, closing, self._checked_terms)
+        lock._acquisition_type = functools.partial(TickAcquisition, schedule, self.lock, closing, self._job(name))
         return lock
+
+    def _job(self, name: str) -> Job:
+        if len(self._jobs) >= MAX_JOBS:
+            self._jobs.clear()
+        # A forked child has none of its parent's waiters.
+        return self._jobs.setdefault((os.getpid(), name), Job(name, self._checked_terms))
+
+    def _job_host(self, wait: Any, hold: Any) -> JobHost:
+        return JobHost(self._namespace, self.name, self._background().closing, self.lock, self._call, wait, hold)
 
     def _partition_worker(
         self,
@@ -358,14 +370,33 @@ class Client(BaseClient[Lock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
+        catch_up: CatchUp | None = None,
     ) -> Tick[T]:
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
-        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
+        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
+        unless the job has `catch_up`.
         """
+
+        # `CatchUpCall` is async code that both clients share. Here its hooks block, so `_finish` needs no event loop.
+        async def wait(future: Future[Any], timeout: float) -> None:
+            future.block(timeout)
+
+        async def hold(lock: Lock, body: Callable[[Lease], Awaitable[Any]]) -> Any:
+            with lock as lease:
+                return await body(lease)
+
+        async def run(lease: Lease, at: datetime) -> T:
+            return refuse_deferred(work(lease, at))
+
         _check_blocking(work)
         _check_tick_work(work)
         schedule = Schedule(at, every, tolerance)
+        if catch_up is not None:
+            terms = {"ttl": ttl, "max_hold": max_hold}
+            call = CatchUpCall(self._job_host(wait, hold), self._job(name), schedule, catch_up, terms, run)
+            if tick := _finish(call.run()):
+                return tick
         try:
             with self._run_lock(name, schedule, ttl, max_hold) as lease:
                 return Tick(schedule.at, refuse_deferred(work(lease, schedule.at)))
@@ -488,6 +519,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         stop: asyncio.Event,
     ) -> T | None: ...
 
+    @yielding
     async def campaign(
         self,
         name: str,
@@ -522,6 +554,7 @@ class AsyncClient(BaseClient[AsyncLock]):
                 await await_done(self._background().closing, _rejoin_delay(lease, error))
         return None
 
+    @yielding
     async def run_scheduled(
         self,
         name: str,
@@ -532,19 +565,32 @@ class AsyncClient(BaseClient[AsyncLock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
+        catch_up: CatchUp | None = None,
     ) -> Tick[T]:
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
-        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going.
+        The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
+        unless the job has `catch_up`.
         """
+
+        async def hold(lock: AsyncLock, body: Callable[[AsyncLease], Awaitable[Any]]) -> Any:
+            async with lock as lease:
+                return await body(lease)
+
         _check_tick_work(work)
         schedule = Schedule(at, every, tolerance)
+        if catch_up is not None:
+            terms = {"ttl": ttl, "max_hold": max_hold}
+            call = CatchUpCall(self._job_host(await_done, hold), self._job(name), schedule, catch_up, terms, work)
+            if tick := await call.run():
+                return tick
         try:
             async with self._run_lock(name, schedule, ttl, max_hold) as lease:
                 return Tick(schedule.at, await work(lease, schedule.at))
         except Skipped as skipped:
             return Tick(schedule.at, reason=skipped.why)
 
+    @yielding
     async def run_partitions(
         self,
         group: str,
@@ -563,6 +609,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         delay = milliseconds("retry_delay", retry_delay) / 1000
         await run_in_tasks(self._partition_worker(group, partitions, ttl, on_error), work, stop, delay)
 
+    @yielding
     async def holders(self, name: str) -> list[Holder]:
         """Returns up to 1,000 holders of a name. The answer can be outdated when it arrives."""
         return _holders_of(await _result_of(self._get_holders(name)))
@@ -582,6 +629,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         feed = self._feed(name, None, resync_timeout, lock_only=True)
         return AsyncWatch(self, feed, lambda state: state.holder, is_distinct=True)
 
+    @yielding
     async def once(
         self,
         key: str,

@@ -10,14 +10,15 @@ import math
 import queue
 import sys
 import threading
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Coroutine
+from functools import partial, wraps
 from types import BuiltinFunctionType, TracebackType
-from typing import Any, Generic, TypeAlias, TypeVar, cast
+from typing import Any, Generic, ParamSpec, TypeAlias, TypeVar, cast
 
 from ._errors import HoldfastError
 
 T = TypeVar("T")
+P = ParamSpec("P")
 Action: TypeAlias = Callable[[], object]
 
 CANNOT_WAIT = "cannot wait: the call comes from a finalizer or from the client's own thread"
@@ -122,6 +123,20 @@ async def await_done(future: Future[Any], timeout: float = math.inf) -> None:
         await asyncio.wait([done], timeout=None if timeout == math.inf else timeout)
     finally:
         done.cancel()
+
+
+def yielding(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    """Lets other tasks run before a coroutine raises. A loop that catches its errors would otherwise starve them."""
+
+    @wraps(method)
+    async def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return await method(*args, **kwargs)
+        except Exception:
+            await asyncio.sleep(0)
+            raise
+
+    return call
 
 
 def may_block() -> bool:

@@ -283,8 +283,11 @@ class AsyncLock(BaseLock[AsyncLease]):
             if frame and self._raises_loss:
                 entry.interruption = Interruption(acquisition.state, frame)
             return entry.lease
-        except BaseException:
+        except BaseException as error:
             self._forget(entry)
+            if isinstance(error, HoldfastError):
+                # A closed client refuses at once, so a loop that catches errors would starve all other tasks.
+                await asyncio.sleep(0)
             raise
 
     async def _try_acquire(self, caller: object) -> AsyncLease | None:

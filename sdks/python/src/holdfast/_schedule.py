@@ -4,9 +4,12 @@ A tick is one scheduled time of a job. The tick lock, named after that time, pic
 lock, named after the job, keeps runs from overlapping. Terms are the run lock's TTL and maximum hold.
 """
 
+import contextlib
+import copy
 import math
 import secrets
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
@@ -18,7 +21,7 @@ from ._clock import Duration, Stopwatch, fake_time_offset, milliseconds
 from ._errors import HeldError, HoldfastError, UnavailableError
 from ._future import Future
 from ._lock import BaseLock
-from ._loop import wait
+from ._loop import wait, warn
 from ._transport import Transport
 from .v1.lock_service_pb2 import AcquireRequest
 
@@ -67,19 +70,67 @@ class Schedule:
             raise ValueError("invalid tolerance: give at least half a second")
         # In a test with a frozen clock, time runs on from the moment that this clock shows.
         self._offset = fake_time_offset()
-        if at is None and (every_ms := milliseconds("every", every)):
-            self.at_ms = (math.floor(self.now_ms() / every_ms) + 1) * every_ms
+        self.every_ms = milliseconds("every", every)
+        if at is None and self.every_ms:
+            self.at_ms = (math.floor(self.now_ms() / self.every_ms) + 1) * self.every_ms
         elif isinstance(at, datetime) and at.utcoffset() is not None and every is None:
             self.at_ms = (at - EPOCH) // MILLISECOND
         else:
             raise ValueError("invalid tick: give either `at`, a datetime with a time zone, or `every`")
-        self.at = EPOCH + self.at_ms * MILLISECOND
+
+    @property
+    def at(self) -> datetime:
+        return EPOCH + self.at_ms * MILLISECOND
+
+    @property
+    def tick_lock_ms(self) -> int:
+        """Clocks may differ by the tolerance, and a tick may start as much too late. A tenth is added for drift."""
+        return 2 * self.tolerance_ms + self.tolerance_ms // 10
+
+    def latest(self) -> "Schedule":
+        """Returns the latest tick of the interval that is due."""
+        latest = copy.copy(self)
+        latest.at_ms = math.floor(self.now_ms() / self.every_ms) * self.every_ms
+        return latest
 
     def now_ms(self) -> float:
         return (_clock.wall() + self._offset) * 1000
 
     def is_in_time(self) -> bool:
         return self.now_ms() <= self.at_ms + self.tolerance_ms
+
+
+class Job:
+    """What a client remembers of a job between calls. Forgetting it can repeat a warning or an error, but no run."""
+
+    def __init__(self, name: str, checked_terms: set[tuple[int, int]]) -> None:
+        self.name = name
+        # The terms that a server has accepted, for any job of the client.
+        self.checked_terms = checked_terms
+        # Whether a server has judged the options of `catch_up`.
+        self.is_checked = False
+        self.has_warned = False
+        # The newest tick with `catch_up` whose outcome a call has returned or raised.
+        self.reported_ms = -math.inf
+        self._due_ms = -math.inf
+        self._waiter: Future[None] = Future()
+        self._mutex = threading.Lock()
+
+    def warn(self, error: HoldfastError) -> None:
+        if not self.has_warned:
+            self.has_warned = True
+            warn(f"job cannot run: {self.name}: {error}")
+
+    def take_turn(self, at_ms: int, waiter: Future[None]) -> Reason | None:
+        """Makes a call the job's only waiter by resolving the last one's future, or returns why it must skip."""
+        with self._mutex:
+            if at_ms < self._due_ms:
+                return "late"
+            if at_ms == self._due_ms and not self._waiter.done():
+                return "claimed"
+            last, self._waiter, self._due_ms = self._waiter, waiter, at_ms
+        last.set_result()
+        return None
 
 
 class TickAcquisition(Acquisition):
@@ -90,7 +141,7 @@ class TickAcquisition(Acquisition):
         schedule: Schedule,
         lock: Callable[..., BaseLock[Any]],
         closing: Future[None],
-        checked_terms: set[tuple[int, int]],
+        job: Job,
         template: AcquireRequest,
         wait: float,
         headers: dict[str, str],
@@ -99,7 +150,7 @@ class TickAcquisition(Acquisition):
         self._schedule = schedule
         self._lock = lock
         self._closing = closing
-        self._checked_terms = checked_terms
+        self._job = job
         self._terms = template.ttl_ms, template.max_hold_ms
 
     def closed_error(self) -> HoldfastError:
@@ -119,18 +170,28 @@ class TickAcquisition(Acquisition):
 
     async def _check_terms(self) -> None:
         """Only a server knows its bounds. A replica that exceeds them must not claim a tick that it cannot run."""
-        if any(self._terms) and self._terms not in self._checked_terms:
-            ttl, max_hold = (ms * MILLISECOND or None for ms in self._terms)
-            try:
-                # The name is as long as that of a tick lock, so that it fits whenever that one does.
-                await self._touch(f"check-{secrets.token_hex(4)[:7]}", ttl=ttl, max_hold=max_hold)
-            except HoldfastError:
-                # Raised any sooner, a refusal would make a loop that logs errors flood the server.
-                await self._wait_for_tick()
-                raise
-            if len(self._checked_terms) >= MAX_CHECKED_TERMS:
-                self._checked_terms.clear()
-            self._checked_terms.add(self._terms)
+        is_early = self._schedule.at_ms - self._schedule.now_ms() > TICK_LOCK_WAIT * 1000
+        try:
+            await self._check(self._terms)
+            if is_early:
+                with _explaining_tolerance():
+                    await self._check((self._schedule.tick_lock_ms, 0))
+        except HoldfastError as error:
+            # Only a server's refusal has a reason. Raised any sooner, it would make a loop flood the server.
+            if is_early and error.reason and not isinstance(error, UnavailableError):
+                self._job.warn(error)
+            await self._wait_for_tick()
+            raise
+
+    async def _check(self, terms: tuple[int, int]) -> None:
+        checked = self._job.checked_terms
+        if any(terms) and terms not in checked:
+            ttl, max_hold = (ms * MILLISECOND or None for ms in terms)
+            # The name is as long as that of a tick lock, so that it fits whenever that one does.
+            await self._touch(f"check-{secrets.token_hex(4)[:7]}", ttl=ttl, max_hold=max_hold)
+            if len(checked) >= MAX_CHECKED_TERMS:
+                checked.clear()
+            checked.add(terms)
 
     async def _wait_for_tick(self) -> None:
         while (early_ms := self._schedule.at_ms - self._schedule.now_ms()) > 0:
@@ -139,17 +200,12 @@ class TickAcquisition(Acquisition):
 
     async def _claim(self) -> None:
         """Takes the tick lock. Its minimum hold outlasts the time in which any other replica may start the tick."""
-        tolerance_ms = self._schedule.tolerance_ms
-        # Clocks may differ by the tolerance, and a tick may start as much too late. A tenth is added for drift.
-        hold = (2 * tolerance_ms + tolerance_ms // 10) * MILLISECOND
+        hold = self._schedule.tick_lock_ms * MILLISECOND
         try:
-            await self._touch(str(self._schedule.at_ms), ttl=hold, hold_least=hold)
+            with _explaining_tolerance():
+                await self._touch(str(self._schedule.at_ms), ttl=hold, hold_least=hold)
         except HeldError:
             raise Skipped("claimed") from None
-        except HoldfastError as error:
-            if error.reason == "FIELD_INVALID" and str(error).startswith(("ttl", "TTL", "hold_least")):
-                raise HoldfastError(f"invalid tolerance: 2.1 times it must be a valid TTL ({error})") from error
-            raise
         # A request that was delayed may have been granted after another replica's tick lock had ended.
         if not self._schedule.is_in_time():
             raise Skipped("late")
@@ -182,8 +238,21 @@ class TickAcquisition(Acquisition):
             raise Skipped("overlap") from None
         except HoldfastError:
             # The server's bounds may have changed.
-            self._checked_terms.discard(self._terms)
+            self._job.checked_terms.discard(self._terms)
             raise
+
+
+@contextlib.contextmanager
+def _explaining_tolerance() -> Iterator[None]:
+    """Names the cause if a server refuses the TTL of a tick lock."""
+    try:
+        yield
+    except HoldfastError as error:
+        if error.reason != "FIELD_INVALID" or not str(error).startswith(("ttl", "TTL", "hold_least")):
+            raise
+        explained = HoldfastError(f"invalid tolerance: 2.1 times it must be a valid TTL ({error})")
+        explained.reason = error.reason
+        raise explained from error
 
 
 class InsistentAcquisition(Acquisition):

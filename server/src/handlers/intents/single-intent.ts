@@ -90,7 +90,8 @@ export async function get({ namespace, key }: GetRequest, context: IntentContext
     authorizer.checkRateLimit(identity) ?? authorize(context, ['acquire', 'inspect'], id) ?? checkId('', id);
   if (failure !== undefined) return { failure };
   const intent = await store.find(id);
-  return { response: { intent: intent && wireIntent(intent, stateOf(intent, await leases.isRunning(intent))) } };
+  const found = intent && wireIntent(intent, stateOf(intent, await leases.isRunning(intent)));
+  return { response: { intent: found, keepMs: BigInt(store.keepMs) } };
 }
 
 /** Records an operator's finding (verdict) on whether an attempt that never finished did its work. */

@@ -8,13 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"holdfast"
 )
-
-var errWork = errors.New("the work failed")
 
 func init() {
 	connect = func(config holdfast.Config) (*holdfast.Client, error) {
@@ -29,6 +28,13 @@ func init() {
 			return failure.How
 		}
 		return nil
+	}
+	catchUp = func(tick *holdfast.Tick, s step) {
+		if s.Within > 0 {
+			tick.CatchUp = &holdfast.CatchUp{
+				Within: seconds(s.Within), Since: time.UnixMilli(s.Since), RetryUnknown: s.IfUnknown == "retry",
+			}
+		}
 	}
 	outcomes = append([]outcome{
 		{"in-progress", holdfast.ErrInProgress}, {"reused", holdfast.ErrKeyReused}, {"failed", errWork},

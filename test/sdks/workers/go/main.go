@@ -26,8 +26,8 @@ var job struct {
 type step struct {
 	Step, Name, Database, Key, Work, IfUnknown, ID string
 	Escapes                                        bool
-	At                                             int64
-	Grace, Tolerance, TTL                          float64
+	At, Since                                      int64
+	Grace, Tolerance, TTL, Every, Within           float64
 	Wait                                           *float64
 	Fingerprint, Result                            json.RawMessage
 }
@@ -38,6 +38,7 @@ type event map[string]any
 var (
 	connect  = holdfast.New
 	howOf    = func(error) any { return nil }
+	catchUp  = func(*holdfast.Tick, step) {}
 	outcomes = []outcome{
 		{"ok", nil}, {"lost", holdfast.ErrLost}, {"closed", holdfast.ErrClosed}, {"held", holdfast.ErrHeld},
 		{"unavailable", holdfast.ErrUnavailable}, {"refused", holdfast.ErrRefused}, {"cancelled", context.Canceled},
@@ -52,6 +53,8 @@ type outcome struct {
 	name string
 	kind error
 }
+
+var errWork = errors.New("the work failed")
 
 // interrupted ends at SIGINT.
 var interrupted, _ = signal.NotifyContext(context.Background(), os.Interrupt)
@@ -85,7 +88,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+func seconds(s float64) time.Duration { return time.Duration(s*1000+0.5) * time.Millisecond }
 
 func main() {
 	must(0, json.Unmarshal([]byte(os.Args[1]), &job))
@@ -210,8 +213,21 @@ func closeStep(client *holdfast.Client, _ *holdfast.Lease, s step) (event, error
 }
 
 func tickStep(client *holdfast.Client, _ *holdfast.Lease, s step) (event, error) {
-	tick := holdfast.Tick{At: time.UnixMilli(s.At), Tolerance: seconds(s.Tolerance)}
-	run := func(*holdfast.Lease, time.Time) error { return nil }
+	tick := holdfast.Tick{Every: seconds(s.Every), Tolerance: seconds(s.Tolerance)}
+	if s.Every == 0 {
+		tick.At = time.UnixMilli(s.At)
+	}
+	catchUp(&tick, s)
+	run := func(lease *holdfast.Lease, _ time.Time) error {
+		switch s.Work {
+		case "fail":
+			return errWork
+		case "hang":
+			emit(event{"event": "held"})
+			<-lease.Context().Done()
+		}
+		return nil
+	}
 	outcome, err := client.RunScheduled(context.Background(), s.Name, tick, run, holdfast.TTL(seconds(s.TTL)))
 	if err != nil {
 		return nil, err

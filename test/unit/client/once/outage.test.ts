@@ -11,8 +11,9 @@ async function duringOutage(outageMs: number, waitMs: number | undefined, failur
   const clock = new VirtualClock();
   const startMs = clock.nowMs();
   const waits: (number | undefined)[] = [];
-  const find = async (): Promise<void> => {
+  const get = async (): Promise<object> => {
     if (clock.nowMs() - startMs < outageMs) throw new UnavailableError('not connected');
+    return {};
   };
   const host: OnceHost = {
     client: {
@@ -22,7 +23,7 @@ async function duringOutage(outageMs: number, waitMs: number | undefined, failur
         return Promise.reject(failures.shift() ?? new Error('refused'));
       },
     },
-    records: new ServerRecords({ find } as unknown as IntentCalls, clock),
+    records: new ServerRecords({ get } as unknown as IntentCalls, clock),
     namespace: 'default',
     clock,
     releases: new ReleaseBatcher(clock),

@@ -115,10 +115,12 @@ class GetRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
 
 class GetResponse(_message.Message):
-    __slots__ = ["intent"]
+    __slots__ = ["intent", "keep_ms"]
     INTENT_FIELD_NUMBER: _ClassVar[int]
+    KEEP_MS_FIELD_NUMBER: _ClassVar[int]
     intent: Intent
-    def __init__(self, intent: _Optional[_Union[Intent, _Mapping]] = ...) -> None: ...
+    keep_ms: int
+    def __init__(self, intent: _Optional[_Union[Intent, _Mapping]] = ..., keep_ms: _Optional[int] = ...) -> None: ...
 
 class ImportRequest(_message.Message):
     __slots__ = ["intents"]

@@ -62,6 +62,10 @@ export class EmbeddedIntents implements IntentStore {
     this.#sweepAfter(BUSY_SWEEP_MS);
   }
 
+  get keepMs(): number {
+    return this.options.keepMs;
+  }
+
   async find(id: IntentId): Promise<Intent | undefined> {
     const { answer } = await this.#decide(id, (known) => ({ answer: known }));
     return answer;

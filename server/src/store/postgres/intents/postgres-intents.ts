@@ -132,6 +132,10 @@ export class PostgresIntents implements IntentStore {
     );
   }
 
+  get keepMs(): number {
+    return this.options.keepMs;
+  }
+
   find(id: IntentId): Promise<Intent | undefined> {
     return this.#asked(() => this.#find.ask(id));
   }

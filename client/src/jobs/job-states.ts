@@ -1,0 +1,28 @@
+const MAX_JOBS = 10_000;
+
+/** What a client remembers of one scheduled job between calls. @internal */
+export interface JobState {
+  /** Whether the job's options have been compared with a server's limits, or are about to be. */
+  isChecked: boolean;
+  /** The newest tick with `catchUp` that has become due. */
+  dueMs: number;
+  /** Ends the wait of the call for that tick; `undefined` once that call has ended. */
+  waiter: AbortController | undefined;
+  /** The newest tick whose outcome a call has returned or thrown. */
+  reportedMs: number;
+}
+
+/** Forgets the oldest job beyond a limit. That can repeat a warning or an error, but never a run. @internal */
+export class JobStates {
+  readonly #byName = new Map<string, JobState>();
+
+  of(name: string): JobState {
+    let state = this.#byName.get(name);
+    if (state === undefined) {
+      if (this.#byName.size === MAX_JOBS) this.#byName.delete(this.#byName.keys().next().value as string);
+      state = { isChecked: false, dueMs: -Infinity, waiter: undefined, reportedMs: -Infinity };
+      this.#byName.set(name, state);
+    }
+    return state;
+  }
+}

@@ -1,0 +1,232 @@
+import { abortReason, invalid, MAX_WAIT_MS } from '../arguments/validation.js';
+import {
+  FinalError,
+  HoldfastError,
+  InProgressError,
+  LeaseLostError,
+  OutcomeUnknownError,
+  UnavailableError,
+  WaitTimeoutError,
+} from '../errors.js';
+import type { Lease } from '../locks/lease.js';
+import { leaseName } from '../once/once.js';
+import type { IntentAttempt, IntentKey } from '../once/records.js';
+import { encodeFailure } from '../once/result.js';
+import { whenAborted } from '../runtime/abort-watch.js';
+import { type JobHost, pause, type Terms } from './host.js';
+import {
+  type CatchUp,
+  DEFAULT_TOLERANCE_MS,
+  type JobOptions,
+  type TickOptions,
+  type TickOutcome,
+} from './schedule-options.js';
+import { Tick } from './tick.js';
+import { tickKey } from './tick-key.js';
+
+const RETRY_MS = 500;
+
+/** Refuses a window in which a finished tick's record could expire, because that tick would run again. @internal */
+export function checkRetention(options: JobOptions, keepMs: number | undefined): void {
+  const { catchUp, toleranceMs = DEFAULT_TOLERANCE_MS } = options;
+  if (catchUp === undefined || keepMs === undefined || catchUp.withinMs + toleranceMs <= keepMs) return;
+  const limit = `at most ${keepMs - toleranceMs}, the server's --intents-keep less toleranceMs`;
+  throw invalid('catchUp.withinMs', catchUp.withinMs, limit);
+}
+
+/**
+ * One call for a tick of a job with `catchUp`. The tick is owed until it has a finished record, its window has passed
+ * or a newer tick is due. Until then the call waits for the run lock, so that it can step in for a replica that fails.
+ *
+ * @internal
+ */
+export class OwedTick<T> {
+  readonly #at: Date;
+  readonly #key: IntentKey;
+  /** Ends the waits when the call is cancelled, the client is closing or a call for a newer tick takes its place. */
+  readonly #waiting = new AbortController();
+  readonly #tick: Tick;
+  /** The attempts of this call that may have begun the record, but did not call the function. */
+  readonly #unstarted = new Set<string>();
+  #hasAskedForTickLock = false;
+  /** The last failure that the call has waited out. */
+  #obstacle: HoldfastError | undefined;
+  /** Set from the start of the function. The call then ends with the run, unless the run is to be repeated. */
+  #hasStarted = false;
+
+  constructor(
+    private readonly host: JobHost,
+    private readonly name: string,
+    private readonly atMs: number,
+    private readonly options: TickOptions & { readonly catchUp: CatchUp },
+    private readonly fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
+  ) {
+    this.#at = new Date(atMs);
+    this.#key = { namespace: host.namespace, key: tickKey(name, atMs) };
+    this.#tick = new Tick(host, name, atMs, { ...options, signal: this.#waiting.signal });
+  }
+
+  async run(): Promise<TickOutcome<T>> {
+    const { atMs, host, options } = this;
+    await new Tick(host, this.name, atMs, options).waitUntilDue();
+    const job = host.jobs.of(this.name);
+    if (atMs < job.dueMs || this.#leftMs() <= 0) return this.#skip('late');
+    if (atMs === job.dueMs && job.waiter !== undefined) return this.#skip('claimed');
+    job.waiter?.abort();
+    job.waiter = this.#waiting;
+    job.dueMs = atMs;
+    const stop = (): void => this.#waiting.abort();
+    const cleanups = [host.engage(), ...[options.signal, host.closing].map((each) => each && whenAborted(each, stop))];
+    let isReported = true;
+    try {
+      return await this.#runWhileOwed();
+    } catch (error) {
+      // The next call of a loop must look at this tick again.
+      isReported = !(error instanceof LeaseLostError || options.signal?.aborted);
+      throw error;
+    } finally {
+      for (const cleanup of cleanups) cleanup?.();
+      if (job.waiter === this.#waiting) job.waiter = undefined;
+      if (isReported) job.reportedMs = Math.max(job.reportedMs, atMs);
+    }
+  }
+
+  /** Returns for how long the tick is still owed, unless it gets a record. */
+  #leftMs(): number {
+    const { catchUp, everyMs = Infinity } = this.options;
+    if (this.#waiting.signal.aborted) return 0;
+    return this.atMs + Math.min(catchUp.withinMs, everyMs) - this.host.clock.wallMs();
+  }
+
+  #skip(reason: 'claimed' | 'overlap' | 'late'): TickOutcome<T> {
+    return { ran: false, at: this.#at, reason };
+  }
+
+  async #runWhileOwed(): Promise<TickOutcome<T>> {
+    const { host, options } = this;
+    for (;;) {
+      for (const each of [options.signal, host.closing]) if (each?.aborted) throw abortReason(each);
+      const refusal = host.refusal();
+      if (refusal !== undefined) throw refusal;
+      const isOver = this.#leftMs() <= 0;
+      try {
+        const outcome = await this.#try(isOver);
+        if (outcome !== undefined) return outcome;
+      } catch (error) {
+        if (this.#hasStarted) throw error;
+        await this.#waitOut(error);
+      }
+      if (isOver) return this.#giveUp();
+    }
+  }
+
+  async #waitOut(error: unknown): Promise<void> {
+    if (this.#waiting.signal.aborted) return;
+    if (!(error instanceof HoldfastError && (error.retryable || error instanceof LeaseLostError))) throw error;
+    this.#obstacle = error;
+    await pause(this.host, Math.min(RETRY_MS, this.#leftMs()), this.#waiting.signal);
+  }
+
+  #giveUp(): TickOutcome<T> {
+    const cause = this.#obstacle;
+    if (cause === undefined || cause instanceof WaitTimeoutError) return this.#skip('overlap');
+    throw new UnavailableError(`tick missed: ${cause.message}`, { cause, resource: this.name });
+  }
+
+  /** Returns `undefined` if the tick was not decided. Once the window is over, only reads the record. */
+  async #try(isOver: boolean): Promise<TickOutcome<T> | undefined> {
+    const { intent, keepMs } = await this.host.records().read(this.#key);
+    checkRetention(this.options, keepMs);
+    if (intent?.finishedAt !== undefined) return this.#skip('claimed');
+    if (isOver) return intent?.state === 'in_progress' ? this.#skip('claimed') : undefined;
+    await this.#takeTickLock();
+    const leases: Lease[] = [];
+    try {
+      const lease = await this.#acquire(this.name, { maxHoldMs: this.options.maxHoldMs });
+      leases.push(lease);
+      const keyLease = await this.#acquire(leaseName(this.#key.key), {});
+      leases.push(keyLease);
+      return await this.#attempt(lease, { ...this.#key, attemptId: keyLease.id, token: keyLease.token });
+    } finally {
+      await Promise.all(leases.map((each) => each.release()));
+    }
+  }
+
+  /** Keeps clients without `catchUp` from a timely tick. Among the others, only the record decides. */
+  async #takeTickLock(): Promise<void> {
+    const { toleranceMs = DEFAULT_TOLERANCE_MS } = this.options;
+    if (this.#hasAskedForTickLock || this.host.clock.wallMs() > this.atMs + toleranceMs) return;
+    this.#hasAskedForTickLock = true;
+    // A server that refuses this lock, for example for its TTL, refuses it to those clients too.
+    await this.#tick.claim().catch(() => false);
+  }
+
+  async #acquire(name: string, terms: Terms): Promise<Lease> {
+    const waitMs = Math.min(Math.max(0, Math.ceil(this.#leftMs())), MAX_WAIT_MS);
+    const all = { ...terms, ttlMs: this.options.ttlMs, waitMs, signal: this.#waiting.signal };
+    const lease = await this.host.acquire(name, all, { continuesWork: false });
+    lease.ignoreLoss();
+    return lease;
+  }
+
+  async #attempt(lease: Lease, id: IntentAttempt): Promise<TickOutcome<T> | undefined> {
+    const records = this.host.records();
+    if (this.#leftMs() <= 0) return undefined;
+    const begin = (takeOver: boolean): ReturnType<typeof records.begin> =>
+      records.begin(id, { fingerprint: '', clientName: this.host.clientName, takeOver });
+    this.#unstarted.add(id.attemptId);
+    let record = await begin(this.options.catchUp.ifUnknown === 'retry');
+    if (record.state === 'unknown' && this.#unstarted.has(record.attemptId)) record = await begin(true);
+    if (record.state === 'done' || record.state === 'failed') return this.#skip('claimed');
+    if (record.state === 'unknown') throw this.#unknown('was begun, but recorded no outcome', record.begunAt);
+    if (record.state === 'in_progress') throw new InProgressError(`a later attempt at ${id.key} has taken over`);
+    if (this.#leftMs() <= 0 || !lease.isLive) {
+      // Deletes the record, because nothing was done.
+      await records.fail(id, undefined);
+      return undefined;
+    }
+    this.#unstarted.clear();
+    return await this.#runAndRecord(lease, id);
+  }
+
+  async #runAndRecord(lease: Lease, id: IntentAttempt): Promise<TickOutcome<T>> {
+    const { host } = this;
+    const records = host.records();
+    let [result, hasEnded] = [undefined as T, false];
+    this.#hasStarted = true;
+    try {
+      result = await host.runUnder(lease, async (held) => {
+        try {
+          return await this.fn(held, this.#at);
+        } finally {
+          hasEnded = true;
+        }
+      });
+    } catch (error) {
+      // A run that a loss or a close has interrupted gets no outcome.
+      if (error instanceof LeaseLostError && error.resource === this.name) {
+        // A function that ignores its signal must not be joined by a second run in the same process.
+        this.#hasStarted = !(hasEnded && this.options.catchUp.ifUnknown === 'retry' && this.#leftMs() > 0);
+        if (!this.#hasStarted)
+          host.warn('HOLDFAST_LEASE_LOST', `run interrupted, and to be repeated: ${error.message}`);
+      } else if (!host.closing.aborted) {
+        const failure = new FinalError(error instanceof Error ? error.message : String(error));
+        // If this fails, the outcome stays unknown. The function's error tells the caller more.
+        await records.fail(id, encodeFailure(id.key, failure, records.maxResultBytes)).catch(() => false);
+      }
+      throw error;
+    }
+    const problem = await records.complete(id, { json: undefined }).then(
+      (isRecorded) => (isRecorded ? undefined : 'its record was taken over or deleted'),
+      (error: unknown) => `could not be recorded: ${String(error)}`,
+    );
+    if (problem !== undefined) throw this.#unknown(`has run, but ${problem}`);
+    return { ran: true, at: this.#at, result };
+  }
+
+  #unknown(what: string, begunAt?: Date): OutcomeUnknownError {
+    const text = `outcome unknown: the tick of ${this.name} at ${this.#at.toISOString()} ${what}`;
+    const remedy = `Check whether its work was done, and settle the key ${this.#key.key}`;
+    return new OutcomeUnknownError(`${text}. ${remedy}`, begunAt, { resource: this.#key.key });
+  }
+}

@@ -1,0 +1,63 @@
+/** Reads the records of scheduled ticks. docs/internals/jobs.md has the format of their keys. */
+import { call } from './api.js';
+import type { Intent } from './wire.js';
+
+const PREFIX = 'holdfast-job/';
+const TICK_KEY = /^holdfast-job\/([^@]+)@(\d{13})$/;
+const LAST_TICK_MS = 9_999_999_999_999;
+const ROWS = 20;
+
+export type Run = Intent & { readonly name: string; readonly atMs: number };
+
+/**
+ * Loads a page of one job's ticks, newest first, or without a name the latest tick of each job. `next` is the key
+ * after which the next page starts.
+ */
+export async function loadRuns(
+  namespace: string,
+  name: string | undefined,
+  afterKey: string,
+  signal: AbortSignal,
+): Promise<{ readonly runs: readonly Run[]; readonly next: string | undefined }> {
+  const keyPrefix = name === undefined ? PREFIX : `${PREFIX}${name.replace(/[%@]/g, encodeURIComponent)}@`;
+  const runs: Run[] = [];
+  let next = afterKey || keyPrefix;
+  let pageToken = tokenAfter(namespace, next);
+  while (pageToken !== '' && runs.length < ROWS) {
+    const request = { namespace, keyPrefix, pageToken, pageSize: ROWS - runs.length };
+    const { intents = [], nextPageToken = '' } = await call('IdempotencyService/List', request, signal);
+    for (const run of intents.flatMap((intent) => runOf(intent) ?? [])) {
+      if (name !== undefined || run.name !== runs.at(-1)?.name) runs.push(run);
+    }
+    const lastKey = intents.at(-1)?.key;
+    if (lastKey !== undefined) next = name === undefined ? afterJob(lastKey) : lastKey;
+    pageToken = nextPageToken && lastKey ? tokenAfter(namespace, next) : nextPageToken;
+  }
+  return { runs: await Promise.all(runs.map((run) => withError(run, signal))), next: pageToken && next };
+}
+
+/** A tilde sorts after all digits, so a listing that starts there passes over the job's older ticks. */
+function afterJob(key: string): string {
+  return key.replace(/@\d{13}$/, '@~');
+}
+
+function runOf(intent: Intent): Run | undefined {
+  const [, name, inverted] = TICK_KEY.exec(intent.key ?? '') ?? [];
+  if (name === undefined) return undefined;
+  return { ...intent, name: name.replace(/%25|%40/g, decodeURIComponent), atMs: LAST_TICK_MS - Number(inverted) };
+}
+
+/** Listings have no error messages. */
+async function withError(run: Run, signal: AbortSignal): Promise<Run> {
+  if (run.state !== 'STATE_FAILED') return run;
+  const { key = '', namespace = '' } = run;
+  return { ...run, ...(await call('IdempotencyService/Get', { namespace, key }, signal)).intent };
+}
+
+function tokenAfter(namespace: string, key: string): string {
+  const bytes = new TextEncoder().encode(`${namespace}\0${key}`);
+  return btoa(String.fromCharCode(...bytes))
+    .replaceAll('+', '-')
+    .replaceAll('/', '_')
+    .replaceAll('=', '');
+}

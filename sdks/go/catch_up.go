@@ -1,0 +1,286 @@
+package holdfast
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+const (
+	// The keys of a job's records count down from this time, so that a listing begins with the newest tick.
+	lastTickMs        = 9_999_999_999_999
+	maxLockNameBytes  = 256
+	owedRetryInterval = 500 * time.Millisecond
+)
+
+// CatchUp makes a job record its ticks at the server, and run a tick that an outage or a deploy has delayed.
+type CatchUp struct {
+	// Within is how long after its time a tick may still start. It must be at least the tolerance.
+	Within time.Duration
+	// Since is a fixed date, equal on all replicas, by which all of them catch up. Earlier ticks leave no record.
+	Since time.Time
+	// RetryUnknown repeats a run that crashed or lost its lease. Otherwise its tick fails with ErrOutcomeUnknown.
+	RetryUnknown bool
+}
+
+var jobNameEscaper = strings.NewReplacer("%", "%25", "@", "%40")
+
+func recordKeyOf(job string, atMs int64) string {
+	return fmt.Sprintf("holdfast-job/%s@%013d", jobNameEscaper.Replace(job), lastTickMs-atMs)
+}
+
+func (t Tick) checkCatchUp(job string) error {
+	switch c := t.CatchUp; {
+	case c == nil:
+		return nil
+	case c.Within < t.Tolerance:
+		return newError(ErrRefused, "invalid CatchUp.Within %v: give at least the tolerance of %v", c.Within, t.Tolerance)
+	case c.Since.UnixMilli() < 0:
+		return newError(ErrRefused, "invalid CatchUp.Since: give a fixed date from 1970 on")
+	case len("intent:"+recordKeyOf(job, 0)) > maxLockNameBytes:
+		return newError(ErrRefused, "invalid job: the name is too long for the keys of its records")
+	}
+	return nil
+}
+
+func (t Tick) isRecorded() bool {
+	return t.CatchUp != nil && t.At.UnixMilli() > t.CatchUp.Since.UnixMilli()
+}
+
+// latest returns the latest tick of an interval that is due.
+func (t Tick) latest(now time.Time) Tick {
+	t.At = time.UnixMilli(now.UnixMilli() - now.UnixMilli()%t.Every.Milliseconds())
+	return t
+}
+
+// catchUp implements RunScheduled with CatchUp. It returns neither an outcome nor an error if the call's tick is not
+// after Since, and so must run without a record.
+func (t *tickCall) catchUp(ctx context.Context, run func(*Lease, time.Time) error) (TickOutcome, error) {
+	if t.tick.Every > 0 {
+		if latest := t.tick.latest(t.wallTime()); latest.isRecorded() && !t.job.isReported(latest.At) {
+			outcome, err := t.owed(latest, run).await(ctx)
+			if err != nil || outcome == TickRan || outcome == TickOverlap {
+				return outcome, err
+			}
+			// That wait may have lasted beyond the next tick, which is then the latest.
+			if latest = latest.latest(t.wallTime()); latest.At.After(t.tick.At) {
+				t.tick = latest
+			}
+		}
+	}
+	if t.tick.At.After(t.wallTime()) && !t.job.isChecked.Load() {
+		t.job.isChecked.Store(t.warnOf(t.checkRecords(ctx)))
+	}
+	if !t.tick.isRecorded() {
+		return "", nil
+	}
+	return t.owed(t.tick, run).await(ctx)
+}
+
+// checkRecords finds what will make the job fail when its tick is due, which may be hours away.
+func (t *tickCall) checkRecords(ctx context.Context) error {
+	key := recordKeyOf(t.name, 0)
+	if _, err := t.readRecord(ctx, key); err != nil {
+		return err
+	}
+	// A tick without a record would be skipped while the job's lock is taken.
+	if err := t.touch(ctx, "intent:"+key, withTerms(t.runTerms)); err != nil || !t.tick.isRecorded() {
+		return err
+	}
+	return t.touch(ctx, t.name, withTerms(t.runTerms))
+}
+
+// readRecord also refuses a window in which a finished tick's record could expire, because that tick would run again.
+func (t *tickCall) readRecord(ctx context.Context, key string) (record, error) {
+	var response struct {
+		Intent record
+		KeepMs int64 `json:"keepMs,string"`
+	}
+	request := map[string]string{"namespace": t.namespace, "key": key}
+	if err := (records{client: t.Client}).call(ctx, "Get", request, &response); err != nil {
+		return record{}, err
+	}
+	keep := time.Duration(response.KeepMs) * time.Millisecond
+	if within := t.tick.CatchUp.Within; keep > 0 && within > keep-t.tick.Tolerance {
+		return record{}, newError(ErrRefused,
+			"invalid CatchUp.Within %v: with the tolerance, it must not exceed the server's --intents-keep of %v", within, keep)
+	}
+	return response.Intent, nil
+}
+
+// owedTick is the wait for one tick, and its run. The tick is owed until it has a finished record, its window has
+// passed or a newer tick is due. Until then the call waits for the job's lock, so that it can step in for a replica
+// that fails.
+type owedTick struct {
+	tickCall
+	records records
+	work    func(*Lease, time.Time) error
+	// waiting ends with the caller's context, at Shutdown, and when a call for a newer tick takes this one's place.
+	waiting context.Context
+	// unstarted has the leases of attempts that may have begun the record, but did not call the function.
+	unstarted                       map[string]bool
+	hasAskedForTickLock, hasStarted bool
+}
+
+func (t *tickCall) owed(tick Tick, work func(*Lease, time.Time) error) *owedTick {
+	o := &owedTick{tickCall: *t, work: work, unstarted: map[string]bool{}}
+	o.tick = tick
+	o.records = records{client: t.Client, key: recordKeyOf(t.name, tick.At.UnixMilli()), retryFor: recordRetries}
+	return o
+}
+
+// left returns for how long the tick is still owed, unless it gets a record.
+func (o *owedTick) left() time.Duration {
+	window := o.tick.CatchUp.Within
+	if o.tick.Every > 0 {
+		window = shorter(window, o.tick.Every)
+	}
+	if o.waiting.Err() != nil {
+		return 0
+	}
+	return longer(0, o.tick.At.Add(window).Sub(o.wallTime()))
+}
+
+func (o *owedTick) await(ctx context.Context) (outcome TickOutcome, err error) {
+	if err := o.sleepUntil(ctx, o.tick.At); err != nil {
+		return "", err
+	}
+	if _, err := o.beginWork(ctx); err != nil {
+		return "", err
+	}
+	defer o.endWork()
+	waiting, cancel := until(ctx, o.draining)
+	defer cancel()
+	if o.waiting = waiting; o.left() == 0 {
+		return TickLate, nil
+	}
+	if skipped := o.job.takeTurn(o.tick.At, waiting, cancel); skipped != "" {
+		return skipped, nil
+	}
+	outcome, err = o.runWhileOwed(ctx)
+	// After a loss or a cancellation, the next call of a loop must look at this tick again.
+	if ctx.Err() == nil && !errors.Is(err, ErrLost) {
+		o.job.report(o.tick.At)
+	}
+	return outcome, err
+}
+
+func (o *owedTick) runWhileOwed(ctx context.Context) (TickOutcome, error) {
+	var obstacle error
+	for ctx.Err() == nil && o.draining.Err() == nil {
+		isOver := o.left() == 0
+		outcome, err := o.try(ctx, isOver)
+		switch {
+		case o.hasStarted:
+			return TickRan, err
+		case outcome != "":
+			return outcome, nil
+		case errors.Is(err, ErrUnavailable), errors.Is(err, ErrLost), errors.Is(err, ErrInProgress):
+			obstacle = err
+			sleep(o.waiting, shorter(owedRetryInterval, o.left()))
+		case errors.Is(err, ErrHeld):
+			obstacle = nil
+		case err != nil && (isOver || o.waiting.Err() == nil):
+			return "", err
+		}
+		if isOver && obstacle != nil {
+			return "", causedBy(obstacle, ErrUnavailable, "tick missed")
+		} else if isOver {
+			return TickOverlap, nil
+		}
+	}
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	}
+	return "", ErrClosed
+}
+
+// try returns no outcome if the tick was not decided. Once the window is over, it only reads the record.
+func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
+	known, err := o.readRecord(ctx, o.records.key)
+	if known.isFinished() || isOver && known.State == stateInProgress {
+		return TickClaimed, nil
+	} else if err != nil || isOver {
+		return "", err
+	}
+	if !o.hasAskedForTickLock {
+		// This lock only keeps clients without CatchUp from a timely tick, so its outcome does not matter.
+		o.hasAskedForTickLock = true
+		o.claim(o.waiting)
+	}
+	lease, err := o.acquire(o.waiting, ctx, Exclusive(o.name), []Option{withTerms(o.runTerms), Wait(o.left())})
+	if err != nil {
+		return "", err
+	}
+	// The errors of both releases are ignored, because the record decides.
+	defer lease.Release()
+	keyLease, err := o.Acquire(o.waiting, Exclusive("intent:"+o.records.key), TTL(o.runTerms.ttl), Wait(o.left()))
+	if err != nil {
+		return "", err
+	}
+	defer keyLease.Release()
+	if o.left() == 0 {
+		return "", nil
+	}
+	return o.attempt(uncancelled{ctx}, lease, keyLease)
+}
+
+func (o *owedTick) attempt(ctx context.Context, lease, keyLease *Lease) (TickOutcome, error) {
+	o.unstarted[keyLease.id] = true
+	known, err := o.records.begin(ctx, keyLease, o.tick.CatchUp.RetryUnknown)
+	if err == nil && known.State == stateUnknown && o.unstarted[known.LeaseID] {
+		known, err = o.records.begin(ctx, keyLease, true)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case known.isFinished():
+		return TickClaimed, nil
+	case known.State == stateUnknown:
+		return "", o.unknown("was begun, but recorded no outcome")
+	case known.State != stateNew:
+		return "", newError(ErrInProgress, "a later attempt at %s has taken over", o.records.key)
+	case o.left() == 0 || lease.Err() != nil:
+		// This deletes the record, because nothing was done.
+		_, err := o.records.fail(ctx, keyLease, nil)
+		return "", err
+	}
+	o.unstarted, o.hasStarted = map[string]bool{}, true
+	return "", o.runAndRecord(ctx, lease, keyLease)
+}
+
+func (o *owedTick) runAndRecord(ctx context.Context, lease, keyLease *Lease) error {
+	failure := o.work(lease, o.tick.At)
+	loss := lease.lossAfter(failure)
+	if loss == nil && errors.Is(failure, refusalOf{lease}) {
+		loss = failure
+	}
+	switch {
+	// A run that a loss, a cancellation or a shutdown has interrupted gets no outcome.
+	case loss != nil:
+		if o.tick.CatchUp.RetryUnknown && o.left() > 0 {
+			o.warn("run interrupted, and to be repeated: %s: %v", o.name, loss)
+			o.hasStarted = false
+		}
+		return loss
+	case failure != nil && (o.draining.Err() != nil || lease.Context().Err() != nil):
+		return failure
+	case failure != nil:
+		// If this fails, the outcome stays unknown. The function's error tells the caller more.
+		o.records.fail(ctx, keyLease, &FinalError{Message: failure.Error()})
+		return failure
+	}
+	if isRecorded, err := o.records.write(ctx, "Complete", keyLease, protobuf{}); err != nil {
+		return o.unknown(fmt.Sprintf("has run, but could not be recorded: %v", err))
+	} else if !isRecorded {
+		return o.unknown("has run, but its record was taken over or deleted")
+	}
+	return nil
+}
+
+func (o *owedTick) unknown(what string) error {
+	return newError(ErrOutcomeUnknown, "the tick of %s at %s %s; check whether its work was done, and settle the key %s",
+		o.name, o.tick.At.UTC().Format(time.RFC3339Nano), what, o.records.key)
+}

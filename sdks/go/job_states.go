@@ -1,0 +1,71 @@
+package holdfast
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const maxJobs = 10_000
+
+// jobStates has what a client remembers of its scheduled jobs between calls. Forgetting a job can repeat a warning or
+// an error, but never a run.
+type jobStates struct {
+	mutex  sync.Mutex
+	byName map[string]*jobState
+}
+
+type jobState struct {
+	// isChecked is set once a server has judged the options of CatchUp.
+	isChecked, hasWarned atomic.Bool
+
+	mutex sync.Mutex
+	// due is the newest tick with CatchUp that has become due, and reported the newest whose call has ended.
+	due, reported time.Time
+	// waiter ends with the wait of the call for the tick due, and supersede ends it.
+	waiter    context.Context
+	supersede context.CancelFunc
+}
+
+func (j *jobStates) of(name string) *jobState {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	if j.byName[name] == nil {
+		if j.byName == nil || len(j.byName) >= maxJobs {
+			j.byName = map[string]*jobState{}
+		}
+		j.byName[name] = &jobState{}
+	}
+	return j.byName[name]
+}
+
+// takeTurn makes a call the job's only waiter, or returns why the call must skip its tick.
+func (j *jobState) takeTurn(at time.Time, waiter context.Context, supersede context.CancelFunc) TickOutcome {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	switch {
+	case at.Before(j.due):
+		return TickLate
+	case at.Equal(j.due) && j.waiter.Err() == nil:
+		return TickClaimed
+	case j.supersede != nil:
+		j.supersede()
+	}
+	j.due, j.waiter, j.supersede = at, waiter, supersede
+	return ""
+}
+
+func (j *jobState) report(at time.Time) {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	if at.After(j.reported) {
+		j.reported = at
+	}
+}
+
+func (j *jobState) isReported(at time.Time) bool {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	return !at.After(j.reported)
+}

@@ -1,0 +1,348 @@
+"""Runs a tick of a job that catches up. docs/internals/jobs.md has the rules, which all SDKs follow.
+
+A tick is owed until it has a finished record, its window has passed or a newer tick is due. Until then a call waits for
+the run lock, so that it can step in for a replica that fails.
+"""
+
+import contextlib
+import functools
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal
+
+from ._background import closed_error
+from ._clock import Duration, milliseconds
+from ._encoding import storable_message
+from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, OutcomeUnknownError, UnavailableError
+from ._future import Future
+from ._lease import BaseLease
+from ._lock import BaseLock
+from ._loop import warn
+from ._once import FINISHED, MAX_MESSAGE_BYTES
+from ._schedule import CLOCK_CHECK_INTERVAL, EPOCH, Job, Reason, Schedule, Tick, TickAcquisition
+from ._transport import Transport
+from .v1 import idempotency_service_pb2 as pb
+
+LAST_TICK_MS = 9_999_999_999_999
+MAX_NAME_BYTES = 256
+RETRY_INTERVAL = 0.5
+
+
+@dataclass(frozen=True, kw_only=True)
+class CatchUp:
+    """Makes a job record its ticks, and run a tick up to `within` late. Applies only to the ticks after `since`.
+
+    `since` is a fixed date, equal on all replicas. `if_unknown` decides on a run that crashed or lost its lease.
+    """
+
+    within: Duration
+    since: datetime
+    if_unknown: Literal["fail", "retry"] = "fail"
+
+    def __post_init__(self) -> None:
+        if not milliseconds("within", self.within):
+            raise ValueError("invalid within: give a positive number of seconds or a timedelta")
+        if not isinstance(self.since, datetime) or self.since.utcoffset() is None or self.since < EPOCH:
+            raise ValueError("invalid since: give a datetime with a time zone, from 1970 on")
+        if self.if_unknown not in ("fail", "retry"):
+            raise ValueError("invalid if_unknown: give 'fail' or 'retry'")
+
+
+def tick_key(name: str, at_ms: int) -> str:
+    return f"holdfast-job/{name.replace('%', '%25').replace('@', '%40')}@{LAST_TICK_MS - at_ms:013}"
+
+
+@dataclass(frozen=True)
+class JobHost:
+    """What a job needs from a client. For a `Client`, the awaitables block instead of suspending."""
+
+    namespace: str
+    name: str
+    closing: Future[None]
+    lock: Callable[..., BaseLock[Any]]
+    # Starts a call, which outlasts a cancellation of its caller.
+    send: Callable[..., Future[Any]]
+    wait: Callable[[Future[Any], float], Awaitable[object]]
+    hold: Callable[[Any, Callable[[Any], Awaitable[Any]]], Awaitable[Any]]
+
+
+class CatchUpCall:
+    """One call of `run_scheduled` with `catch_up`. `terms` are the run lock's TTL and maximum hold."""
+
+    def __init__(
+        self,
+        host: JobHost,
+        job: Job,
+        schedule: Schedule,
+        catch_up: CatchUp,
+        terms: dict[str, Duration | None],
+        work: Callable[[Any, datetime], Awaitable[Any]],
+    ) -> None:
+        if not isinstance(catch_up, CatchUp):
+            raise TypeError("invalid catch_up: give a holdfast.CatchUp")
+        self.within_ms = milliseconds("within", catch_up.within)
+        if self.within_ms < schedule.tolerance_ms:
+            raise ValueError("invalid within: give at least the tolerance")
+        if len(f"intent:{tick_key(job.name, 0)}".encode()) > MAX_NAME_BYTES:
+            raise ValueError("invalid name: too long for the keys of the job's records")
+        self.host, self.job, self.catch_up, self.terms, self.work = host, job, catch_up, terms, work
+        self._next = schedule
+
+    async def run(self) -> Tick[Any] | None:
+        """Returns `None` if the call's tick is not after `since`, and so must run without a record."""
+        schedule = self._next
+        if schedule.every_ms and self._is_recorded(latest := schedule.latest()) and self.job.reported_ms < latest.at_ms:
+            tick = await OwedTick(self, latest).run()
+            if tick.reason not in ("claimed", "late"):
+                return tick
+            # That wait may have lasted beyond the next tick, which is then the latest.
+            schedule = max(schedule, schedule.latest(), key=lambda each: each.at_ms)
+        if not self.job.is_checked and schedule.at_ms > schedule.now_ms():
+            await self._check_setup(schedule)
+        return await OwedTick(self, schedule).run() if self._is_recorded(schedule) else None
+
+    def _is_recorded(self, schedule: Schedule) -> bool:
+        return schedule.at > self.catch_up.since
+
+    async def call(self, request: Any, **options: Any) -> Any:
+        return await self.result_of(self.host.send(request, **options))
+
+    async def result_of(self, future: Future[Any]) -> Any:
+        await self.host.wait(future, math.inf)
+        return future.result()
+
+    async def read(self, key: str) -> pb.Intent:
+        """Also refuses a window in which a finished tick's record could expire, because that tick would run again."""
+        response: pb.GetResponse = await self.call(pb.GetRequest(namespace=self.host.namespace, key=key), retry_for=0)
+        if response.HasField("keep_ms") and self.within_ms + self._next.tolerance_ms > response.keep_ms:
+            limit = f"the server's --intents-keep of {response.keep_ms / 1000:g} s"
+            raise HoldfastError(f"invalid within: together with the tolerance, it must not exceed {limit}")
+        return response.intent
+
+    async def _check_setup(self, schedule: Schedule) -> None:
+        """Warns of a job that will fail when its tick is due, which may be hours away."""
+
+        async def nothing(_: object) -> None:
+            pass
+
+        key = tick_key(self.job.name, 0)
+        try:
+            await self.read(key)
+            # A tick without a record would be skipped while the run lock is taken.
+            for name in [f"intent:{key}", *([self.job.name] if self._is_recorded(schedule) else [])]:
+                with contextlib.suppress(HeldError, LeaseLostError):
+                    await self.host.hold(self.host.lock(name, wait=0, **self.terms), nothing)
+        except UnavailableError:
+            return
+        except HoldfastError as error:
+            if not self.host.closing.done():
+                self.job.warn(error)
+        self.job.is_checked = True
+
+
+class OwedTick:
+    """The wait for one tick, and its run."""
+
+    def __init__(self, call: CatchUpCall, schedule: Schedule) -> None:
+        self._call, self._host, self._job, self._schedule = call, call.host, call.job, schedule
+        self._key = tick_key(call.job.name, schedule.at_ms)
+        # Resolves when a call for a newer tick takes this one's place.
+        self._superseded: Future[None] = Future()
+        # The leases of attempts that may have begun the record, but did not call the work.
+        self._unstarted: set[str] = set()
+        self._needs_tick_lock = True
+        self._has_started = False
+        self._ran: Tick[Any] | None = None
+
+    async def run(self) -> Tick[Any]:
+        schedule, job = self._schedule, self._job
+        while (early_ms := schedule.at_ms - schedule.now_ms()) > 0:
+            await self._pause(min(early_ms / 1000, CLOCK_CHECK_INTERVAL))
+        if reason := "late" if self._left <= 0 else job.take_turn(schedule.at_ms, self._superseded):
+            return self._skip(reason)
+        # After a loss or a cancellation, the next call of a loop must look at this tick again.
+        is_reported = False
+        try:
+            tick = await self._run_while_owed()
+            is_reported = True
+            return tick
+        except Exception as error:
+            is_reported = not isinstance(error, LeaseLostError)
+            raise
+        finally:
+            self._superseded.set_result()
+            if is_reported:
+                job.reported_ms = max(job.reported_ms, schedule.at_ms)
+
+    @property
+    def _left(self) -> float:
+        """The seconds for which the tick is still owed, unless it gets a record."""
+        if self._superseded.done() or self._host.closing.done():
+            return 0
+        window_ms = min(self._call.within_ms, self._schedule.every_ms or math.inf)
+        return max(0, self._schedule.at_ms + window_ms - self._schedule.now_ms()) / 1000
+
+    def _skip(self, reason: Reason) -> Tick[Any]:
+        return Tick(self._schedule.at, reason=reason)
+
+    async def _pause(self, seconds: float) -> None:
+        await self._host.wait(self._host.closing, seconds)
+        if self._host.closing.done():
+            raise closed_error()
+
+    async def _run_while_owed(self) -> Tick[Any]:
+        obstacle: HoldfastError | None = None
+        while True:
+            await self._pause(min(RETRY_INTERVAL, self._left) if obstacle else 0)
+            is_over = self._left <= 0
+            try:
+                if tick := await self._try(is_over):
+                    return tick
+            except (HeldError, InProgressError, LeaseLostError, UnavailableError) as error:
+                if self._ran:
+                    return self._ran
+                if self._has_started:
+                    raise
+                obstacle = error
+            if is_over and obstacle and not isinstance(obstacle, HeldError):
+                raise UnavailableError(f"tick missed: {obstacle}") from obstacle
+            if is_over:
+                return self._skip("overlap")
+
+    async def _try(self, is_over: bool) -> Tick[Any] | None:
+        """Returns `None` if the tick was not decided. Once the window is over, only reads the record."""
+        state = (await self._call.read(self._key)).state
+        if state in FINISHED or (is_over and state == pb.Intent.STATE_IN_PROGRESS):
+            return self._skip("claimed")
+        if is_over:
+            return None
+        lease: BaseLease | None = None
+
+        async def under_run_lock(granted: BaseLease) -> Any:
+            nonlocal lease
+            lease = granted
+            key_lock = self._lock(f"intent:{self._key}", ttl=self._call.terms["ttl"])
+            # The run lock protects the work, and the record refuses a stale attempt.
+            key_lock._raises_loss = False
+            return await self._host.hold(key_lock, functools.partial(self._attempt, granted))
+
+        try:
+            tick: Tick[Any] | None = await self._host.hold(
+                self._lock(self._job.name, **self._call.terms), under_run_lock
+            )
+            return tick
+        except Exception as error:
+            is_repeated = self._call.catch_up.if_unknown == "retry" and self._left > 0 and not self._ran
+            if self._has_started and is_repeated and lease and _is_loss(lease, error):
+                warn(f"run interrupted, and to be repeated: {self._job.name}: {error}")
+                self._has_started = False
+                raise LeaseLostError(str(error)) from error
+            raise
+
+    def _lock(self, name: str, **terms: Duration | None) -> BaseLock[Any]:
+        lock = self._host.lock(name, wait=self._left, **terms)
+        arguments = self._needs_tick_lock, self._superseded, self._schedule, self._host.lock, self._host.closing
+        lock._acquisition_type = functools.partial(OwedAcquisition, *arguments, self._job)
+        self._needs_tick_lock = False
+        return lock
+
+    async def _attempt(self, lease: BaseLease, key_lease: BaseLease) -> Tick[Any] | None:
+        if self._left <= 0:
+            return None
+        host, state = self._host, key_lease._state
+        attempt = pb.IntentAttempt(
+            namespace=host.namespace, key=self._key, lease_id=key_lease.id, token=key_lease.token
+        )
+
+        def send(request: Any) -> Future[Any]:
+            # The calls under the lease and its release go one after another, even if nobody awaits them any more.
+            state.last_call = host.send(request, state.last_call)
+            return state.last_call
+
+        async def begin(take_over: bool) -> Any:
+            request = pb.BeginRequest(attempt=attempt, client_name=host.name, take_over=take_over)
+            return (await self._call.result_of(send(request))).intent
+
+        self._unstarted.add(key_lease.id)
+        record = None
+        try:
+            record = await begin(self._call.catch_up.if_unknown == "retry")
+            if record.state == pb.Intent.STATE_UNKNOWN and record.lease_id in self._unstarted:
+                record = await begin(True)
+            self._has_started = record.state == pb.Intent.STATE_NEW and self._left > 0 and lease.remaining > 0
+        finally:
+            if not self._has_started and (record is None or record.state == pb.Intent.STATE_NEW):
+                # Deletes this attempt's record, because nothing was done.
+                with contextlib.suppress(HoldfastError):
+                    send(pb.FailRequest(attempt=attempt))
+        if record.state in FINISHED:
+            return self._skip("claimed")
+        if record.state == pb.Intent.STATE_UNKNOWN:
+            raise self._unknown("was begun, but recorded no outcome")
+        if record.state == pb.Intent.STATE_IN_PROGRESS:
+            raise InProgressError(f"in progress: a later attempt at {self._key} has taken over")
+        return await self._run_and_record(lease, attempt, send) if self._has_started else None
+
+    async def _run_and_record(
+        self, lease: BaseLease, attempt: pb.IntentAttempt, send: Callable[[Any], Future[Any]]
+    ) -> Tick[Any]:
+        self._unstarted.clear()
+        try:
+            result = await self._call.work(lease, self._schedule.at)
+            lease.check()
+        except Exception as error:
+            # A run that a loss or a close has interrupted gets no outcome.
+            if not _is_loss(lease, error) and not self._host.closing.done():
+                failure = pb.IntentFailure(message=storable_message(str(error) or repr(error), MAX_MESSAGE_BYTES))
+                # If this fails, the outcome stays unknown. The work's error tells the caller more.
+                with contextlib.suppress(HoldfastError):
+                    await self._call.result_of(send(pb.FailRequest(attempt=attempt, failure=failure)))
+            raise
+        try:
+            response = await self._call.result_of(send(pb.CompleteRequest(attempt=attempt, result=pb.IntentResult())))
+        except HoldfastError as error:
+            raise self._unknown(f"has run, but could not be recorded: {error}") from error
+        if not response.recorded:
+            raise self._unknown("has run, but its record was taken over or deleted")
+        self._ran = Tick(self._schedule.at, result)
+        return self._ran
+
+    def _unknown(self, what: str) -> OutcomeUnknownError:
+        return OutcomeUnknownError(
+            f"outcome unknown: the tick of {self._job.name} at {self._schedule.at.isoformat()} {what}. "
+            f"Check whether its work was done, and settle the key {self._key}"
+        )
+
+
+def _is_loss(lease: BaseLease, error: Exception) -> bool:
+    """Whether the lease was lost, or a guard has refused its token."""
+    state = lease._state
+    state.remaining()
+    return state.was_lost or (isinstance(error, LeaseLostError) and error._stale_token == state.grant.token)
+
+
+class OwedAcquisition(TickAcquisition):
+    """A request for an owed tick, which is withdrawn once that tick is superseded. Runs on the client's loop."""
+
+    def __init__(self, needs_tick_lock: bool, superseded: Future[None], *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._needs_tick_lock = needs_tick_lock
+        self._superseded = superseded
+
+    async def run(self, transport: Transport) -> None:
+        withdraw = functools.partial(transport.loop.call_soon, self._withdraw)
+        self._superseded.add_done_callback(withdraw)
+        try:
+            if self._needs_tick_lock:
+                # This lock only keeps clients without `catch_up` from a timely tick, so its outcome does not matter.
+                with contextlib.suppress(HoldfastError):
+                    await self._claim()
+            await super(TickAcquisition, self).run(transport)
+        finally:
+            self._superseded.remove_done_callback(withdraw)
+
+    def _withdraw(self) -> None:
+        if not self.state.is_granted:
+            self.state.end(HeldError("lock held: a newer tick is due"))

@@ -1,0 +1,233 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import type { CatchUp, Client, Lease, TickOptions } from '@holdfast/client';
+import { connectInProcess } from '@holdfast/client/in-process';
+import { InProcessServer } from '@holdfast/server/in-process';
+import { expect } from 'chai';
+import { parseTickKey, tickKey } from '../../../client/src/jobs/tick-key.js';
+import { Network } from '../../../testing/src/network.js';
+import { VirtualClock } from '../../../testing/src/virtual-clock.js';
+import { pageText } from '../../support/markdown-blocks.js';
+
+const MINUTE = 60_000;
+const CATCH_UP: CatchUp = { withinMs: 10 * MINUTE, since: new Date(0) };
+
+describe('a job', function () {
+  this.timeout(60_000);
+  let clock: VirtualClock;
+  let server: InProcessServer;
+  let clients: Client[];
+  let runs: number[];
+  let warnings: string[];
+  const { emitWarning } = process;
+
+  beforeEach(async () => {
+    clock = new VirtualClock();
+    // Start just after a full hour, so that the ticks of all intervals are known.
+    await clock.advance(60 * MINUTE - (clock.wallMs() % (60 * MINUTE)) + 1);
+    server = new InProcessServer({ clock, random: { bytes: randomBytes, unit: () => 0 } }, { intentsKeep: '1h' });
+    [clients, runs, warnings] = [[], [], []];
+    process.emitWarning = (warning: string | Error) => void warnings.push(String(warning));
+  });
+  afterEach(async () => {
+    await Promise.all([...clients.map((client) => client.close()), clock.advance(30_000)]);
+    await Promise.all([server.close(), clock.advance(10_000)]);
+    process.emitWarning = emitWarning;
+  });
+
+  async function replica(): Promise<{ client: Client; network: Network }> {
+    const network = new Network(server, clock);
+    const client = await connectInProcess(network, clock);
+    clients.push(client);
+    return { client, network };
+  }
+
+  const work = (_: Lease, at: Date): void => void runs.push(at.getTime());
+  const untilLost = async (lease: Lease, at: Date): Promise<void> => {
+    if (runs.push(at.getTime()) === 1) await once(lease.signal, 'abort');
+  };
+  const ago = (ms: number): Date => new Date(clock.wallMs() - ms);
+  /** Resolves to `ran`, the reason of a skip, or the code or message of an error. */
+  const tick = (
+    client: Client,
+    options: TickOptions,
+    fn: (lease: Lease, at: Date) => unknown = work,
+  ): Promise<string> =>
+    client.runScheduled('job', { catchUp: CATCH_UP, ...options }, fn).then(
+      (outcome) => (outcome.ran ? 'ran' : outcome.reason),
+      (error) => error.code ?? error.message,
+    );
+  const passing = async <T>(ms: number, promise: Promise<T>): Promise<T> =>
+    (await Promise.all([promise, clock.advance(ms)]))[0];
+  function loop(client: Client, options: TickOptions, fn?: (lease: Lease, at: Date) => unknown): string[] {
+    const outcomes: string[] = [];
+    void (async () => {
+      while (!client.closing.aborted) outcomes.push(await tick(client, options, fn));
+    })();
+    return outcomes;
+  }
+
+  describe('with catchUp', () => {
+    it('runs a finished tick only once, long after its tick lock has ended', async () => {
+      const [ada, ben] = [await replica(), await replica()];
+      const at = ago(5 * MINUTE);
+      const outcomes = await passing(2_000, Promise.all([tick(ada.client, { at }), tick(ben.client, { at })]));
+      expect(outcomes).to.have.members(['ran', 'claimed']);
+      await clock.advance(2 * MINUTE);
+      expect(await tick((await replica()).client, { at })).to.equal('claimed');
+      expect([runs, warnings]).to.deep.equal([[at.getTime()], []]);
+    });
+
+    it('owes no tick beyond the window, up to `since`, or before a newer one', async () => {
+      const { client } = await replica();
+      const at = ago(5 * MINUTE);
+      expect(await tick(client, { at: ago(10 * MINUTE + 1) })).to.equal('late');
+      expect(await tick(client, { at, catchUp: { ...CATCH_UP, since: at } })).to.equal('late');
+      expect(await tick(client, { at: ago(MINUTE) })).to.equal('ran');
+      expect(await tick(client, { at })).to.equal('late');
+    });
+
+    it('runs only the latest tick after a long outage, and reports the others', async () => {
+      const { client, network } = await replica();
+      const startMs = clock.wallMs() - 1;
+      const outcomes = loop(client, { everyMs: MINUTE });
+      await clock.advance(1_000);
+      network.cut();
+      await clock.advance(3.5 * MINUTE);
+      network.restore();
+      await clock.advance(10_000);
+      expect(runs).to.deep.equal([startMs, startMs + 3 * MINUTE]);
+      expect(outcomes).to.deep.equal(['ran', 'UNAVAILABLE', 'UNAVAILABLE', 'ran']);
+    });
+
+    it('waits for an earlier run, with one waiter in a process', async () => {
+      const { client } = await replica();
+      const running = await (await replica()).client.acquire('job');
+      const [older, newer] = [ago(2 * MINUTE), ago(MINUTE)];
+      const first = tick(client, { at: older });
+      await clock.advance(MINUTE);
+      const second = tick(client, { at: newer });
+      expect(await passing(1_000, Promise.all([first, tick(client, { at: newer })]))).to.deep.equal([
+        'overlap',
+        'claimed',
+      ]);
+      await running.release();
+      expect([await second, runs]).to.deep.equal(['ran', [newer.getTime()]]);
+    });
+
+    it('does not start after its window, even if the locks were requested in time', async () => {
+      const { client, network } = await replica();
+      network.delayMs = 400;
+      for (let leftMs = 200; leftMs < 6_000; leftMs += 400) {
+        const at = ago(CATCH_UP.withinMs - leftMs);
+        await passing(
+          10_000,
+          tick(client, { at }, () => runs.push(clock.wallMs() - at.getTime())),
+        );
+      }
+      expect(runs).not.to.be.empty;
+      expect(Math.max(...runs)).to.be.at.most(CATCH_UP.withinMs);
+    });
+
+    it('keeps a client without the option from a timely tick, and needs no valid tick lock itself', async () => {
+      const [ada, ben] = [await replica(), await replica()];
+      const at = ago(0);
+      expect(await tick(ada.client, { at })).to.equal('ran');
+      expect(await passing(2_000, tick(ben.client, { at, catchUp: undefined }))).to.equal('claimed');
+      expect(await tick(ada.client, { at: ago(0), toleranceMs: 3 * MINUTE })).to.equal('ran');
+    });
+
+    it('records a failure, and does not repeat it even with retry', async () => {
+      const options = { at: ago(MINUTE), catchUp: { ...CATCH_UP, ifUnknown: 'retry' as const } };
+      const { client } = await replica();
+      expect(await tick(client, options, () => Promise.reject(new Error('no mail')))).to.equal('no mail');
+      expect(await tick(client, options)).to.equal('claimed');
+    });
+
+    it('tells a loop once of a run that lost its lease, and then waits for the next tick', async () => {
+      const outcomes = loop((await replica()).client, { everyMs: 2 * MINUTE }, untilLost);
+      await clock.advance(2_000);
+      server.revoke('default', 'job', true);
+      await clock.advance(2 * MINUTE);
+      expect(outcomes).to.deep.equal(['LEASE_LOST', 'OUTCOME_UNKNOWN', 'ran']);
+      expect(new Set(runs).size).to.equal(2);
+    });
+
+    it('repeats a run that lost its lease with retry, within the same call', async () => {
+      const options = { at: ago(MINUTE), catchUp: { ...CATCH_UP, ifUnknown: 'retry' as const } };
+      const outcome = tick((await replica()).client, options, untilLost);
+      await clock.advance(2_000);
+      server.revoke('default', 'job', true);
+      expect([await passing(2_000, outcome), runs.length]).to.deep.equal(['ran', 2]);
+      expect(warnings.join()).to.include('run interrupted');
+    });
+
+    it('leaves the outcome unknown if a close stops the run', async () => {
+      const [ada, ben] = [await replica(), await replica()];
+      const at = ago(MINUTE);
+      const stopped = tick(ada.client, { at }, () => {
+        void ada.client.close({ finishWithinMs: 1_000 });
+        throw new Error('stopped');
+      });
+      expect([await stopped, await tick(ben.client, { at })]).to.deep.equal(['stopped', 'OUTCOME_UNKNOWN']);
+    });
+
+    it('refuses invalid options at once', async () => {
+      const { client } = await replica();
+      const invalid = [
+        true,
+        { withinMs: 6 },
+        { since: '2026-01-01' },
+        { since: undefined },
+        { ifUnknown: 'again' },
+        { within: 1 },
+      ];
+      for (const each of invalid) {
+        const catchUp = (each === true ? each : { ...CATCH_UP, ...(each as object) }) as CatchUp;
+        expect(await tick(client, { everyMs: MINUTE, catchUp }), JSON.stringify(each)).to.equal('INVALID_ARGUMENT');
+      }
+    });
+
+    it('has keys that sort by job and then newest first, as documented', () => {
+      const ticks = ['a', 'a/1', 'a@1', 'a%401'].flatMap((name) =>
+        [2e12, 1e12, 5].map((ms) => ({ name, at: new Date(ms) })),
+      );
+      const sorted = ticks
+        .map(({ at, name }) => tickKey(name, at.getTime()))
+        .sort()
+        .map(parseTickKey);
+      for (const name of new Set(ticks.map((each) => each.name))) {
+        const first = sorted.findIndex((each) => each?.name === name);
+        expect(sorted.slice(first, first + 3)).to.deep.equal(ticks.filter((each) => each.name === name));
+      }
+      expect(pageText('docs/internals/jobs.md')).to.include(tickKey('billing@eu', 1_800_000_000_000));
+    });
+  });
+
+  describe('that cannot run', () => {
+    const mistakes: Record<string, TickOptions> = {
+      toleranceMs: { toleranceMs: 3 * MINUTE, catchUp: undefined },
+      ttlMs: { ttlMs: 60 * MINUTE, catchUp: undefined },
+      '--intents-keep': { catchUp: { withinMs: 60 * MINUTE, since: new Date(0) } },
+    };
+    for (const [cause, options] of Object.entries(mistakes)) {
+      it(`because of ${cause} gets one warning at once, and fails when it is due`, async () => {
+        const { client } = await replica();
+        const outcomes = [1, 2].map((minutes) => tick(client, { ...options, at: ago(-minutes * MINUTE) }));
+        await clock.advance(1_000);
+        expect(warnings).to.have.lengthOf(1);
+        expect(warnings[0]).to.include('job cannot run: job').and.include(cause);
+        expect(await passing(2 * MINUTE, Promise.all(outcomes))).to.deep.equal([
+          'INVALID_ARGUMENT',
+          'INVALID_ARGUMENT',
+        ]);
+        expect([runs, warnings.length]).to.deep.equal([[], 1]);
+      });
+    }
+
+    it('after a restart, because `since` is the present, gets a warning', async () => {
+      void tick((await replica()).client, { everyMs: MINUTE, catchUp: { ...CATCH_UP, since: ago(0) } });
+      expect(warnings.join()).to.include('give a fixed date');
+    });
+  });
+});

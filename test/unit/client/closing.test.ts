@@ -1,0 +1,66 @@
+import type { Client } from '@holdfast/client';
+import { startTestServer, type TestServer } from '@holdfast/testing';
+import { expect } from 'chai';
+import { rejectionOf } from './harness.js';
+
+describe('a client that is closing', () => {
+  let kit: TestServer;
+  let client: Client;
+
+  beforeEach(async () => {
+    kit = await startTestServer();
+    client = kit.client;
+  });
+  afterEach(() => kit.close());
+
+  const calls: Record<string, (signal?: AbortSignal) => Promise<unknown>> = {
+    acquire: (signal) => client.acquire('a', { signal }),
+    tryAcquire: (signal) => client.tryAcquire('a', { signal }),
+    using: (signal) => client.using('a', { signal }, String),
+    runScheduled: (signal) => client.runScheduled('a', { everyMs: 1_000, signal }, String),
+    runPartitions: () => client.runPartitions('a', 2, String),
+    holders: () => client.holders('a'),
+    once: (signal) => client.once('a', { signal }, String),
+    campaign: () => client.campaign('a').next(),
+    observe: () => client.observe('a').next(),
+    watch: () => client.watch('a').next(),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    it(`lets the event loop turn before ${name} rejects`, async () => {
+      await client.acquire('running work');
+      void client.close({ finishWithinMs: 1_000 });
+      for (const signal of [undefined, client.closing]) {
+        let hasTurned = false;
+        setImmediate(() => {
+          hasTurned = true;
+        });
+        expect(await rejectionOf(call(signal))).to.include({ code: 'CLIENT_CLOSED' });
+        expect(hasTurned).to.equal(true);
+      }
+    });
+  }
+
+  it('ends the loops that have its signal, and keeps a term until its body has returned', async () => {
+    const options = { signal: client.closing };
+    const events: string[] = [];
+    const loops = [
+      async () => {
+        for await (const term of client.campaign('leader', options)) {
+          await kit.advance(1);
+          void client.close({ finishWithinMs: 1_000 });
+          events.push(`${term.state}, aborted: ${term.signal.aborted}`);
+        }
+      },
+      async () => {
+        for await (const _ of client.campaign('taken', options)) events.push('elected');
+      },
+      async () => {
+        for await (const _ of client.observe('free', options));
+      },
+    ];
+    await kit.hold('taken');
+    await Promise.all(loops.map((loop) => loop()));
+    expect(events).to.deep.equal(['held, aborted: true']);
+    expect((await client.campaign('leader', options).next()).done).to.equal(true);
+  });
+});
