@@ -66,12 +66,12 @@ describe('three replicas of the payments example', function () {
     throw new Error(`payment ${number} got no answer`);
   }
 
-  before(() => deployment.start());
-  after(() => deployment.stop());
+  afterEach(() => deployment.stop());
 
   it('are strict TypeScript', () => run(join(ROOT, 'node_modules/.bin/tsc'), '-p', 'examples/payments'));
 
   it('conserve money and repeat nothing through a rolling deploy, a crash and a restart of the lock server', async () => {
+    await deployment.start();
     await Promise.all([0, 1, 2].map(start));
     const ids: number[] = [];
     let [next, isOver] = [0, false];

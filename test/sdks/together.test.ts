@@ -202,7 +202,7 @@ describe('every SDK, together with the others,', function () {
         const worker = await ready(sdk);
         await worker.does(owed(sdk, 601_000), 'late');
         await worker.does({ ...owed(sdk), since: Date.now() - 30_000 }, 'late');
-        await worker.does({ ...owed(sdk, -3_000), within: 7 * 86_400 }, 'refused');
+        await worker.does({ ...owed(`long/${sdk}`, -5_000), within: 7 * 86_400 }, 'refused');
         expect(worker.output).to.match(/job cannot run: .*--intents-keep/);
       });
     });
