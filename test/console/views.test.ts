@@ -226,7 +226,7 @@ describe('the console at three replicas on Redis', function () {
     await lanes.filter({ hasText: /^(second|third)1 hold, holding$/ }).waitFor();
   });
 
-  it('revokes only the lease for which the dialog was opened, and offers nothing for a free lock', async () => {
+  it('revokes only the lease for which the dialog was opened, and then lists it as a last holder', async () => {
     const stuck = await (await connect('stuck')).acquire('passed');
     const page = await open('lock?name=passed');
     await page.getByRole('button', { name: 'Revoke…' }).click();
@@ -238,9 +238,15 @@ describe('the console at three replicas on Redis', function () {
     await page.getByRole('button', { name: 'Revoke', exact: true }).click();
     await page.getByRole('dialog').getByText('nothing was revoked').waitFor();
     await successor.extend();
+    const { token } = successor;
     await successor.release();
     await page.getByText('The lock is free').waitFor();
     expect(await page.getByText('Revoke…').count()).to.equal(0);
+    await rowsOf(page, 'Last holders')
+      .first()
+      .filter({ hasText: `${token}` })
+      .waitFor();
+    expect(await rowsOf(page, 'Last holders').last().innerText()).to.match(/stuck.*released/s);
   });
 
   it('lets an identity without admin look but not change, and hides what it may not inspect', async () => {

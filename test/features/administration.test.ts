@@ -59,6 +59,19 @@ feature('administration', (deployment) => {
     );
   });
 
+  it('shows the last holders of a free name, whichever replica they used', async () => {
+    const tokens: string[] = [];
+    for (const client of clients) {
+      await client.using('admin/past', { waitMs: 20_000 }, ({ token }) => tokens.unshift(String(token)));
+    }
+    const { history } = await json('explain', 'admin/past');
+    expect(column(history.leases, 'token')).to.deep.equal(tokens);
+    expect(history.unansweredServers).to.deep.equal([]);
+    expect((await deployment.cli('explain', 'admin/past')).stdout).to.match(
+      new RegExp(`\\nLAST HOLDERS.*\\n"cy" .* ${tokens[0]} +released\\n"ben".*\\n"ada".*\\n.* reaches back to \\d{4}-`),
+    );
+  });
+
   for (const [kind, count, name, wanted, options] of [
     ['reader', 210, 'admin/readers', 'admin/readers', { mode: 'shared' }],
     ['permit', 24, 'admin/permits', { name: 'admin/permits', of: 24 }, {}],

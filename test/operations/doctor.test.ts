@@ -9,7 +9,7 @@ import { Deployment } from '../support/deployment.js';
 import { runHoldfast } from '../support/holdfast-command.js';
 import { startPgBouncer } from '../support/postgres/pgbouncer.js';
 import { PostgresServer } from '../support/postgres/postgres-server.js';
-import { V0_4 } from '../support/releases.js';
+import { V0_4, V0_6 } from '../support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess } from '../support/server-process.js';
 import { TcpProxy } from '../support/tcp-proxy.js';
 
@@ -92,6 +92,30 @@ describe('holdfast doctor at several servers', function () {
     expect(stdout).to.include('for 6 minutes, and a failover or restore can pause all grants for as long');
     expect(stdout).to.not.include('more than --max-ttl needs');
     expect(code).to.equal(0);
+  });
+
+  it('logs and explains the release of a unary lock whose replica has stopped, beside a released server', async () => {
+    const deployment = await deploy(0);
+    await deployment.addServers([{}, { args: ['--log-leases'] }, { program: V0_6.program }]);
+    const [granting, releasing, old] = [deployment.server(1), deployment.server(2), deployment.server(3)];
+    await metric(releasing, 'holdfast_servers_known 3');
+    const cli = async ({ address }: ServerProcess, ...args: string[]): Promise<string> => {
+      const { code, stderr, stdout } = await runHoldfast(args, { server: address });
+      expect(code, stderr).to.equal(0);
+      return stdout;
+    };
+    const handle = await cli(granting, 'acquire', 'orders/42', '--ttl', '1m', '--wait', '20s');
+    await granting.stop();
+    await cli(releasing, 'release', handle.trim());
+    const ended = await releasing.logged(({ event }) => event === 'lease_ended');
+    expect(ended).to.deep.include({ end: 'released', resources: ['orders/42'] });
+    const port = old.address.split(':').at(-1);
+    expect(await cli(releasing, 'explain', 'orders/42')).to.match(
+      new RegExp(` ${ended.token} +released\\n.*; no history from \\S+:${port}\\n`),
+    );
+    expect(await cli(old, 'explain', 'orders/42'))
+      .to.include('is free')
+      .and.not.include('history');
   });
 
   it('names replicas that differ in their tokens or permissions, also after a reload', async () => {

@@ -113,11 +113,14 @@ async function readPage(
   }
 }
 
+/** Converts a protobuf timestamp to milliseconds since 1970; 0 if it is absent. */
+export function wallMsOf(time: LeaseInfo['grantedAt']): number {
+  return time === undefined ? 0 : Number(time.seconds) * MS_PER_S + time.nanos / NS_PER_MS;
+}
+
 /** Converts a lease from its protocol form. */
 export function listed(lease: LeaseInfo): ListedLease {
   const { grantedAt, mode, permit, sessionState, value } = lease;
-  const grantedAtWallMs =
-    grantedAt === undefined ? 0 : Number(grantedAt.seconds) * MS_PER_S + grantedAt.nanos / NS_PER_MS;
   return {
     namespace: lease.namespace,
     name: lease.name,
@@ -131,7 +134,7 @@ export function listed(lease: LeaseInfo): ListedLease {
     identity: lease.identity,
     suspectedDeadlock: lease.suspectedDeadlock,
     sessionState: SESSION_STATES.get(sessionState) ?? 'unclaimed',
-    grantedAtWallMs,
+    grantedAtWallMs: wallMsOf(grantedAt),
     ...(value && { value }),
     ...(mode === LockMode.LOCK_MODE_SHARED && { mode: 'shared' }),
     ...(permit && { permit: { slot: permit.slot ?? 0, of: permit.of } }),

@@ -1,7 +1,13 @@
-import { type ExplainResourceResponse, LockMode, NodeLock_State, type WaiterInfo } from '@holdfast/protocol';
+import {
+  type ExplainResourceResponse,
+  type LeaseHistory,
+  LockMode,
+  NodeLock_State,
+  type WaiterInfo,
+} from '@holdfast/protocol';
 import type { HolderInfo } from '../errors.js';
 import { AdminClient, type Destination } from './admin-client.js';
-import { type ListedLease, listed } from './lease-listing.js';
+import { type ListedLease, listed, wallMsOf } from './lease-listing.js';
 
 /** What `holdfast explain` shows of a resource: its holders, waiters and store state. Durations are in milliseconds. */
 export interface ResourceExplanation {
@@ -34,6 +40,30 @@ export interface ResourceExplanation {
   readonly obstacles?: readonly string[];
   /** The other namespaces in which the same name is in use. */
   readonly otherNamespaces?: readonly string[];
+  /** The last holders; `undefined` from a server older than 0.7.0. */
+  readonly history?: ResourceHistory | undefined;
+}
+
+/** The last leases of a resource that ended at the running servers. */
+export interface ResourceHistory {
+  /** The last to end first. */
+  readonly leases: readonly EndedLease[];
+  /** Leases that ended before this time may be missing. */
+  readonly sinceWallMs: number;
+  /** The servers whose history is missing. */
+  readonly unansweredServers: readonly string[];
+}
+
+export interface EndedLease {
+  readonly clientName: string;
+  readonly identity: string;
+  readonly sessionId: string;
+  readonly token: bigint;
+  readonly kind: 'exclusive' | 'shared' | 'permit';
+  readonly grantedAtWallMs: number;
+  readonly heldMs: number;
+  /** How the lease ended; see `EndedLease.end` in admin_service.proto. */
+  readonly end: string;
 }
 
 /** The state of a resource on one store node. */
@@ -101,6 +131,7 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
     silentMs,
     waiters,
     nodeLocks,
+    history,
     ...rest
   } = answer;
   return {
@@ -116,12 +147,26 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
     freeWithinMs: ifKnown(freeWithinMs),
     silentMs: ifKnown(silentMs),
     waiters: waiters.map(waiter),
+    history: history && historyOf(history),
     nodeLocks: nodeLocks.map(({ nodeId: node, state, token, endsInMs }) => ({
       node,
       state: STATES.get(state) ?? 'unheard',
       token,
       endsInMs: ifKnown(endsInMs),
     })),
+  };
+}
+
+function historyOf({ leases, since, unansweredServers }: LeaseHistory): ResourceHistory {
+  return {
+    leases: leases.map(({ grantedAt, heldMs, mode, permit, ...lease }) => ({
+      ...lease,
+      kind: permit ? 'permit' : mode === LockMode.LOCK_MODE_SHARED ? 'shared' : 'exclusive',
+      grantedAtWallMs: wallMsOf(grantedAt),
+      heldMs: Number(heldMs),
+    })),
+    sinceWallMs: wallMsOf(since),
+    unansweredServers,
   };
 }
 

@@ -8,6 +8,7 @@ import { count, duration, kindOf, visible } from '../format.js';
 import { useLive } from '../live.js';
 import { link } from '../route.js';
 import type { Lease, ResponseOf, Waiter } from '../wire.js';
+import { LastHolders } from './last-holders.js';
 import { holderColumns } from './locks.js';
 import { Timeline } from './timeline.js';
 
@@ -31,7 +32,7 @@ const NODE_COLUMNS: readonly Column<NodeLock>[] = [
   { head: 'Expires in', isNumber: true, cell: ({ endsInMs }) => endsInMs && duration(endsInMs) },
 ];
 
-/** The console page of one lock: its holders, queue and timeline. An operator with permission can revoke a lease. */
+/** The console page of one lock: its holders, queue, history and timeline. An operator can revoke a lease. */
 export function LockView({ name, namespace }: Resource): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/ExplainResource', { namespace, name }, signal));
   // The dialog keeps the lease for which it was opened, whoever holds the lock by the time of the click.
@@ -156,6 +157,7 @@ function Details({ asOfMs, explanation, name, namespace, onRevoke }: DetailsProp
         empty="No client is waiting."
       />
       {waiterCount > waiters.length && <p class="muted">And {count(waiterCount - waiters.length, 'more waiter')}.</p>}
+      {explanation.history && <LastHolders history={explanation.history} />}
       {nodeLocks && nodeLocks.length > 1 && (
         <>
           <h2>Store nodes</h2>

@@ -2,6 +2,7 @@ import { Admission } from './admission.js';
 import type { CoreSettings } from './core-settings.js';
 import type { Failure } from './failure.js';
 import { invariant } from './invariant.js';
+import { LeaseHistory } from './lease-history.js';
 import { Marks } from './marks.js';
 import type { LeaseRequest, Resource, ResourceTable, Session } from './model/lease-request.js';
 import { Quotas } from './model/quotas.js';
@@ -31,6 +32,7 @@ export class CoreContext {
   readonly resources: ResourceTable = new ResourceIndex();
   readonly quotas: Quotas;
   readonly recent: RecentProblems;
+  readonly history: LeaseHistory;
   readonly admission: Admission;
   /** Whether the server is shutting down, and refuses new sessions and requests. */
   draining = false;
@@ -58,6 +60,8 @@ export class CoreContext {
     );
     this.quotas = ports.quotas ?? new Quotas();
     this.recent = new RecentProblems(ports.clock);
+    // Clients learn the server's id, but not the fraction of a millisecond at which it started.
+    this.history = new LeaseHistory(ports.clock, `${settings.serverId} ${ports.clock.nowMs()}`);
     this.admission = new Admission(ports.clock, settings.maxQueuedCalls);
   }
 

@@ -3,6 +3,7 @@ import { RequestFactory } from './acquire/request-factory.js';
 import { Scheduler } from './acquire/scheduler.js';
 import type { Admission } from './admission.js';
 import { CoreContext } from './core-context.js';
+import type { NameHistory } from './lease-history.js';
 import { Adoptions } from './leases/adoptions.js';
 import { Extensions } from './leases/extensions.js';
 import { LeaseEnds } from './leases/lease-ends.js';
@@ -147,6 +148,10 @@ export class ServerCore implements ServerCoreApi {
 
   explain(key: ResourceKey): Explanation {
     return explain(this.#ctx, key);
+  }
+
+  history(key: ResourceKey): NameHistory {
+    return this.#ctx.history.read(key);
   }
 
   listQueues(from: string): QueuePage {

@@ -1,5 +1,6 @@
 import type { Admission } from './admission.js';
 import type { CoreSettings } from './core-settings.js';
+import type { NameHistory } from './lease-history.js';
 import type { ListedLease } from './leases/listing.js';
 import type { OldestLeases } from './leases/oldest-leases.js';
 import type { Revocations } from './leases/revocations.js';
@@ -55,6 +56,8 @@ export interface ServerCoreApi {
   unaryClients(): readonly string[];
   /** Returns this server's queue and longest holder for a lock key or a `permitsKey`. */
   explain(resource: ResourceKey): Explanation;
+  /** Returns the last leases of a lock key, or of the semaphore with that name, that ended at this server. */
+  history(resource: ResourceKey): NameHistory;
   /** Returns some of this server's wait queues, beginning at a key. The empty key begins a listing. */
   listQueues(from: string): QueuePage;
   /** Returns the oldest leases among some of this server's resources. Pages like `listQueues`. */

@@ -1,5 +1,6 @@
 import { Admission } from '../../../server/src/core/admission.js';
 import type { ClientFrame, Limits, ServerFrame } from '../../../server/src/core/frames.js';
+import type { NameHistory } from '../../../server/src/core/lease-history.js';
 import { MemoryInspection } from '../../../server/src/core/leases/memory-inspection.js';
 import { type ResourceKey, resourceKey } from '../../../server/src/core/names.js';
 import { PeerChannel } from '../../../server/src/core/peers/peer-channel.js';
@@ -199,6 +200,10 @@ export class ScriptedCore implements ServerCoreApi {
 
   oldestLeases(): ReturnType<ServerCoreApi['oldestLeases']> {
     return { leases: [], next: undefined };
+  }
+
+  history(): NameHistory {
+    return { leases: [], sinceWallMs: 0 };
   }
 
   namesakes(): readonly string[] {

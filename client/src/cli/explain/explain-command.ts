@@ -13,6 +13,7 @@ import type { Output } from '../output/stdout.js';
 import { explanationLines } from './explain-text.js';
 import { groupReport } from './group-report.js';
 import { groupLines } from './group-text.js';
+import { historyLines } from './history-text.js';
 
 /** On Redis a listing scans every key, which must not hold up the answer about a free lock for long. */
 const GROUP_PAGE_MS = 5_000;
@@ -37,14 +38,16 @@ export async function explainCommand(options: ResourceOptions, json: boolean, ou
     const shown = group === undefined ? lines : [...groupLines(name, group), ...lines.slice(1)];
     const doubt =
       leases === undefined ? ['whether it is a partition group is unknown: the leases were not listed'] : [];
-    output.write(`${[...shown, ...doubt].join('\n')}\n`);
+    const past = group === undefined ? historyLines(explanation.history) : [];
+    output.write(`${[...shown, ...doubt, ...past].join('\n')}\n`);
     return;
   }
-  const { alsoHeldBy = [], lease, nodeLocks, ...rest } = explanation;
+  const { alsoHeldBy = [], history, lease, nodeLocks, ...rest } = explanation;
   // JSON parsers round large numbers.
   const locks = nodeLocks.map(({ token, ...lock }) => ({ ...lock, token: token && String(token) }));
   const holders = { lease: lease && leaseJson(lease), alsoHeldBy: alsoHeldBy.map(leaseJson) };
-  const report = { name, ...holders, ...rest, nodeLocks: locks, ...(store && { store }), ...(group && { group }) };
+  const past = history && { ...history, leases: history.leases.map((each) => ({ ...each, token: `${each.token}` })) };
+  const report = { name, ...holders, ...rest, nodeLocks: locks, history: past, store, group };
   output.write(`${JSON.stringify(report, null, 2)}\n`);
 }
 

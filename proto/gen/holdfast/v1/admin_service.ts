@@ -302,6 +302,47 @@ export interface ExplainResourceResponse {
   obstacles: string[];
   /** Up to 10 other namespaces that the caller may inspect, in which a client holds or waits for the same name. */
   otherNamespaces: string[];
+  /** The last holders. Absent from servers older than 0.7.0. */
+  history?: LeaseHistory | undefined;
+}
+
+/** The last leases of a name that ended at the running servers. A server keeps its history only in memory. */
+export interface LeaseHistory {
+  /** Up to 10 leases, the last to end first. */
+  leases: EndedLease[];
+  /** Leases that ended before this time may be missing, as are those that only a stopped server saw. */
+  since?:
+    | Timestamp
+    | undefined;
+  /** The servers that did not reply or are older than 0.7.0. See `ListServersResponse.unanswered_servers`. */
+  unansweredServers: string[];
+}
+
+/** A lease that has ended. */
+export interface EndedLease {
+  /** The holder's name; empty if the holder is unknown. */
+  clientName: string;
+  /** The holder's authenticated identity; empty without authentication. */
+  identity: string;
+  /** The holder's session. */
+  sessionId: string;
+  /** The fencing token. */
+  token: bigint;
+  /** When the lease was granted, by its server's wall clock. */
+  grantedAt?:
+    | Timestamp
+    | undefined;
+  /** The time from the grant to the end. */
+  heldMs: bigint;
+  /**
+   * `released`, `closed` (with its session), `expired`, `revoked`, `displaced` (the store lost it), or `moved` (its
+   * holder went to a server that has not reported the end).
+   */
+  end: string;
+  /** The lock mode. */
+  mode: LockMode;
+  /** The first semaphore permit of the lease; absent for locks. */
+  permit?: Permit | undefined;
 }
 
 /** Asks who waits for whom. */
@@ -1979,6 +2020,7 @@ function createBaseExplainResourceResponse(): ExplainResourceResponse {
     mayRevoke: undefined,
     obstacles: [],
     otherNamespaces: [],
+    history: undefined,
   };
 }
 
@@ -2040,6 +2082,9 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     }
     for (const v of message.otherNamespaces) {
       writer.uint32(130).string(v!);
+    }
+    if (message.history !== undefined) {
+      LeaseHistory.encode(message.history, writer.uint32(138).fork()).join();
     }
     return writer;
   },
@@ -2185,6 +2230,14 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
             message.otherNamespaces.push(reader.string());
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.history = LeaseHistory.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2228,6 +2281,261 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     message.mayRevoke = object.mayRevoke ?? undefined;
     message.obstacles = object.obstacles?.map((e) => e) || [];
     message.otherNamespaces = object.otherNamespaces?.map((e) => e) || [];
+    message.history = (object.history !== undefined && object.history !== null)
+      ? LeaseHistory.fromPartial(object.history)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseLeaseHistory(): LeaseHistory {
+  return { leases: [], since: undefined, unansweredServers: [] };
+}
+
+export const LeaseHistory: MessageFns<LeaseHistory> = {
+  encode(message: LeaseHistory, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.leases) {
+      EndedLease.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.since !== undefined) {
+      Timestamp.encode(message.since, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.unansweredServers) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LeaseHistory {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLeaseHistory();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leases.push(EndedLease.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.since = Timestamp.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.unansweredServers.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LeaseHistory>): LeaseHistory {
+    return LeaseHistory.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LeaseHistory>): LeaseHistory {
+    const message = createBaseLeaseHistory();
+    message.leases = object.leases?.map((e) => EndedLease.fromPartial(e)) || [];
+    message.since = (object.since !== undefined && object.since !== null)
+      ? Timestamp.fromPartial(object.since)
+      : undefined;
+    message.unansweredServers = object.unansweredServers?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseEndedLease(): EndedLease {
+  return {
+    clientName: "",
+    identity: "",
+    sessionId: "",
+    token: 0n,
+    grantedAt: undefined,
+    heldMs: 0n,
+    end: "",
+    mode: 0,
+    permit: undefined,
+  };
+}
+
+export const EndedLease: MessageFns<EndedLease> = {
+  encode(message: EndedLease, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clientName !== "") {
+      writer.uint32(10).string(message.clientName);
+    }
+    if (message.identity !== "") {
+      writer.uint32(18).string(message.identity);
+    }
+    if (message.sessionId !== "") {
+      writer.uint32(26).string(message.sessionId);
+    }
+    if (message.token !== 0n) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.token);
+    }
+    if (message.grantedAt !== undefined) {
+      Timestamp.encode(message.grantedAt, writer.uint32(42).fork()).join();
+    }
+    if (message.heldMs !== 0n) {
+      if (BigInt.asUintN(64, message.heldMs) !== message.heldMs) {
+        throw new globalThis.Error("value provided for field message.heldMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.heldMs);
+    }
+    if (message.end !== "") {
+      writer.uint32(58).string(message.end);
+    }
+    if (message.mode !== 0) {
+      writer.uint32(64).int32(message.mode);
+    }
+    if (message.permit !== undefined) {
+      Permit.encode(message.permit, writer.uint32(74).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EndedLease {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEndedLease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.clientName = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.identity = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.sessionId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.grantedAt = Timestamp.decode(reader, reader.uint32());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.heldMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.end = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.mode = reader.int32() as any;
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.permit = Permit.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EndedLease>): EndedLease {
+    return EndedLease.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EndedLease>): EndedLease {
+    const message = createBaseEndedLease();
+    message.clientName = object.clientName ?? "";
+    message.identity = object.identity ?? "";
+    message.sessionId = object.sessionId ?? "";
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : 0n;
+    message.grantedAt = (object.grantedAt !== undefined && object.grantedAt !== null)
+      ? Timestamp.fromPartial(object.grantedAt)
+      : undefined;
+    message.heldMs = (object.heldMs !== undefined && object.heldMs !== null) ? BigInt(object.heldMs) : 0n;
+    message.end = object.end ?? "";
+    message.mode = object.mode ?? 0;
+    message.permit = (object.permit !== undefined && object.permit !== null)
+      ? Permit.fromPartial(object.permit)
+      : undefined;
     return message;
   },
 };
@@ -4389,7 +4697,7 @@ export const AdminServiceService = {
     responseSerialize: (value: ListLeasesResponse): Buffer => Buffer.from(ListLeasesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListLeasesResponse => ListLeasesResponse.decode(value),
   },
-  /** Explains why a resource is not free: its holders, their expiry, and its waiters. */
+  /** Explains why a resource is not free: its holders, their expiry, and its waiters. Also returns its last holders. */
   explainResource: {
     path: "/holdfast.v1.AdminService/ExplainResource" as const,
     requestStream: false as const,
@@ -4574,7 +4882,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * (STORE_UNAVAILABLE) if the store cannot be read.
    */
   listLeases: handleUnaryCall<ListLeasesRequest, ListLeasesResponse>;
-  /** Explains why a resource is not free: its holders, their expiry, and its waiters. */
+  /** Explains why a resource is not free: its holders, their expiry, and its waiters. Also returns its last holders. */
   explainResource: handleUnaryCall<ExplainResourceRequest, ExplainResourceResponse>;
   /**
    * Reports who waits for whom: the 25 resources with suspected deadlocks or the longest waits, at all servers. Needs
@@ -4653,7 +4961,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListLeasesResponse) => void,
   ): ClientUnaryCall;
-  /** Explains why a resource is not free: its holders, their expiry, and its waiters. */
+  /** Explains why a resource is not free: its holders, their expiry, and its waiters. Also returns its last holders. */
   explainResource(
     request: ExplainResourceRequest,
     callback: (error: ServiceError | null, response: ExplainResourceResponse) => void,

@@ -2,6 +2,7 @@ import type { Scheduler } from '../acquire/scheduler.js';
 import type { CoreContext } from '../core-context.js';
 import type { LostReason, ReleasedOutcome } from '../frames.js';
 import { invariant } from '../invariant.js';
+import type { PastLease } from '../lease-history.js';
 import {
   type LeaseRequest,
   NO_LISTENERS,
@@ -191,6 +192,20 @@ export class LeaseEnds {
     const nowMs = this.ctx.nowMs();
     const heldMs = nowMs - lease.grantedAtMs;
     this.ctx.telemetry.leaseEnded(end, heldMs, Math.max(0, request.deadlines.clientMs - nowMs));
+    const { owner } = request;
+    const past: PastLease = {
+      clientName: owner.clientName,
+      identity: owner.identity,
+      sessionId: owner.id,
+      token: lease.token,
+      use: request.use,
+      slot: request.slots[0],
+      grantedAtWallMs: lease.grantedAtWallMs,
+      heldMs: Math.round(heldMs),
+      // A revocation without `now` leaves the lease to be released or to expire.
+      end: request.revokedUntilMs === undefined ? end : 'revoked',
+    };
+    for (const { resource } of request.places) this.ctx.history.add(resource.key, past);
     if (this.ctx.settings.logsLeases !== true) return;
     this.ctx.telemetry.event({ kind: 'lease_ended', end, heldMs, ...toLoggedLease(request, lease.token) });
   }

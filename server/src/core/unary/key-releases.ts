@@ -1,4 +1,5 @@
 import type { CoreContext } from '../core-context.js';
+import type { PastLease } from '../lease-history.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { MinimumHold } from '../leases/minimum-hold.js';
 import { SHARED } from '../model/lock-kind.js';
@@ -9,7 +10,7 @@ import type { ReleaseAnswer } from '../ports/index.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { KeyOwners } from './key-owners.js';
 import { ReleasedKeys } from './released-keys.js';
-import { heldMsOf, type StoredLocks } from './stored-locks.js';
+import { heldMsOf, type StoredLock, type StoredLocks } from './stored-locks.js';
 import { hashesOf, keysOf, type ReleaseOutcome, type UnaryLock } from './unary-lock.js';
 
 /**
@@ -62,10 +63,11 @@ export class KeyReleases {
         return 'released';
       }
     }
-    let answer = await this.#releaseStored(lock);
+    const recordedToken = request?.lease?.token;
+    let answer = await this.#releaseStored(lock, recordedToken);
     // Another server may have granted the key during the first attempt. The key is retired now, so no further grant can
     // be confirmed, and a second attempt finds any that was.
-    if (answer === 'gone' && this.#isShared) answer = await this.#releaseStored(lock);
+    if (answer === 'gone' && this.#isShared) answer = await this.#releaseStored(lock, recordedToken);
     this.ctx.peers.send(KEY_RELEASED, lock.id);
     return answer === 'unknown' ? answer : 'released';
   }
@@ -82,23 +84,44 @@ export class KeyReleases {
     else if (isPending(request) || request.state === 'held') this.leaseEnds.releaseRequest(request, 'released');
   }
 
-  /** Releases what only the store knows. Reads it first, because it may have a minimum hold or be in any slot. */
-  async #releaseStored(lock: UnaryLock): Promise<ReleaseAnswer> {
+  /**
+   * Releases what only the store knows. Reads it first, because it may have a minimum hold or be in any slot.
+   * `recordedToken` is that of a lease whose end this server has already recorded.
+   */
+  async #releaseStored(lock: UnaryLock, recordedToken: bigint | undefined): Promise<ReleaseAnswer> {
     const found = await this.stored.find(lock);
     if (found.kind === 'unknown') return 'unknown';
     // The key is enough to release a lock, even if the call names the wrong mode or limit.
-    if (found.kind === 'other') return await this.#releaseStored(found.lock);
+    if (found.kind === 'other') return await this.#releaseStored(found.lock, recordedToken);
     const { isRevoked, slots = [], terms } = found.kind === 'found' ? found : {};
     const heldMs = found.kind === 'found' ? heldMsOf(found, this.ctx.clock) : 0;
     const resources = await this.#lockedResources(lock, slots);
     if (resources === undefined) return 'unknown';
     // The resources stay taken for the rest of the minimum hold (`holdLeastMs`), unless the lease was revoked.
     const keepMs = isRevoked ? 0 : Math.floor((terms?.holdLeastMs ?? 0) - heldMs);
-    if (terms === undefined || keepMs <= 0) return await this.#free(lock, resources);
-    const owner = { clientName: terms.clientName, identity: lock.identity };
-    const lease = { owner, resources, hashes: hashesOf(lock), heldMs };
-    const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
-    return kept === 'unknown' ? kept : await this.#free(lock, resources);
+    const isKept = terms !== undefined && keepMs > 0;
+    if (isKept) {
+      const owner = { clientName: terms.clientName, identity: lock.identity };
+      const lease = { owner, resources, hashes: hashesOf(lock), heldMs };
+      const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
+      if (kept === 'unknown') return kept;
+    }
+    const answer = await this.#free(lock, resources);
+    const hasEnded = isKept || answer === 'released';
+    if (hasEnded && found.kind === 'found' && found.token !== recordedToken) this.#recordEnd(lock, found);
+    return answer;
+  }
+
+  /** Records the release in the history and the log, because the server that granted the lease may have stopped. */
+  #recordEnd({ id: sessionId, identity, resources, use }: UnaryLock, found: StoredLock): void {
+    const { grantedAtWallMs, isRevoked, leaseId, slots, terms, token } = found;
+    const heldMs = heldMsOf(found, this.ctx.clock);
+    const holder = { clientName: terms?.clientName ?? '', identity, sessionId };
+    const end = isRevoked ? 'revoked' : 'released';
+    const past: PastLease = { ...holder, token, use, slot: slots[0], grantedAtWallMs, heldMs, end };
+    for (const resource of resources) this.ctx.history.add(resource, past);
+    if (this.ctx.settings.logsLeases !== true) return;
+    this.ctx.telemetry.event({ kind: 'lease_ended', end: 'released', heldMs, sessionId, leaseId, resources, token });
   }
 
   /** Returns the lock keys or slots that the key may hold, or `undefined` if the store cannot tell. */

@@ -1,6 +1,7 @@
 import {
   ExplainResourceRequest,
   ExplainResourceResponse,
+  type LeaseHistory,
   type LeaseInfo,
   LeaseInfo_SessionState,
   LockMode,
@@ -14,6 +15,7 @@ import type { HolderRecord, NodeLock, StoreNodes } from '../../core/ports/index.
 import type { ExplainedWaiter, Explanation } from '../../core/queues/explanation.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { uint64 } from '../wire-integers.js';
+import { historyQuery, mergeHistories } from './history-directory.js';
 import {
   type LeaseDirectory,
   leaseInfo,
@@ -40,19 +42,22 @@ const STATES: Readonly<Record<NodeLock['state'], NodeLock_State>> = {
 type Report = ExplainResourceResponse;
 
 /**
- * Answers `ExplainResource` (`holdfast explain`): who holds a name, who waits for it, and what else prevents a grant.
- * The holders come from the store. Each server (replica) has its own wait queue, so the waiters come from all of them.
+ * Answers `ExplainResource` (`holdfast explain`): who holds a name, who waits for it, what else prevents a grant, and
+ * who held it last. The holders come from the store. Each server (replica) has its own wait queue and history, so
+ * those come from all of them.
  */
 export class Explainer {
   readonly #gather: Gather<ExplainResourceRequest, Report>;
+  readonly #histories: Gather<ExplainResourceRequest, LeaseHistory>;
 
   constructor(
-    core: Pick<ServerCoreApi, 'explain' | 'namesakes'>,
+    core: Pick<ServerCoreApi, 'explain' | 'history' | 'namesakes'>,
     private readonly nodes: StoreNodes | undefined,
     private readonly directory: LeaseDirectory,
     replicas: Replicas,
     private readonly ownOutage: () => string | undefined,
   ) {
+    this.#histories = historyQuery(core, replicas);
     this.#gather = replicas.query('explain', ExplainResourceRequest, ExplainResourceResponse, ({ namespace, name }) => {
       const key = resourceKey(namespace, name);
       const report = toReport(core.explain(key));
@@ -70,9 +75,10 @@ export class Explainer {
     // A free name may have waiters for its lock and for its semaphore (`permitsKey`); a held one is asked about only in
     // the form in which it is held. `locks` has each store node's record of the name. `blockers` are things in the
     // store, other than leases, that prevent a grant.
-    const [described, { replies, unanswered }, locks = [], blockers = []] = await Promise.all([
+    const [described, { replies, unanswered }, histories, locks = [], blockers = []] = await Promise.all([
       this.directory.describe(holders.slice(0, MAX_HOLDERS)),
       this.#reports(oldest === undefined ? [key, permitsKey(key)] : [queueKey(oldest.resource)]),
+      this.#histories(keyParts(key)),
       this.nodes?.locks(oldest?.resource ?? key),
       oldest === undefined ? this.nodes?.blockers?.(key) : [],
     ]);
@@ -103,6 +109,7 @@ export class Explainer {
       otherNamespaces: [...namespaces]
         .filter((other) => mayInspect({ namespace: other, name }))
         .slice(0, MAX_NAMESPACES),
+      history: mergeHistories(histories, leases),
       nodeLocks: locks.map(nodeLock),
       unansweredServers: [...new Set([...unanswered, ...described.unanswered])],
     });

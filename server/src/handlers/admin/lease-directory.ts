@@ -178,10 +178,15 @@ export function leaseInfo(lease: ListedLease): LeaseInfo {
   };
 }
 
-function lockMode(mode: HolderRecord['mode']): LockMode {
+export function lockMode(mode: HolderRecord['mode']): LockMode {
   return mode === 'shared' ? LockMode.LOCK_MODE_SHARED : LockMode.LOCK_MODE_EXCLUSIVE;
 }
 
-function timestamp(wallMs: number): LeaseInfo['grantedAt'] {
+export function timestamp(wallMs: number): LeaseInfo['grantedAt'] {
   return { seconds: BigInt(Math.floor(wallMs / 1_000)), nanos: Math.floor(wallMs % 1_000) * 1_000_000 };
+}
+
+/** Returns the wall-clock time of a protobuf timestamp; 0 if it is absent. */
+export function wallMsOf(time: LeaseInfo['grantedAt']): number {
+  return Number(time?.seconds ?? 0) * 1_000 + (time?.nanos ?? 0) / 1_000_000;
 }

@@ -1,4 +1,5 @@
 import { type ExplainResourceResponse, type LeaseInfo, LeaseInfo_SessionState, LockMode } from '@holdfast/protocol';
+import { wallMsOf } from './lease-directory.js';
 
 const HOLDER_STATES: Readonly<Partial<Record<LeaseInfo_SessionState, string>>> = {
   [LeaseInfo_SessionState.SESSION_STATE_ATTACHED]: 'which is active and keeps extending it',
@@ -33,6 +34,6 @@ export function waitReason(name: string, explanation: ExplainResourceResponse, w
 
 function heldFor({ grantedAt }: LeaseInfo, wallMs: number): string {
   if (grantedAt === undefined) return '';
-  const seconds = Math.max(0, Math.round(wallMs / 1_000 - Number(grantedAt.seconds) - grantedAt.nanos / 1e9));
+  const seconds = Math.max(0, Math.round((wallMs - wallMsOf(grantedAt)) / 1_000));
   return seconds > MAX_SECONDS ? ` for ${Math.round(seconds / 60)} min` : ` for ${seconds} s`;
 }

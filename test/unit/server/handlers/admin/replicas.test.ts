@@ -1,9 +1,18 @@
 import { LeaseInfo_SessionState, ServerInfo_State } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { readPermissions } from '../../../../../server/src/access/permissions.js';
+import {
+  HISTORY_PER_NAME,
+  HISTORY_RINGS,
+  LeaseHistory,
+  type PastLease,
+} from '../../../../../server/src/core/lease-history.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
+import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-directory.js';
+import { resource } from '../../../../contract/store-entries.js';
 import { AdminRig } from '../../../../support/admin-rig.js';
 import { CoreRig, ManualClient } from '../../../../support/core-rig.js';
+import { UnaryLockCaller } from '../../../../support/unary-lock-caller.js';
 
 type Three<T> = [T, T, T];
 const PERMIT = { permit: { of: 3 }, waitMs: 1_000 };
@@ -151,6 +160,81 @@ describe('admin handlers on three replicas', () => {
     expect(obstacles).to.deep.equal([
       '2 free permits stay idle, because "client-1" is first in the queue and wants 3 at once',
     ]);
+  });
+
+  describe('the last holders of a name', () => {
+    const ended = async (name: string) =>
+      (await explain(name)).history?.leases.map(({ clientName, end }) => `${clientName} ${end}`);
+    const use = async (client: ManualClient, name: string, options = {}): Promise<void> => {
+      const id = client.acquire(name, { waitMs: 1_000, ...options });
+      await pass();
+      client.release(id);
+      await pass();
+    };
+
+    it('come from all replicas, latest first, with how each lease ended', async () => {
+      await use(clients[1], 'r');
+      await use(clients[0], 'r', PERMIT);
+      clients[2].acquire('r', { ttlMs: 1_000 });
+      await pass(2_000);
+      clients[1].acquire('', { names: ['other', 'r'] });
+      await pass();
+      await revoke('r', true);
+      await pass();
+      clients[0].acquire('r');
+      await pass();
+      expect(await ended('r')).to.deep.equal([
+        'client-1 revoked',
+        'client-2 expired',
+        'client-0 released',
+        'client-1 released',
+      ]);
+      const token = clients[1].all('granted')[0]?.tokens[0];
+      expect((await explain('r')).history?.leases.at(-1)).to.include({ token, heldMs: 300n });
+    });
+
+    it('list a unary lock once that one replica granted and another released', async () => {
+      const [one, other] = rigs.map(({ core, clock }) => new UnaryLockCaller(core, clock));
+      await Promise.all([one?.acquire('r', 'key'), pass()]);
+      await Promise.all([other?.release('r', 'key'), pass()]);
+      expect(rigs.map(({ core }) => core.history(resource('r')).leases.length)).to.deep.equal([1, 1, 0]);
+      expect(await ended('r')).to.have.length(1);
+    });
+
+    it('are limited per name, and reach back only to the last lease that is omitted', async () => {
+      await use(clients[1], 'quiet');
+      for (let round = 0; round < 15; round += 1) await use(clients[round % 2] as ManualClient, 'busy');
+      const [busy, quiet] = [(await explain('busy')).history, (await explain('quiet')).history];
+      expect([busy?.leases.length, quiet?.leases.length]).to.deep.equal([10, 1]);
+      expect(wallMsOf(busy?.since)).to.equal(wallMsOf(busy?.leases[9]?.grantedAt) - 300);
+      expect(wallMsOf(quiet?.since)).to.be.below(wallMsOf(quiet?.leases[0]?.grantedAt));
+    });
+
+    it('are limited per server, and not displaced by a busy name', async () => {
+      await use(clients[0], 'r');
+      const [lease] = rigs[0].core.history(resource('r')).leases as [PastLease];
+      const history = new LeaseHistory(rigs[0].clock, 'seed');
+      const capacity = HISTORY_RINGS * HISTORY_PER_NAME;
+      history.add(resource('first'), lease);
+      for (let token = 1n; token <= capacity; token += 1n) history.add(resource('busy'), { ...lease, token });
+      expect(history.read(resource('first')).leases).to.deep.equal([lease]);
+      const ages = history.read(resource('busy')).leases.map(({ token }) => capacity - Number(token));
+      expect(ages).to.deep.equal([9, 8, 7, 6, 5, 4, 3, 2, 1, 0]);
+
+      const later = { ...lease, grantedAtWallMs: rigs[0].clock.wallMs() };
+      const names = Array.from({ length: 4 * capacity }, (_, index) => resource(`orders/${index}`));
+      for (const name of names) history.add(name, later);
+      expect(names.flatMap((name) => history.read(name).leases).length).to.equal(capacity);
+      const sinceWallMs = later.grantedAtWallMs + later.heldMs;
+      expect(history.read(resource('first'))).to.deep.equal({ leases: [], sinceWallMs });
+    });
+
+    it('name the replicas that do not reply, and need the permission to inspect', async () => {
+      rigs[0].store.servers.hints = false;
+      expect((await explain('r')).history?.unansweredServers).to.deep.equal(['host-1', 'host-2']);
+      admin.permissions = readPermissions('permissions', Buffer.from('operator inspect default/other'));
+      expect(await ended('r').catch(String)).to.include('NOT_PERMITTED');
+    });
   });
 
   it('count the replicas that they have heard lately', async () => {
