@@ -1,9 +1,10 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type Client, connect } from '@holdfast/client';
+import { makeToken } from '../../server/src/access/tokens.js';
 import type { Plan } from '../faults/harness/plan.js';
 import type { ProxiedDeployment } from '../faults/harness/proxied-deployment.js';
 import { Stage } from '../faults/harness/stage.js';
@@ -21,6 +22,7 @@ export class Scene {
   #server: ServerProcess | undefined;
   readonly #others: ServerProcess[] = [];
   #authority: string | undefined;
+  #token: string | undefined;
 
   /** The affected server. */
   get server(): ServerProcess {
@@ -34,6 +36,16 @@ export class Scene {
     this.finally(() => server.stop());
     this.#server = server;
     this.#authority = authority;
+  }
+
+  /** Starts one server with these permissions. The clients and the operator share a token of the identity `shop`. */
+  async beginWithPermissions(rules: string): Promise<void> {
+    const { line, token } = makeToken('shop');
+    const [tokens, permissions] = [join(this.folder, 'tokens'), join(this.folder, 'permissions')];
+    writeFileSync(tokens, line);
+    writeFileSync(permissions, rules);
+    this.#token = token;
+    await this.begin(['--tokens', tokens, '--permissions', permissions]);
   }
 
   /** Starts a further server, which operators and Prometheus take for a replica. */
@@ -71,11 +83,12 @@ export class Scene {
   /** The environment that `holdfast` needs to reach the server. */
   get environment(): Readonly<Record<string, string>> {
     const secured = this.#authority === undefined ? {} : { HOLDFAST_CA: this.#authority };
-    return { HOLDFAST_SERVER: this.addresses.join(), ...secured };
+    const access = this.#token === undefined ? {} : { HOLDFAST_ACCESS_TOKEN: this.#token };
+    return { HOLDFAST_SERVER: this.addresses.join(), ...secured, ...access };
   }
 
   async client(name: string, address = this.server.address, namespace?: string): Promise<Client> {
-    const client = await connect(address, { name, namespace });
+    const client = await connect(address, { name, namespace, token: this.#token });
     this.finally(() => client.close());
     return client;
   }
@@ -84,7 +97,8 @@ export class Scene {
   async metrics(): Promise<string> {
     const url = this.server.metricsUrl ?? '';
     if (this.#authority !== undefined) return textOf(url, readFileSync(this.#authority));
-    return fetch(url).then(
+    const headers = this.#token === undefined ? {} : { authorization: `Bearer ${this.#token}` };
+    return fetch(url, { headers }).then(
       (response) => response.text(),
       () => '',
     );

@@ -53,6 +53,64 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
     },
   },
   {
+    name: 'small-semaphore',
+    report: 'Since the sale began, some exports time out.',
+    alert: undefined,
+    command: ['doctor'],
+    cause: /waits for exports: .*\n.*the semaphore is too small for the demand/,
+    remedy: 'Raise the limit of the semaphore, or give the exports a longer wait.',
+    async stage(scene) {
+      const clients = await twoReplicas(scene, 'export-1', 'export-2');
+      for (const client of [...clients, ...clients, ...clients]) {
+        keepDoing(scene, () => client.using({ name: 'exports', of: 3 }, WAIT, () => sleep(2_000)));
+      }
+      await untilShown(scene, ['doctor'], /too small for the demand:[^\n]*longer\n/);
+    },
+  },
+  {
+    name: 'nested-lock',
+    report: 'Every refund times out, even at night.',
+    alert: undefined,
+    command: ['doctor'],
+    cause: /waits for accounts\/7: .*\n.*the client waits for a lock that it holds itself/,
+    remedy: 'Pass the outer lease to the inner call as join.',
+    async stage(scene) {
+      await scene.begin();
+      const client = await scene.client('refunds');
+      keepDoing(scene, () => client.using('accounts/7', () => client.using('accounts/7', WAIT, () => undefined)));
+      await untilShown(scene, ['doctor'], /waits for accounts/);
+    },
+  },
+  {
+    name: 'missing-permission',
+    report: 'Since its last deploy, the mailer sends nothing.',
+    alert: undefined,
+    command: ['doctor'],
+    cause: /client "mailer": sent \d+ forbidden requests.*may not acquire "mail\/outbox"/,
+    remedy: 'Add the name to the permissions file. The server reloads it.',
+    async stage(scene) {
+      await scene.beginWithPermissions('shop inspect *\nshop acquire default/orders/*\n');
+      const client = await scene.client('mailer');
+      keepDoing(scene, () => client.acquire('mail/outbox'));
+      await untilShown(scene, ['doctor'], /forbidden/);
+    },
+  },
+  {
+    name: 'past-holder',
+    report: 'A while ago, orders/42 was left half done. Its lock is free now.',
+    alert: 'HoldfastLeasesLost',
+    command: ['explain', 'orders/42'],
+    cause: /LAST HOLDERS.*\n"checkout" .* released\n"billing" .* expired\n/,
+    remedy: 'The lease of billing expired during its work. Read its log from the time under GRANTED.',
+    async stage(scene) {
+      const [, checkout] = await twoReplicas(scene, 'web-1', 'checkout');
+      const acquire = ['acquire', 'orders/42', '--ttl', '1s', '--wait', '30s', '--name', 'billing'];
+      await runHoldfast(acquire, { server: scene.server.address });
+      await checkout.using('orders/42', { waitMs: STEP_TIMEOUT_MS }, () => sleep(500));
+      await untilShown(scene, ['explain', 'orders/42'], /expired/);
+    },
+  },
+  {
     name: 'old-reader',
     report: 'Pages that only read the catalog time out.',
     alert: undefined,

@@ -18,6 +18,8 @@ const PATIENCE_MS = 40_000;
 describe('holdfast doctor at several servers', function () {
   this.timeout(120_000);
   const deployments: Deployment[] = [];
+  const folder = mkdtempSync(join(tmpdir(), 'holdfast-doctor-'));
+  after(() => rmSync(folder, { recursive: true }));
   afterEach(async () => {
     for (const deployment of deployments.splice(0)) await deployment.stop();
   });
@@ -118,9 +120,43 @@ describe('holdfast doctor at several servers', function () {
       .and.not.include('history');
   });
 
+  it('reports each client that keeps being denied, whichever API it uses', async () => {
+    const [ops, app] = [makeToken('ops'), makeToken('app')];
+    const [tokens, permissions] = [join(folder, 'tokens'), join(folder, 'permissions')];
+    writeFileSync(tokens, `${ops.line}\n${app.line}`);
+    writeFileSync(permissions, 'ops inspect *\napp acquire default/orders/*');
+    const deployment = new Deployment({ store: 'postgres', token: ops.token });
+    deployments.push(deployment);
+    await deployment.start();
+    const server = await deployment.addServer({
+      args: ['--tokens', tokens, '--permissions', permissions, '--http-listen', '127.0.0.1:0'],
+    });
+    await using client = await connect(server.address, { name: 'mailer', token: app.token });
+    const post = (method: string, token: string, body: object): Promise<Response> =>
+      fetch(`${server.httpUrl}/holdfast.v1.LockService/${method}`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json', authorization: `Bearer ${token}` },
+        body: JSON.stringify(body),
+      });
+    const held = await client.acquire('orders/1');
+    for (let count = 0; count < 3; count += 1) {
+      await Promise.allSettled([
+        client.acquire(`mail/${count}`),
+        client.acquire('orders/1', { under: [held] }),
+        post('Acquire', app.token, { names: ['report'], key: crypto.randomUUID(), clientName: 'cron' }),
+        post('Acquire', makeToken('stranger').token, {}),
+        client.watch('mail/1').next(),
+      ]);
+    }
+    const { stdout } = await runHoldfast(['--access-token', ops.token, 'doctor'], { server: server.address });
+    expect(stdout).to.match(/client "mailer": sent 3 forbidden requests.*"mail\/2".*\n.*--permissions/);
+    expect(stdout).to.include('client "mailer": sent 3 requests that would deadlock');
+    expect(stdout).to.include('client "cron": sent 3 forbidden requests');
+    expect(stdout).to.include('client "app": sent 3 forbidden requests');
+    expect(stdout).to.include('client "127.0.0.1": sent 3 unauthenticated requests');
+  });
+
   it('names replicas that differ in their tokens or permissions, also after a reload', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'holdfast-doctor-'));
-    after(() => rmSync(folder, { recursive: true }));
     const write = (name: string, ...lines: string[]): string => {
       writeFileSync(join(folder, name), lines.join('\n'));
       return join(folder, name);

@@ -1,5 +1,5 @@
-import type { Failure } from './failure.js';
-import type { LeaseRequest } from './model/lease-request.js';
+import type { Failure, FailureReason } from './failure.js';
+import type { LeaseRequest, Resource } from './model/lease-request.js';
 import { lockKey, type ResourceKey, resourceParts } from './names.js';
 import type { Clock, CoreEvent } from './ports/index.js';
 
@@ -11,10 +11,22 @@ const MINUTE_MS = 60_000;
 const STANDBY_WAIT_MS = 23 * 3_600_000;
 /** At each tick of a scheduled job, all replicas but one wait in vain for this lock; see docs/internals/jobs.md. */
 const TICK_LOCK = /\/tick\/\d+$/;
+/** Failures that a correct client meets in normal operation, or that `doctor` reports by their cause. */
+const NO_REJECTIONS: ReadonlySet<FailureReason> = new Set([
+  'ASK_AGAIN',
+  'DRAINING',
+  'HELD',
+  'LEASE_LOST',
+  'LIMIT_REACHED',
+  'ORDER_REFUSED',
+  'SESSION_SUPERSEDED',
+  'STORE_UNAVAILABLE',
+]);
 
 type LeaseLost = Extract<CoreEvent, { kind: 'lease_lost' }>;
 
-export interface InvalidRequest {
+/** A request that fails again if the client repeats it. */
+export interface Rejection {
   readonly clientName: string;
   readonly failure: Failure;
 }
@@ -24,6 +36,8 @@ export interface Timeout {
   readonly resource: ResourceKey;
   readonly waiter: string;
   readonly holder: string;
+  /** Whether the waiting client held the name itself for the whole wait. */
+  readonly isOwn: boolean;
 }
 
 /** The latest of several like occurrences. */
@@ -39,14 +53,14 @@ export interface Recent<Problem> {
 export class RecentProblems {
   readonly #losses: Tally<LeaseLost>;
   readonly #refusals: Tally<Failure>;
-  readonly #invalid: Tally<InvalidRequest>;
+  /** One tally per reason, so that a flood of one kind cannot hide the others. */
+  readonly #rejections = new Map<FailureReason, Tally<Rejection>>();
   readonly #timeouts: Tally<Timeout>;
 
   constructor(private readonly clock: Pick<Clock, 'nowMs'>) {
     this.#timeouts = new Tally(clock);
     this.#losses = new Tally(clock);
     this.#refusals = new Tally(clock);
-    this.#invalid = new Tally(clock);
   }
 
   /**
@@ -61,10 +75,13 @@ export class RecentProblems {
     if (failure.reason === 'LIMIT_REACHED') this.#refusals.add(`${failure.field} ${failure.limit}`, failure);
   }
 
-  /** Records a failure that an invalid field caused, and ignores any other. */
+  /** Records a failure under its client's name, unless its reason is in `NO_REJECTIONS`. */
   rejected(failure: Failure, clientName: string): void {
-    if (failure.reason === 'FIELD_INVALID')
-      this.#invalid.add(`${failure.field} ${clientName}`, { clientName, failure });
+    const { field, reason } = failure;
+    if (NO_REJECTIONS.has(reason)) return;
+    const tally = this.#rejections.get(reason) ?? new Tally(this.clock);
+    this.#rejections.set(reason, tally);
+    tally.add(`${field} ${clientName}`, { clientName, failure });
   }
 
   /** Ignores waits that are meant to fail. A wait for several names counts for the first one that is held. */
@@ -76,15 +93,16 @@ export class RecentProblems {
     const key = lockKey(resource.key);
     if (TICK_LOCK.test(resourceParts(key).name)) return;
     const holder = resource.describeHolder(nowMs)?.clientName ?? '';
-    this.#timeouts.add(key, { resource: key, waiter: owner.clientName, holder });
+    this.#timeouts.add(key, { resource: key, waiter: owner.clientName, holder, isOwn: waitsForItself(request, resource) });
   }
 
   timeouts(): readonly Recent<Timeout>[] {
     return this.#timeouts.recent();
   }
 
-  invalidRequests(): readonly Recent<InvalidRequest>[] {
-    return this.#invalid.recent();
+  /** Returns one list per reason. */
+  rejections(): readonly (readonly Recent<Rejection>[])[] {
+    return [...this.#rejections.values()].map((tally) => tally.recent());
   }
 
   losses(): readonly Recent<LeaseLost>[] {
@@ -94,6 +112,16 @@ export class RecentProblems {
   refusals(): readonly Recent<Failure>[] {
     return this.#refusals.recent();
   }
+}
+
+/** Whether the request's client has held all of the resource since before the wait. Unary locks share only a name. */
+function waitsForItself({ arrivedAtMs, owner, use }: LeaseRequest, resource: Resource): boolean {
+  const isOwn = ({ heldSinceMs = Infinity, owner: other }: LeaseRequest): boolean =>
+    heldSinceMs <= arrivedAtMs && (owner.rules.isSoleServer ? other === owner : other.clientName === owner.clientName);
+  const { holder } = resource;
+  if (holder === undefined || !isOwn(holder)) return false;
+  if (use.kind !== 'permit') return true;
+  return resource.holders.reduce((sum, each) => sum + (isOwn(each) ? each.use.weight : 0), use.weight) > use.of;
 }
 
 interface Entry<Problem> {

@@ -18,6 +18,7 @@ import type { Clock, Timer } from '../core/ports/index.js';
 import type { ServerCoreApi } from '../core/session-api.js';
 import type { Replicas } from '../handlers/admin/replicas.js';
 import type { Handlers } from '../handlers/handler.js';
+import { callerName } from '../handlers/queued-handler.js';
 import type { WatchCalls } from '../handlers/watch/watch-calls.js';
 import { AuthenticatedStreams } from './connections/authenticated-streams.js';
 import { CallAuthenticator, type ReportRefusal } from './connections/call-authenticator.js';
@@ -123,7 +124,12 @@ class NetworkServer implements RpcServer {
     this.#clock = clock;
     this.#certificates = options.certificates;
     this.#version = options.version ?? '';
-    this.#reportRefusal = options.reportRefusal ?? (() => undefined);
+    this.#reportRefusal = (refused) => {
+      // A failed TLS handshake has no reason, because no answer can be sent.
+      const { cause: message, peer, reason = 'TLS_REQUIRED' } = refused;
+      core.recent.rejected({ reason, message }, callerName(undefined, { identity: '', peer }));
+      options.reportRefusal?.(refused);
+    };
     const settings = { ...rpcDefaults(core.settings.limits), ...options.settings };
     this.#settings = settings;
     this.#server = new Server(serverOptions(settings, core.settings.limits.maxMessageBytes));

@@ -90,10 +90,10 @@ export function unaryServices(
   const services = [
     service(AdminServiceService, queueAdminCalls(common, admin)),
     service(LockServiceService, {
-      ...notingInvalid(core, queueLockCalls(common, lockHandlers({ ...common, ...settings }))),
+      ...notingRejections(core, queueLockCalls(common, lockHandlers({ ...common, ...settings }))),
       watch: watchers.serve,
     }),
-    service(IdempotencyServiceService, notingInvalid(core, queueIntentCalls(common, intents))),
+    service(IdempotencyServiceService, notingRejections(core, queueIntentCalls(common, intents))),
   ];
   return { services, replicas, watchers };
 }
@@ -102,8 +102,8 @@ function service<Service extends ServiceDefinition>(definition: Service, handler
   return { definition, handlers };
 }
 
-/** Wraps handlers so that `holdfast doctor` can report which callers sent invalid fields. */
-function notingInvalid<Unary extends Readonly<Record<string, UnaryHandler<never, unknown>>>>(
+/** Wraps handlers so that `holdfast doctor` can report the callers whose requests keep being rejected. */
+function notingRejections<Unary extends Readonly<Record<string, UnaryHandler<never, unknown>>>>(
   { recent }: Pick<ServerCoreApi, 'recent'>,
   handlers: Unary,
 ): Unary {
@@ -111,9 +111,7 @@ function notingInvalid<Unary extends Readonly<Record<string, UnaryHandler<never,
     (handler: UnaryHandler<never, unknown>): UnaryHandler<{ readonly clientName?: string }, unknown> =>
     async (request, call) => {
       const answer = await handler(request as never, call);
-      if ('failure' in answer && answer.failure.reason === 'FIELD_INVALID') {
-        recent.rejected(answer.failure, callerName(request.clientName, call));
-      }
+      if ('failure' in answer) recent.rejected(answer.failure, callerName(request.clientName, call));
       return answer;
     };
   return Object.fromEntries(Object.entries(handlers).map(([name, each]) => [name, noting(each)])) as unknown as Unary;

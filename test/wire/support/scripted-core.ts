@@ -213,7 +213,7 @@ export class ScriptedCore implements ServerCoreApi {
   readonly recent = {
     losses: () => [],
     refusals: () => [],
-    invalidRequests: () => [],
+    rejections: () => [],
     failed: () => undefined,
     rejected: () => undefined,
   };

@@ -363,6 +363,8 @@ export class Scheduler {
     this.#ctx.endRequest(request);
     this.#ctx.acquireAnswered(request, 'failed');
     this.#ctx.telemetry.failed(failure.reason);
+    // The failures of unary calls are recorded by their handler.
+    if (request.owner.rules.isSoleServer) this.#ctx.recent.rejected(failure, request.owner.clientName);
     request.owner.notify(request, { kind: 'failed', failure });
     request.owner.settle();
   }

@@ -36,11 +36,6 @@ export class SemaphoreLimits {
       if (request.state === 'waiting' && request.use.of !== of && !request.use.isResizable) others.push(request);
     }
     const { name } = resourceParts(resource.key);
-    for (const request of others) {
-      const failure = limitMismatch(name, request.use.of, of);
-      // `isSoleServer` is true for a session. The failures of unary calls are recorded by their handler.
-      if (request.owner.rules.isSoleServer) this.ctx.recent.rejected(failure, request.owner.clientName);
-      this.refuse(request, failure);
-    }
+    for (const request of others) this.refuse(request, limitMismatch(name, request.use.of, of));
   }
 }

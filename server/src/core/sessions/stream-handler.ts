@@ -77,6 +77,7 @@ export class CoreStreamHandler implements StreamHandler {
   /** Ends the stream from the server's side, keeping the session. */
   end(failure: Failure): void {
     if (this.#stage.name === 'ended') return;
+    this.#parts.ctx.recent.rejected(failure, this.#stage.name === 'open' ? this.#stage.session.clientName : '');
     if (this.#stage.name === 'open') this.#parts.sessions.detach(this.#stage.session, this.#stage.attachment);
     this.#parts.ctx.telemetry.failed(failure.reason);
     this.#parts.ctx.recent.failed(failure);

@@ -1,11 +1,21 @@
 // Turns the requests that this server recently refused or delayed into findings (symptoms) for `holdfast doctor`.
-import { printable } from '../../core/failure.js';
+import { type FailureReason, printable } from '../../core/failure.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Symptom } from '../../core/symptom.js';
 
 const MAX_SYMPTOMS = 5;
-/** Invalid requests are reported from this count on. Fewer are probably a person's typing mistakes. */
+/** Rejected requests are reported from this count on. Fewer are probably a person's typing mistakes. */
 const REPEATED = 3;
+
+/** What the requests that fail for a reason are called, and what helps. */
+const REJECTIONS: Readonly<Partial<Record<FailureReason, readonly [requests: string, remedy: string]>>> = {
+  FIELD_INVALID: ['invalid requests', 'correct the client, or the setting that the message names'],
+  NOT_PERMITTED: ['forbidden requests', 'correct the name or namespace in the client, or add a rule to --permissions'],
+  UNAUTHENTICATED: ['unauthenticated requests', 'give the client at that address a valid token or certificate'],
+  TLS_REQUIRED: ['requests without working TLS', 'turn on TLS in the client at that address, and check its CA'],
+  DEADLOCK: ['requests that would deadlock', 'take the locks in one call, or always in the same order'],
+  INTENTS_NOT_KEPT: ['requests for idempotency records', 'set the option that the message names'],
+};
 
 /** Reports a full session table, and the limits that have recently refused requests at this server. */
 export function limitSymptoms(core: Pick<ServerCoreApi, 'recent' | 'settings' | 'sizes'>): readonly Symptom[] {
@@ -44,13 +54,21 @@ export function overloadSymptoms(core: Pick<ServerCoreApi, 'admission'>): readon
   }));
 }
 
-/** Reports the clients whose requests this server keeps refusing as invalid. Such a client never gets its work done. */
-export function invalidRequestSymptoms(core: Pick<ServerCoreApi, 'recent'>): readonly Symptom[] {
-  const repeated = core.recent.invalidRequests().filter(({ count }) => count >= REPEATED);
-  return repeated.slice(-MAX_SYMPTOMS).map(({ agoMs, count, latest: { clientName, failure } }) => ({
-    severity: 'warning',
-    subject: `client ${printable(clientName)}`,
-    finding: `sent ${count} invalid requests, the last ${Math.round(agoMs / 1_000)} s ago: ${failure.message}`,
-    remedy: 'correct the client, or the setting that the message names',
-  }));
+/** Reports the clients whose requests this server keeps rejecting. Such a client never gets its work done. */
+export function rejectionSymptoms(core: Pick<ServerCoreApi, 'recent'>): readonly Symptom[] {
+  const repeated = core.recent
+    .rejections()
+    .flatMap((alike) => alike.filter(({ count }) => count >= REPEATED).slice(-MAX_SYMPTOMS));
+  return repeated.map(({ agoMs, count, latest: { clientName, failure } }) => {
+    const [requests, remedy] = REJECTIONS[failure.reason] ?? [
+      `requests that failed with ${failure.reason}`,
+      'look up that reason in docs/reference/errors.md',
+    ];
+    return {
+      severity: 'warning',
+      subject: clientName === '' ? 'clients without a session' : `client ${printable(clientName)}`,
+      finding: `sent ${count} ${requests}, the last ${Math.round(agoMs / 1_000)} s ago: ${failure.message}`,
+      remedy,
+    };
+  });
 }

@@ -15,7 +15,7 @@ import type { Symptom } from '../../core/symptom.js';
 import { uint64 } from '../wire-integers.js';
 import { jsonCodec } from './json-codec.js';
 import { type LossDirectory, repeatedLosses } from './loss-directory.js';
-import { invalidRequestSymptoms, limitSymptoms, overloadSymptoms } from './refusal-symptoms.js';
+import { limitSymptoms, overloadSymptoms, rejectionSymptoms } from './refusal-symptoms.js';
 import type { Gather, Replicas } from './replicas.js';
 import { SettingsComparison } from './settings-comparison.js';
 import type { TimedOutWaits } from './timed-out-waits.js';
@@ -75,7 +75,7 @@ export class ServiceHealth {
         ...(await diagnose()),
         ...overloadSymptoms(core),
         ...limitSymptoms(core),
-        ...invalidRequestSymptoms(core),
+        ...rejectionSymptoms(core),
       ].map((symptom) => toWire(symptom, [replicas.self.name])),
     }));
   }

@@ -1,20 +1,19 @@
-import { DiagnoseRequest, type ExplainResourceResponse, LeaseInfo_SessionState } from '@holdfast/protocol';
+import { DiagnoseRequest, type ExplainResourceResponse } from '@holdfast/protocol';
 import { type ResourceKey, resourceKey, resourceParts } from '../../core/names.js';
-import { arrayOf, isNumber, isString, objectOf } from '../../core/peers/shapes.js';
+import { arrayOf, isBoolean, isNumber, isString, objectOf, optional } from '../../core/peers/shapes.js';
 import { RECENT_MS } from '../../core/recent-problems.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
 import type { Symptom } from '../../core/symptom.js';
 import { jsonCodec } from './json-codec.js';
 import type { Gather, Replicas } from './replicas.js';
-import { isExplained, waitReason } from './wait-reason.js';
+import { isExplained, SELF_WAIT, waitAdvice, waitReason } from './wait-reason.js';
 
 const MAX_SYMPTOMS = 5;
 /** Fewer timeouts are part of normal operation. */
 const REPEATED = 3;
 /** This many names with a common prefix are reported together. It is also how many of them are explained at most. */
 const GROUP_SIZE = 3;
-const ACTIVE_HOLDER = '; a client that holds a lock for longer than its work takes is stuck, or forgot to release it';
 
 /** The waits for one name that have recently timed out. */
 interface Row {
@@ -25,6 +24,8 @@ interface Row {
   /** The client that waited last, and the holder at that time; empty if unknown. */
   readonly waiter: string;
   readonly holder: string;
+  /** Whether that waiter held the name itself. Servers of 0.6.0 do not say. */
+  readonly isOwn?: boolean | undefined;
 }
 
 /** A name or a prefix. `rows` has the name with the most timeouts first. */
@@ -43,6 +44,7 @@ const ROWS = jsonCodec(
       agoMs: isNumber,
       waiter: isString,
       holder: isString,
+      isOwn: optional(isBoolean),
     }),
   ),
   [],
@@ -62,8 +64,8 @@ export class TimedOutWaits {
     private readonly wallMs: () => number,
   ) {
     const rows = (): readonly Row[] =>
-      core.recent.timeouts().map(({ agoMs, count, latest: { holder, resource, waiter } }) => {
-        return { ...resourceParts(resource), count, agoMs, waiter, holder };
+      core.recent.timeouts().map(({ agoMs, count, latest: { holder, isOwn, resource, waiter } }) => {
+        return { ...resourceParts(resource), count, agoMs, waiter, holder, isOwn };
       });
     // Registers this server's reply, and returns the function that asks all servers. Those before 0.6.0 cannot reply.
     this.#gather = replicas.query('timeouts', DiagnoseRequest, ROWS, rows, '0.6.0');
@@ -85,14 +87,12 @@ export class TimedOutWaits {
     );
     // Take as the example the first name that still has a holder or another obstacle.
     const sample = samples.find(({ explanation }) => isExplained(explanation));
-    const { holder, name, namespace, waiter } = sample?.row ?? rows[0];
+    const { holder, isOwn, name, namespace, waiter } = sample?.row ?? rows[0];
     const reason =
       sample === undefined
         ? `${name} is free now${holder && `, but was held by ${JSON.stringify(holder)} at its last timeout`}`
         : waitReason(name, sample.explanation, this.wallMs());
-    const { lease, obstacles = [] } = sample?.explanation ?? {};
-    const isHolderActive =
-      lease?.sessionState === LeaseInfo_SessionState.SESSION_STATE_ATTACHED && obstacles.length === 0;
+    const advice = isOwn ? SELF_WAIT : sample && waitAdvice(sample.explanation, this.wallMs());
     const names = rows.length === 1 ? '' : ` on ${rows.length} names`;
     const agoS = Math.round(Math.min(...rows.map(({ agoMs }) => agoMs)) / 1_000);
     const where = namespace === DEFAULT_NAMESPACE ? '' : ` in namespace ${JSON.stringify(namespace)}`;
@@ -102,7 +102,7 @@ export class TimedOutWaits {
       finding:
         `${count} timed out${names} in ${RECENT_MS / 60_000} min, the last ${agoS} s ago, ` +
         `for example at ${JSON.stringify(waiter)}: ${reason}${commonHolder(rows)}`,
-      remedy: `run holdfast explain for ${name}${where}${isHolderActive ? ACTIVE_HOLDER : ''}`,
+      remedy: `run holdfast explain for ${name}${where}${advice === undefined ? '' : `; ${advice}`}`,
     };
   }
 }

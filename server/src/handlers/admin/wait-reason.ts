@@ -9,6 +9,13 @@ const HOLDER_STATES: Readonly<Partial<Record<LeaseInfo_SessionState, string>>> =
 };
 /** Longer times are given in minutes. */
 const MAX_SECONDS = 120;
+/** A holder stands out when it has held a name this many times as long as any of the name's last holders. */
+const UNUSUAL_HOLD = 5;
+
+export const SELF_WAIT = 'the client waits for a lock that it holds itself: look for a nested acquire of the same name';
+const STUCK_HOLDER = 'a client that holds a lock for longer than its work takes is stuck, or forgot to release it';
+const SMALL_SEMAPHORE = 'the semaphore is too small for the demand: raise its limit, or let the clients wait longer';
+const BUSY_LOCK = 'the lock changes hands, but too slowly for the demand: shorten the holds, or lock single items';
 
 /** Whether an explanation shows anything that makes a request wait. */
 export function isExplained({ lease, obstacles }: ExplainResourceResponse): boolean {
@@ -30,6 +37,16 @@ export function waitReason(name: string, explanation: ExplainResourceResponse, w
     ...(lease.suspectedDeadlock.length > 0 ? ['the holder is in a suspected deadlock'] : []),
     ...obstacles,
   ].join('; ');
+}
+
+/** Returns the likely cause of timeouts behind an active holder, by comparing that holder with the earlier ones. */
+export function waitAdvice({ history, lease, obstacles }: ExplainResourceResponse, wallMs: number): string | undefined {
+  if (lease?.sessionState !== LeaseInfo_SessionState.SESSION_STATE_ATTACHED || obstacles.length > 0) return undefined;
+  const holds = (history?.leases ?? []).filter(({ end }) => end === 'released').map(({ heldMs }) => Number(heldMs));
+  const isPermit = lease.permit !== undefined;
+  if (holds.length === 0) return isPermit ? `${SMALL_SEMAPHORE}, unless its holders are stuck` : STUCK_HOLDER;
+  if (wallMs - wallMsOf(lease.grantedAt) > UNUSUAL_HOLD * Math.max(...holds)) return STUCK_HOLDER;
+  return isPermit ? SMALL_SEMAPHORE : BUSY_LOCK;
 }
 
 function heldFor({ grantedAt }: LeaseInfo, wallMs: number): string {

@@ -6,11 +6,12 @@ import type { ServerCoreApi } from '../../core/session-api.js';
 import { draining, tooMany } from '../../core/sessions/stream-failures.js';
 import type { Authorizer } from '../authorizer.js';
 import type { CallContext, ResponseStream, StreamingHandler } from '../handler.js';
+import { callerName } from '../queued-handler.js';
 import { checkSelector, selectorOf } from './watch-messages.js';
 import { WatchStream } from './watch-stream.js';
 
 export interface WatchParts {
-  readonly core: Pick<ServerCoreApi, 'settings' | 'watches'>;
+  readonly core: Pick<ServerCoreApi, 'recent' | 'settings' | 'watches'>;
   readonly clock: Pick<Clock, 'atTurnEnd'>;
   readonly authorizer: Authorizer;
   /** Registers a stream to be ended if its credential is withdrawn. The returned function unregisters it. */
@@ -40,8 +41,12 @@ export class WatchCalls {
       checkSelector(selector, core.settings.limits.maxNameBytes) ??
       authorizer.checkRateLimit(context.identity) ??
       (selector.isPrefix ? undefined : authorizer.checkPermission(context.identity, ['inspect'], selector));
-    if (failure === undefined) this.#begin(request, context, stream);
-    else stream.end(failure);
+    if (failure === undefined) {
+      this.#begin(request, context, stream);
+      return;
+    }
+    core.recent.rejected(failure, callerName(undefined, context));
+    stream.end(failure);
   };
 
   /** Ends the affected watches. Their clients watch again, and are refused or get the names they may see now. */

@@ -72,6 +72,43 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
     expect((await findings()).join()).to.include('the store grants nothing: commits wait for the disk');
   });
 
+  describe('gives advice', () => {
+    const PERMIT = { ...HOLD, permit: { of: 1 } };
+    const adviceAfterTimeouts = async (client: ManualClient, options = {}): Promise<string | undefined> => {
+      for (let count = 0; count < 3; count += 1) client.acquire('a', { ...options, ...WAIT });
+      await pass();
+      return (await admin.call(admin.handlers.diagnose, {})).symptoms[0]?.remedy;
+    };
+
+    it('about a forgotten release, if the name has never changed hands', async () => {
+      await hold('a');
+      expect(await adviceAfterTimeouts(one)).to.include('forgot to release');
+    });
+
+    it('to a client that waits for itself', async () => {
+      await hold('a');
+      expect(await adviceAfterTimeouts(holder)).to.match(/for a; the client waits for a lock that it holds itself/);
+    });
+
+    for (const [what, options, advice] of [
+      ['a semaphore', PERMIT, 'the semaphore is too small'],
+      ['a lock', HOLD, 'the lock changes hands'],
+    ] as const) {
+      it(`about the demand for ${what} that changes hands, until a holder stands out`, async () => {
+        const earlier = other.acquire('a', options);
+        await pass(1_000);
+        other.release(earlier);
+        await pass();
+        holder.acquire('a', options);
+        await pass();
+        expect(await adviceAfterTimeouts(one, options)).to.include(`for a; ${advice}`);
+        await pass(5_000);
+        holder.heartbeat();
+        expect(await adviceAfterTimeouts(one, options)).to.include('forgot to release');
+      });
+    }
+  });
+
   it('leaves out tries, standby candidates and the locks of ticks', async () => {
     await hold('a', 'report/tick/1800000000000');
     for (let count = 0; count < 3; count += 1) {
