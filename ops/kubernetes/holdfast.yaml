@@ -84,16 +84,18 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
-        - maxSkew: 1
+        - labelSelector:
+            matchLabels:
+              app: holdfast
+          maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: { app: "holdfast" }
-        - maxSkew: 1
+        - labelSelector:
+            matchLabels:
+              app: holdfast
+          maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: { app: "holdfast" }
       containers:
         - name: holdfast
           image: registry.example/holdfast:0.7.0

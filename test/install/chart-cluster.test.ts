@@ -232,6 +232,7 @@ monitoring: { clientTlsSecretName: prometheus }`;
     const examples = [...pageText(GUIDE).matchAll(/^\|.*?\| `(\w+: [^`]+)`/gm)].map(([, value = '']) => parse(value));
     expect(examples).to.have.length.above(5);
     const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'all' } } };
+    const securityContext = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
     const values = write('all.yaml', {
       ...Object.assign({}, ...examples),
       fullnameOverride: 'all',
@@ -243,7 +244,18 @@ monitoring: { clientTlsSecretName: prometheus }`;
       ],
       extraVolumes: [{ name: 'scratch', emptyDir: {} }],
       extraVolumeMounts: [{ name: 'scratch', mountPath: '/tmp' }],
-      service: { type: 'LoadBalancer', annotations: { internal: true } },
+      initContainers: [{ name: 'proxy', image: 'proxy:1', restartPolicy: 'Always', securityContext }],
+      extraContainers: [{ name: 'agent', image: 'agent:1', securityContext }],
+      extraObjects: [
+        {
+          apiVersion: 'networking.k8s.io/v1',
+          kind: 'NetworkPolicy',
+          metadata: { name: '{{ .Release.Name }}' },
+          spec: { podSelector: term.labelSelector },
+        },
+      ],
+      topologySpreadConstraints: [{ maxSkew: 2, topologyKey: 'rack', whenUnsatisfiable: 'DoNotSchedule' }],
+      service: { type: 'LoadBalancer', annotations: { internal: true }, loadBalancerSourceRanges: ['10.0.0.0/8'] },
       serviceAccount: { create: true, annotations: { role: 7 } },
       podLabels: { critical: true },
       podAnnotations: { 'prometheus.io/scrape': true, note: 'two\nlines: "quoted"' },
@@ -268,7 +280,15 @@ monitoring: { clientTlsSecretName: prometheus }`;
     expect(spec.securityContext).to.have.keys('runAsNonRoot', 'seccompProfile');
     expect(spec.affinity).to.have.keys('podAntiAffinity');
     expect(spec.containers[0].env).to.deep.include({ name: 'HOLDFAST_HTTP_LISTEN', value: '[::]:7422' });
-    expect((await cluster.get('service', 'all')).spec.type).to.equal('LoadBalancer');
+    const containers = [...spec.initContainers, ...spec.containers];
+    expect(containers.map(({ name }) => name)).to.deep.equal(['proxy', 'holdfast', 'agent']);
+    expect(spec.topologySpreadConstraints).to.have.length(1);
+    expect(spec.topologySpreadConstraints[0]).to.deep.include({ maxSkew: 2, labelSelector: term.labelSelector });
+    expect((await cluster.get('networkpolicy', 'everything')).spec.podSelector).to.deep.equal(term.labelSelector);
+    expect((await cluster.get('service', 'all')).spec).to.deep.include({
+      type: 'LoadBalancer',
+      loadBalancerSourceRanges: ['10.0.0.0/8'],
+    });
     expect((await cluster.get('ingress', 'all')).spec.rules[0].host).to.equal('locks.example.com');
 
     for (const tree of ['released', ROOT]) {

@@ -51,6 +51,8 @@ describe('the Helm chart', function () {
     'extraVolumes[0].name=tls': 'volume name tls is in use',
     'extraVolumeMounts[0].name=ca,extraVolumeMounts[0].mountPath=/ca': 'unknown volume ca',
     'extraVolumeMounts[0].name=tls,extraVolumeMounts[0].mountPath=/secrets/': 'mount path /secrets is in use',
+    'extraContainers[0].name=holdfast,extraContainers[0].image=agent': '/extraContainers/0/name',
+    'extraObjects[0].kind=NetworkPolicy': '/extraObjects/0',
     'ingress.enabled=true': 'ingress.hosts is empty',
   };
   for (const [values, message] of Object.entries(REFUSALS)) {
@@ -68,6 +70,11 @@ describe('the Helm chart', function () {
     const settings = OPTION_NAMES.map(environmentNameOf).flatMap((name) => [name, `${name}_FILE`]);
     const names = [...settings, 'HOLDFAST_CA', 'OTEL_SERVICE_NAME'].filter((name) => !own.includes(name));
     expect(namesIn(await render(...names.map((name) => `settings.${name}=x`)))).to.have.members([...own, ...names]);
+  });
+
+  it('writes the claim template as Kubernetes stores it', async () => {
+    const { StatefulSet } = await render('store=embedded,replicas=1');
+    expect(StatefulSet.spec.volumeClaimTemplates[0]).to.include({ apiVersion: 'v1', kind: 'PersistentVolumeClaim' });
   });
 
   it('alerts only for the servers of its own release', async () => {

@@ -36,6 +36,7 @@ database:
   # Default: the key `postgres-url` or `redis-nodes` in secretName.
   urlSecret: { name: "", key: "" }
   # An existing secret with the CA that verifies the database. For PostgreSQL, sslmode then defaults to verify-full.
+  # If the certificate does not name the host, as on Cloud SQL by IP address, add `PGSSLMODE: verify-ca` to settings.
   caSecret: { name: "", key: ca.crt }
 
 # Further server settings, by their environment variables. A HOLDFAST_* name that the server does not know is refused.
@@ -46,6 +47,14 @@ settings:
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# Further containers, in the syntax of a pod. Make a database proxy an init container with `restartPolicy: Always`
+# (Kubernetes 1.29): it then starts before the server and stops after it. An extra container stops during the drain.
+initContainers: []
+extraContainers: []
+
+# Further objects, such as a NetworkPolicy or an HTTPRoute. Their text is a template, as in '{{ .Release.Name }}'.
+extraObjects: []
 
 # Listen on IPv6 as well as IPv4. An IPv6-only cluster needs this.
 ipv6: false
@@ -65,10 +74,12 @@ volume:
 service:
   # ClusterIP, NodePort or LoadBalancer.
   type: ClusterIP
+  # The address ranges that may use a LoadBalancer. Default: all.
+  loadBalancerSourceRanges: []
   annotations: {}
 
 # An Ingress for the web console and the HTTP API. The controller must use HTTPS to reach the servers. The chart tells
-# ingress-nginx so; other controllers need their own annotation.
+# ingress-nginx so, which is retired; other controllers need their own annotation. For a Gateway, use extraObjects.
 ingress:
   enabled: false
   className: ""
@@ -101,7 +112,10 @@ monitoring:
   # Goes before the path of the runbook in each alert.
   manualUrl: ""
 
-# The server reads its secrets through fsGroup. OpenShift assigns that group itself: set fsGroup to null there.
+# Leaves out podSecurityContext.fsGroup, because OpenShift assigns that group itself.
+openshift: false
+
+# The server reads its secrets through fsGroup.
 podSecurityContext:
   runAsNonRoot: true
   fsGroup: 1000
@@ -113,3 +127,5 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# A constraint without a labelSelector selects the servers. Default: spread over zones and nodes where possible.
+topologySpreadConstraints: []

@@ -100,7 +100,9 @@ nodeSelector: {{- include "holdfast.strings" . | nindent 2 }}
 tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- $default := dict "runAsNonRoot" true "fsGroup" 1000 "seccompProfile" (dict "type" "RuntimeDefault") }}
-securityContext: {{- .Values.podSecurityContext | default $default | toYaml | nindent 2 }}
+{{- $context := .Values.podSecurityContext | default $default }}
+{{- if .Values.openshift }}{{ $context = omit $context "fsGroup" }}{{ end }}
+securityContext: {{- toYaml $context | nindent 2 }}
 {{- end -}}
 
 {{/* The fields that the server's container shares with the container of `helm test`. */}}

@@ -6,6 +6,9 @@ spec:
   {{- with (.Values.service).type }}
   type: {{ . }}
   {{- end }}
+  {{- with (.Values.service).loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {{ include "holdfast.selector" . }}
   ports: {{- include "holdfast.ports" . | nindent 4 }}
 ---

@@ -24,6 +24,12 @@
 {{- if $isEmbedded }}{{ $mounts = append $mounts (dict "name" "data" "mountPath" "/data") }}{{ end }}
 {{- $volumes = concat $volumes (.Values.extraVolumes | default list) }}
 {{- $mounts = concat $mounts (.Values.extraVolumeMounts | default list) }}
+{{- $spread := .Values.topologySpreadConstraints | default (list
+  (dict "maxSkew" 1 "topologyKey" "topology.kubernetes.io/zone" "whenUnsatisfiable" "ScheduleAnyway")
+  (dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "ScheduleAnyway")) | deepCopy }}
+{{- range $spread }}
+{{- $_ := set . "labelSelector" (.labelSelector | default (dict "matchLabels" (include "holdfast.selector" $ | fromYaml))) }}
+{{- end }}
 {{- $_ := include "holdfast.checkVolumes" (list (concat $claims $volumes) $mounts) -}}
 
 apiVersion: apps/v1
@@ -52,14 +58,10 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      topologySpreadConstraints:
-        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-        - maxSkew: 1
-          topologyKey: {{ . }}
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{ include "holdfast.selector" $ }}
-        {{- end }}
+      topologySpreadConstraints: {{- toYaml $spread | nindent 8 }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: holdfast
           {{- include "holdfast.containerFields" . | nindent 10 }}
@@ -85,10 +87,16 @@ spec:
             preStop:
               exec: { command: [sleep, "5"] }
           volumeMounts: {{- toYaml $mounts | nindent 12 }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes: {{- toYaml $volumes | nindent 8 }}
   {{- if $isEmbedded }}
   volumeClaimTemplates:
-    - metadata: { name: data }
+    # Kubernetes adds apiVersion and kind. Without them here, Argo CD may report a lasting difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: { name: data }
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.volume.storageClassName }}
