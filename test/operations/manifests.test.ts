@@ -43,13 +43,16 @@ describe('the manifests in ops', function () {
   const checkHealth = (...variables: string[]): Promise<string> =>
     run('env', `HOLDFAST_LISTEN=${server?.address}`, ...variables, process.execPath, 'ops/docker/health-check.cjs');
 
-  it("Compose: the server grants, and the image's health check passes", async () => {
-    const { environment } = parse(read('docker/compose.yaml')).services.holdfast;
-    const { address } = await start({ ...environment, HOLDFAST_POSTGRES_URL: postgres.url() });
-    await using client = await connect(address);
-    await client.using('compose', () => undefined);
-    await eventually(30_000, 'a passing health check', () => checkHealth().catch(() => undefined));
-  });
+  for (const file of ['compose.yaml', 'compose.single.yaml']) {
+    it(`${file}: the server grants, and the image's health check passes`, async () => {
+      const { environment } = parse(read(`docker/${file}`)).services.holdfast;
+      const database = environment.HOLDFAST_POSTGRES_URL && { HOLDFAST_POSTGRES_URL: postgres.url() };
+      const { address } = await start({ ...environment, ...database });
+      await using client = await connect(address);
+      await client.using('compose', () => undefined);
+      await eventually(30_000, 'a passing health check', () => checkHealth().catch(() => undefined));
+    });
+  }
 
   it('Kubernetes: the server grants, and only its readiness probe fails without the database', async () => {
     const documents = parseAllDocuments(read('kubernetes/holdfast.yaml')).map((document) => document.toJS());
