@@ -92,7 +92,7 @@ describe('scripts/publish, in a network that has only loopback', function () {
 
   before(async () => {
     requireTools('docker-registry', 'ip', 'go');
-    path = `${await runIn(ROOT, 'scripts/release-tools')}:${process.env['PATH']}`;
+    path = `${await runIn(ROOT, 'scripts/release-tools', 'gh', 'jq', 'skopeo')}:${process.env['PATH']}`;
     writeFileSync(join(folder, 'package.json'), '{}');
     await runIn(folder, 'npm', 'install', '--ignore-scripts', '--no-audit', 'verdaccio@6.1.6');
     await runIn(folder, 'python3', '-m', 'venv', 'venv');
