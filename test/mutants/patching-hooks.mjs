@@ -38,7 +38,7 @@ export function patch(path, source, all, logFile) {
 
 /** Lua files are loaded as verbatim copies inside one generated module. @type {(file: string) => string} */
 function moduleOf(file) {
-  return file.replace(/\/lua\/[\w/-]+\.lua$/, '/lua-sources.ts');
+  return file.replace(/\/lua\/[\w/-]+\.lua$/, '/gen/lua-sources.ts');
 }
 
 /** @type {(text: string, edit: (typeof edits)[number]) => string} */

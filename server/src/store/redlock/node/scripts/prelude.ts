@@ -2,7 +2,7 @@ import { RETIRED_MS } from '../../../../core/ports/store.js';
 import { tagEnd } from '../../coordinator/members/cluster-record.js';
 import { REFUSED_IN_SCRIPT } from '../node-fault.js';
 import { nodeKeys } from '../node-keys.js';
-import { LUA_SOURCES } from './lua-sources.js';
+import { LUA_SOURCES } from './gen/lua-sources.js';
 
 /** Raised when stored data changes in a way that older servers cannot ignore. */
 export const WIRE_VERSION = 3;
