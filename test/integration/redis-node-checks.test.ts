@@ -3,7 +3,7 @@ import { systemClock } from '../../server/src/process/system-clock.js';
 import { systemRandom } from '../../server/src/process/system-random.js';
 import { examineNode } from '../../server/src/store/redlock/node/examination.js';
 import { eventually } from '../support/deadline.js';
-import { parseNodeAddress } from '../support/parse-node-address.js';
+import { nodeAddress } from '../support/node-address.js';
 import { nextValue, nodeEntry } from '../support/redis-entries.js';
 import { NodeRig, SETTINGS } from '../support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '../support/redis-server.js';
@@ -40,11 +40,9 @@ describe('checking a Redis node', () => {
   it('reports excess permissions, and no problems on a well-configured node', async () => {
     await redis.client.call('acl', 'setuser', 'holdfast', ...ENOUGH);
     const examined = async (url: string): Promise<readonly string[]> => {
-      const parsed = parseNodeAddress(url);
-      if (parsed.kind === 'refused') throw new Error(parsed.why);
       const { symptoms } = await examineNode({
         id: 'redis-1',
-        address: parsed.address,
+        address: nodeAddress(url),
         tls: undefined,
         clusterId: 'main',
         serverId: 'doctor',

@@ -4,7 +4,6 @@ import { createServer as createTlsServer, TLSSocket } from 'node:tls';
 import { expect } from 'chai';
 import { eventually } from '../support/deadline.js';
 import { freePort } from '../support/free-port.js';
-import { shownAddress } from '../support/parse-node-address.js';
 import { makeCertificates, type TestCertificates } from '../support/redis-certificates.js';
 import { nextValue, nodeEntry } from '../support/redis-entries.js';
 import { listeners, NodeRig, type RigOptions } from '../support/redis-node-rig.js';
@@ -166,12 +165,6 @@ describe('the connection to a Redis node', () => {
     servers.push(redis);
     await expectToWork(rig);
     expect(rig.events.filter(({ kind }) => kind === 'down')).to.have.length(1);
-  });
-
-  it('works over a Unix socket', async () => {
-    const redis = await redisWith({ directives: [['unixsocket', 'redis.sock']] });
-    await expectToWork(rigAt(`unix://${redis.directory}/redis.sock?db=2`));
-    expect(shownAddress(`unix://user:sesame@${redis.directory}/redis.sock?db=2`)).not.to.contain('sesame');
   });
 
   it('resubscribes when the pub/sub connection is cut, without marking the node down', async () => {

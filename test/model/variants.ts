@@ -135,8 +135,6 @@ const HARMLESS: readonly Variant[] = [
   },
 ];
 
-export const GROUPS = { sound: SOUND, broken: BROKEN, harmless: HARMLESS } as const;
-
 export const VARIANTS: readonly Variant[] = [...SOUND, ...BROKEN, ...HARMLESS];
 
 function sound(id: string, says: string, sizes: Sizes): Variant {

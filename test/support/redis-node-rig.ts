@@ -15,7 +15,7 @@ import { IoredisNode, type IoredisNodeOptions } from '../../server/src/store/red
 import type { NodeTls } from '../../server/src/store/redlock/node/node-address.js';
 import { nodeKeys } from '../../server/src/store/redlock/node/node-keys.js';
 import { eventually, within } from './deadline.js';
-import { parseNodeAddress } from './parse-node-address.js';
+import { nodeAddress } from './node-address.js';
 import type { RedisServer } from './redis-server.js';
 import { admitNodes } from './redlock/admit-nodes.js';
 
@@ -52,11 +52,9 @@ export class NodeRig {
   expectedStamps: ExpectedStamps = {};
 
   constructor(url: string, options: RigOptions = {}) {
-    const parsed = parseNodeAddress(url);
-    if (parsed.kind === 'refused') throw new Error(parsed.why);
     this.node = new IoredisNode({
       id: 'redis-1',
-      address: parsed.address,
+      address: nodeAddress(url),
       tls: options.tls,
       clusterId: options.clusterId ?? 'main',
       serverId: options.serverId ?? 'server-1',

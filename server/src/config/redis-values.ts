@@ -6,7 +6,6 @@ export interface RedisNodeSetting {
   readonly id: string;
   readonly address: {
     readonly endpoint: {
-      readonly kind: 'tcp';
       readonly host: string;
       readonly port: number;
       /** Whether to use TLS. */
@@ -89,7 +88,6 @@ function readNode(entry: string): ParseResult<RedisNodeSetting> {
   if (username !== '' && password === '')
     return { problem: 'has a user without a password; a password alone is written redis://:password@host' };
   const endpoint = {
-    kind: 'tcp',
     host: url.hostname.replace(/^\[(.*)\]$/, '$1').toLowerCase(),
     port: url.port === '' ? DEFAULT_PORT : Number(url.port),
     encrypted: url.protocol === 'rediss:',

@@ -4,7 +4,7 @@ import { Redis } from 'ioredis';
 import { nodeTag } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import { Connection } from '../../../server/src/store/redlock/node/connection.js';
 import { within } from '../../support/deadline.js';
-import { parseNodeAddress } from '../../support/parse-node-address.js';
+import { nodeAddress } from '../../support/node-address.js';
 import { type RedisServer, startRedis } from '../../support/redis-server.js';
 import { recordOf } from '../../support/redlock/admit-nodes.js';
 import { isShared } from '../../support/redlock/model-readers.js';
@@ -42,11 +42,9 @@ export class ConformanceBench {
 
   static async start(): Promise<ConformanceBench> {
     const redis = await startRedis();
-    const parsed = parseNodeAddress(redis.url);
-    if (parsed.kind === 'refused') throw new Error(parsed.why);
     const connection = await new Promise<Connection>((resolve, reject) => {
       const opened: Connection = new Connection(
-        { address: parsed.address, tls: undefined },
+        { address: nodeAddress(redis.url), tls: undefined },
         { opened: () => resolve(opened), closed: ({ message }) => reject(new Error(message)) },
       );
     });

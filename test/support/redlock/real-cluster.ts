@@ -8,7 +8,7 @@ import {
   openRedlockStore,
 } from '../../../server/src/store/redlock/open-redlock-store.js';
 import { eventually } from '../deadline.js';
-import { parseNodeAddress } from '../parse-node-address.js';
+import { nodeAddress } from '../node-address.js';
 import { type RedisOptions, type RedisServer, startRedisServers } from '../redis-server.js';
 
 /** How long a store may take to be ready to grant, on a loaded machine. */
@@ -38,9 +38,7 @@ export class RealCluster {
   /** Opens one server's store. `urls` overrides addresses by node number, for example with a proxy. */
   open({ nodeIds, ...changes }: StoreChanges = {}, urls: ReadonlyMap<number, string> = new Map()): RedlockStore {
     const nodes = this.redises.map((redis, index) => {
-      const parsed = parseNodeAddress(urls.get(index + 1) ?? redis.url);
-      if (parsed.kind !== 'address') throw new Error(parsed.why);
-      return { id: nodeIds?.[index] ?? `redis-${index + 1}`, address: parsed.address };
+      return { id: nodeIds?.[index] ?? `redis-${index + 1}`, address: nodeAddress(urls.get(index + 1) ?? redis.url) };
     });
     const store = openRedlockStore({ ...defaults(systemClock), nodes, ...changes });
     this.#stores.add(store);

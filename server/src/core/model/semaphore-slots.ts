@@ -30,10 +30,6 @@ export class SemaphoreSlots<Request extends { readonly lease: object | undefined
     else this.waitersByLimit.set(limit, count);
   }
 
-  userOf(slot: number): Request | undefined {
-    return this.#users.get(slot);
-  }
-
   /** Returns the highest token seen for any of these slots. */
   lastToken(slots: readonly number[]): bigint {
     return slots.map((slot) => this.#tokens.get(slot) ?? 0n).reduce((one, other) => (other > one ? other : one), 0n);

@@ -41,7 +41,7 @@ describe('settings of the redlock store', () => {
   });
 
   it('include node addresses and credentials', () => {
-    const place = (host: string, port: number, encrypted = false) => ({ kind: 'tcp', host, port, encrypted });
+    const place = (host: string, port: number, encrypted = false) => ({ host, port, encrypted });
     const nobody = { username: undefined, password: undefined };
     const nodes = nodesOf('a=redis://db:7000/3, b=rediss://:p%40ss@[::1] ,c=redis://User:x@Host:1/');
     expect(nodes.map(({ id }) => id)).to.deep.equal(['a', 'b', 'c']);

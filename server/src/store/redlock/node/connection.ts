@@ -144,7 +144,6 @@ function optionsFor({ endpoint }: NodeAddress, tls: NodeTls | undefined): Connec
     connectTimeout: 0,
     protocol: 2,
   };
-  if (endpoint.kind === 'unix') return { ...common, path: endpoint.path };
   const { host, port, encrypted, serverName } = endpoint;
   if (!encrypted) return { ...common, host, port };
   // A host with several names selects its certificate by SNI, which does not allow IP addresses.

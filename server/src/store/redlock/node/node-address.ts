@@ -7,16 +7,13 @@ export interface NodeLogin {
 
 /** A node's address and credentials. */
 export interface NodeAddress extends NodeLogin {
-  readonly endpoint:
-    | {
-        readonly kind: 'tcp';
-        readonly host: string;
-        readonly port: number;
-        readonly encrypted: boolean;
-        /** The name for SNI and certificate verification. Defaults to the host. */
-        readonly serverName?: string;
-      }
-    | { readonly kind: 'unix'; readonly path: string };
+  readonly endpoint: {
+    readonly host: string;
+    readonly port: number;
+    readonly encrypted: boolean;
+    /** The name for SNI and certificate verification. Defaults to the host. */
+    readonly serverName?: string;
+  };
   readonly database: number;
   /** The address without credentials, safe to log. */
   readonly shown: string;

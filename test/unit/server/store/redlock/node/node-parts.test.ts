@@ -5,54 +5,6 @@ import { inspect } from '../../../../../../server/src/store/redlock/node/node-in
 import { lockPattern } from '../../../../../../server/src/store/redlock/node/node-keys.js';
 import { scriptTexts } from '../../../../../../server/src/store/redlock/node/scripts/all-scripts.js';
 import { luaString, scriptBeginning } from '../../../../../../server/src/store/redlock/node/scripts/prelude.js';
-import { parseNodeAddress, shownAddress } from '../../../../../support/parse-node-address.js';
-
-describe('the address of a Redis node', () => {
-  for (const [url, shown, more] of [
-    ['redis://10.0.0.1', 'redis://10.0.0.1:6379', { username: undefined, password: undefined, database: 0 }],
-    ['redis://cache:7000/3', 'redis://cache:7000/3', { database: 3 }],
-    ['redis://:s%2Fe@cache', 'redis://cache:6379', { username: undefined, password: 's/e' }],
-    ['rediss://me:pw@cache:7000', 'rediss://cache:7000', { username: 'me', password: 'pw' }],
-    ['redis://[::1]:7000', 'redis://[::1]:7000', {}],
-    ['unix:///run/redis.sock?db=2', 'unix:///run/redis.sock?db=2', { database: 2 }],
-  ] as const) {
-    it(`is parsed: ${url}`, () => {
-      const parsed = parseNodeAddress(url);
-      if (parsed.kind !== 'address') throw new Error(parsed.why);
-      expect(parsed.address).to.deep.include({ shown, ...more });
-      expect(shownAddress(url)).to.equal(shown);
-    });
-  }
-
-  it('is split into host, port and TLS flag', () => {
-    const parsed = parseNodeAddress('rediss://[::1]:7000');
-    expect(parsed.kind === 'address' && parsed.address.endpoint).to.deep.equal({
-      kind: 'tcp',
-      host: '::1',
-      port: 7_000,
-      encrypted: true,
-    });
-  });
-
-  for (const [url, why] of [
-    ['sesame', /^is not of the form redis:/],
-    ['http://:sesame@cache', /^is not of the form redis:/],
-    ['redis://:sesame@', /^(names no host|is not of the form)/],
-    ['redis://:sesame@cache/one', /^names a database that is not/],
-    ['redis://:sesame@cache/-1', /^names a database that is not/],
-    ['redis://sesame@cache', /^has a user name without a password/],
-    ['redis://:%sesame@cache', /^has a user name or password that is not percent-encoded/],
-    ['unix://sesame', /^names a socket whose path/],
-    ['redis://:sesame@cache:99999', /^is not of the form/],
-  ] as const) {
-    it(`is rejected without being echoed: ${url}`, () => {
-      const parsed = parseNodeAddress(url);
-      if (parsed.kind !== 'refused') throw new Error('was not refused');
-      expect(parsed.why).to.match(why).and.not.contain('sesame');
-      expect(shownAddress(url)).not.to.contain('sesame');
-    });
-  }
-});
 
 describe('a Redis INFO reply', () => {
   const good = {
