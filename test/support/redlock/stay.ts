@@ -9,8 +9,6 @@ export interface Plan {
   readonly waitMs: number;
   /** How long to hold the lock. */
   readonly forMs: number;
-  /** The true validity from the time of the request, if known better than the library reports it. */
-  readonly validityMs?: number;
 }
 
 /** One use of a lock, from request to release, reported to the history checker. */
@@ -18,7 +16,7 @@ export class Stay {
   grantedAtMs: number | undefined;
   /** When the holder was notified of the loss. */
   lossNotifiedAtMs: number | undefined;
-  /** Remaining validity at that notification, if the library reports it. */
+  /** Remaining validity at that notification. */
   leftAtLossMs: number | undefined;
   /** Whether the lock was released or never granted. */
   isOver = false;
@@ -28,41 +26,20 @@ export class Stay {
   constructor(
     private readonly history: History,
     private readonly world: World,
-    private readonly who: string,
-    private readonly plan: Plan,
+    who: string,
+    plan: Plan,
   ) {
     this.#operation = history.invoked({ name: who }, plan.resource, plan.waitMs);
   }
 
-  /** Whether the holder currently relies on the lock. */
-  get isOn(): boolean {
-    return this.#grant !== undefined;
-  }
-
   /** Records a grant that the holder relies on while it is valid. */
   begins(token: bigint, remainingMs: () => number): void {
-    this.#begins(this.#operation, { token, remainingMs });
+    this.grantedAtMs = this.world.nowMs;
+    this.#grant = { token, remainingMs };
+    this.history.granted(this.#operation, this.#grant);
   }
 
-  /**
-   * Records a grant that the holder relies on for the planned time or validity, unless notified of a loss. The checker
-   * treats each `permit` as a separate resource.
-   */
-  beginsTrusting(token: bigint, permit?: string): void {
-    const { forMs, validityMs } = this.plan;
-    const untilMs = validityMs === undefined ? this.world.nowMs + forMs : this.#operation.invokedAtMs + validityMs;
-    const remainingMs = (): number => (this.lossNotifiedAtMs === undefined ? untilMs - this.world.nowMs : 0);
-    if (permit !== undefined) this.history.settled(this.#operation);
-    const operation = permit === undefined ? this.#operation : this.history.invoked({ name: this.who }, permit, 0);
-    this.#begins(operation, { token, remainingMs });
-  }
-
-  /** Records continued use, unless the holder was notified of a loss. */
-  relies(): void {
-    if (this.#grant !== undefined) this.history.reliedOn(this.#grant);
-  }
-
-  notifyLoss(leftMs?: number): void {
+  notifyLoss(leftMs: number): void {
     this.lossNotifiedAtMs ??= this.world.nowMs;
     this.leftAtLossMs ??= leftMs;
     this.#stops('notified');
@@ -74,12 +51,6 @@ export class Stay {
     this.isOver = true;
     if (this.grantedAtMs === undefined) this.history.settled(this.#operation);
     this.#stops('released');
-  }
-
-  #begins(operation: Operation, grant: Grant): void {
-    this.grantedAtMs = this.world.nowMs;
-    this.#grant = grant;
-    this.history.granted(operation, grant);
   }
 
   #stops(how: 'notified' | 'released'): void {

@@ -11,9 +11,9 @@ import { SeededRandom } from '../../simulation/seeded-random.js';
 import { SimProcess } from '../../simulation/sim-process.js';
 import { World } from '../../simulation/world.js';
 import { RecordedTelemetry, SETTINGS } from '../core-rig.js';
-import { ModelNode } from '../redlock/model-node.js';
-import { ModelRedis } from '../redlock/model-redis.js';
-import { redlockSettings } from '../redlock/model-settings.js';
+import { ModelNode } from './model-node.js';
+import { ModelRedis } from './model-redis.js';
+import { redlockSettings } from './model-settings.js';
 import { type Plan, Stay } from './stay.js';
 
 /** Time for a cluster to be declared, and for clients to be connected. */
