@@ -149,6 +149,13 @@ describe('hand-offs and waiters on a Redis node', () => {
       expect(handed).to.deep.include({ wanted: true });
     });
 
+    it('do not ask for the holder’s name if its metadata is stored', async () => {
+      await rig.vote('acquire', nodeEntry(KEY, nextValue(), { metadata: 'invoicer' }));
+      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() });
+      expect(await other.vote('acquire', wanting)).to.include({ kind: 'held', metadata: 'invoicer' });
+      expect(await redis.client.exists(`${KEY}\u0000q`)).to.equal(0);
+    });
+
     it('ask for the holder’s name once, and not after it is stored', async () => {
       const held = nextValue();
       const from = rig.events.length;

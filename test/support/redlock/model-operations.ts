@@ -449,7 +449,8 @@ function registerWaiter(ctx: ScriptContext, { key: lock, waitingSinceUs }: NodeA
   storeWaiters(ctx, lock, otherWaiters(ctx, lock), waitingSinceUs);
   const question = questionKey(lock);
   const isAsked = ctx.keys.has(question) && ctx.keys.expiresInMs(question) <= 2 * QUESTION_MS;
-  if (holderOf(ctx, lock, value) !== undefined || isAsked) return;
+  const hasMetadata = !isShared(value) && ctx.keys.has(metadataKey(lock, value));
+  if (hasMetadata || holderOf(ctx, lock, value) !== undefined || isAsked) return;
   ctx.keys.set(question, '1', QUESTION_MS);
   ctx.publish('wanted', lock);
 }

@@ -43,11 +43,11 @@ local function refuse(key, current, request)
   end
   local stored, prefix, holderName = pcall('GET', key .. HOLDER_NAME), current .. '\0', ''
   if type(stored) == 'string' and sub(stored, 1, #prefix) == prefix then holderName = sub(stored, #prefix + 1) end
+  local metadata = not isShared(current) and pcall('GET', metadataKey(key, current))
   if request.since > 0 then
     saveWaiters(key, otherWaiters(key), request.since)
-    if holderName == '' then askForHolderName(key) end
+    if holderName == '' and not metadata then askForHolderName(key) end
   end
-  local metadata = not isShared(current) and pcall('GET', metadataKey(key, current))
   return held(isShared(current) and '~' or current, call('PTTL', key), holderName, metadata)
 end
 
