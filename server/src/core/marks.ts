@@ -38,8 +38,7 @@ export class Marks {
   addAt(resource: Resource, atMs: number): void {
     if (atMs === Number.POSITIVE_INFINITY) return;
     resource.recheck ??= new Deadline(resource, this.add);
-    // Set the timer unless it is already pending (`index` is not negative) for an earlier time.
-    if (resource.recheck.index < 0 || atMs < resource.recheck.atMs) this.timers.set(resource.recheck, atMs);
+    if (!resource.recheck.isPending || atMs < resource.recheck.atMs) this.timers.set(resource.recheck, atMs);
   }
 
   /**

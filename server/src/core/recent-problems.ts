@@ -93,7 +93,12 @@ export class RecentProblems {
     const key = lockKey(resource.key);
     if (TICK_LOCK.test(resourceParts(key).name)) return;
     const holder = resource.describeHolder(nowMs)?.clientName ?? '';
-    this.#timeouts.add(key, { resource: key, waiter: owner.clientName, holder, isOwn: waitsForItself(request, resource) });
+    this.#timeouts.add(key, {
+      resource: key,
+      waiter: owner.clientName,
+      holder,
+      isOwn: waitsForItself(request, resource),
+    });
   }
 
   timeouts(): readonly Recent<Timeout>[] {
@@ -117,7 +122,7 @@ export class RecentProblems {
 /** Whether the request's client has held all of the resource since before the wait. Unary locks share only a name. */
 function waitsForItself({ arrivedAtMs, owner, use }: LeaseRequest, resource: Resource): boolean {
   const isOwn = ({ heldSinceMs = Infinity, owner: other }: LeaseRequest): boolean =>
-    heldSinceMs <= arrivedAtMs && (owner.rules.isSoleServer ? other === owner : other.clientName === owner.clientName);
+    heldSinceMs <= arrivedAtMs && (owner.rules.isUnary ? other.clientName === owner.clientName : other === owner);
   const { holder } = resource;
   if (holder === undefined || !isOwn(holder)) return false;
   if (use.kind !== 'permit') return true;

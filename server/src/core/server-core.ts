@@ -134,8 +134,7 @@ export class ServerCore implements ServerCoreApi {
 
   leaseOn(key: ResourceKey): ListedLease | undefined {
     const resource = this.#ctx.resources.get(key);
-    // A holder with a `stableHash` is a unary lock on a shared store, which any server may have released.
-    return resource?.holder?.stableHash === undefined ? firstLease(resource, this.#ctx.nowMs()) : undefined;
+    return resource?.holder?.isUnaryOnSharedStore ? undefined : firstLease(resource, this.#ctx.nowMs());
   }
 
   unaryClients(): readonly string[] {
@@ -214,9 +213,8 @@ function requestDue(request: LeaseRequest, scheduler: Scheduler, leaseEnds: Leas
       scheduler.expireWait(request);
       return;
     case 'held':
-      // With a `stableHash`, the lease is a unary lock on a shared store, which another server may have extended.
-      if (request.stableHash === undefined) leaseEnds.lapse(request);
-      else unary.onDeadline(request);
+      if (request.isUnaryOnSharedStore) unary.onDeadline(request);
+      else leaseEnds.lapse(request);
       return;
     case 'lapsed':
       // If a minimum hold still keeps the resources taken, listings go on showing the lease.

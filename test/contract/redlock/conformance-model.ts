@@ -156,18 +156,18 @@ export function realKey(key: string): string {
   }
   const keys = nodeKeys(CLUSTER_ID);
   const names: Readonly<Record<string, string>> = {
-    [BOOKKEEPING.stamp]: keys.stamp,
-    [BOOKKEEPING.memory]: keys.memory,
+    [BOOKKEEPING.stamp]: keys.membership,
+    [BOOKKEEPING.memory]: keys.membershipBackup,
     [BOOKKEEPING.record]: keys.record,
     [BOOKKEEPING.proposal]: keys.proposal,
     [BOOKKEEPING.latestExpiry]: keys.latestExpiry,
     [BOOKKEEPING.reachability]: keys.reachability,
-    [BOOKKEEPING.admission]: keys.admission,
-    [BOOKKEEPING.configuration]: keys.configuration,
-    [BOOKKEEPING.highestUs]: keys.seen,
-    [BOOKKEEPING.mark]: keys.mark,
-    [BOOKKEEPING.greatestTtlMs]: keys.greatestTtl,
-    [BOOKKEEPING.wants]: keys.wants,
+    [BOOKKEEPING.admission]: keys.v1Admission,
+    [BOOKKEEPING.configuration]: keys.v1Configuration,
+    [BOOKKEEPING.highestUs]: keys.lastGrant,
+    [BOOKKEEPING.mark]: keys.v1Quarantine,
+    [BOOKKEEPING.greatestTtlMs]: keys.maxTtl,
+    [BOOKKEEPING.wants]: keys.anyWaiters,
   };
   return names[key] ?? key;
 }

@@ -667,7 +667,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/acquire/grant-calls.ts',
-        original: 'request.owner.rules.isSoleServer ? request.allHashes() : [hash]',
+        original: 'request.owner.rules.isUnary ? [hash] : request.allHashes()',
         replacement: '[hash, request.stableHash ?? hash]',
       },
     ],

@@ -151,7 +151,7 @@ export class Backlog implements ReportedQueue {
     const nowMs = this.ctx.nowMs();
     const entry = this.#next(nowMs) as Entry;
     // After a stall, the entry's timer may not have fired yet.
-    if (entry.deadline.index >= 0 && entry.deadline.atMs <= nowMs) this.#expire(entry);
+    if (entry.deadline.isPending && entry.deadline.atMs <= nowMs) this.#expire(entry);
     else {
       this.#remove(entry);
       this.#start(entry.session, entry.frame, entry.arrivedAtMs);

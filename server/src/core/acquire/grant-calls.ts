@@ -2,7 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { invariant } from '../invariant.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
-import { type Recipient, SESSION_RULES } from '../model/owner.js';
+import type { Recipient } from '../model/owner.js';
 import { Turn } from '../model/turn.js';
 import type { Anchor } from '../model/validity.js';
 import type { Hash, LeaseId, SessionId } from '../names.js';
@@ -75,7 +75,7 @@ export class GrantCalls {
 
   /** Tries to acquire the request's resources. The request has one `place` for each of them. */
   acquire(request: LeaseRequest): void {
-    const isFirst = request.owner.rules === SESSION_RULES && request.acquiringSinceMs === Number.POSITIVE_INFINITY;
+    const isFirst = !request.owner.rules.isUnary && request.acquiringSinceMs === Number.POSITIVE_INFINITY;
     if (isFirst) this.firstCallsInFlight += 1;
     const call = this.#begin(request);
     for (const { resource } of request.places) {
@@ -90,7 +90,7 @@ export class GrantCalls {
         grantee: request.grantee(),
         // A unary permit omits them: the store would take its record in another slot for a leftover.
         earlierHashes: request.ownerKey === undefined ? request.earlierHashes : NONE,
-        preservesEarlier: !request.owner.rules.isSoleServer,
+        preservesEarlier: request.owner.rules.isUnary,
         waits: request.waitMs > 0 || request.places.some(({ resource }) => resource.waiters.size > 1),
         rank: this.#rankOf(request),
       },
@@ -188,9 +188,9 @@ export class GrantCalls {
         return;
       case 'mine':
         this.#ctx.recordStoreStatus(undefined);
-        // The store has already granted the request under an earlier hash. For a unary lock (not `isSoleServer`), an
-        // adoption would overwrite the settings of a lease that another server has delivered.
-        if (call.request.owner.rules.isSoleServer) this.#adopt(call, answer.token);
+        // The store has already granted the request under an earlier hash. For a unary lock, an adoption would
+        // overwrite the settings of a lease that another server has delivered.
+        if (!call.request.owner.rules.isUnary) this.#adopt(call, answer.token);
         else this.#outcomes.keyInUse(call.request);
         return;
       case 'held': {
@@ -224,7 +224,7 @@ export class GrantCalls {
   /** Drops the record of a unary lock that was released at another server, so that no refusal names its holder. */
   #dropReplacedHolder(resource: Resource, storedLeaseId: LeaseId | undefined): void {
     const { holder } = resource;
-    if (holder?.state !== 'held' || holder.use !== EXCLUSIVE || holder.owner.rules.isSoleServer) return;
+    if (holder?.state !== 'held' || holder.use !== EXCLUSIVE || !holder.owner.rules.isUnary) return;
     if (storedLeaseId && storedLeaseId !== holder.leaseId) this.#outcomes.displaced(holder, resource);
   }
 
@@ -264,9 +264,8 @@ export class GrantCalls {
       this.#supersede(resource, request);
       resource.recordToken(token, request);
     }
-    // `isOutdated`: the client changed its secret during the call. With a `stableHash`, the request is a unary lock
-    // that was granted under a provisional hash.
-    if ((isOutdated || request.stableHash !== undefined) && !isCancelled) this.#adopt(call, token);
+    // `isOutdated`: the client changed its secret during the call.
+    if ((isOutdated || request.isUnaryOnSharedStore) && !isCancelled) this.#adopt(call, token);
     else this.#deliverOrDiscard(call, token, calledAtMs);
   }
 
@@ -288,7 +287,7 @@ export class GrantCalls {
 
   /** Undoes an undelivered grant. For a unary lock, another server may have delivered one under the other hashes. */
   #discard({ hash, request }: GrantCall, token: bigint, done: () => void): void {
-    this.#release(request, token, request.owner.rules.isSoleServer ? request.allHashes() : [hash], done);
+    this.#release(request, token, request.owner.rules.isUnary ? [hash] : request.allHashes(), done);
   }
 
   #release(request: LeaseRequest, token: bigint, hashes: readonly Hash[], done: () => void): void {
@@ -337,7 +336,7 @@ export class GrantCalls {
         if (answer.isRetired)
           this.#release(request, token, request.allHashes(), () => this.#outcomes.keyRetired(request));
         // Part of the grant may remain, such as the slot of a permit whose owner record was overwritten.
-        else if (request.stableHash) this.#discard(call, token, () => this.#outcomes.inconclusive(request));
+        else if (request.isUnaryOnSharedStore) this.#discard(call, token, () => this.#outcomes.inconclusive(request));
         else this.#outcomes.inconclusive(request);
         return;
       case 'unknown':

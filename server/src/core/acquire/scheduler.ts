@@ -190,7 +190,7 @@ export class Scheduler {
       const requests = Array.from(resource.waiters.owners(), ({ request }) => request);
       // A new heartbeat interval changes whether a client counts as silent. The resource is still going to be marked,
       // by its timer or by the client's next frame.
-      const hasTimer = resource.recheck !== undefined && resource.recheck.index >= 0;
+      const hasTimer = resource.recheck?.isPending === true;
       const awaitsMark = ({ owner }: LeaseRequest): boolean =>
         owner.presence(nowMs) === 'silent'
           ? hasTimer
@@ -364,7 +364,7 @@ export class Scheduler {
     this.#ctx.acquireAnswered(request, 'failed');
     this.#ctx.telemetry.failed(failure.reason);
     // The failures of unary calls are recorded by their handler.
-    if (request.owner.rules.isSoleServer) this.#ctx.recent.rejected(failure, request.owner.clientName);
+    if (!request.owner.rules.isUnary) this.#ctx.recent.rejected(failure, request.owner.clientName);
     request.owner.notify(request, { kind: 'failed', failure });
     request.owner.settle();
   }

@@ -95,8 +95,8 @@ export class DistributedDetector {
   }
 
   #scheduleRound(): void {
-    // A timer's `index` is negative unless the timer is pending.
-    if (this.#nextRound.index < 0) this.ctx.timers.set(this.#nextRound, Math.max(this.ctx.nowMs(), this.#pauseUntilMs));
+    if (!this.#nextRound.isPending)
+      this.ctx.timers.set(this.#nextRound, Math.max(this.ctx.nowMs(), this.#pauseUntilMs));
   }
 
   #round(): void {

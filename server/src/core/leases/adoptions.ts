@@ -119,8 +119,8 @@ export class Adoptions {
   #releaseAbandoned(request: LeaseRequest, answer: AdoptAnswer): void {
     for (const place of request.places) {
       const { resource } = place;
-      // A unary lock (not `isSoleServer`) stays stored, because its caller may rely on it through another server.
-      if (answer.kind === 'lost' || !request.owner.rules.isSoleServer) {
+      // A unary lock stays stored, because its caller may rely on it through another server.
+      if (answer.kind === 'lost' || request.owner.rules.isUnary) {
         this.ctx.onFreed(resource);
         continue;
       }

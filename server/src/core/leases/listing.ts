@@ -2,7 +2,6 @@ import type { CoreContext } from '../core-context.js';
 import type { CircularWait } from '../frames.js';
 import type { Lease, LeaseRequest, Resource } from '../model/lease-request.js';
 import type { LockKind } from '../model/lock-kind.js';
-import { KEY_RULES } from '../model/owner.js';
 import { type LeaseId, type ResourceKey, resourceParts, type SessionId } from '../names.js';
 import { storedSlot } from '../ports/inspection.js';
 import type { Leftover, MinimumHold } from './minimum-hold.js';
@@ -111,7 +110,7 @@ export function listed(
     waiters: waiters.size,
     suspectedDeadlock: [],
     value: holder.value,
-    unary: owner.rules === KEY_RULES || undefined,
+    unary: owner.rules.isUnary || undefined,
     ...(slot !== undefined && { slot }),
   };
 }

@@ -222,6 +222,11 @@ export class LeaseRequest {
     return this.owner.movedAtMs >= Math.max(this.arrivedAtMs, this.renewedAtMs);
   }
 
+  /** Whether this is a unary lock on a shared store, which any server may extend or release. */
+  get isUnaryOnSharedStore(): boolean {
+    return this.stableHash !== undefined;
+  }
+
   /** Whether this is a multi-resource request. */
   get isMultiResource(): boolean {
     return this.places.length > 1;

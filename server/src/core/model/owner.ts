@@ -10,10 +10,10 @@ import type { Anchor, GrantTiming } from './validity.js';
  */
 export interface OwnerRules {
   /**
-   * Whether the client relies only on what this server delivers. If so, this server may adopt or release a record under
-   * any of the request's hashes. If not, it may release only the record that its own grant call wrote.
+   * Whether the owner is the key of a unary lock, whose caller may rely on what another server delivers. This server may
+   * then release only the record that its own grant call wrote. For a session, it may adopt or release any record.
    */
-  readonly isSoleServer: boolean;
+  readonly isUnary: boolean;
   /**
    * Whether the embedded store may write hand-offs from and to the owner to disk before they happen. After a crash, the
    * client must then present its fencing token to show that it was the last holder (ADR 32).
@@ -22,9 +22,9 @@ export interface OwnerRules {
 }
 
 /** A session gives up its earlier secrets when it resumes, and presents its tokens. */
-export const SESSION_RULES: OwnerRules = { isSoleServer: true, writesAhead: true };
+export const SESSION_RULES: OwnerRules = { isUnary: false, writesAhead: true };
 /** The caller of a unary lock may send its key to any number of servers at once, and never presents a token. */
-export const KEY_RULES: OwnerRules = { isSoleServer: false, writesAhead: false };
+export const KEY_RULES: OwnerRules = { isUnary: true, writesAhead: false };
 
 /**
  * Whether an owner's waiters can receive a grant.

@@ -2,7 +2,6 @@ import type { CoreContext } from '../core-context.js';
 import { firstLease, type ListedLease } from '../leases/listing.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { SHARED } from '../model/lock-kind.js';
-import { KEY_RULES } from '../model/owner.js';
 import { type ResourceKey, resourceParts } from '../names.js';
 
 /** Waiters beyond this number are counted but not listed. */
@@ -78,7 +77,7 @@ export function explainWaiter(request: LeaseRequest, here: Resource, nowMs: numb
     waitedMs: nowMs - request.queuedSinceMs,
     waitLeftMs: Math.max(0, request.waitUntilMs - nowMs),
     isShared: use === SHARED,
-    ...(owner.rules === KEY_RULES && { unary: true }),
+    ...(owner.rules.isUnary && { unary: true }),
     permits: use.kind === 'permit' ? { wanted: use.weight, of: use.of } : undefined,
     passedOver: ['absent', 'silent'].includes(owner.presence(nowMs)),
     alsoWaitsFor: taken.map(({ resource }) => resourceParts(resource.key).name),

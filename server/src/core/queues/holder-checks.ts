@@ -36,7 +36,7 @@ export class HolderChecks {
     const check = this.#checkOf(resource);
     if (check.readAtMs < arrivedAtMs) this.read(resource);
     else if (check.holders + use.weight > (use.kind === 'permit' ? use.of : 1)) return true;
-    else if (!check.isReading && check.reread.index < 0)
+    else if (!check.isReading && !check.reread.isPending)
       this.ctx.timers.set(check.reread, this.ctx.nowMs() + REREAD_MS);
     return false;
   }

@@ -97,14 +97,13 @@ export class QueueAnnouncer {
     const nowMs = this.ctx.nowMs();
     if (resource.refusals === 0 && nowMs - first.queuedSinceMs < YOUNG_MS && !this.rules.isContended(resource.key)) {
       this.#young.add(resource);
-      // A timer's `index` is negative unless the timer is pending.
-      if (this.#youngTimer.index < 0) this.ctx.timers.set(this.#youngTimer, nowMs + YOUNG_MS);
+      if (!this.#youngTimer.isPending) this.ctx.timers.set(this.#youngTimer, nowMs + YOUNG_MS);
       return;
     }
     const announcement = { heads: [], namesWriter: false };
     this.#announced.set(resource, announcement);
     this.#send(resource, announcement, heads);
-    if (this.#round.index < 0) this.ctx.timers.set(this.#round, nowMs + ANNOUNCE_EVERY_MS);
+    if (!this.#round.isPending) this.ctx.timers.set(this.#round, nowMs + ANNOUNCE_EVERY_MS);
     this.rules.onRound(resource);
   }
 
@@ -215,7 +214,7 @@ function isAnnounced(request: LeaseRequest, nowMs: number): boolean {
 
 /** Whether another server has reported the request's session since its last frame here. */
 function hasMoved({ owner: { movedAtMs, recipient, rules } }: LeaseRequest): boolean {
-  return rules.isSoleServer && recipient !== undefined && recipient.anchor.receivedAtMs <= movedAtMs;
+  return !rules.isUnary && recipient !== undefined && recipient.anchor.receivedAtMs <= movedAtMs;
 }
 
 function hasReaders({ hasStoredReaders, holder }: Resource): boolean {

@@ -93,8 +93,8 @@ export class WaitQueues {
   /** Delays asking the store while a unary lock granted here holds the resource. Its release will be announced. */
   delayPoll(resource: Resource): void {
     const { holder } = resource;
-    // Only a unary lock on a shared store has a `stableHash`. The event `refused` starts a back-off.
-    if (holder?.stableHash === undefined || holder.state !== 'held' || holder.use !== EXCLUSIVE) return;
+    // The event `refused` starts a back-off.
+    if (!holder?.isUnaryOnSharedStore || holder.state !== 'held' || holder.use !== EXCLUSIVE) return;
     this.ctx.changeMode(resource, 'refused', this.ctx.nowMs() + FIRST_POLL_MS);
   }
 
@@ -103,7 +103,7 @@ export class WaitQueues {
     const nowMs = this.ctx.nowMs();
     // A unary waiter without an open call does not count: it may have been granted and released at other servers.
     const isRival = ({ request }: Place): boolean =>
-      (request.owner.rules.isSoleServer || request.owner.presence(nowMs) !== 'absent') && matches(request);
+      (!request.owner.rules.isUnary || request.owner.presence(nowMs) !== 'absent') && matches(request);
     return resource.waiters.find(isRival) !== undefined;
   }
 
@@ -222,8 +222,7 @@ export class WaitQueues {
 
   /** Schedules position updates. The delay saves the message for waiters that are served quickly. */
   schedulePositionUpdates(resource: Resource, sinceMs: number = this.ctx.nowMs()): void {
-    // The timer is already pending.
-    if (resource.positionTimer.index >= 0) return;
+    if (resource.positionTimer.isPending) return;
     this.ctx.timers.set(resource.positionTimer, sinceMs + POSITION_UPDATE_DELAY_MS);
   }
 

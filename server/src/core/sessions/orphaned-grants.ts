@@ -47,8 +47,7 @@ export class OrphanedGrants {
       const sweep = this.#sweepOf(resource.key);
       sweep.replaced.set(request, hashes);
       sweep.sinceMs = this.ctx.nowMs();
-      // Set the timer unless it is already pending (`index` is not negative) for an earlier time.
-      if (sweep.due.index < 0 || sweep.due.atMs > soonMs) this.ctx.timers.set(sweep.due, soonMs);
+      if (!sweep.due.isPending || sweep.due.atMs > soonMs) this.ctx.timers.set(sweep.due, soonMs);
     }
   }
 

@@ -142,12 +142,11 @@ export class Resumption {
     request: LeaseRequest,
     report: (adoption: Adoption) => void,
   ): void {
-    // `grace.index` is not negative while the timer of the grace period is pending.
     this.#adoptions.adopt(request, {
       anchor,
       report,
       isListening: () => session.attachment === attachment,
-      willRetry: () => session.attachment !== undefined || session.grace.index >= 0,
+      willRetry: () => session.attachment !== undefined || session.grace.isPending,
     });
   }
 

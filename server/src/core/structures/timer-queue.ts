@@ -5,7 +5,7 @@ interface Pending extends HeapEntry {
   due(): void;
 }
 
-/** A reusable timer; `index` is -1 unless it is pending. Takes an owner and a shared handler, to save a closure. */
+/** A reusable timer. Takes an owner and a shared handler, to save a closure. */
 export class Deadline<Owner> implements Pending {
   index = -1;
   atMs = 0;
@@ -15,6 +15,11 @@ export class Deadline<Owner> implements Pending {
   constructor(owner: Owner, onDue: (owner: Owner) => void) {
     this.#owner = owner;
     this.#onDue = onDue;
+  }
+
+  /** Whether the timer is set, and has neither fired nor been cancelled. */
+  get isPending(): boolean {
+    return this.index >= 0;
   }
 
   due(): void {

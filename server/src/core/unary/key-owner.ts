@@ -62,10 +62,9 @@ export class KeyOwner implements Owner, Recipient {
 
   /** A lease that vanishes before its deadline was released at another server. Count it as moved, not as lost. */
   get movedAtMs(): number {
-    const { deadlines, lease, stableHash } = this.request;
+    const { deadlines, isUnaryOnSharedStore, lease } = this.request;
     const nowMs = this.host.nowMs();
-    // Only a lock on a shared store has a `stableHash`.
-    return stableHash && lease && nowMs < deadlines.serverMs ? nowMs : Number.NEGATIVE_INFINITY;
+    return isUnaryOnSharedStore && lease && nowMs < deadlines.serverMs ? nowMs : Number.NEGATIVE_INFINITY;
   }
 
   /** Where a grant can be delivered: to this owner, but only while a call is open. */

@@ -35,8 +35,8 @@ export class OwnGrants {
     invariant(owner instanceof KeyOwner, 'S3', 'a lease with a stable hash belongs to no lock key');
     const found = await this.stored.find(owner.lock);
     const nowMs = ctx.nowMs();
-    // During the read, the lease has ended, or a renewal has set its timer again (`index` is not negative).
-    if (request.state !== 'held' || request.deadline.index >= 0) return;
+    // During the read, the lease has ended, or a renewal has set its timer again.
+    if (request.state !== 'held' || request.deadline.isPending) return;
     if (found.kind === 'unknown') {
       // The pause grows with the outage, so that the reads for many leases do not add to it.
       const pauseMs = Math.min(request.ttlMs, nowMs - request.deadlines.serverMs);
@@ -62,9 +62,8 @@ export class OwnGrants {
   drop(owner: KeyOwner): void {
     const { request } = owner;
     this.owners.forget(owner);
-    // On a shared store (the request has a `stableHash`), release nothing: another server may have granted the key a
-    // new lease under the same hash.
-    if (request.stableHash === undefined) this.leaseEnds.releaseRequest(request, 'expired');
+    // On a shared store, release nothing: another server may have granted the key a new lease under the same hash.
+    if (!request.isUnaryOnSharedStore) this.leaseEnds.releaseRequest(request, 'expired');
     else if (request.state === 'held' || request.state === 'lapsed') this.leaseEnds.remove(request, 'displaced');
   }
 

@@ -185,8 +185,7 @@ export class Feed {
   }
 
   #scheduleRead(): void {
-    // The timer's `index` is not negative if a read is already scheduled.
-    if (this.#isClosed || this.#dirty.size === 0 || this.#readsInFlight > 0 || this.#nextRead.index >= 0) return;
+    if (this.#isClosed || this.#dirty.size === 0 || this.#readsInFlight > 0 || this.#nextRead.isPending) return;
     const nowMs = this.ctx.nowMs();
     // A full batch gains nothing by waiting.
     this.ctx.timers.set(

@@ -69,8 +69,7 @@ export class HintPublisher {
 
   #queue(key: ResourceKey, includesUnchanged: boolean): void {
     this.#pending.set(key, includesUnchanged);
-    // A flush is already scheduled.
-    if (this.#nextFlush.index >= 0) return;
+    if (this.#nextFlush.isPending) return;
     this.ctx.timers.set(this.#nextFlush, Math.max(this.ctx.nowMs(), this.#flushedAtMs + COALESCE_MS));
   }
 

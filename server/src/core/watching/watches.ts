@@ -89,7 +89,7 @@ export class Watches implements WatchesApi {
     const isActive = !this.#feeds.isEmpty || this.#publisher.hasSubscribers;
     this.ctx.resources.counts.holderChanged = isActive ? this.#onLocalChange : undefined;
     if (!isActive) this.ctx.timers.cancel(this.#ticker);
-    else if (this.#ticker.index < 0) this.ctx.timers.set(this.#ticker, this.ctx.nowMs() + TICK_MS);
+    else if (!this.#ticker.isPending) this.ctx.timers.set(this.#ticker, this.ctx.nowMs() + TICK_MS);
   }
 
   #tick(): void {

@@ -5,9 +5,9 @@ const SHOWN_CHARACTERS = 100;
 /** The cluster-wide keys on each node. The key names are persisted. */
 export interface NodeKeys {
   /** The node's stamp: the id of the cluster record that the node stores, and the random id of the node's data. */
-  readonly stamp: string;
+  readonly membership: string;
   /** A copy of the stamp with its last renewal time. It has no TTL, so it survives a clock jump. */
-  readonly memory: string;
+  readonly membershipBackup: string;
   /** The cluster record: the agreed list of voting nodes, and the settings that servers must share. */
   readonly record: string;
   /** The Paxos acceptor state for the next record. */
@@ -17,15 +17,15 @@ export interface NodeKeys {
   /** Which servers reach which members. */
   readonly reachability: string;
   /** This and the next two keys serve release 0.1.0: a node's right to vote, its wait for it, and the settings. */
-  readonly admission: string;
-  readonly mark: string;
-  readonly configuration: string;
+  readonly v1Admission: string;
+  readonly v1Quarantine: string;
+  readonly v1Configuration: string;
   /** The time of the latest grant. */
-  readonly seen: string;
+  readonly lastGrant: string;
   /** The greatest maximum TTL of the servers that polled the node before it had a cluster record. */
-  readonly greatestTtl: string;
+  readonly maxTtl: string;
   /** Exists while any lock has a waiter. */
-  readonly wants: string;
+  readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
   readonly hints: string;
 }
@@ -33,18 +33,18 @@ export interface NodeKeys {
 export function nodeKeys(clusterId: string): NodeKeys {
   const key = (name: string): string => `holdfast${NUL}${clusterId}${NUL}${name}`;
   return {
-    stamp: key('seat'),
-    memory: key('memory'),
+    membership: key('seat'),
+    membershipBackup: key('memory'),
     record: key('members'),
     proposal: key('next'),
     latestExpiry: key('until'),
     reachability: key('sights'),
-    admission: key('adm'),
-    mark: key('mark'),
-    configuration: key('cfg'),
-    seen: key('now'),
-    greatestTtl: key('ttl'),
-    wants: key('want'),
+    v1Admission: key('adm'),
+    v1Quarantine: key('mark'),
+    v1Configuration: key('cfg'),
+    lastGrant: key('now'),
+    maxTtl: key('ttl'),
+    anyWaiters: key('want'),
     hints: key('hints'),
   };
 }
