@@ -143,8 +143,9 @@ describe('a database as administrators set it up', function () {
     }
     const silence = () => sql(`update holdfast.servers set seen_at = now() - interval '1 h'`);
     const documented = (name: string): string =>
-      blocksOf('', pageText('docs/operations/postgres-failover.md')).find(({ text }) => text.includes(name))?.text ??
-      'missing';
+      ['docs/operations/postgres-failover.md', 'docs/internals/rare-setups.md']
+        .flatMap((page) => blocksOf(page, pageText(page)))
+        .find(({ text }) => text.includes(name))?.text ?? 'missing';
 
     it('comes down only when the server and the leases that raised it are gone (S1)', async () => {
       const long = await open({ maxTtlMs: DAY_MS });
