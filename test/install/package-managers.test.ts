@@ -61,6 +61,20 @@ describe(`installing outside the checkout, on Node.js ${process.versions.node}`,
     }
   };
 
+  it("npm: the client uses the application's older OpenTelemetry API", async () => {
+    const project = newProject();
+    await run(project, [...MANAGERS.npm, '@opentelemetry/api@1.8.0', artifact('holdfast-client-*.tgz')]);
+    const copies = await run(project, ['npm', 'ls', '--parseable', '--long', '@opentelemetry/api']);
+    expect(copies.trim()).to.match(/^[^\n]*api@1\.8\.0$/);
+  });
+
+  it('yarn: the client works without its peers', async () => {
+    const project = newProject();
+    await run(project, [...MANAGERS.yarn, artifact('holdfast-client-*.tgz')]);
+    expect(readdirSync(join(project, 'node_modules'))).not.to.include('@opentelemetry');
+    await run(project, [process.execPath, '--require', '@holdfast/client', '--eval', '0']);
+  });
+
   for (const [manager, add] of Object.entries(MANAGERS)) {
     it(`${manager}: from tarballs, one at a time`, async () => {
       const project = newProject();
