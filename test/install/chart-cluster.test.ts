@@ -209,6 +209,8 @@ monitoring: { clientTlsSecretName: prometheus }`;
 
       await helm('install', store, released, '--values', values);
       const before = await current();
+      // The one intended difference from the released chart.
+      before.template.containers[0].livenessProbe.failureThreshold = 7;
       expect(await refusal(other)).to.include('store change refused');
       expect(await refusal(other, 'fullnameOverride=renamed')).to.include('store change refused');
       for (const args of [['--reuse-values'], ['--values', values]]) {
