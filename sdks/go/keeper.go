@@ -48,6 +48,7 @@ func newKeeper(c *Client) *keeper {
 		}
 		return ""
 	}}
+	k.extensions.minLoad, k.releases.minLoad = 1, releaseLoad
 	return k
 }
 

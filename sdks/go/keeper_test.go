@@ -124,6 +124,37 @@ func TestABatchThatOnlySomeReplicasRefuseStaysABatch(t *testing.T) {
 	}
 }
 
+func TestReleasesBehindTwoOpenCallsFormABatch(t *testing.T) {
+	proceed, sizes := make(chan struct{}), make(chan int, 6)
+	f := start(t, map[string]http.HandlerFunc{
+		"Release": func(w http.ResponseWriter, _ *http.Request) {
+			<-proceed
+			io.WriteString(w, released)
+		},
+		"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
+			size := len(batchOf(r).Releases)
+			sizes <- size
+			fmt.Fprintf(w, `{"releases":[%s]}`, results(size, released))
+		},
+	})
+	lane, done := &f.keeper.releases, make(chan struct{}, 6)
+	lane.answerTime = time.Minute
+	for i := 0; i < cap(done); i++ {
+		lane.add(&entry{
+			request:  []byte(`{"key":"k"}`),
+			patience: func() time.Duration { return time.Hour },
+			finish:   func(instant, answer, *Error) bool { done <- struct{}{}; return true },
+		})
+	}
+	close(proceed)
+	for i := 0; i < cap(done); i++ {
+		<-done
+	}
+	if len(sizes) != 1 || <-sizes != 4 {
+		t.Fatal("want two single calls and a batch of four")
+	}
+}
+
 func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
 	var started atomic.Int64
 	answer := make(chan struct{})

@@ -12,6 +12,9 @@ const (
 	// A lane (a send queue) starts calls while its load is below laneCapacity. A single call has a load of 1.
 	laneCapacity = 32
 	batchLoad    = 8
+	// Any call with releases has this load, unless the server lacks batches. A call costs the server far more than an
+	// entry does, and a busy client would otherwise send most of its releases one by one.
+	releaseLoad = laneCapacity / 2
 	// A call counts as load only for a multiple of the latest answer's time. Otherwise the calls at a frozen replica
 	// would fill the lane. A fixed time would send more calls to servers that are merely overloaded.
 	loadTimeFactor = 4
@@ -54,6 +57,8 @@ type lane struct {
 	*Client
 	// method serves one entry, and field lists the entries in BatchLocks.
 	method, field string
+	// minLoad is the least load of a call to a server that accepts batches.
+	minLoad int
 	// problem says what is wrong with a successful response, if anything.
 	problem func(answer) string
 
@@ -111,9 +116,9 @@ func (l *lane) dispatchLocked() {
 func (l *lane) nextFlightLocked() *flight {
 	first := l.transport.current()
 	f := &flight{to: []route{first.route()}, load: 1, patience: Forever}
-	limit, size := maxBatchEntries, 0
-	if !first.batches.isUsable() {
-		limit = 1
+	limit, size := 1, 0
+	if first.batches.isUsable() {
+		limit, f.load = maxBatchEntries, l.minLoad
 	}
 	for len(l.queue) > 0 && len(f.entries) < limit {
 		if len(f.entries) > 0 && size+len(l.queue[0].request) > maxBatchBytes {
@@ -130,7 +135,7 @@ func (l *lane) nextFlightLocked() *flight {
 			}
 		}
 	}
-	if f.open = len(f.to); len(f.entries) > 1 {
+	if f.open = len(f.to); len(f.entries) > 1 && f.load < batchLoad {
 		f.load = batchLoad
 	}
 	return f
