@@ -216,6 +216,23 @@ class Http(unittest.TestCase):
         self.assertLess(len(self.requests("BatchLocks")), 20)
         self.assertLess(max(len(body) for *_, body in self.calls), 65_536)
 
+    def test_releases_behind_two_open_calls_form_a_batch(self):
+        over, released = threading.Event(), {"outcome": "OUTCOME_RELEASED"}
+        self.addCleanup(over.set)
+        self.enterContext(mock.patch.multiple(_keeper, MIN_INTERVAL=600, RELEASE_TIMEOUT=600))
+        client = self.scripted(
+            Acquire=lambda _: GRANT,
+            Release=lambda _: over.wait() and released,
+            BatchLocks=lambda request: {"releases": [{"response": released} for _ in request["releases"]]},
+        )
+        states, keeper = [lease._state for lease in self.hold(client, "abcdef")], client._background()._keeper
+        for count, state in enumerate(states, 1):
+            state.give_up()
+            until(lambda count=count: len(self.requests("Release")) + len(keeper._releases) == count)
+        over.set()
+        until(lambda: all(state.released.done() for state in states))
+        self.assertEqual([len(request["releases"]) for request in self.requests("BatchLocks")], [4])
+
     def test_a_batch_that_one_server_behind_a_balancer_refuses_is_repeated_as_a_batch(self):
         def batch(request):
             answers = [{"response": {"validMs": "900000"}} for _ in request.get("extensions", [])]

@@ -25,6 +25,8 @@ RELEASE_TIMEOUT = 2.0
 # the latest answer's time. A fixed time would send ever more calls to servers that are merely overloaded.
 RECENT_FACTOR = 4
 MAX_RECENT_CALLS = 32
+# Further releases wait and form a batch, because a call costs both sides far more than an entry does.
+MAX_RECENT_RELEASE_CALLS = 2
 MAX_OPEN_CALLS = 192
 # Overdue calls stay open beside those, because a slow answer still counts.
 MAX_OVERDUE_CALLS = 64
@@ -71,7 +73,7 @@ class Keeper:
         self._extensions: OrderedDict[Entry, None] = OrderedDict()
         self._releases: OrderedDict[Entry, None] = OrderedDict()
         self._overdue: set[Task[None]] = set()
-        self._recent_calls = self._open_calls = 0
+        self._recent_calls = self._recent_release_calls = self._open_calls = 0
         # How long the latest answer took, in seconds.
         self._answer_time = 0.0
         self._budget = OverlapBudget()
@@ -174,6 +176,8 @@ class Keeper:
             route = self._transport.route
             found_old = self._found_old.get(self._transport.address_of(route))
             limit = 1 if found_old and found_old.elapsed < OLD_SERVER_TIMEOUT else MAX_BATCH_ENTRIES
+            if not self._extensions and limit > 1 and self._recent_release_calls >= MAX_RECENT_RELEASE_CALLS:
+                break
             due = self._extensions or self._releases
             batch = [due.popitem(last=False)[0]]
             size = batch[0].size
@@ -195,9 +199,11 @@ class Keeper:
         is_double = any(entry.overdue_tries >= single_tries for entry in batch) and self._budget.take()
         routes = [route, route + 1] if is_double else [route]
         tries = [self._loop.spawn(self._try(to, batch, requests, sent, patience)) for to in routes]
+        releasing = batch[0].releasing_since is not None
         self._recent_calls += 1
+        self._recent_release_calls += releasing
         self._open_calls += 1
-        self._loop.spawn(self._supervise(route, batch, tries, sent, min(patience)))
+        self._loop.spawn(self._supervise(route, batch, tries, sent, min(patience), releasing))
 
     def _patience(self, entry: Entry) -> float:
         """Gives the first try of an extension more time while answers are slow."""
@@ -206,11 +212,12 @@ class Keeper:
         return max(entry.patience, patience_while_slow(entry.state.remaining(), self._answer_time))
 
     async def _supervise(
-        self, route: int, batch: list[Entry], tries: list[Task[None]], sent: Stopwatch, patience: float
+        self, route: int, batch: list[Entry], tries: list[Task[None]], sent: Stopwatch, patience: float, releasing: bool
     ) -> None:
         """Tries the next server if this one is slow and the budget allows it, but still accepts its answer."""
         await wait(tries[0].outcome, min(max(MIN_INTERVAL, RECENT_FACTOR * self._answer_time), patience))
         self._recent_calls -= 1
+        self._recent_release_calls -= releasing
         self._flush()
         for task in tries:
             await wait(task.outcome, patience - sent.elapsed)
