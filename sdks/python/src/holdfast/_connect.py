@@ -6,7 +6,6 @@ import secrets
 import struct
 from collections.abc import Callable
 from functools import lru_cache
-from http.client import HTTPResponse
 from typing import Any
 
 from google.protobuf.json_format import ParseDict
@@ -14,6 +13,7 @@ from google.protobuf.message import Message
 
 from ._endpoint import METHODS, USER_AGENT, Call, translate, unavailable
 from ._errors import HoldfastError
+from ._http_message import Response
 from .v1 import lock_service_pb2 as pb
 
 MAX_RESPONSE_BYTES = 16 * 2**20
@@ -55,12 +55,12 @@ def fields_of(value: Any) -> Any:
     return value if isinstance(value, str | int) else [fields_of(member) for member in value]
 
 
-def decode(address: str, call: Call, headers: dict[str, str], response: HTTPResponse) -> Any:
+def decode(address: str, call: Call, headers: dict[str, str], response: Response) -> Any:
     """Returns the response message, or raises the failure. A stream always ends with a failure."""
     response_type = METHODS[type(call.request)][1]
     if response.status == 200 and call.on_response:
         raise _read_stream(address, response, response_type, call.on_response)
-    if response.status == 200 and headers["Content-Type"] == response.getheader("Content-Type") == BINARY:
+    if response.status == 200 and headers["Content-Type"] == response.headers.get("content-type") == BINARY:
         return response_type.FromString(response.read(MAX_RESPONSE_BYTES))
     try:
         body = json.loads(response.read(MAX_RESPONSE_BYTES))
@@ -88,7 +88,7 @@ def _extend_result(text: str) -> Any:
 
 
 def _read_stream(
-    address: str, response: HTTPResponse, message_type: Any, on_response: Callable[[Any], None]
+    address: str, response: Response, message_type: Any, on_response: Callable[[Any], None]
 ) -> HoldfastError:
     while len(envelope := response.read(ENVELOPE.size)) == ENVELOPE.size:
         flags, length = ENVELOPE.unpack(envelope)

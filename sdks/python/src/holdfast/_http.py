@@ -19,6 +19,7 @@ from ._endpoint import METHODS, SERVING, USER_AGENT, Call, Tls, unavailable
 from ._errors import HoldfastError
 from ._future import Future, OwnThread, new_queue
 from ._host import Host
+from ._http_message import post
 from ._loop import Loop
 from ._proxy import proxy_for
 from .v1.lock_service_pb2 import ExtendRequest
@@ -143,7 +144,7 @@ class Connection:
     def _check_health(self, call: Call) -> Any:
         try:
             connection = self._http or self._open(call.timeout)
-            headers = {"User-Agent": USER_AGENT, "Cache-Control": "no-store", **self._proxy_headers}
+            headers = {"User-Agent": USER_AGENT, "Cache-Control": "no-store", **self._connection_headers}
             connection.request("GET", self._prefix + "/readyz", headers=headers)
             with connection.getresponse() as response:
                 return SERVING if response.status == 200 else None
@@ -172,12 +173,11 @@ class Connection:
             # The loop ends a call that takes too long.
             connection.sock.settimeout(None)
             path = self._prefix + METHODS[type(call.request)][0]
-            connection.request("POST", path, body, {**headers, **self._proxy_headers})
-            with connection.getresponse() as response:
-                try:
-                    return _connect.decode(self._endpoint.url, call, headers, response)
-                finally:
-                    is_reusable = response.isclosed() and not response.will_close
+            response = post(connection.sock, path, {**headers, **self._connection_headers}, body)
+            try:
+                return _connect.decode(self._endpoint.url, call, headers, response)
+            finally:
+                is_reusable = response.is_reusable
         except (ConnectionError, ssl.SSLEOFError):
             if not was_open or call.on_response or self._is_closed:
                 raise
@@ -190,7 +190,9 @@ class Connection:
     def _open(self, timeout: float) -> http.client.HTTPConnection:
         url = urlsplit(self._endpoint.url)
         proxy = proxy_for(url)
-        self._prefix, self._proxy_headers, host = url.path, {}, proxy.address if proxy else url.netloc
+        self._prefix, host = url.path, proxy.address if proxy else url.netloc
+        authority = url.netloc.removesuffix(":443" if url.scheme == "https" else ":80")
+        self._connection_headers = {"Host": authority, "Accept-Encoding": "identity"}
         if url.scheme == "https":
             context = self._endpoint.tls_context()
             self._http = http.client.HTTPSConnection(host, timeout=timeout, context=context)
@@ -199,7 +201,8 @@ class Connection:
         else:
             self._http = http.client.HTTPConnection(host, timeout=timeout)
             if proxy:
-                self._prefix, self._proxy_headers = self._endpoint.url, proxy.headers
+                self._prefix = self._endpoint.url
+                self._connection_headers.update(proxy.headers)
         if proxy:
             self._http.connect()
         else:
