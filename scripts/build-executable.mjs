@@ -4,8 +4,8 @@ import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { build } from 'esbuild';
 import { inject } from 'postject';
+import { bundleCli, licenceOf } from './cli-bundle.mjs';
 
 const ROOT = join(import.meta.dirname, '..');
 const [folderArgument, architecture = process.arch, runtime = process.execPath] = process.argv.slice(2);
@@ -21,18 +21,11 @@ if (isTooOld || process.platform !== 'linux' || String(process.config.variables.
   );
 }
 
-/** Returns the licences of Node.js and of the packages in the bundle. */
-function licencesOf(inputs) {
+function nodeLicence() {
   const prefix = dirname(dirname(process.execPath));
-  const packages = new Set(inputs.flatMap((path) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? []));
-  const folders = [...packages].sort().map((path) => [path.split('node_modules/').at(-1), join(ROOT, path)]);
   const node = [prefix, join(prefix, 'share/doc/nodejs')].find((folder) => fs.existsSync(join(folder, 'LICENSE')));
   if (node === undefined) throw new Error(`licence missing: no LICENSE of Node.js below ${prefix}`);
-  return [['Node.js', node], ...folders].map(([name, folder]) => {
-    const file = fs.readdirSync(folder).find((each) => /^licen[cs]e/i.test(each));
-    const text = file ? fs.readFileSync(join(folder, file)) : readJson(join(folder, 'package.json')).license;
-    return `== ${name}\n\n${text}\n`;
-  });
+  return licenceOf('Node.js', node);
 }
 
 const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
@@ -41,15 +34,7 @@ try {
   const [main, output, config, executable] = ['main.cjs', 'blob', 'sea.json', 'holdfast'].map((name) =>
     join(work, name),
   );
-  const { metafile } = await build({
-    absWorkingDir: ROOT,
-    entryPoints: ['client/dist/cli/main.js'],
-    outfile: main,
-    bundle: true,
-    platform: 'node',
-    metafile: true,
-    logLevel: 'warning',
-  });
+  const licences = await bundleCli('main.js', main);
   // NODE_OPTIONS is meant for the command that `holdfast` runs.
   const settings = { main, output, disableExperimentalSEAWarning: true, execArgvExtension: 'none' };
   fs.writeFileSync(config, JSON.stringify(settings));
@@ -59,7 +44,7 @@ try {
   await inject(executable, 'NODE_SEA_BLOB', fs.readFileSync(output), { sentinelFuse: FUSE });
 
   fs.copyFileSync(join(ROOT, 'LICENSE'), join(work, 'LICENSE'));
-  fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), licencesOf(Object.keys(metafile.inputs)).join('\n'));
+  fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), [nodeLicence(), ...licences].join('\n'));
   const archive = resolve(
     folderArgument,
     `holdfast-${readJson(join(ROOT, 'package.json')).version}-linux-${architecture}.tar.gz`,

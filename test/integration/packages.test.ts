@@ -129,6 +129,14 @@ describe('packages', () => {
     });
   }
 
+  it('holdfast: loads one bundle, which has the licences of the packages in it', async () => {
+    const script = `process.on('exit', () => console.log(Object.keys(require.cache).length));
+      require(${JSON.stringify(installed('client', 'dist/cli/program.js'))});`;
+    expect(await run(project, process.execPath, '--input-type=commonjs', '-e', script)).to.equal('1\n');
+    const bundle = readFileSync(installed('client', 'dist/cli/program.js'), 'utf8');
+    expect(bundle.match(/^\/\/ == .*/gm)).to.include.members(['// == @grpc/grpc-js', '// == commander']);
+  });
+
   it('protocol: ships its descriptor set', async () => {
     const script =
       "console.log(require('node:fs').statSync(require.resolve('@holdfast/protocol/descriptor')).size > 0)";
@@ -213,6 +221,8 @@ describe('packages', () => {
         run(project, process.execPath, ...COMMONJS, 'common.cjs'),
       ]);
       expect(outputs.slice(1)).to.deep.equal(['done\n', 'done\n']);
+      const command = join(project, 'node_modules/.bin/holdfast');
+      expect(await run(project, command, 'run', 'a', '--server', address, '--', 'echo', 'ran')).to.equal('ran\n');
     } finally {
       server.kill();
     }
