@@ -1,8 +1,8 @@
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { provideRedis } from '../support/provide-redis.js';
 import { commitText, machineText } from './machine.js';
-import { GO_BUILD } from './project-files.js';
+import { CONDA_TOOLS, GO_BUILD, PYTHON } from './project-files.js';
 import { publish } from './report/publish.js';
 import { figuresTable } from './report/tables.js';
 import { ALL_ROWS } from './rows/all-rows.js';
@@ -10,6 +10,7 @@ import { readSettings } from './settings.js';
 import { noteStolen } from './stolen-time.js';
 import { cleanUpOnExit } from './systems/children.js';
 import { etcdVersion } from './systems/etcd.js';
+import { NODE_FLAG } from './systems/holdfast.js';
 
 cleanUpOnExit();
 try {
@@ -30,10 +31,10 @@ async function bench(): Promise<void> {
     const names = ALL_ROWS.map(({ name }) => name).join(', ');
     throw new Error(`nothing to measure: BENCH_ROWS and BENCH_SYSTEMS match no system in the rows ${names}`);
   }
-  const setup = `${machineText()}, ${providePeers()}`;
+  const setup = `${machineText()} (servers with \`${NODE_FLAG}\`), ${providePeers()}`;
   const failed: string[] = [];
   for (const { row, contestants } of chosen) {
-    process.stdout.write(`\n${row.name}\n`);
+    process.stdout.write(`\n${row.name}, from second ${Math.round(process.uptime())}\n`);
     try {
       const { result: figures, note } = await noteStolen(() => row.measure(contestants, settings.seconds));
       process.stdout.write(`${figuresTable(figures)}\n${note === undefined ? '' : `${note}\n`}`);
@@ -54,7 +55,9 @@ function providePeers(): string {
     if (presence.kind === 'missing') throw new Error(presence.why);
     return `${name} ${presence.version}`;
   });
-  return [`etcd ${etcdVersion()}`, ...stores].join(', ');
+  execFileSync(CONDA_TOOLS, ['python'], { stdio: ['ignore', 'ignore', 'inherit'] });
+  const python = execFileSync(PYTHON, ['--version'], { encoding: 'utf8' }).trim();
+  return [python, `etcd ${etcdVersion()}`, ...stores].join(', ');
 }
 
 function printError(where: string, error: unknown): void {

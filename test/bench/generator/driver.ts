@@ -6,8 +6,6 @@ export interface Driver {
   holders?(count: number): Promise<() => Promise<number>>;
   /** Creates the clients of a load. */
   readonly locks?: (load: LockLoad) => Promise<readonly LockClient[]>;
-  /** Creates a client with one stream and manually extended leases. */
-  readonly extender?: (leases: number) => Promise<Extender>;
   /** Creates a client for idempotent execution. */
   readonly once?: () => Promise<OnceClient>;
 }
@@ -33,12 +31,6 @@ export interface HeldLock {
 export interface OnceClient {
   /** Runs one worker's update once per key. Workers update separate data. */
   once(key: string, worker: number): Promise<void>;
-  close(): Promise<void>;
-}
-
-export interface Extender {
-  /** Extends one of the leases, by its index; one call at a time per lease. */
-  extend(lease: number): Promise<void>;
   close(): Promise<void>;
 }
 

@@ -4,7 +4,6 @@ import type { Driver } from './driver.js';
 export const DRIVERS = {
   holdfast: async (target) => (await import('./holdfast-driver.js')).holdfastDriver(target),
   'holdfast-first': async (target) => (await import('./holdfast-driver.js')).holdfastDriver(target, true),
-  floor: async (target) => (await import('./floor-driver.js')).floorDriver(target),
   'node-redlock': async (target) => (await import('./node-redlock-driver.js')).nodeRedlockDriver(target),
   'redis-semaphore': async (target) => (await import('./redis-semaphore-driver.js')).redisSemaphoreDriver(target),
   'advisory-pool': async (target) => (await import('./advisory-pool-driver.js')).advisoryPoolDriver(target),
@@ -16,6 +15,9 @@ export const DRIVERS = {
 } satisfies Record<string, (target: string) => Promise<Driver>>;
 
 /** The drivers of `go/generator`. */
-export const GO_DRIVERS = ['etcd-transaction', 'etcd-mutex', 'etcd-lock-service', 'unary-grpc', 'unary-http'] as const;
+type GoDriver = 'etcd-transaction' | 'etcd-mutex' | 'go-sdk' | 'unary-grpc' | 'unary-http';
 
-export type DriverName = keyof typeof DRIVERS | (typeof GO_DRIVERS)[number];
+/** The drivers of `python/generator.py`. */
+type PythonDriver = 'python-sdk' | 'python-redis';
+
+export type DriverName = keyof typeof DRIVERS | GoDriver | PythonDriver;

@@ -23,27 +23,21 @@ export interface LockLoad {
   readonly holdMs?: number;
   /** Starts operations at this rate. Default: each worker starts the next one at once. */
   readonly perSecond?: number;
-  /** Takes permits of one semaphore of 1,000, or read locks on one name, instead of exclusive locks. */
-  readonly use?: 'permits' | 'readers';
-  /** Further leases that are held throughout. */
-  readonly held?: number;
   /** Further clients that each extend one short lease, and report its loss. Not every driver has them. */
   readonly holders?: number;
 }
 
 export type Load =
   | LockLoad
-  /** Extends leases over one stream, with one request in flight per lease. */
-  | { readonly kind: 'extend'; readonly inFlight: number }
-  /** Runs idempotent calls through one client, with new or already completed keys. */
-  | { readonly kind: 'once'; readonly inFlight: number; readonly isRepeated: boolean };
+  /** Runs idempotent calls through one client, each with a new key. */
+  | { readonly kind: 'once'; readonly inFlight: number };
 
-/** One line of a generator's standard input. `go/generator` reads the same JSON. */
+/** One line of a generator's standard input. `go/generator` and `python/generator.py` read the same JSON. */
 export interface Job {
   readonly target: string;
   readonly load: Load;
   readonly window: Window;
-  /** Keeps the clients connected for the next job, which has the same target and load. */
+  /** Keeps the clients connected for the next job, which has the same target and workers. */
   readonly keepsClients?: boolean;
 }
 

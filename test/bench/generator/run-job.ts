@@ -30,20 +30,12 @@ export function jobRunner(
 }
 
 function connectWorkers(driver: Driver, load: Load): Promise<Workers> {
-  switch (load.kind) {
-    case 'locks':
-      return lockWorkers(driver, load);
-    case 'extend':
-      return extendWorkers(driver, load.inFlight);
-    case 'once':
-      return onceWorkers(driver, load.inFlight, load.isRepeated);
-  }
+  return load.kind === 'locks' ? lockWorkers(driver, load) : onceWorkers(driver, load.inFlight);
 }
 
 async function lockWorkers(driver: Driver, load: LockLoad): Promise<Workers> {
   const clients = await needed(driver, 'locks')(load);
   const clientOf = (index: number): LockClient => clients[index % clients.length] as LockClient;
-  const held = await times(load.held ?? 0, (index) => clientOf(index).acquire(`bench/held/${index}`));
   const { holdMs, sharedNames, namesPerLock = 1 } = load;
   const occupancy = holdMs === undefined ? undefined : new Occupancy();
   const steps = Array.from({ length: load.clients * load.inFlight }, (_, worker): Step => {
@@ -62,8 +54,6 @@ async function lockWorkers(driver: Driver, load: LockLoad): Promise<Workers> {
     };
   });
   const close = async (): Promise<void> => {
-    // Fails the job if a lease was lost meanwhile.
-    await Promise.all(held.map((lock) => lock.release()));
     await Promise.all(clients.map((client) => client.close()));
   };
   return { steps, occupancy, close };
@@ -75,20 +65,14 @@ function randomNames(count: number, among: number): readonly string[] {
   return [...names];
 }
 
-async function extendWorkers(driver: Driver, leases: number): Promise<Workers> {
-  const extender = await needed(driver, 'extender')(leases);
-  const steps = Array.from({ length: leases }, (_, lease) => () => extender.extend(lease));
-  return { steps, close: () => extender.close() };
-}
-
-async function onceWorkers(driver: Driver, inFlight: number, isRepeated: boolean): Promise<Workers> {
+async function onceWorkers(driver: Driver, inFlight: number): Promise<Workers> {
   const client = await needed(driver, 'once')();
   // A per-job prefix keeps new keys unique.
   const run = Date.now();
   const steps = await times(inFlight, async (worker): Promise<Step> => {
     let count = 0;
     const step = (): Promise<void> => {
-      if (!isRepeated) count += 1;
+      count += 1;
       return client.once(`bench/${run}/${worker}/${count}`, worker);
     };
     await step();

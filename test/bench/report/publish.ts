@@ -28,7 +28,8 @@ export async function publish(setup: string, rows: Results['rows']): Promise<voi
 function resultsText({ setup, rows }: Results, shown: readonly Row[]): string {
   const sections = shown.flatMap(({ name, description }) => {
     const result = rows[name];
-    if (result === undefined) return [];
+    // Other pages link to the heading.
+    if (result === undefined) return [`### ${name}`, wrapped(`${description} Not measured with this setup.`)];
     return [`### ${name}`, wrapped(`${description} ${result.note ?? ''}`), figuresTable(result.figures)];
   });
   const origin = `Measured with ${setup}. \`test/bench/results/latest.json\` has the date and commit of each row.`;

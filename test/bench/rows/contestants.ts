@@ -1,16 +1,7 @@
 import type { DriverName } from '../generator/drivers.js';
 import type { Load } from '../generator/job.js';
 import { etcd } from '../systems/etcd.js';
-import { floorOn } from '../systems/floor.js';
-import {
-  behindStandbyBalancer,
-  embedded,
-  embeddedByHttp,
-  embeddedDeferring,
-  onPostgres,
-  onRedis,
-  postgresByHttp,
-} from '../systems/holdfast.js';
+import { BY_HTTP, embedded, embeddedByHttp, embeddedDeferring, onPostgres, onRedis } from '../systems/holdfast.js';
 import { postgres, redisNodes } from '../systems/stores.js';
 import type { System } from '../systems/testbed.js';
 
@@ -36,27 +27,18 @@ export const EVERY_STORE = [EMBEDDED, POSTGRES, REDIS] as const;
 export const POSTGRES_REPLICAS = contestant('Holdfast, PostgreSQL, 3 replicas', 'holdfast', onPostgres(3));
 export const REDIS_REPLICAS = contestant('Holdfast, Redis, 3 replicas', 'holdfast', onRedis(3));
 
-/** The same replicas with all clients at the first: through the clients' option, and through a balancer. */
-export function concentrated({ label, system }: Contestant): readonly [Contestant, Contestant] {
-  return [
-    contestant(`${label}, preferFirst`, 'holdfast-first', system),
-    contestant(`${label}, active/standby`, 'holdfast', behindStandbyBalancer(system)),
-  ];
+/** The same replicas with all clients at the first. */
+export function concentrated({ label, system }: Contestant): Contestant {
+  return contestant(`${label}, preferFirst`, 'holdfast-first', system);
 }
 
 export const UNARY_GRPC = contestant('Holdfast, embedded, gRPC', 'unary-grpc', embedded);
 export const UNARY_HTTP = contestant('Holdfast, embedded, HTTP', 'unary-http', embeddedByHttp);
-export const UNARY_POSTGRES = contestant('Holdfast, PostgreSQL, HTTP', 'unary-http', postgresByHttp);
+export const UNARY_POSTGRES = contestant('Holdfast, PostgreSQL, HTTP', 'unary-http', onPostgres(1, ...BY_HTTP));
 
-export const ETCD = contestant('etcd, transaction', 'etcd-transaction', etcd);
-export const ETCD_MUTEX = contestant('etcd, mutex', 'etcd-mutex', etcd);
-export const ETCD_LOCK_SERVICE = contestant('etcd, lock service', 'etcd-lock-service', etcd);
+export const ETCD = contestant('etcd, transaction', 'etcd-transaction', etcd(1));
+export const ETCD_MUTEX = contestant('etcd, mutex', 'etcd-mutex', etcd(1));
 
 export const NODE_REDLOCK = contestant('node-redlock', 'node-redlock', redisNodes);
 export const REDIS_SEMAPHORE = contestant('redis-semaphore', 'redis-semaphore', redisNodes);
 export const ADVISORY_LOCKS = contestant('advisory locks', 'advisory-pool', postgres);
-
-export const EMPTY_STREAM = contestant('floor, no store', 'floor', floorOn('none'));
-export const EMBEDDED_FLOOR = contestant('floor, embedded', 'floor', floorOn('embedded'));
-export const POSTGRES_FLOOR = contestant('floor, PostgreSQL', 'floor', floorOn('postgres'));
-export const REDIS_FLOOR = contestant('floor, Redis', 'floor', floorOn('redis'));

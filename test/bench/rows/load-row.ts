@@ -1,5 +1,6 @@
-import type { Job, Load, Window } from '../generator/job.js';
+import type { Job, Load, LockLoad, Window } from '../generator/job.js';
 import { GeneratorProcess } from '../generator-process.js';
+import { DEFAULT_SECONDS } from '../settings.js';
 import { median, rounded } from '../statistics.js';
 import { cpuSecondsOfAll } from '../systems/process-usage.js';
 import { Testbed } from '../systems/testbed.js';
@@ -12,8 +13,6 @@ export interface LoadRowSpec extends Omit<Row, 'measure'> {
   readonly warmUpOperations?: number;
   /** Measures this many operations instead of a time. */
   readonly measureOperations?: number;
-  /** The delay to add to every link. */
-  readonly roundTripMs?: number;
   /** The delay to add to every flush of a lock server. */
   readonly flushDelayMs?: number;
 }
@@ -33,12 +32,23 @@ interface Running {
 
 /** A row that reports rate, latency and CPU time under a load. */
 export function loadRow(spec: LoadRowSpec): Row {
-  return { ...spec, measure: (contestants, seconds) => measure(spec, contestants, seconds) };
+  const { description, warmUpOperations } = spec;
+  const warmUp = warmUpOperations ? ` The warm-up is ${warmUpOperations.toLocaleString('en')} operations.` : '';
+  return {
+    ...spec,
+    description: description + warmUp,
+    measure: (contestants, seconds) => measure(spec, contestants, seconds),
+  };
 }
 
 async function measure(spec: LoadRowSpec, contestants: readonly Contestant[], seconds: number) {
-  const { warmUpOperations = WARM_UP_OPERATIONS, measureOperations = 0 } = spec;
-  const length = { measureMs: measureOperations > 0 ? 0 : seconds * 1_000, measureOperations };
+  // Shorter measurements also have fewer operations, so that every row can be tried quickly.
+  const scaled = (operations: number): number => Math.ceil(operations * Math.min(1, seconds / DEFAULT_SECONDS));
+  const warmUpOperations = scaled(spec.warmUpOperations ?? WARM_UP_OPERATIONS);
+  const measureOperations = scaled(spec.measureOperations ?? 0);
+  // A window outlasts a stall, because it waits for at least one operation.
+  const length =
+    measureOperations > 0 ? { measureMs: 0, measureOperations } : { measureMs: seconds * 1_000, measureOperations: 1 };
   const windows = Array.from({ length: ROUNDS }, (_, round) => ({
     warmUpOperations: round === 0 ? warmUpOperations : 0,
     warmUpMs: warmUpOperations > 0 ? SETTLE_MS : 0,
@@ -59,7 +69,7 @@ async function measureSeries(spec: LoadRowSpec, contestants: readonly Contestant
   try {
     const all: Running[] = [];
     for (const { label, driver, system, load = spec.load } of contestants) {
-      const testbed = new Testbed(spec.roundTripMs, spec.flushDelayMs);
+      const testbed = new Testbed(spec.flushDelayMs);
       testbeds.push(testbed);
       const job = { target: await system(testbed), load };
       const generator = await GeneratorProcess.start(driver);
@@ -81,9 +91,13 @@ async function measureSeries(spec: LoadRowSpec, contestants: readonly Contestant
 
 async function measureRound(
   { label, testbed, generator, job }: Running,
-  window: Window,
+  { warmUpOperations = 0, ...window }: Window,
   keepsClients: boolean,
 ): Promise<Figures> {
+  if (warmUpOperations > 0) {
+    const load = job.load.kind === 'locks' ? warmUpLoad(job.load) : job.load;
+    await generator.run({ ...job, load, window: { warmUpOperations, warmUpMs: 0, measureMs: 0 }, keepsClients: true });
+  }
   let groups: readonly (readonly number[])[] | undefined;
   const readings: { readonly atMs: number; readonly seconds: readonly (number | undefined)[] }[] = [];
   const measurement = await generator.run({ ...job, window, keepsClients }, () => {
@@ -101,6 +115,11 @@ async function measureRound(
     return before === undefined || after === undefined ? [] : [[figure, ((after - before) * 1e6) / operations]];
   });
   return { ...measurement, ...Object.fromEntries(cpu) };
+}
+
+/** Returns the load for a warm-up: at full speed, and without holders, whose losses it would not report. */
+function warmUpLoad({ perSecond: _rate, holders: _holders, ...load }: LockLoad): LockLoad {
+  return load;
 }
 
 /** Returns the median of each figure, the spread of the rates and the total of the lost leases. */

@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { SCRATCH } from '../project-files.js';
 
+const START_DEADLINE_MS = 120_000;
 const STOP_DEADLINE_MS = 5_000;
 /** Amount of process output kept for error messages. */
 const KEPT_OUTPUT_CHARACTERS = 4_000;
@@ -55,7 +56,7 @@ export async function removeDirectory(directory: string): Promise<void> {
 /** A server whose output says when it is ready. */
 export interface SpawnedServer {
   readonly child: ChildProcess;
-  /** Resolves to the match of the readiness pattern. Rejects if the process exits first. */
+  /** Resolves to the match of the readiness pattern. Rejects if the process exits first, or takes too long. */
   readonly ready: Promise<RegExpExecArray>;
 }
 
@@ -89,6 +90,7 @@ export function spawnServer(
     child.stdout?.setEncoding('utf8').on('data', take);
     child.stderr?.setEncoding('utf8').on('data', take);
     child.once('error', reject);
+    setTimeout(() => reject(new Error(`${command} did not get ready:\n${output}`)), START_DEADLINE_MS).unref();
     child.once('exit', (code, signal) => reject(new Error(`${command} ended with ${code ?? signal}:\n${output}`)));
   });
   // Callers that do not await readiness see the failure elsewhere.

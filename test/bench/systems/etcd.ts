@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { freePort } from '../../support/free-port.js';
+import { times } from '../generator/driver.js';
 import { DEBIAN_ETCD } from '../project-files.js';
 import type { System } from './testbed.js';
 
@@ -9,20 +10,33 @@ export function etcdVersion(): string {
   return /etcd Version: (\S+)/.exec(execFileSync(ETCD, ['--version'], { encoding: 'utf8' }))?.[1] ?? 'unknown';
 }
 
-/** A single member with defaults, which flushes every write before it responds. */
-export const etcd: System = async (testbed) => {
-  const address = `127.0.0.1:${await freePort()}`;
-  const peerUrl = `http://127.0.0.1:${await freePort()}`;
-  const args = [
-    ['--data-dir', await testbed.newDirectory()],
-    ['--listen-client-urls', `http://${address}`],
-    ['--advertise-client-urls', `http://${address}`],
-    // With a separate port for HTTP, etcd serves gRPC directly.
-    ['--listen-client-http-urls', `http://127.0.0.1:${await freePort()}`],
-    ['--listen-peer-urls', peerUrl],
-    ['--initial-advertise-peer-urls', peerUrl],
-    ['--initial-cluster', `default=${peerUrl}`],
-  ].flat();
-  await testbed.startServer(ETCD, args, /ready to serve client requests/);
-  return testbed.link(address);
-};
+/** A cluster with defaults, which flushes every write before it responds. The target lists the members' addresses. */
+export function etcd(size: number): System {
+  const newAddress = async (): Promise<string> => `127.0.0.1:${await freePort()}`;
+  return async (testbed) => {
+    const members = await times(size, async (index) => ({
+      name: `member-${index}`,
+      address: await newAddress(),
+      peerUrl: `http://${await newAddress()}`,
+    }));
+    const cluster = members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',');
+    // No member is ready before a majority runs.
+    await Promise.all(
+      members.map(async ({ name, address, peerUrl }) => {
+        const args = [
+          ['--name', name],
+          ['--data-dir', await testbed.newDirectory()],
+          ['--listen-client-urls', `http://${address}`],
+          ['--advertise-client-urls', `http://${address}`],
+          // With a separate port for HTTP, etcd serves gRPC directly.
+          ['--listen-client-http-urls', `http://${await newAddress()}`],
+          ['--listen-peer-urls', peerUrl],
+          ['--initial-advertise-peer-urls', peerUrl],
+          ['--initial-cluster', cluster],
+        ].flat();
+        await testbed.startServer(ETCD, args, /ready to serve client requests/);
+      }),
+    );
+    return members.map(({ address }) => address).join(',');
+  };
+}

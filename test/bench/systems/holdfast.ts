@@ -8,27 +8,33 @@ import { CertificateAuthority } from '../../support/certificate-authority.js';
 import { declareNewCluster } from '../../support/declare-cluster.js';
 import { postgresFlags, redisFlags } from '../../support/deployment.js';
 import { freePort } from '../../support/free-port.js';
-import { requireTools } from '../../support/tools.js';
 import { SERVER_MAIN } from '../project-files.js';
-import { applicationDatabase, DURABLE, postgres, redisNodes } from './stores.js';
+import { applicationDatabase, DURABLE, postgres, postgresWithStandby, redisNodes } from './stores.js';
 import type { System, Testbed } from './testbed.js';
 
 /** More frequent than a typical Prometheus scrape. */
 const SCRAPE_MS = 1_000;
 
+/** As in the image. */
+export const NODE_FLAG = '--no-memory-reducer';
+/** With these flags, a system's target has the URLs of the HTTP API instead of the gRPC addresses. */
+export const BY_HTTP = ['--http-listen', '127.0.0.1:0'] as const;
+
 /** The addresses of a running server. */
 interface Listening {
   readonly grpc: string;
   readonly metrics: string;
-  readonly http: string;
+  /** The address for drivers. */
+  readonly target: string;
 }
 
 /** Starts the built server, with defaults except for its addresses and `flags`. */
 async function startHoldfast(testbed: Testbed, flags: readonly string[], env = {}): Promise<Listening> {
   const address = `127.0.0.1:${await freePort()}`;
-  const args = [SERVER_MAIN, '--listen', address, '--metrics-listen', '127.0.0.1:0', ...flags];
+  const args = [NODE_FLAG, SERVER_MAIN, '--listen', address, '--metrics-listen', '127.0.0.1:0', ...flags];
   const [line] = await testbed.startServer(process.execPath, args, /^.*"event":"ready".*$/, env);
-  return { ...JSON.parse(line), grpc: await testbed.link(address) };
+  const { metrics, http } = JSON.parse(line);
+  return { grpc: address, metrics, target: flags.includes(BY_HTTP[0]) ? http : address };
 }
 
 async function startEmbedded(testbed: Testbed, flags: readonly string[] = [], env = {}): Promise<Listening> {
@@ -40,7 +46,7 @@ async function startEmbedded(testbed: Testbed, flags: readonly string[] = [], en
 /** Starts servers in turn, so that their addresses are in the order of `testbed.servers`. */
 async function startReplicas(testbed: Testbed, count: number, flags: readonly string[]): Promise<string[]> {
   const addresses: string[] = [];
-  while (addresses.length < count) addresses.push((await startHoldfast(testbed, flags)).grpc);
+  while (addresses.length < count) addresses.push((await startHoldfast(testbed, flags)).target);
   return addresses;
 }
 
@@ -55,40 +61,23 @@ export function onPostgres(replicas: number, ...flags: readonly string[]): Syste
   };
 }
 
-export function onRedis(replicas: number): System {
-  return async (testbed) => {
-    const flags = redisFlags((await redisNodes(testbed)).split(',').map((node) => `redis://${node}`));
-    const { grpc } = await startHoldfast(testbed, flags);
-    await declareNewCluster(grpc);
-    return [grpc, ...(await startReplicas(testbed, replicas - 1, flags))].join(',');
-  };
-}
-
-/** The target is the URL of the HTTP API. */
-export const embeddedByHttp: System = async (testbed) =>
-  (await startEmbedded(testbed, ['--http-listen', '127.0.0.1:0'])).http;
-
-/** The target is the URL of the HTTP API. */
-export const postgresByHttp: System = async (testbed) => {
-  const store = postgresFlags(await postgres(testbed), DURABLE);
-  return (await startHoldfast(testbed, [...store, '--http-listen', '127.0.0.1:0'])).http;
+/** Three replicas with the options of the documented setup for failovers. */
+export const onReplicatedPostgres: System = async (testbed) => {
+  const store = postgresFlags(await postgresWithStandby(testbed), DURABLE);
+  const flags = [...store, '--postgres-lossless-failover', '--postgres-trusted-failover', ...BY_HTTP];
+  return (await startReplicas(testbed, 3, flags)).join(',');
 };
 
-/** Puts HAProxy in front of replicas, with the first one active. It counts as a server. */
-export function behindStandbyBalancer(replicas: System): System {
+export function onRedis(replicas: number, ...more: readonly string[]): System {
   return async (testbed) => {
-    requireTools('haproxy');
-    const servers = (await replicas(testbed))
-      .split(',')
-      .map((address, index) => `server s${index} ${address} check${index > 0 ? ' backup' : ''}`);
-    const timeouts = ['connect 3s', 'client 1h', 'server 1h'].map((timeout) => `timeout ${timeout}`);
-    const [address, file] = [`127.0.0.1:${await freePort()}`, join(await testbed.newDirectory(), 'haproxy.cfg')];
-    await writeFile(file, `${['listen grpc', 'mode tcp', `bind ${address}`, ...timeouts, ...servers].join('\n')}\n`);
-    // HAProxy prints nothing when it is ready. Clients retry until it listens.
-    await testbed.startServer('sh', ['-c', 'echo starting; exec haproxy -db -q -f "$0"', file], /^starting/);
-    return address;
+    const flags = [...redisFlags((await redisNodes(testbed)).split(',').map((node) => `redis://${node}`)), ...more];
+    const { grpc, target } = await startHoldfast(testbed, flags);
+    await declareNewCluster(grpc);
+    return [target, ...(await startReplicas(testbed, replicas - 1, flags))].join(',');
   };
 }
+
+export const embeddedByHttp: System = async (testbed) => (await startEmbedded(testbed, BY_HTTP)).target;
 
 /** The target is `SERVER#DATABASE_URL`. */
 export const embeddedBesideDatabase: System = async (testbed) =>

@@ -1,6 +1,7 @@
 import { installGuard, installRecords } from '@holdfast/client/postgres';
 import pg from 'pg';
-import type { System } from './testbed.js';
+import { eventually } from '../../support/deadline.js';
+import type { System, Testbed } from './testbed.js';
 
 /** Apart from the connection limit, these restore defaults that the test helper overrides. */
 const POSTGRES_SETTINGS = [
@@ -11,15 +12,16 @@ const POSTGRES_SETTINGS = [
   'min_wal_size=80MB',
 ];
 export const DURABLE = { durable: true, settings: POSTGRES_SETTINGS };
+const STANDBY_DEADLINE_MS = 30_000;
 
-/** Five independent Redis nodes without persistence. The target lists their addresses. */
-export const redisNodes: System = async (testbed) => {
-  const { redises: nodes } = await testbed.startStore({ store: 'redis', nodes: 5 });
+/** Independent Redis nodes without persistence. The target lists their addresses. */
+export async function redisNodes(testbed: Testbed, count = 5): Promise<string> {
+  const { redises: nodes } = await testbed.startStore({ store: 'redis', nodes: count });
   testbed.stores = () => nodes.map(({ pid }) => pid);
   testbed.storeBytes = async () =>
     Number(/^used_memory:(\d+)/m.exec((await nodes[0]?.client.info('memory')) ?? '')?.[1]);
-  return (await Promise.all(nodes.map(({ port }) => testbed.link(`127.0.0.1:${port}`)))).join(',');
-};
+  return nodes.map(({ port }) => `127.0.0.1:${port}`).join(',');
+}
 
 /** PostgreSQL with durable commits. The target is its URL. */
 export const postgres: System = async (testbed) => {
@@ -31,7 +33,25 @@ export const postgres: System = async (testbed) => {
     await client.end();
     return Number(rows[0].bytes);
   };
-  return `postgres://postgres@${await testbed.link(`127.0.0.1:${server.port}`)}/postgres`;
+  return server.url();
+};
+
+/** PostgreSQL whose commits wait until a standby has flushed them too. The target is the primary's URL. */
+export const postgresWithStandby: System = async (testbed) => {
+  const { postgres: primary } = await testbed.startStore({ store: 'postgres', postgres: DURABLE });
+  const standby = await primary.startStandby();
+  testbed.onStop(() => standby.stop());
+  testbed.stores = () => [...primary.pids, ...standby.pids];
+  const client = await primary.client();
+  try {
+    await client.query(`alter system set synchronous_standby_names = '*'`);
+    await client.query('select pg_reload_conf()');
+    const query = `select from pg_stat_replication where sync_state = 'sync'`;
+    await eventually(STANDBY_DEADLINE_MS, 'a synchronous standby', async () => (await client.query(query)).rows[0]);
+  } finally {
+    await client.end();
+  }
+  return primary.url();
 };
 
 /** PostgreSQL with an application's accounts, and both kinds of idempotency table. */

@@ -1,6 +1,5 @@
 import { once } from 'node:events';
 import { Deployment, type DeploymentConfig } from '../../support/deployment.js';
-import { DELAY_PROXY } from '../project-files.js';
 import { dataDirectory, removeDirectory, spawnServer, stopped } from './children.js';
 import { onSlowDisk } from './slow-disk.js';
 
@@ -19,14 +18,8 @@ export class Testbed {
   killFirstServer: () => Promise<() => Promise<unknown>> = () => Promise.reject(new Error('no server was started'));
   readonly #cleanups: (() => unknown)[] = [];
 
-  /**
-   * @param roundTripMs The delay to add to every link.
-   * @param flushDelayMs The delay to add to every flush of a lock server.
-   */
-  constructor(
-    private readonly roundTripMs = 0,
-    private readonly flushDelayMs = 0,
-  ) {}
+  /** @param flushDelayMs The delay to add to every flush of a lock server. */
+  constructor(private readonly flushDelayMs = 0) {}
 
   /** Starts a store without lock servers. */
   async startStore(config: DeploymentConfig): Promise<Deployment> {
@@ -53,14 +46,6 @@ export class Testbed {
       return server.ready;
     };
     return start();
-  }
-
-  /** Returns the address by which other processes reach `address`: a delaying proxy, if links have a delay. */
-  async link(address: string): Promise<string> {
-    if (this.roundTripMs === 0) return address;
-    const proxy = spawnServer(DELAY_PROXY, [address, `${this.roundTripMs}ms`], /^listening on (\S+)/);
-    this.onStop(() => stopped(proxy.child));
-    return (await proxy.ready)[1] ?? '';
   }
 
   async newDirectory(): Promise<string> {

@@ -3,12 +3,9 @@ package main
 import (
 	"context"
 	"log"
-	"sync"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 )
 
 var background = context.Background()
@@ -46,42 +43,4 @@ func etcdMutex(target string) lockClient {
 		hold()
 		check(mutex.Unlock(background))
 	}}
-}
-
-// etcdLockService lets the server run that mutex.
-func etcdLockService(target string) lockClient {
-	client, session, disconnect := etcdSession(target)
-	locks := v3lockpb.NewLockClient(client.ActiveConnection())
-	return lockClient{close: disconnect, lockAndUnlock: func(name string, hold func()) {
-		held := must(locks.Lock(background, &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(session.Lease())}))
-		hold()
-		must(locks.Unlock(background, &v3lockpb.UnlockRequest{Key: held.Key}))
-	}}
-}
-
-// etcdKeepAliveWorkers returns one step per lease. All steps share one stream.
-func etcdKeepAliveWorkers(j job) (steps []func(), disconnect func()) {
-	client, _, disconnect := etcdSession(j.Target)
-	stream := must(etcdserverpb.NewLeaseClient(client.ActiveConnection()).LeaseKeepAlive(background))
-	var sending sync.Mutex
-	renewed := map[int64]chan int64{}
-	for range j.Load.InFlight {
-		id := int64(must(client.Grant(background, 60)).ID)
-		ttls := make(chan int64, 1)
-		renewed[id] = ttls
-		steps = append(steps, func() {
-			sending.Lock()
-			check(stream.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: id}))
-			sending.Unlock()
-			if <-ttls <= 0 {
-				log.Fatal("lease ", id, " is gone")
-			}
-		})
-	}
-	go func() {
-		for response, err := stream.Recv(); err == nil; response, err = stream.Recv() {
-			renewed[response.ID] <- response.TTL
-		}
-	}()
-	return steps, disconnect
 }

@@ -1,4 +1,4 @@
-// Command generator is the load generator for etcd and for Holdfast's unary API. Its argument names a driver.
+// Command generator is the load generator for etcd, the Go SDK and bare unary calls. Its argument names a driver.
 // It reads the jobs and writes the reports of ../../generator/job.ts, as lines of JSON.
 package main
 
@@ -19,7 +19,6 @@ import (
 type job struct {
 	Target string
 	Load   struct {
-		Kind                           string
 		Clients, InFlight, SharedNames int
 		Holders                        int
 		PerSecond, HoldMs              float64
@@ -31,18 +30,18 @@ type job struct {
 	KeepsClients bool
 }
 
-// A lockClient has one connection. Its lockAndUnlock acquires a name, calls hold, and releases the name.
+// A lockClient is one client of a system. Its lockAndUnlock acquires a name, calls hold, and releases the name.
 type lockClient struct {
 	lockAndUnlock func(name string, hold func())
 	close         func()
 }
 
 var drivers = map[string]func(target string) lockClient{
-	"etcd-transaction":  etcdTransaction,
-	"etcd-mutex":        etcdMutex,
-	"etcd-lock-service": etcdLockService,
-	"unary-grpc":        unaryGrpc,
-	"unary-http":        unaryHTTP,
+	"etcd-transaction": etcdTransaction,
+	"etcd-mutex":       etcdMutex,
+	"go-sdk":           goSDK,
+	"unary-grpc":       unaryGrpc,
+	"unary-http":       unaryHTTP,
 }
 
 // heldNanoseconds adds up the time for which workers have held their locks.
@@ -63,12 +62,8 @@ func main() {
 	for input := json.NewDecoder(os.Stdin); input.More(); {
 		var next job
 		check(input.Decode(&next))
-		connect := lockWorkers
-		if next.Load.Kind == "extend" {
-			connect = etcdKeepAliveWorkers
-		}
 		if steps == nil {
-			steps, disconnect = connect(next)
+			steps, disconnect = lockWorkers(next)
 		}
 		stopHolders := holdLeases(next.Target, next.Load.Holders)
 		measurement := measure(steps, next)

@@ -19,30 +19,19 @@ const lockService = "/holdfast.v1.LockService/"
 // The field numbers that AcquireRequest and ReleaseRequest share.
 const namesField, keyField = 1, 3
 
-// Further field numbers of AcquireRequest, and that of AcquireResponse.waiting.
-const waitMsField, reportWaitingField, waitingField = 5, 12, 6
-
-const waitMs = 60_000
-
 // unaryGrpc calls LockService by gRPC. It sends all fields as unknown fields, and so needs no generated code.
+// It does not wait for a lock.
 func unaryGrpc(target string) lockClient {
 	connection := must(grpc.NewClient(target, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	call := func(method string, fields []byte) []byte {
+	call := func(method string, fields []byte) {
 		request, response := &emptypb.Empty{}, &emptypb.Empty{}
 		request.ProtoReflect().SetUnknown(fields)
 		check(connection.Invoke(background, lockService+method, request, response))
-		return response.ProtoReflect().GetUnknown()
 	}
 	return lockClient{close: func() { check(connection.Close()) }, lockAndUnlock: func(name string, hold func()) {
 		lock := protowire.AppendString(protowire.AppendTag(nil, namesField, protowire.BytesType), name)
 		lock = protowire.AppendString(protowire.AppendTag(lock, keyField, protowire.BytesType), rand.Text())
-		acquire := protowire.AppendVarint(protowire.AppendTag(lock, waitMsField, protowire.VarintType), waitMs)
-		acquire = protowire.AppendVarint(protowire.AppendTag(acquire, reportWaitingField, protowire.VarintType), 1)
-		for isWaiting := true; isWaiting; {
-			// A response that reports a wait has no other field.
-			first, _, _ := protowire.ConsumeTag(call("Acquire", acquire))
-			isWaiting = first == waitingField
-		}
+		call("Acquire", lock)
 		hold()
 		call("Release", lock)
 	}}
