@@ -55,7 +55,7 @@ run: $(GENERATED) ## start a server with its HTTP API and console; STORE=redlock
 ifneq ($(filter redlock postgres,$(STORE)),)
 	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source demo/run-server.ts $(STORE) $(ARGS)
 else
-	@exec node server/dist/main.js --store $(STORE) --log-format pretty $(ARGS)
+	@exec node --no-memory-reducer server/dist/main.js --store $(STORE) --log-format pretty $(ARGS)
 endif
 
 tools:

@@ -26,4 +26,5 @@ USER 1000
 WORKDIR /data
 VOLUME /data
 EXPOSE 7420 7421 7422
-ENTRYPOINT ["holdfast-server"]
+# Without the flag, V8 discards optimised code while the server is idle. NODE_OPTIONS does not accept it.
+ENTRYPOINT ["node", "--no-memory-reducer", "/usr/local/bin/holdfast-server"]

@@ -34,8 +34,8 @@ try {
   process.stderr.write(`${(error as Error).message}\n`);
   process.exit(1);
 }
-const flags = ['--log-format', 'pretty', ...deployment.flags()];
-server = spawn(process.execPath, [BUILT_SERVER, ...flags], { cwd: ROOT, stdio: 'inherit', detached: true });
+const command = ['--no-memory-reducer', BUILT_SERVER, '--log-format', 'pretty', ...deployment.flags()];
+server = spawn(process.execPath, command, { cwd: ROOT, stdio: 'inherit', detached: true });
 const [code] = (await once(server, 'exit')) as [number | null];
 await deployment.stop();
 process.exit(code ?? 1);

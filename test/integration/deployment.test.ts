@@ -42,6 +42,13 @@ describe('the documented deployment', function () {
     expect(code, stderr).to.equal(0);
   });
 
+  it('runs the server in the image with the Node.js flag that the sizing page gives for npm', () => {
+    const [, entrypoint = '[]'] = /^ENTRYPOINT (.*)$/m.exec(pageText('ops/docker/Dockerfile')) ?? [];
+    const [program, flag = ''] = JSON.parse(entrypoint) as string[];
+    expect(pageText('docs/operations/sizing.md')).to.include(`\`${program} ${flag} "$(which holdfast-server)"\``);
+    expect(spawnSync(process.execPath, [flag, '--eval', '']).status).to.equal(0);
+  });
+
   it('has a valid unit file, if systemd is installed', () => {
     const file = join(directory, 'holdfast.service');
     writeFileSync(file, unit);

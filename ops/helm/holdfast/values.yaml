@@ -64,7 +64,7 @@ drainSeconds: 30
 
 # No CPU limit: throttling would delay extensions.
 resources:
-  requests: { cpu: 250m, memory: 256Mi }
+  requests: { cpu: 250m, memory: 384Mi }
 
 # The volume of the embedded store. These values cannot change after installation: resize the claim itself instead.
 volume:
