@@ -105,7 +105,8 @@ func TestCallsThatAFullServerRefusesAreRepeated(t *testing.T) {
 	if time.Since(started) < 4*300*time.Millisecond {
 		t.Error(time.Since(started))
 	}
-	if begun, err := (records{client: f.Client, key: "a"}).begin(context.Background(), lease, false); begun.State != stateNew {
+	intents := records{client: f.Client, key: "a", retryFor: recordRetries}
+	if begun, err := intents.begin(context.Background(), lease, false); begun.State != stateNew {
 		t.Fatal(begun, err)
 	}
 }
