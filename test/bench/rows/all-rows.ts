@@ -42,6 +42,8 @@ function locks(clients: number, inFlight: number, more: Partial<LockLoad> = {}):
 
 /** For rows whose operations wait for each other, where the default warm-up would take most of the run. */
 const SHORT_WARM_UP = 3_000;
+/** For rows that keep both cores busy, which slows V8's compiler down, or that spread their load over replicas. */
+const LONG_WARM_UP = 20_000;
 
 const GO_EMBEDDED = contestant('Holdfast, embedded', 'go-sdk', embeddedByHttp);
 const GO_POSTGRES = contestant('Holdfast, PostgreSQL', 'go-sdk', onPostgres(1, ...BY_HTTP));
@@ -131,6 +133,7 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'go',
     description: "64 goroutines share one client. Each locks its own name, with the Go SDK's `Do` or etcd's mutex.",
+    warmUpOperations: LONG_WARM_UP,
     load: locks(1, 64),
     contestants: [GO_EMBEDDED, GO_POSTGRES, GO_REDIS, ETCD_MUTEX],
   }),
@@ -139,7 +142,7 @@ export const ALL_ROWS: readonly Row[] = [
     description:
       'Three replicas on PostgreSQL with a synchronous standby, against three etcd members. Both flush a grant in ' +
       "two places. Each server has one client, the Go SDK or etcd's mutex, and each goroutine locks its own name.",
-    warmUpOperations: 6_000,
+    warmUpOperations: LONG_WARM_UP,
     load: locks(3, 16),
     contestants: [contestant('Holdfast', 'go-sdk', onReplicatedPostgres), contestant('etcd', 'etcd-mutex', etcd(3))],
   }),
