@@ -186,6 +186,7 @@ monitoring: { clientTlsSecretName: prometheus }`;
           OTEL_SDK_DISABLED: true,
         },
         drainSeconds: 20,
+        resources: { requests: { memory: '512Mi' } },
         volume: { size: '2Gi', storageClassName: 'fast' },
         monitoring: { labels: { release: 'prometheus' } },
         podAnnotations: { team: 'payments' },
