@@ -79,6 +79,17 @@ describe('the HTTP listener', function () {
       });
     });
 
+    it('answers every call of a burst of connections, among connections that are reset', async () => {
+      const calls = Array.from({ length: 300 }, (_, index) => {
+        const other = connect(Number(new URL(url).port), '127.0.0.1', () =>
+          setImmediate(() => other.resetAndDestroy()),
+        );
+        // Some bodies do not fit into the first read.
+        return send(url + ACQUIRE, JSON.stringify(lock()).padStart(index % 10 === 0 ? 65_500 : 0));
+      });
+      expect((await Promise.all(calls)).map(({ status }) => status)).to.deep.equal(Array(300).fill(200));
+    });
+
     it('answers the other calls of a batch when one of them fails', async () => {
       const calls = [{ get: { key: 'unknown' } }, { begin: {} }];
       const { answers, status } = await send(`${url}/holdfast.v1.IdempotencyService/Batch`, { calls });

@@ -23,7 +23,7 @@ import type { WatchCalls } from '../handlers/watch/watch-calls.js';
 import { AuthenticatedStreams } from './connections/authenticated-streams.js';
 import { CallAuthenticator, type ReportRefusal } from './connections/call-authenticator.js';
 import { type ListenAddress, Listener, peerOf } from './connections/listener.js';
-import { acceptLongDeadlines } from './connections/long-deadlines.js';
+import { paceNewCalls } from './connections/new-calls.js';
 import { StreamAge } from './connections/stream-age.js';
 import { TlsAcceptor } from './connections/tls-acceptor.js';
 import { grpcStatus } from './failure-status.js';
@@ -31,6 +31,7 @@ import { grpcService } from './grpc-adapter.js';
 import { Health } from './health.js';
 import type { HostPolicy } from './http/browser-checks.js';
 import type { HttpServer } from './http/http-server.js';
+import { beginsUrgentRequest } from './http/urgent-requests.js';
 import { LEASE_SERVICE, leaseService } from './lease/lease-service.js';
 import { OpenCalls } from './lease/open-calls.js';
 import { Traffic, type TrafficTotals } from './lease/traffic.js';
@@ -133,7 +134,7 @@ class NetworkServer implements RpcServer {
     const settings = { ...rpcDefaults(core.settings.limits), ...options.settings };
     this.#settings = settings;
     this.#server = new Server(serverOptions(settings, core.settings.limits.maxMessageBytes));
-    acceptLongDeadlines(this.#server);
+    paceNewCalls(this.#server, clock);
     const guard = new CallAuthenticator(options.authenticate ?? NO_AUTHENTICATION, this.#reportRefusal);
     const admitted = new AuthenticatedStreams(clock);
     this.#adapter = { guard, admitted, reportInternalError };
@@ -211,6 +212,7 @@ class NetworkServer implements RpcServer {
       accept: (socket, pace) => (tls === undefined ? accept(socket) : tls.accept(socket, pace)),
       // Hold new unary calls back while a burst of connections is being accepted.
       onBurst: () => this.#core.admission.giveWay(),
+      isUrgent: protocol === 'http/1.1' && tls === undefined ? beginsUrgentRequest : undefined,
     });
     if (tls !== undefined) this.#tlsAcceptors.push(tls);
     this.#listeners.push(listener);

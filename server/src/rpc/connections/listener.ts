@@ -1,6 +1,7 @@
 import { stat, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { errorCode } from '../../core/error-code.js';
+import { Arrivals, type Step } from './arrivals.js';
 
 /** Where to listen. Port 0 takes any free one. */
 export type ListenAddress =
@@ -18,8 +19,6 @@ export class ListenError extends Error {
  * throttled, and probes would stay behind thousands of connections in the kernel's queue.
  */
 const GATHER_CPU_MS = 30;
-/** The work budget of one event-loop turn: a group of new connections ends when their costs reach this sum. */
-const GROUP_COST = 64;
 /** The cost of a TLS handshake, where passing a connection on costs 1. */
 const HANDSHAKE_COST = 8;
 /** How many connections the kernel keeps until they are accepted. It drops further ones, which retry after a second. */
@@ -30,12 +29,8 @@ export interface ListenerHooks {
   accept(socket: Socket, pace: (step: () => void) => void): void;
   /** Called when connections begin to arrive. Returns the function to call once all have been passed on. */
   onBurst(): () => void;
-}
-
-interface Step {
-  readonly socket: Socket;
-  readonly cost: number;
-  run(): void;
+  /** Tells from its first bytes whether a connection goes ahead of the others in a burst. */
+  readonly isUrgent?: ((firstBytes: Buffer) => boolean) | undefined;
 }
 
 /** A listening socket that tracks its connections, so that it can limit and close them. */
@@ -44,8 +39,7 @@ export class Listener {
   readonly closed: Promise<void>;
   readonly #server: Server;
   readonly #connections = new Set<Socket>();
-  /** The next steps of the connections that have not been read yet. */
-  readonly #arrivals: Step[] = [];
+  readonly #arrivals: Arrivals;
   /** The function that `onBurst` returned. Set while arrivals are being collected and passed on. */
   #endBurst: (() => void) | undefined;
   /** Resumes the calls that wait for the next group: at most one for each connection. */
@@ -56,6 +50,7 @@ export class Listener {
     private readonly hooks: ListenerHooks,
   ) {
     this.#server = server;
+    this.#arrivals = new Arrivals(hooks.isUrgent);
     server.on('connection', (socket) => this.#onConnection(socket));
     this.closed = new Promise((resolve) => server.once('close', resolve));
   }
@@ -117,7 +112,7 @@ export class Listener {
   }
 
   #enqueue(step: Step): void {
-    this.#arrivals.push(step);
+    this.#arrivals.add(step);
     if (this.#endBurst !== undefined) return;
     this.#endBurst = this.hooks.onBurst();
     this.#gather(0);
@@ -137,7 +132,7 @@ export class Listener {
         this.#gather(arrivals.length, untilCpuMs ?? cpuMs() + GATHER_CPU_MS);
         return;
       }
-      const group = takeGroup(arrivals);
+      const group = arrivals.takeGroup(hasGrown);
       if (hasGrown || arrivals.length > 0) this.#gather(arrivals.length);
       else {
         this.#endBurst?.();
@@ -153,17 +148,6 @@ export class Listener {
 function cpuMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1000;
-}
-
-/** Takes the oldest and newest steps in turn, so that a health probe does not wait behind thousands of connections. */
-function takeGroup(steps: Step[]): readonly Step[] {
-  const group: Step[] = [];
-  for (let cost = 0; cost < GROUP_COST && steps.length > 0; ) {
-    const step = (group.length % 2 === 0 ? steps.shift() : steps.pop()) as Step;
-    group.push(step);
-    cost += step.cost;
-  }
-  return group;
 }
 
 function listen(server: Server, address: ListenAddress): Promise<void> {

@@ -2,7 +2,7 @@ import type { Readable } from 'node:stream';
 import type { ClientFrame } from '../../core/frames.js';
 import type { Quota } from '../../core/model/quotas.js';
 import type { Clock } from '../../core/ports/index.js';
-import type { FrameSource, ReadRounds } from './read-rounds.js';
+import type { FrameSource, ReadRounds } from '../read-rounds.js';
 import type { SessionStream } from './session-stream.js';
 
 /** A message costs at least one frame per this many bytes, because one `Resume` frame can list hundreds of leases. */

@@ -7,10 +7,10 @@ import type { AuthenticatedStreams } from '../connections/authenticated-streams.
 import type { AuthenticatedCaller, CallAuthenticator } from '../connections/call-authenticator.js';
 import type { StreamAge } from '../connections/stream-age.js';
 import { grpcStatus } from '../failure-status.js';
+import { ReadRounds } from '../read-rounds.js';
 import type { RpcSettings } from '../rpc-settings.js';
 import { Inbox } from './inbox.js';
 import type { OpenCalls } from './open-calls.js';
-import { ReadRounds } from './read-rounds.js';
 import { type SessionCall, SessionStream, type SessionStreamParts } from './session-stream.js';
 
 type RawCall = ServerDuplexStream<Buffer, Buffer>;

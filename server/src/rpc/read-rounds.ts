@@ -1,11 +1,11 @@
-import type { Clock } from '../../core/ports/index.js';
+import type { Clock } from '../core/ports/index.js';
 
 /** How many frames all sources together may handle in a round. */
 const FRAMES_PER_ROUND = 256;
 /** The smallest share of a stream, so that its replies still leave in batches. */
 const MIN_SHARE = 16;
 
-/** A stream's unhandled input. */
+/** The unhandled input of a session stream, or the new calls of a connection. */
 export interface FrameSource {
   readonly hasInput: boolean;
   /** Handles up to `maxFrames`. Returns the cost in frames, which is higher if a large message had to be decoded. */
