@@ -7,7 +7,7 @@ import { GENERATOR_MAIN, GO_GENERATOR, PYTHON, PYTHON_GENERATOR, PYTHON_SDK } fr
 import { kept, stopped } from './systems/children.js';
 
 /** Time allowed for a job beyond the durations of its window, which includes the operations that it counts. */
-const SLACK_MS = 120_000;
+const SLACK_MS = 300_000;
 
 /** A load generator in a process of its own, in Node.js, Go or Python. Runs one job at a time. */
 export class GeneratorProcess {

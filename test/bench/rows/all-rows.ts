@@ -44,6 +44,8 @@ function locks(clients: number, inFlight: number, more: Partial<LockLoad> = {}):
 const SHORT_WARM_UP = 3_000;
 /** For rows that keep both cores busy, which slows V8's compiler down, or that spread their load over replicas. */
 const LONG_WARM_UP = 20_000;
+/** For rows whose requests share messages and store calls, so that much of the code runs only once per batch. */
+const BATCHED_WARM_UP = 80_000;
 
 const GO_EMBEDDED = contestant('Holdfast, embedded', 'go-sdk', embeddedByHttp);
 const GO_POSTGRES = contestant('Holdfast, PostgreSQL', 'go-sdk', onPostgres(1, ...BY_HTTP));
@@ -54,7 +56,6 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'one-at-a-time',
     description: 'One client acquires and releases one name.',
-    warmUpOperations: 5_000,
     load: locks(1, 1),
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES, REDIS, ETCD, ADVISORY_LOCKS, NODE_REDLOCK],
   }),
@@ -84,6 +85,7 @@ export const ALL_ROWS: readonly Row[] = [
     description:
       'One client with 256 requests in flight, each on its own name. Advisory locks use a pool of ten connections, ' +
       'or one pipelined connection whose users do not exclude each other.',
+    warmUpOperations: BATCHED_WARM_UP,
     load: locks(1, 256),
     contestants: [
       ...[...EVERY_STORE, ETCD],
@@ -122,7 +124,7 @@ export const ALL_ROWS: readonly Row[] = [
     description:
       'One thread runs `with client.lock(name)`, with the Python SDK or with redis-py. redis-py uses one Redis node, ' +
       'and neither extends its lock nor has a fencing token.',
-    warmUpOperations: SHORT_WARM_UP,
+    warmUpOperations: 6_000,
     load: locks(1, 1),
     contestants: [
       contestant('Holdfast, embedded, gRPC', 'python-sdk', embedded),
@@ -162,6 +164,7 @@ export const ALL_ROWS: readonly Row[] = [
     description:
       '64 Go clients without an SDK call `Acquire` and `Release`, by gRPC or HTTP/1.1 with JSON. Each has its own ' +
       'connection and its own name.',
+    warmUpOperations: LONG_WARM_UP,
     load: locks(64, 1),
     contestants: [UNARY_GRPC, UNARY_HTTP, UNARY_POSTGRES, ETCD],
   }),
@@ -193,6 +196,7 @@ export const ALL_ROWS: readonly Row[] = [
     isForDevelopers: true,
     description:
       'The embedded store with 64 requests in flight and one feature each. Tracing includes scraped metrics.',
+    warmUpOperations: BATCHED_WARM_UP,
     load: locks(1, 64),
     contestants: [
       { ...EMBEDDED, label: 'defaults' },
