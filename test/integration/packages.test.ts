@@ -137,6 +137,13 @@ describe('packages', () => {
     expect(bundle.match(/^\/\/ == .*/gm)).to.include.members(['// == @grpc/grpc-js', '// == commander']);
   });
 
+  it('client: loads its session from one file, and no OpenTelemetry unless the application uses it', async () => {
+    const script = "console.log(require('@holdfast/client').Lease.name, ...Object.keys(require.cache))";
+    const output = await run(project, process.execPath, '--input-type=commonjs', '-e', script);
+    expect(output).to.match(/^Lease .*dist\/library\.js/);
+    expect(output).not.to.match(/@opentelemetry|session\/session\.js|vendor\/protocol/);
+  });
+
   it('protocol: ships its descriptor set', async () => {
     const script =
       "console.log(require('node:fs').statSync(require.resolve('@holdfast/protocol/descriptor')).size > 0)";

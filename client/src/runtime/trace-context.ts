@@ -1,7 +1,5 @@
 import openTelemetry from './open-telemetry.cjs';
 
-const { api } = openTelemetry;
-
 /** Longer trace state is dropped: propagating it is optional, and it would enlarge every Acquire. */
 const MAX_TRACESTATE_LENGTH = 512;
 
@@ -9,10 +7,10 @@ const NONE = { traceparent: '', tracestate: '' } as const;
 
 /** The context key that suppresses tracing. OpenTelemetry defines it in the SDK but not in the API. */
 const SUPPRESSED = 'OpenTelemetry SDK Context Key SUPPRESS_TRACING';
-const NO_SPAN = api?.ROOT_CONTEXT.setValue(api.createContextKey(SUPPRESSED), true);
 
 /** The caller's span in W3C form, read from the active context; empty when nothing is being traced. */
 export function activeTraceContext(): { readonly traceparent: string; readonly tracestate: string } {
+  const api = openTelemetry.apiInUse();
   const span = api?.trace.getSpanContext(api.context.active());
   if (span === undefined || !api?.isSpanContextValid(span)) return NONE;
   const flags = (span.traceFlags & 0xff).toString(16).padStart(2, '0');
@@ -25,5 +23,6 @@ export function activeTraceContext(): { readonly traceparent: string; readonly t
 
 /** Runs a function with tracing suppressed, so that the long-lived session stream does not become a span. */
 export function untraced<T>(fn: () => T): T {
-  return api && NO_SPAN ? api.context.with(NO_SPAN, fn) : fn();
+  const api = openTelemetry.apiInUse();
+  return api ? api.context.with(api.ROOT_CONTEXT.setValue(api.createContextKey(SUPPRESSED), true), fn) : fn();
 }

@@ -32,7 +32,7 @@ export const OVERLOAD_MUTANTS: readonly Mutant[] = [
     'frames',
     'a turn handles only a few frames',
     {
-      file: 'server/src/rpc/lease/read-rounds.ts',
+      file: 'server/src/rpc/read-rounds.ts',
       original: 'this.#budget -= source.handle(maxFrames);',
       replacement: 'source.handle(maxFrames);',
     },
@@ -42,7 +42,7 @@ export const OVERLOAD_MUTANTS: readonly Mutant[] = [
     'shares',
     'session streams take turns',
     {
-      file: 'server/src/rpc/lease/read-rounds.ts',
+      file: 'server/src/rpc/read-rounds.ts',
       original: 'Math.min(share, this.#budget)',
       replacement: 'this.#budget',
     },
