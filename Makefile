@@ -22,7 +22,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help node tools install generate build run test test-features test-operations test-console test-sdks test-overload test-failover test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack dist release clean
+.PHONY: help node tools install generate build run test test-integration test-features test-operations test-console test-sdks test-overload test-failover test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -63,9 +63,13 @@ tools:
 
 ##@ Tests that must pass before a merge
 
-test: $(if $(TESTS),,tools) $(INSTALLED) ## run the test suite; TESTS= for a part of it
+test: $(if $(TESTS),,tools) $(INSTALLED) ## run the unit, contract, wire and simulation tests; TESTS= selects any test files
 	@scripts/build || { echo '0 passed, 1 failed'; exit 1; }
 	@$(if $(TESTS),cd test && exec ../$(BIN)/mocha $(foreach files,$(TESTS),'$(files)'),exec scripts/test)
+
+test-integration: tools $(INSTALLED) ## run the server, the command, the packages and the manual's snippets as real processes
+	@scripts/build
+	@scripts/test integration
 
 test-features: tools $(INSTALLED) ## run every feature on one embedded server and on three replicas behind nginx
 	@scripts/build
