@@ -87,10 +87,11 @@ describe('holders of every SDK keep their leases, and probes pass (L7), while', 
 
       const failed = await failedProbes(server, ca);
       await rush.stop();
+      // The leases must also last while the server drops the calls of the rush.
+      await untilQueued(0, server, ca);
 
       expect({ lost: await losses(holders), failed }).to.deep.equal({ lost: [], failed: [] });
       expect(rush.completed(), 'completed requests of the rush').to.be.above(0);
-      await untilQueued(0, server, ca);
       const newcomer = new Worker('go', [server], { ...job, names: ['after the rush'], wait: 0 });
       await newcomer.next('held');
       await newcomer.finish();

@@ -20,6 +20,11 @@ export type QueueName = keyof typeof QUEUES;
 export const DEFAULT_MAX_QUEUED_CALLS = 10_000;
 /** Rounds are suspended while connections keep arriving, but each queue still gets one round in this time. */
 const GIVE_WAY_MS = 250;
+/**
+ * A queue also skips at least this many rounds, two per turn. On a slow CPU, one round can take all of `GIVE_WAY_MS`,
+ * and its callers would then open connections faster than the server accepts them.
+ */
+const GIVE_WAY_ROUNDS = 128;
 /** A call that is queued for this long shows that the server is overloaded. */
 export const OVERLOAD_MS = 1_000;
 /** How many of the busiest clients an `Overload` names. */
@@ -137,6 +142,7 @@ export class AdmissionQueue {
   /** Refusals also wait for a round. Otherwise the refused callers would return together, and fill whole turns. */
   readonly #refusals: QueuedCall[] = [];
   #startedInRound = 0;
+  #skippedRounds = 0;
   #running = 0;
   #lastRoundMs = Number.NEGATIVE_INFINITY;
   #lastSampleMs = Number.NEGATIVE_INFINITY;
@@ -211,10 +217,13 @@ export class AdmissionQueue {
     this.#isScheduled = false;
     this.#startedInRound = 0;
     if (this.#entries.length === 0 && this.#refusals.length === 0) return;
-    if (this.areConnectionsArriving() && this.clock.nowMs() - this.#lastRoundMs < GIVE_WAY_MS) {
+    const isDue = this.#skippedRounds >= GIVE_WAY_ROUNDS && this.clock.nowMs() - this.#lastRoundMs >= GIVE_WAY_MS;
+    if (this.areConnectionsArriving() && !isDue) {
+      this.#skippedRounds += 1;
       this.#schedule();
       return;
     }
+    this.#skippedRounds = 0;
     this.#lastRoundMs = this.clock.nowMs();
     this.#refuseSome();
     if (this.#refusals.length > 0) this.#schedule();

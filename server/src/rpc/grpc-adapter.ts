@@ -55,7 +55,8 @@ export function grpcService<Service extends ServiceDefinition>(
 
 function unaryMethod(method: Method, handler: UnaryHandler<unknown, unknown>, parts: AdapterParts): UntypedHandleCall {
   return (call: Call, callback: sendUnaryData<unknown>): void => {
-    const fail = (failure: Failure): void => callback(grpcStatus(failure));
+    // When thousands of waiting callers disconnect at once, encoding their errors would delay extensions (L7).
+    const fail = (failure: Failure): void => void (call.cancelled || callback(grpcStatus(failure)));
     serve(method, call, parts, fail, async (request, context) => {
       const answer = await handler(request, context);
       if ('failure' in answer) fail(answer.failure);

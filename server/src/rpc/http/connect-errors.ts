@@ -38,6 +38,8 @@ export interface HttpRefusal extends Failure {
 }
 
 export function refuse(response: ServerResponse, refusal: HttpRefusal): void {
+  // When thousands of waiting callers disconnect at once, encoding their errors would delay extensions (L7).
+  if (response.destroyed) return;
   // The rest of a stalled body may never come, so the connection cannot be reused.
   if (refusal.status === 408) response.setHeader('connection', 'close');
   sendError(response, connectError(refusal), refusal.status);

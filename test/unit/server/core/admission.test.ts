@@ -49,7 +49,7 @@ describe('Admission', () => {
     const endBurst = admission.giveWay();
     expect(admission.queues.acquire.tryStart()).to.equal(undefined);
     add('acquire', 'a', 100);
-    for (; nowMs < 250; nowMs += 10) round();
+    for (; nowMs < 250; nowMs += 1) round();
     expect(started).to.have.length(0);
     round();
     round();
@@ -57,6 +57,13 @@ describe('Admission', () => {
     endBurst();
     round();
     expect(started).to.have.length(32);
+  });
+
+  it('lets more connections arrive than it starts calls, however slow the turns are (L7)', () => {
+    admission.giveWay();
+    add('acquire', 'a', 100);
+    for (let count = 0; count < 200; count += 1, nowMs += 1_000) round();
+    expect(started).to.have.length(16);
   });
 
   it('limits the running calls of one queue without delaying another (L7)', () => {
