@@ -4,6 +4,8 @@ import { type ProcessScenario, seconds } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';
 
 const STREAMS = 20_000;
+/** A stream that is cancelled while it waits for its turn never reaches the service, so the storm opens more. */
+const OPENED = 2 * STREAMS;
 /** Node.js closes a connection after 1,000 cancelled streams. */
 const A_CONNECTION = 500;
 /** Allowance for the uncollected garbage of these streams. */
@@ -26,17 +28,17 @@ async function runStreamStorm({ id, stage, deployment }: Misused): Promise<strin
   const arrived = (): Promise<number> => deployment.metric('holdfast_stream_messages_total\\{direction="in"\\}');
   const before = await arrived();
   const startMs = performance.now();
-  for (let opened = 0; opened < STREAMS; opened += A_CONNECTION) await cancelStreams(address, A_CONNECTION);
+  for (let opened = 0; opened < OPENED; opened += A_CONNECTION) await cancelStreams(address, A_CONNECTION);
   const tookMs = performance.now() - startMs;
   const count = (await arrived()) - before;
   // The count includes the normal client's messages.
   stage.check(id, `the server has seen ${count} messages`, count >= STREAMS);
-  return `${STREAMS} reached the server in ${seconds(tookMs)}`;
+  return `${count} messages reached the server in ${seconds(tookMs)}`;
 }
 
 const H2: ProcessScenario = {
   id: 'H2',
-  title: `${STREAMS} streams opened and cancelled at once`,
+  title: `${OPENED} streams opened and cancelled at once`,
   kind: 'played',
   controlRuns: 'afterwards',
   control: NO_END,
