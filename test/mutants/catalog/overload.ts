@@ -49,6 +49,18 @@ export const OVERLOAD_MUTANTS: readonly Mutant[] = [
     'serves the streams in turn, and a small message at once (L7)',
   ),
   overload(
+    'new-calls',
+    'a turn receives only a few gRPC calls',
+    { file: 'server/src/rpc/connections/new-calls.ts', original: 'if (cost >= maxFrames) break;', replacement: '' },
+    'are received a few at a time, from each connection in turn and in its order (L7)',
+  ),
+  overload(
+    'urgent-connections',
+    'a probe or an extension passes a burst of connections',
+    { file: 'server/src/rpc/connections/arrivals.ts', original: 'this.isUrgent?.(bytes)', replacement: 'false' },
+    'are served first in the middle of a burst if they carry a probe or an extension (L7)',
+  ),
+  overload(
     'progress',
     'a stream that is behind is not silent',
     {
