@@ -170,6 +170,18 @@ describe('servers during a PostgreSQL failover', function () {
     first.assertHeld();
   });
 
+  it('never report a free lock as held during an outage, also while the client reconnects', async () => {
+    const { client, server, refuses } = await serve([old]);
+    await canGrant(server);
+    await sql(old, 'drop database app with (force)', 'postgres');
+    await refuses('does not exist');
+    // The server advises the client to move, which it does at least every 3 s.
+    for (const endMs = performance.now() + 4_000; performance.now() < endMs; ) {
+      const codes = await Promise.all([1, 2].map(() => client.tryAcquire('job').catch(({ code }) => code)));
+      expect(codes).to.deep.equal(['UNAVAILABLE', 'UNAVAILABLE']);
+    }
+  });
+
   it('use neither of two standbys that were promoted to the same timeline (S1)', async () => {
     const [one, other] = [await startStandby(), await startStandby()];
     const a = await serve([old, one, other]);

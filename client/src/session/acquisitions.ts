@@ -1,4 +1,4 @@
-import type { Acquire, Denied, Granted, LeaseIds, Limits, LockMode, Queued } from '@holdfast/protocol';
+import type { Acquire, Denied, Denied_Reason, Granted, LeaseIds, Limits, LockMode, Queued } from '@holdfast/protocol';
 import { IdTable } from '@holdfast/protocol/internal';
 import { InvalidArgumentError, ProtocolError, UnavailableError } from '../errors.js';
 import { Alarm } from './alarms.js';
@@ -23,6 +23,7 @@ const UNDECIDED_PAUSE_MS = 250;
 const RETRY_JITTER = 0.25;
 const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 const SHARED: LockMode.LOCK_MODE_SHARED = 2;
+const WAIT_EXPIRED: Denied_Reason.REASON_WAIT_EXPIRED = 2;
 const NO_QUEUE_STATUS: QueueView = { holder: undefined, position: 0, receivedAtMs: 0 };
 
 /**
@@ -143,9 +144,14 @@ export class Acquisitions {
   }
 
   denied(acquisition: Acquisition, request: SentRequest, denied: Denied): void {
-    const { holder, position, suspectedDeadlock, storeProblem } = denied;
+    const { holder, position, reason, suspectedDeadlock, storeProblem } = denied;
     this.releases.forget(request, 'released');
     const { timeout, view, waitMs } = acquisition;
+    // A server gives a resumed request a short wait, which also ends like this if the store fails or was not asked.
+    if (waitMs === 0 && reason === WAIT_EXPIRED) {
+      this.#retry(acquisition, 0, new UnavailableError('the connection was replaced before the server answered'), true);
+      return;
+    }
     // A denial without a holder, or with a store problem, does not prove that the lock is held.
     if (needsDecision(acquisition) && waitMs > 0 && (holder === undefined || storeProblem !== undefined)) {
       const why = storeProblem ?? 'the server named no holder';
@@ -215,7 +221,7 @@ export class Acquisitions {
 
   /**
    * Retries after a delay, or fails if the caller's wait would end first. The local timeout, which ends later, is the
-   * limit instead if the server is draining (`isMove`), this process has stalled, or the call needs a decision.
+   * limit instead if the session changes servers (`isMove`), this process has stalled, or the call needs a decision.
    */
   #retry(acquisition: Acquisition, delayMs: number, error: Error, isMove = false): void {
     const { clock, outbox } = this.ctx;

@@ -307,9 +307,14 @@ export class Scheduler {
 
   /** Answers a non-waiting request that cannot have the resource now. */
   #rejectTry(request: LeaseRequest, resource: Resource): void {
-    const { storeProblem } = resource;
-    if (storeProblem === undefined || this.#waiting.isHeldForNow(resource)) this.deny(request, 'held', resource);
+    const storeProblem = this.#waiting.isHeldForNow(resource) ? undefined : this.#storeProblemOf(resource);
+    if (storeProblem === undefined) this.deny(request, 'held', resource);
     else this.#fail(request, storeUnavailable(storeProblem));
+  }
+
+  /** Until the store has answered for a resource, a known outage shows that the request in front will fail too. */
+  #storeProblemOf({ refusals, storeProblem }: Resource): string | undefined {
+    return storeProblem ?? (refusals === 0 ? this.#ctx.ports.store.nodes?.blockingReason() : undefined);
   }
 
   /**

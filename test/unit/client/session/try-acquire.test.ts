@@ -61,6 +61,30 @@ describe('client: tryAcquire', () => {
     for (const lease of [await asked, await meanwhile]) expect(lease?.state).to.equal('held');
   });
 
+  it('does not report a resource as held because the short wait of a resumed request has ended', async () => {
+    const harness = await ClientHarness.connected();
+    const outcomes = ['free', 'held', 'unknown'].map((name) =>
+      harness.client.tryAcquire(name).then(
+        (lease) => lease?.state,
+        (error) => error.code,
+      ),
+    );
+    await harness.clock.settle();
+    const resumed = harness.stream.sent('acquire');
+    harness.stream.close();
+    const stream = await harness.reconnect();
+    for (const { id } of resumed) stream.deny(id, Denied_Reason.REASON_WAIT_EXPIRED);
+    await harness.clock.settle();
+
+    const repeated = stream.sent('acquire');
+    expect(repeated.map(({ value }) => value.waitMs)).to.deep.equal([0n, 0n, 0n]);
+    const [free = 0, held = 0, unknown = 0] = repeated.map(({ id }) => id);
+    stream.grant(free);
+    stream.deny(held, Denied_Reason.REASON_HELD);
+    stream.fail(unknown, { reason: 'STORE_UNAVAILABLE', message: 'paused', retryAfterMs: 1_000 });
+    expect(await Promise.all(outcomes)).to.deep.equal(['held', undefined, 'UNAVAILABLE']);
+  });
+
   it('retries on the successor of a draining server', async () => {
     const harness = await ClientHarness.connected();
     const pending = harness.client.tryAcquire('r');
