@@ -33,6 +33,8 @@ const NOT_SIMULATED: readonly string[] = [
   'server/src/rpc/connections/listener.ts',
   'server/src/rpc/connections/new-calls.ts',
   'server/src/rpc/http/',
+  'server/src/rpc/lease/inbox.ts',
+  'server/src/rpc/read-rounds.ts',
   'server/src/store/embedded/intents/',
   'server/src/store/embedded/lmdb/',
   'server/src/store/postgres/',
