@@ -44,6 +44,8 @@ export class QueueObserver {
   readonly #streams = new Map<string, Set<WatchedStream>>();
   /** When each session's last stream at a server ended. */
   readonly #leftMs = new Map<string, number>();
+  /** The first token of each request's latest grant, at any server. */
+  readonly #tokens = new Map<string, bigint | undefined>();
 
   constructor(private readonly queues: QueueOrder) {}
 
@@ -186,12 +188,16 @@ export class QueueObserver {
     }
     switch (frame.kind) {
       case 'granted': {
+        const who = nameOf(stream, frame.id);
+        // A client that missed its grant gets the same lease from its next server, which overtakes nobody.
+        if (this.#tokens.get(who) === frame.tokens[0]) this.#left(server.name, stream, frame.id);
+        this.#tokens.set(who, frame.tokens[0]);
         const waits = this.#waits(server.name, stream);
         const resource = waits.get(frame.id);
         waits.delete(frame.id);
         if (resource === undefined) return;
         this.#markSilentStreams(server);
-        this.queues.served(server.name, resource, nameOf(stream, frame.id));
+        this.queues.served(server.name, resource, who);
         return;
       }
       case 'denied':

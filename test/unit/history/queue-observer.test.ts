@@ -24,7 +24,7 @@ class WatchedByHand {
     this.#watch = new QueueObserver(this.history.queues);
   }
 
-  client(sessionId: string, resume = false): ClientByHand {
+  client(sessionId: string, resume = false, server = 's'): ClientByHand {
     let port: StreamPort | undefined;
     const core = {
       connect: (given: StreamPort): StreamHandler => {
@@ -34,7 +34,7 @@ class WatchedByHand {
     };
     const heard: ServerFrame[] = [];
     const outer = { send: (frame: ServerFrame) => void heard.push(frame), end: () => undefined };
-    const handler = this.#watch.connect({ name: 's', nowMs: () => this.nowMs }, core, outer);
+    const handler = this.#watch.connect({ name: server, nowMs: () => this.nowMs }, core, outer);
     if (port === undefined) throw new Error('not connected');
     const client = new ClientByHand(this, handler, port, heard);
     client.says({
@@ -85,13 +85,13 @@ class ClientByHand {
     this.says({ kind: 'acquire', id, request });
   }
 
-  isGranted(id: number): void {
+  isGranted(id: number, token = 1n): void {
     const validity = { anchor: 1, durationMs: 1_000 };
     this.deliver({
       kind: 'granted',
       id,
       leaseId: '' as LeaseId,
-      tokens: [1n],
+      tokens: [token],
       validity,
       ttlMs: 1_000,
       heartbeatIntervalMs: INTERVAL_MS,
@@ -185,6 +185,18 @@ describe('queue observer (I8)', () => {
     third.acquires(2, [HASH]);
     third.isGranted(2);
     expectFine();
+  });
+
+  it('accepts a lease that another server has granted to the same request', () => {
+    world.client('second', true, 'other').isGranted(2, 7n);
+    second.isGranted(2, 7n);
+    expectFine();
+  });
+
+  it('reports a new lease out of turn, although another server has granted the request before', () => {
+    world.client('second', true, 'other').isGranted(2, 7n);
+    second.isGranted(2, 8n);
+    expect(world.history.violations).to.have.length(1);
   });
 
   it('treats a client as disconnected until its resume completes', () => {
