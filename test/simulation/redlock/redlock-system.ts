@@ -172,6 +172,12 @@ class RedlockDeployment implements SimDeployment {
   }
 
   healthProblems(): readonly Problem[] {
+    const windowUs = this.parts.scenario.windowMs * 1_000;
+    const setBack = this.#redises.filter(
+      ({ clockUs, keys }) => Number(keys.get(BOOKKEEPING.highestUs) ?? 0) > clockUs + windowUs,
+    );
+    if (this.#redises.length - setBack.length < this.#quorum)
+      return [{ guarantee: 'I11', what: 'most nodes refuse grants until their clocks have caught up' }];
     return this.servers.flatMap(({ process, store }) => {
       if (store === undefined) return [{ guarantee: 'I11', what: `${process.name} is not running at the end` }];
       return store.nodes
