@@ -36,6 +36,8 @@ import type { ProposalChecker } from './proposal-checker.js';
 import { splitByKey, valueAt, votesByKey } from './split-by-key.js';
 
 const LOSSES: ReadonlySet<NodeFault['kind']> = new Set(['unreachable', 'timed_out', 'unverified']);
+/** Operations whose node deadline is not shortened by the TTL of a lease. */
+const WITHOUT_TTL: ReadonlySet<BatchOperation> = new Set(['introduce', 'forget', 'read']);
 
 /** Replies later than this count as slow. */
 const SLOW_MS = 20;
@@ -81,8 +83,7 @@ export class WatchedNode extends ModelNode {
     const putBack = repairs(batch) ? splitByKey(batch.entries) : undefined;
     for (const { key, value } of putBack ?? []) this.watches.putBack.set(valueAt(key, value), leftovers);
     this.#sending = putBack ?? entries;
-    const settled =
-      batch.operation === 'introduce' || batch.operation === 'forget' ? leftovers.questioned() : undefined;
+    const settled = WITHOUT_TTL.has(batch.operation) ? leftovers.questioned() : undefined;
     super.batch(batch, (reply) => {
       settled?.();
       if (entries.length === 0) answered(reply);
