@@ -150,9 +150,21 @@ describe('PostgreSQL outages', function () {
 
   it('F7: calls to a hung database time out, and a late call grants nothing', async () => {
     await granted('a', 'h');
+    const backends = async () =>
+      (await database.client.query(`select pid from pg_stat_activity where usename = 'holdfast'`)).rows;
+    const connected = await backends();
     server.pause();
-    const answer = await on.acquire('b', grantee('x', LONG)).finally(() => server.resume());
-    expect(answer).to.include({ kind: 'unavailable' });
+    try {
+      expect(await on.acquire('b', grantee('x', LONG))).to.include({ kind: 'unavailable' });
+      // The postmaster stays paused, so that it cannot cancel the late call before that has run.
+      for (const pid of server.pids.slice(1)) process.kill(pid, 'SIGCONT');
+      await eventually(PATIENCE_MS, 'the end of the dropped connection', async () => {
+        const left = new Set((await backends()).map(({ pid }) => pid));
+        return connected.find(({ pid }) => !left.has(pid));
+      });
+    } finally {
+      server.resume();
+    }
     await granted('c', 'y');
     const { rows } = await database.client.query(
       `select name from holdfast.leases where expires_at > now() order by 1`,

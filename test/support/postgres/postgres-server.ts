@@ -135,7 +135,8 @@ export class PostgresServer {
   }
 
   resume(): void {
-    for (const pid of this.pids) process.kill(pid, 'SIGCONT');
+    // The postmaster goes last, because it reaps children that have exited, which could then not be signalled.
+    for (const pid of [...this.pids].reverse()) process.kill(pid, 'SIGCONT');
   }
 
   async start(): Promise<void> {
