@@ -1,6 +1,6 @@
 import { nowUs } from '../../../history/events.js';
 import { guard } from '../../harness/disabled-safeguards.js';
-import { MAX_TTL_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
+import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_DELETION, NO_MAJORITY, NO_OWN_CLOCK } from '../controls.js';
 import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
@@ -13,6 +13,7 @@ import { LOSSY_SCENARIOS } from './lossy-scenarios.js';
 import { D1, D4 } from './partition-scenarios.js';
 
 const LONG_TTL_MS = 30_000;
+const DELAYED_TTL_MS = 5_000;
 
 const D2: ProcessScenario = {
   id: 'D2',
@@ -77,13 +78,13 @@ const D6: ProcessScenario = {
   play: async (stage) => {
     const { deployment, holder, waiter, granted } = await startHolderAndWaiter(
       stage,
-      { ...SMALL, servers: 1 },
-      MAX_TTL_MS,
+      { ...SMALL, servers: 1, maxTtlMs: DELAYED_TTL_MS },
+      DELAYED_TTL_MS,
     );
     const clientProxy = deployment.clientProxy();
-    // Every response reaches the client with this delay.
-    clientProxy.treat('down', { kind: 'delay', ms: 0.3 * MAX_TTL_MS });
-    await sleepUntil(nowUs() + 2 * MAX_TTL_MS * 1_000);
+    // Every response reaches the client with this delay, which still leaves time for a move.
+    clientProxy.treat('down', { kind: 'delay', ms: DELAYED_TTL_MS / 5 });
+    await sleepUntil(nowUs() + 2 * DELAYED_TTL_MS * 1_000);
     stage.check('I11', 'the delay alone cost the lease', await holder.mayWrite(R));
     clientProxy.treat('up', { kind: 'swallow' });
     await granted;
