@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	userAgent        = "holdfast-go/0.8.0"
+	userAgent        = "holdfast-go/0.9.0"
 	callTimeout      = 3 * time.Second
 	maxResponseBytes = 16 << 20
 )
