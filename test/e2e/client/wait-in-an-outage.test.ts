@@ -3,9 +3,11 @@ import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
-import { runHoldfast } from '#support/holdfast-command.js';
+import { freePort } from '#support/free-port.js';
+import { runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { canGrant, type ServerProcess, startServer } from '#support/server-process.js';
+import { TcpProxy } from '#support/tcp-proxy.js';
 import { problemOf } from '../../../client/src/middleware/problem.js';
 
 const reason = 'STORE_UNAVAILABLE';
@@ -60,6 +62,42 @@ describe('a wait for a free name while the store grants nothing', function () {
       expect(stderr)
         .to.match(/store unavailable.*; try again later\n$/)
         .and.not.to.include('is in progress');
+    }
+  });
+});
+
+describe('a command with --wait while no server is running', function () {
+  this.timeout(60_000);
+  const COMMANDS = [
+    ['run', 'a', '--', 'echo', 'ran'],
+    ['once', 'b', '--', 'echo', 'ran'],
+    ['leader', 'c'],
+    ['acquire', 'c', '--ttl', '1m', '--value', 'ran'],
+  ];
+  const start = (server: string, wait: string) =>
+    COMMANDS.map(([verb = '', ...rest]) =>
+      startHoldfast([verb, '--connect-timeout', '200ms', '--wait', wait, ...rest], { server }),
+    );
+
+  it('keeps connecting, and continues when a server appears', async () => {
+    const server = await startServer();
+    const proxy = await TcpProxy.start(server.address);
+    proxy.cut(true);
+    const commands = start(proxy.address, '1m');
+    await Promise.all(commands.slice(0, 3).map((command) => command.wrote('trying for another')));
+    proxy.cut(false);
+    const runs = await Promise.all(commands.map(({ ended }) => ended));
+    await proxy.stop();
+    await server.stop();
+    for (const { code, stderr } of runs) expect(code, stderr).to.equal(0);
+    for (const { stdout } of runs.slice(0, 3)) expect(stdout).to.equal('ran\n');
+  });
+
+  it('exits with 69 when the wait is over', async () => {
+    for (const { ended } of start(`127.0.0.1:${await freePort()}`, '1s')) {
+      const { code, stderr } = await ended;
+      expect(code, stderr).to.equal(69);
+      expect(stderr).to.include('no server at');
     }
   });
 });

@@ -48,7 +48,7 @@ export async function onceCommand(
   logger: Logger,
 ): Promise<number> {
   const signals = trapSignals(logger);
-  const client = await connectInterruptibly(options, signals);
+  const { client, waitMs } = await connectInterruptibly(options, signals, logger);
   const run = new LocalRun(client, options, environment, signals, logger);
   const abort = new AbortController();
   const interrupted = new Promise<never>((_, reject) => {
@@ -59,7 +59,7 @@ export async function onceCommand(
       new SystemClock().after(graceMs, () => reject(error));
     };
   });
-  const { key, fingerprint, ifUnknown, maxHoldMs, ttlMs, waitMs, under } = options;
+  const { key, fingerprint, ifUnknown, maxHoldMs, ttlMs, under } = options;
   // The internal option `ON_REPLAY` delivers a replayed result as JSON text, in which large numbers keep their digits.
   let json: string | undefined;
   const onReplay = (recorded: string | undefined): void => {

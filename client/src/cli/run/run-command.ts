@@ -7,11 +7,11 @@ import {
   WaitTimeoutError,
 } from '../../index.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import type { RunOptions, ServerOptions } from '../args/command-options.js';
+import type { RunOptions } from '../args/command-options.js';
 import { durationText } from '../duration.js';
 import { InterruptedError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
-import { openSession } from '../open-session.js';
+import { awaitSession, type OpenedSession, type WaitingOptions } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import { terminalSession } from './command-group.js';
 import { type CommandEnd, exitCodeOf } from './command-process.js';
@@ -26,9 +26,9 @@ const RELEASE_TIMEOUT_MS = 5_000;
 /** Runs `holdfast run`: a command under a lease. Resolves with the exit code; rejects if the lease was not granted. */
 export async function runCommand(options: RunOptions, environment: NodeJS.ProcessEnv, logger: Logger): Promise<number> {
   const signals = trapSignals(logger);
-  const client = await connectInterruptibly(options, signals);
+  const { client, waitMs } = await connectInterruptibly(options, signals, logger);
   try {
-    const lease = await acquireLease(client, options, signals, logger);
+    const lease = await acquireLease(client, { ...options, waitMs }, signals, logger);
     const end = await new HeldCommand(lease, options, signals, logger).run(environment);
     if (end.kind !== 'lost') return await releaseLease(client, lease, end, signals, logger);
     // Release only after all the command's processes have exited.
@@ -73,13 +73,14 @@ export function trapSignals(logger: Logger): SignalTrap {
 
 /** Connects, or rejects with `InterruptedError` if a signal arrives first. */
 export async function connectInterruptibly(
-  options: ServerOptions & { readonly clientName?: string | undefined },
+  options: WaitingOptions,
   signals: SignalTrap,
-): Promise<Client> {
+  logger: Logger,
+): Promise<OpenedSession> {
   const interrupted = new Promise<never>((_, reject) => {
     signals.onTerminating = (signal) => reject(new InterruptedError(signal));
   });
-  return await Promise.race([openSession(options), interrupted]);
+  return await Promise.race([awaitSession(options, logger), interrupted]);
 }
 
 async function acquireLease(client: Client, options: RunOptions, signals: SignalTrap, logger: Logger): Promise<Lease> {

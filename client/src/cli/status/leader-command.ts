@@ -3,7 +3,7 @@ import { SystemClock } from '../../runtime/system-clock.js';
 import type { LeaderOptions } from '../args/command-options.js';
 import { durationText } from '../duration.js';
 import { EXIT } from '../exit-codes.js';
-import { openSession } from '../open-session.js';
+import { awaitSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import type { Output } from '../output/stdout.js';
 
@@ -18,8 +18,9 @@ export async function leaderCommand(
   logger: Logger,
 ): Promise<number> {
   const { connectTimeoutMs, name, waitMs } = options;
-  const client = await openSession(options);
-  const timeoutMs = waitMs > 0 ? waitMs : connectTimeoutMs;
+  const { client, waitMs: leftMs } = await awaitSession(options, logger);
+  // A server that returns at the end of the wait still gets the time to answer.
+  const timeoutMs = waitMs > 0 ? Math.max(leftMs, Math.min(waitMs, connectTimeoutMs)) : connectTimeoutMs;
   const overdue = new Promise<undefined>((resolve) => {
     new SystemClock().after(timeoutMs, () => resolve(undefined));
   });
