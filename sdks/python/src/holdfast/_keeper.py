@@ -38,6 +38,10 @@ ENTRY_BYTES = 150
 # only after this many refusals in a row, and last for a limited time.
 MAX_BATCH_REFUSALS = 10
 OLD_SERVER_TIMEOUT = 60.0
+# How many releases may stay unconfirmed beyond their TTL. Requests without a grant get less room, because an outage
+# keeps adding them, and only the first can have reached a server.
+MAX_LATE_RELEASES = 10_000
+MAX_LATE_WITHDRAWALS = 100
 TRANSIENT_REASONS = {"STORE_UNAVAILABLE", "DRAINING", "LIMIT_REACHED", "INTERNAL"}
 
 
@@ -72,6 +76,7 @@ class Keeper:
         self._transport = transport
         self._extensions: OrderedDict[Entry, None] = OrderedDict()
         self._releases: OrderedDict[Entry, None] = OrderedDict()
+        self._late_releases: set[Entry] = set()
         self._overdue: set[Task[None]] = set()
         self._recent_calls = self._recent_release_calls = self._open_calls = 0
         # How long the latest answer took, in seconds.
@@ -150,6 +155,7 @@ class Keeper:
         entry.tried = None
         self._loop.clear_timer(entry)
         self._releases.pop(entry, None)
+        self._late_releases.discard(entry)
         entry.state.released.set_result()
 
     def _enqueue(self, entry: Entry) -> None:
@@ -307,14 +313,21 @@ class Keeper:
             self._retry(entry, sent)
 
     def _retry(self, entry: Entry, sent: Stopwatch, *, at_once: bool = False) -> None:
-        """A release is tried for as long as its grant may last. Unconfirmed, it leaves the lock to expire."""
+        """A release is tried until a server answers, because the embedded store restores its leases at a restart.
+
+        Once the grant's time has passed, nothing waits for that answer any more.
+        """
         if entry.tried is not sent:
             return
         entry.failures, entry.tried = entry.failures + 1, None
         since = entry.releasing_since
         # The transport's `patience` is a count: the failures after which every server has had a try.
         if since and entry.failures >= self._transport.patience and since.elapsed > entry.state.grant.valid_ms / 1000:
-            return self._finish(entry)
+            if len(self._late_releases) < (MAX_LATE_RELEASES if entry.state.is_granted else MAX_LATE_WITHDRAWALS):
+                self._late_releases.add(entry)
+            if entry not in self._late_releases:
+                return self._finish(entry)
+            entry.state.released.set_result()
         if at_once:
             return self._enqueue(entry)
         entry.overdue_tries = 0
