@@ -20,6 +20,7 @@ export class AdminRig {
   symptoms: readonly Symptom[] = [];
   receivesPeerMessages = true;
   readonly settings: Record<string, string> = {};
+  readonly oldServers: string[] = [];
   readonly #clock: VirtualClock;
 
   constructor({ core, clock }: { readonly core: ServerCoreApi; readonly clock: VirtualClock }, nodes?: StoreNodes) {
@@ -34,6 +35,7 @@ export class AdminRig {
       clock,
       receivesPeerMessages: () => this.receivesPeerMessages,
       reportInternalError,
+      reportOldServer: ({ name }) => this.oldServers.push(name),
     });
     this.handlers = adminHandlers({
       random: { unit: Math.random },

@@ -19,7 +19,6 @@ import type {
   Grantee,
   HandOffAnswer,
   HandOffEntry,
-  Introduction,
   LeaseStore,
   NodeLock,
   Nomination,
@@ -39,8 +38,6 @@ import { type ModelServer, ModelServers } from './model-servers.js';
 
 interface Kept extends Omit<StoredLease, 'remainingMs'> {
   expiresAtMs: number;
-  /** The client name announced by the holder's server. */
-  introducedAs: string | undefined;
 }
 
 interface ModelTable {
@@ -72,7 +69,6 @@ export class ModelStore implements LeaseStore, ModelServer {
   onlyNamespace: string | undefined = undefined;
   /** Returns the response delay for each call. */
   answerDelayMs: () => number = () => 0;
-  readonly introductions: Introduction[] = [];
   readonly #table: ModelTable;
   listener: StoreListener | undefined;
 
@@ -166,7 +162,7 @@ export class ModelStore implements LeaseStore, ModelServer {
   freeSlots({ of, semaphore, waits }: SlotQuery, answered: (answer: SlotsAnswer) => void): void {
     const keys = slotKeys(semaphore, of);
     const slots = keys.flatMap((key, slot) => (this.#live(key) === undefined ? [slot] : []));
-    if (slots.length === 0 && waits) for (const key of keys) this.servers.note(key, this);
+    if (slots.length === 0 && waits) for (const key of keys) this.servers.want(key, this);
     const answer: SlotsAnswer = this.unavailable
       ? { kind: 'unavailable', message: 'switched off' }
       : { kind: 'free', slots };
@@ -236,7 +232,7 @@ export class ModelStore implements LeaseStore, ModelServer {
         if (meant === undefined) return 'gone';
         this.#kept.delete(meant[0]);
         this.servers.released(entry.resource, this);
-        if (entry.waits) this.servers.note(entry.resource, this);
+        if (entry.waits) this.servers.want(entry.resource, this);
         return 'released';
       }),
     );
@@ -260,14 +256,6 @@ export class ModelStore implements LeaseStore, ModelServer {
 
   listen(listener: StoreListener): void {
     this.listener = listener;
-  }
-
-  introduce(introductions: readonly Introduction[]): void {
-    this.introductions.push(...introductions);
-    for (const { resource, hash, token, clientName } of introductions) {
-      const kept = this.#kept.get(resource);
-      if (kept?.hash === hash && kept.token === token) kept.introducedAs = clientName;
-    }
   }
 
   get broadcast(): LeaseStore['broadcast'] {
@@ -311,8 +299,7 @@ export class ModelStore implements LeaseStore, ModelServer {
     if (other !== undefined) {
       for (const { resource } of entry.claims) if (entry.waits) this.servers.want(resource, this);
       const retryAfterMs = other.expiresAtMs - this.clock.nowMs();
-      const held = { kind: 'held', resource: other.resource, holder: this.#holder(other), retryAfterMs } as const;
-      return this.#isShared && !this.#kept.has(other.resource) ? { ...held, isShared: true } : held;
+      return { kind: 'held', resource: other.resource, holder: this.#holder(other), retryAfterMs };
     }
     const [own] = live;
     if (own !== undefined && live.length === entry.claims.length)
@@ -329,10 +316,8 @@ export class ModelStore implements LeaseStore, ModelServer {
     return [...this.#kept].filter(([, other]) => other.resource === resource);
   }
 
-  /** Describes a holder: fully with a single server, otherwise only as announced. */
-  #holder({ leaseId, clientName, grantedAtWallMs, introducedAs }: Kept): StoredHolder | undefined {
-    if (!this.servers.several) return { leaseId, clientName, heldMs: this.clock.wallMs() - grantedAtWallMs };
-    return introducedAs === undefined ? undefined : { leaseId: undefined, clientName: introducedAs, heldMs: undefined };
+  #holder({ leaseId, clientName, grantedAtWallMs, value }: Kept): StoredHolder {
+    return { leaseId, clientName, heldMs: this.clock.wallMs() - grantedAtWallMs, ...(value && { value }) };
   }
 
   #nextToken(): bigint {
@@ -351,7 +336,6 @@ export class ModelStore implements LeaseStore, ModelServer {
       token,
       grantedAtWallMs: this.clock.wallMs(),
       expiresAtMs: this.#expiry(grantee.ttlMs),
-      introducedAs: undefined,
     });
     this.servers.granted(resource, this);
     return token;

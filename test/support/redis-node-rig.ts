@@ -41,7 +41,7 @@ export interface RigOptions {
 export type NodeEvent =
   | { readonly kind: 'verified'; readonly facts: NodeFacts }
   | { readonly kind: 'down'; readonly fault: NodeFault }
-  | { readonly kind: 'released' | 'wanted'; readonly key: string }
+  | { readonly kind: 'released'; readonly key: string }
   | { readonly kind: 'message'; readonly message: string };
 
 /** Connects the server's Redis node client to a real Redis, and records its events. */
@@ -66,7 +66,6 @@ export class NodeRig {
       verified: (facts) => void this.events.push({ kind: 'verified', facts }),
       down: (fault) => void this.events.push({ kind: 'down', fault }),
       released: (key) => void this.events.push({ kind: 'released', key }),
-      wanted: (key) => void this.events.push({ kind: 'wanted', key }),
       onMessage: (message) => void this.events.push({ kind: 'message', message }),
     });
   }

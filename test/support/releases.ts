@@ -12,6 +12,11 @@ class Release {
     readonly schema: number,
   ) {}
 
+  /** Whether its servers may share a store with today's. */
+  get runsAlongside(): boolean {
+    return this.version.localeCompare('0.6.0', 'en', { numeric: true }) >= 0;
+  }
+
   /** Returns the path of a file in the build. */
   file(path: string): string {
     const file = join(ROOT, 'build/releases', this.version, path);

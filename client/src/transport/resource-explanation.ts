@@ -5,7 +5,6 @@ import {
   NodeLock_State,
   type WaiterInfo,
 } from '@holdfast/protocol';
-import type { HolderInfo } from '../errors.js';
 import { AdminClient, type Destination } from './admin-client.js';
 import { type ListedLease, listed, wallMsOf } from './lease-listing.js';
 
@@ -15,12 +14,10 @@ export interface ResourceExplanation {
   readonly lease: ListedLease | undefined;
   /** The other readers or permit holders. */
   readonly alsoHeldBy?: readonly ListedLease[];
-  /** Counts holders beyond those listed too. Older servers send 0. */
+  /** Counts holders beyond those listed too. */
   readonly holderCount?: number;
   /** The servers whose waiters are missing. */
   readonly unansweredServers?: readonly string[];
-  /** The holder at another server, as 0.2.0 and older report it. */
-  readonly heldElsewhere: Pick<HolderInfo, 'clientName' | 'heldMs' | 'value'> | undefined;
   /** The time since the holder disconnected; `undefined` while it is connected. */
   readonly detachedMs: number | undefined;
   /** The time until the resource is free if the holder is dead. */
@@ -125,7 +122,7 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
   const {
     alsoHeldBy,
     lease,
-    heldElsewhere: holder,
+    heldElsewhere: _,
     detachedMs,
     freeWithinMs,
     silentMs,
@@ -138,11 +135,6 @@ function explained(answer: ExplainResourceResponse): ResourceExplanation {
     ...rest,
     lease: lease && listed(lease),
     alsoHeldBy: alsoHeldBy.map(listed),
-    heldElsewhere: holder && {
-      clientName: holder.clientName === '' ? undefined : holder.clientName,
-      heldMs: holder.heldMs === 0n ? undefined : Number(holder.heldMs),
-      ...(holder.value && { value: holder.value }),
-    },
     detachedMs: ifKnown(detachedMs),
     freeWithinMs: ifKnown(freeWithinMs),
     silentMs: ifKnown(silentMs),

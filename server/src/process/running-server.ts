@@ -184,12 +184,13 @@ async function openStore(
   }
 }
 
-/** Returns the callbacks that log internal errors and admin commands. */
+/** Returns the callbacks that log internal errors, admin commands and servers that are too old. */
 function callLogging(
   logger: Logger,
-): Pick<Parameters<typeof createRpcServer>[0], 'auditCommand' | 'reportInternalError'> {
+): Pick<Parameters<typeof createRpcServer>[0], 'auditCommand' | 'reportInternalError' | 'reportOldServer'> {
   return {
     reportInternalError: (where, error) => logger.log('defect', { where, error }),
+    reportOldServer: ({ name, version }) => logger.log('server_too_old', { server: name, version }),
     auditCommand: ({ identity, ...given }) => logger.log('order_given', { identity: identity || undefined, ...given }),
   };
 }

@@ -7,7 +7,7 @@ import type { Clock, Random, StoreNodes } from '../core/ports/index.js';
 import type { LeaseInspection } from '../core/ports/inspection.js';
 import type { ServerCoreApi } from '../core/session-api.js';
 import { type AuditCommand, adminHandlers } from '../handlers/admin/admin-handlers.js';
-import { Replicas } from '../handlers/admin/replicas.js';
+import { type ReplicaIdentity, Replicas } from '../handlers/admin/replicas.js';
 import type { Diagnose } from '../handlers/admin/service-health.js';
 import { Authorizer } from '../handlers/authorizer.js';
 import type { Handlers, UnaryHandler } from '../handlers/handler.js';
@@ -37,6 +37,8 @@ export interface ServiceOptions {
   /** Returns the current permissions. Default: allow everything. The core authorizes acquires itself. */
   readonly permissions?: (() => Permissions | undefined) | undefined;
   readonly reportInternalError: ReportInternalError;
+  /** Told of each server on this store that is too old to run beside this one. */
+  readonly reportOldServer?: (replica: ReplicaIdentity) => void;
   readonly auditCommand?: AuditCommand;
   /** The settings that `Diagnose` compares between servers, by flag. Default: none. */
   readonly serviceSettings?: () => Readonly<Record<string, string>>;
@@ -66,7 +68,7 @@ export function unaryServices(
   options: ServiceOptions,
   { admitted, age, isDraining, quotas, settings }: ServiceHost,
 ): { readonly services: readonly UnaryService[]; readonly replicas: Replicas; readonly watchers: WatchCalls } {
-  const { core, clock, random, nodes, reportInternalError } = options;
+  const { core, clock, random, nodes, reportInternalError, reportOldServer = () => undefined } = options;
   const { auditCommand = () => undefined, diagnose = async () => [], receivesPeerMessages = () => true } = options;
   // Requests that the rate limit refuses are remembered for `holdfast doctor`.
   const authorizer = new Authorizer(options.permissions ?? (() => undefined), quotas, (failure) =>
@@ -74,7 +76,8 @@ export function unaryServices(
   );
   const common = { core, clock, random, authorizer, auditCommand };
   const { serverId } = core.settings;
-  const replicas = new Replicas({ serverId, peers: core.peers, clock, receivesPeerMessages, reportInternalError });
+  const { peers } = core;
+  const replicas = new Replicas({ serverId, peers, clock, receivesPeerMessages, reportInternalError, reportOldServer });
   const watchers = new WatchCalls({ ...common, admitted, age, ...settings });
   const intents = intentHandlers({
     ...common,

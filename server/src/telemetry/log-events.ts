@@ -159,6 +159,12 @@ export const LOG_EVENTS = {
     'cause',
   ),
   peer_messages_restored: event('info', 'messages from other servers arrive again'),
+  server_too_old: event(
+    'warn',
+    'server too old: another server on this store must not run beside this release; stop or upgrade it',
+    'server',
+    'version',
+  ),
   postgres_failover: event('warn', 'database failover: a standby was promoted, so grants pause', 'leftMs'),
   postgres_purge_failing: event(
     'warn',

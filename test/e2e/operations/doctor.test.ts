@@ -8,7 +8,7 @@ import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
-import { V0_4, V0_6 } from '#support/releases.js';
+import { V0_2, V0_5, V0_6 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -38,12 +38,12 @@ describe('holdfast doctor at several servers', function () {
 
   it('fails if one of them has the wrong database, behind a balancer or at an address of its own', async () => {
     const [right, wrong] = [await deploy(1), await deploy(1)];
-    const released = await right.addServer({ program: V0_4.program });
+    const released = await right.addServer({ program: V0_6.program });
     await metric(right.server(), 'holdfast_servers_known 2');
     await metric(wrong.server(), 'holdfast_servers_known 1');
     const healthy = await doctor((await right.balance()).address, released.address, '127.0.0.1:1');
     expect(healthy.code, healthy.stdout).to.equal(0);
-    expect(healthy.stdout).to.not.include('differs');
+    expect(healthy.stdout).to.not.match(/differs|too old/);
 
     const balancer = await right.balance([...right.servers, wrong.server()]);
     for (const addresses of [[balancer.address], [released.address, ...wrong.addresses]]) {
@@ -51,6 +51,16 @@ describe('holdfast doctor at several servers', function () {
       expect(stdout).to.match(/^error +service: the servers that answer do not list each other.*different stores, so/);
       expect(code).to.equal(78);
     }
+  });
+
+  it('warns of a server that is too old to run beside this one, as the log does', async () => {
+    const deployment = await deploy(1);
+    const current = deployment.server();
+    await deployment.addServers([{ program: V0_2.program }, { program: V0_5.program }]);
+    expect(await current.logged(({ event }) => event === 'server_too_old')).to.include({ version: '0.5.0' });
+    expect((await doctor(current.address)).stdout)
+      .to.match(/^warning +server .*: server too old: it runs 0\.5\.0, and only 0\.6\.0 and later/m)
+      .and.to.include('server too old: a server of 0.2.0 or older');
   });
 
   it('fails if the second address of a host name leads to another store', async () => {

@@ -88,26 +88,28 @@ describe('operating Redis nodes', function () {
     expect((await holdfast(server, 'ls')).stdout).to.include('worker-7');
   });
 
-  it('shares the nodes with a 0.2.0 server, and lists its leases', async () => {
+  it('lists and respects the leases that a 0.2.0 server has left', async () => {
     const cluster = await started(RealCluster.start(3));
     const flags = nodesFlag(cluster.redises);
-    const { server, client } = await serve(flags);
+    const first = await serve(flags);
+    await first.client.close();
+    await first.server.stop();
     const previous = await started(V0_2.startServer({ args: [...STORE, ...flags] }));
-    const previousClient = await connect(previous.address);
+    const previousClient = await V0_2.client().connect(previous.address);
     cleanUps.push(() => previousClient.close());
-    const old = await previousClient.acquire('old-lock', { waitMs: WITHIN_MS });
+    const { token } = await previousClient.acquire('old-lock', { ttlMs: 60_000, waitMs: WITHIN_MS });
+    await previous.kill();
+    const { server, client } = await serve(flags);
     await client.acquire('new-lock');
     const store = cluster.open({ clusterId: 'default', windowMs: 1_000 });
     await cluster.admitted(store, 3);
     const listed = await store.inspection.list({ namespace: '', namePrefix: '', after: undefined, limit: 10 });
-    expect(listed).to.nested.include({ 'holders[0].details.clientName': 'worker-7', 'holders[1].token': old.token });
+    expect(listed).to.nested.include({ 'holders[0].details.clientName': 'worker-7', 'holders[1].token': token });
     expect((await holdfast(server, 'ls')).stdout)
       .to.include('old-lock')
       .and.to.include('new-lock');
     expect(await holdfast(server, 'run', 'old-lock', '--', 'true')).to.include({ code: 75 });
-    expect(await holdfast(previous, 'run', 'new-lock', '--', 'true')).to.include({ code: 75 });
-    const { token } = old;
-    await old.release();
+    expect(await holdfast(server, 'revoke', 'old-lock', '--now')).to.include({ code: 0 });
     expect((await client.acquire('old-lock', { waitMs: WITHIN_MS })).token > token).to.equal(true);
   });
 

@@ -1,6 +1,5 @@
 import { expect } from 'chai';
 import { Deployment, type Store } from '#support/deployment.js';
-import { V0_3 } from '#support/releases.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { type Endpoint, PATIENCE_MS } from '#support/sdks/worker.js';
 
@@ -23,13 +22,13 @@ describe('the Python SDK, over gRPC and HTTP,', function () {
     await deployment.stop();
   });
 
-  it('waits for, extends and releases many locks at 0.3.0, alone and beside this version', async () => {
+  it('waits for, extends and releases many locks behind a balancer', async () => {
     await deploy('postgres');
-    const old = await deployment.addServer({ program: V0_3.program });
+    await deployment.addServer();
     await deployment.addServer();
     const balancer = await deployment.balance();
-    const source = (group: string) => `from concurrent.futures import ThreadPoolExecutor
-names = [f"${group}/{via}/{index}" for index in range(20)]
+    const source = `from concurrent.futures import ThreadPoolExecutor
+names = [f"{via}/{index}" for index in range(20)]
 with ThreadPoolExecutor(20) as pool:
     leases = list(pool.map(lambda name: client.lock(name, ttl=6).acquire(), names))
     waiter = pool.submit(client.lock(names[0], wait=60).acquire)
@@ -38,8 +37,8 @@ with ThreadPoolExecutor(20) as pool:
     list(pool.map(holdfast.Lease.release, leases))
     assert next(client.observe(names[1])) is None
     print(waiter.result().token > token, sum(len(client.holders(name)) for name in names))`;
-    const programs = [...withEachTransport([old], source('old')), ...withEachTransport([balancer], source('mixed'))];
-    expect(await Promise.all(programs.map((program) => program.finish()))).to.deep.equal(Array(4).fill('True 1\n'));
+    const programs = withEachTransport([balancer], source);
+    expect(await Promise.all(programs.map((program) => program.finish()))).to.deep.equal(Array(2).fill('True 1\n'));
   });
 
   it('follows a name past a frozen server, and raises once no server is left', async () => {

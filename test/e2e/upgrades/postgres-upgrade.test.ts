@@ -11,16 +11,16 @@ describe('a database with a released schema', function () {
   afterEach(() => deployment.stop());
 
   for (const release of RELEASES)
-    it(`is migrated under a busy server of ${release.version}, with its leases, intents and TTL ceiling (S1, S2, S7)`, async () => {
+    it(`is migrated ${release.runsAlongside ? 'under a busy' : 'after the last'} server of ${release.version}, with its leases, intents and TTL ceiling (S1, S2, S7)`, async () => {
       deployment = await new Deployment({ store: 'postgres' }).start();
       const { database } = deployment;
       const version = async (): Promise<number> =>
         (await database.client.query('select max(version) from holdfast.migrations')).rows[0].max;
       const old = await deployment.addServer({ program: release.program, args: ['--max-ttl', '1h'] });
       await using before = await release.client().connect(old.address);
-      const lease = await before.acquire('job');
+      const lease = await before.acquire('job', { ttlMs: 120_000 });
       await before.once('invoice', {}, () => 'sent');
-      let isBusy = true;
+      let isBusy = release.runsAlongside;
       const traffic = (['exclusive', 'shared', 'shared'] as const).map(async (mode, worker) => {
         while (isBusy) await (await before.acquire(`busy/${worker}`, { mode, waitMs: 10_000 })).release();
       });
@@ -28,7 +28,10 @@ describe('a database with a released schema', function () {
       const check = await runServer({ args: [...deployment.flags(), '--check', ...ANY_PORTS] });
       expect(check.code, check.stderr).to.equal(0);
       expect(await version()).to.equal(release.schema);
-      const current = await deployment.addServer();
+      if (!release.runsAlongside) await old.kill();
+      const current = await deployment.addServer(
+        release.runsAlongside ? {} : { args: ['--listen', old.address, '--max-ttl', '2m'] },
+      );
       isBusy = false;
       await Promise.all(traffic);
       expect(await version()).to.equal(MIGRATIONS.at(-1)?.version);
@@ -43,7 +46,7 @@ describe('a database with a released schema', function () {
       expect(await before.tryAcquire('job')).to.equal(undefined);
 
       await database.client.query('select holdfast.accept_restore()');
-      for (const server of [old, current]) {
+      for (const server of deployment.running) {
         const { leftMs } = await server.logged(({ event }) => event === 'node_quarantined');
         expect(leftMs).to.be.above(3_600_000);
       }

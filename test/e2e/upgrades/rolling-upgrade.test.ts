@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { RELEASES, V0_2, V0_3 } from '#support/releases.js';
+import { RELEASES, V0_2, V0_3, V0_6 } from '#support/releases.js';
 import type { ServerProcess } from '#support/server-process.js';
 
 const STORES = { Redis: 'redis', PostgreSQL: 'postgres' } as const;
@@ -42,12 +42,12 @@ async function contend(clients: readonly Client[]): Promise<void> {
   await Promise.all(clients.flatMap((client) => [work(client, 'exclusive'), work(client, 'shared')]));
 }
 
-/** 0.3.0 runs every scenario. The nightly run repeats them with the other releases. */
-const CHOSEN = process.env['ALL_RELEASES'] ? RELEASES : [V0_3, ...RELEASES.slice(-1)];
+/** The nightly run adds the other releases. */
+const CHOSEN = process.env['ALL_RELEASES'] ? RELEASES : [V0_3, V0_6, ...RELEASES.slice(-1)];
 const UPGRADES = CHOSEN.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
 
 for (const [release, storeName, store] of UPGRADES) {
-  describe(`a rolling upgrade from ${release.version} on ${storeName}`, function () {
+  describe(`an upgrade from ${release.version} on ${storeName}`, function () {
     this.timeout(120_000);
     const taken: readonly Wanted[] = [
       'exclusive/old',
@@ -57,7 +57,6 @@ for (const [release, storeName, store] of UPGRADES) {
       'shared/common',
       PERMIT,
     ];
-    const isBefore0_4 = release === V0_2 || release === V0_3;
     let deployment: Deployment;
 
     beforeEach(async () => {
@@ -87,7 +86,8 @@ for (const [release, storeName, store] of UPGRADES) {
       }
     }
 
-    if (isBefore0_4) {
+    // Such a server must not run alongside, but one that does must not break a lease.
+    if (release === V0_2 || release === V0_3) {
       it('never lets the old version grant, extend, release or resume any part of a weighted lease (S1)', async () => {
         const old = await start('released');
         const upgraded = await deployment.addServer({ args: ['--http-listen', '127.0.0.1:0'] });
@@ -126,6 +126,33 @@ for (const [release, storeName, store] of UPGRADES) {
       });
     }
 
+    if (!release.runsAlongside) {
+      it('keeps every lease and lock handle if the old server stops first, and serves its clients (S1, S2)', async () => {
+        const old = await start('released');
+        await using oldClient = await release.client().connect(old.address);
+        const leases = await takeLeases(oldClient, 'old');
+        const OldClient = release === V0_2 ? undefined : release.fetchClient().LockClient;
+        const handle = OldClient && (await new OldClient(old.httpUrl).acquire('handle', HOLD)).handOff();
+        const tokens = leases.map(({ token }) => token);
+        await old.kill('SIGKILL');
+
+        const upgraded = await start('current', old.address);
+        leases.push(...(await takeLeases(oldClient, 'new')));
+        await expectHeld(leases);
+        await contend([oldClient]);
+        if (OldClient !== undefined && handle !== undefined) {
+          expect(await oldClient.tryAcquire('handle')).to.equal(undefined);
+          await new OldClient(upgraded.httpUrl).restore(handle).extend();
+          await new LockClient(upgraded.httpUrl).restore(handle).release();
+          await new OldClient(upgraded.httpUrl).acquire('handle', { waitMs: 5_000 });
+        }
+        expect(leases.map(({ token }) => token)).to.include.members(tokens);
+        const outcomes = await Promise.all(leases.map(async (lease) => (await lease.release()).outcome));
+        expect([...new Set(outcomes)]).to.deep.equal(['released']);
+      });
+      return;
+    }
+
     it('keeps every lease, and stays exclusive while both versions run (S1, S2)', async () => {
       const old = await start('released');
       await using oldClient = await release.client().connect(old.address);
@@ -152,54 +179,52 @@ for (const [release, storeName, store] of UPGRADES) {
       for (const wanted of taken) await newClient.acquire(wanted, { waitMs: 5_000 });
     });
 
-    if (release !== V0_2) {
-      it('keeps the lock handles of both versions through an upgrade and a rollback (S1, S6)', async () => {
-        const old = await start('released');
-        const upgraded = await start('current');
-        const OldClient = release.fetchClient().LockClient;
-        const clientsAt = ({ httpUrl }: ServerProcess) => [new OldClient(httpUrl), new LockClient(httpUrl)] as const;
-        const clients = [...clientsAt(old), ...clientsAt(upgraded)];
-        const held: { readonly wanted: Wanted; readonly token: bigint; readonly text: string }[] = [];
-        for (const [index, client] of clients.entries()) {
-          const kinds = [
-            [`one/${index}`],
-            [[`a/${index}`, `b/${index}`]],
-            ['read', 'shared'],
-            [{ name: 'pool', of: 4 }],
-          ] as const;
-          for (const [wanted, mode] of kinds) {
-            const handle = await client.acquire(wanted, { ...HOLD, mode });
-            held.push({ wanted, token: handle.token, text: handle.handOff() });
+    it('keeps the lock handles of both versions through an upgrade and a rollback (S1, S6)', async () => {
+      const old = await start('released');
+      const upgraded = await start('current');
+      const OldClient = release.fetchClient().LockClient;
+      const clientsAt = ({ httpUrl }: ServerProcess) => [new OldClient(httpUrl), new LockClient(httpUrl)] as const;
+      const clients = [...clientsAt(old), ...clientsAt(upgraded)];
+      const held: { readonly wanted: Wanted; readonly token: bigint; readonly text: string }[] = [];
+      for (const [index, client] of clients.entries()) {
+        const kinds = [
+          [`one/${index}`],
+          [[`a/${index}`, `b/${index}`]],
+          ['read', 'shared'],
+          [{ name: 'pool', of: 4 }],
+        ] as const;
+        for (const [wanted, mode] of kinds) {
+          const handle = await client.acquire(wanted, { ...HOLD, mode });
+          held.push({ wanted, token: handle.token, text: handle.handOff() });
+        }
+      }
+      const expectHeldAt = async (server: ServerProcess): Promise<void> => {
+        for (const client of clientsAt(server)) {
+          for (const { text, token, wanted } of held) {
+            const handle = client.restore(text);
+            await handle.extend();
+            expect(handle.token).to.equal(token);
+            expect(await client.tryAcquire(wanted), JSON.stringify(wanted)).to.equal(undefined);
           }
         }
-        const expectHeldAt = async (server: ServerProcess): Promise<void> => {
-          for (const client of clientsAt(server)) {
-            for (const { text, token, wanted } of held) {
-              const handle = client.restore(text);
-              await handle.extend();
-              expect(handle.token).to.equal(token);
-              expect(await client.tryAcquire(wanted), JSON.stringify(wanted)).to.equal(undefined);
-            }
-          }
-        };
-        await expectHeldAt(upgraded);
-        await expectHeldAt(old);
-        await old.kill('SIGTERM');
-        await expectHeldAt(upgraded);
-        const rolledBack = await start('released');
-        await expectHeldAt(rolledBack);
+      };
+      await expectHeldAt(upgraded);
+      await expectHeldAt(old);
+      await old.kill('SIGTERM');
+      await expectHeldAt(upgraded);
+      const rolledBack = await start('released');
+      await expectHeldAt(rolledBack);
 
-        // Each version releases locks that the other granted, and a waiter at the other gets them.
-        for (const [index, { text, wanted }] of held.entries()) {
-          const [here, there] = index % 8 < 4 ? [upgraded, rolledBack] : [rolledBack, upgraded];
-          const next = wanted === 'read' ? undefined : new LockClient(there.httpUrl).acquire(wanted, HOLD);
-          await new LockClient(here.httpUrl).restore(text).release();
-          await next;
-        }
-        await upgraded.kill('SIGKILL');
-        await new LockClient(rolledBack.httpUrl).acquire('read', HOLD);
-      });
-    }
+      // Each version releases locks that the other granted, and a waiter at the other gets them.
+      for (const [index, { text, wanted }] of held.entries()) {
+        const [here, there] = index % 8 < 4 ? [upgraded, rolledBack] : [rolledBack, upgraded];
+        const next = wanted === 'read' ? undefined : new LockClient(there.httpUrl).acquire(wanted, HOLD);
+        await new LockClient(here.httpUrl).restore(text).release();
+        await next;
+      }
+      await upgraded.kill('SIGKILL');
+      await new LockClient(rolledBack.httpUrl).acquire('read', HOLD);
+    });
 
     it('revokes a named lease at an old server and no other', async () => {
       const old = await start('released');
@@ -208,18 +233,15 @@ for (const [release, storeName, store] of UPGRADES) {
       const read = () => client.acquire('report', { ...HOLD, mode: 'shared' });
       const [older, target, newer] = [await read(), await read(), await read()];
       const revoke = (server: string) => runHoldfast(['revoke', 'report', '--lease', String(target.token)], { server });
-      if (isBefore0_4) expect((await revoke(old.address)).stderr).to.include('server too old');
-      await target.extend();
       expect(await revoke(upgraded.address)).to.include({ code: 0 });
-      // Only from 0.4.0 on does the holder get notice, and keep the rest of its validity.
-      expect(await target.extend().catch(String)).to.include(isBefore0_4 ? 'LeaseLostError' : 'lease revoked');
+      expect(await target.extend().catch(String)).to.include('lease revoked');
       await Promise.all([older.extend(), newer.extend()]);
     });
 
     it('does not take an old server for dead because it ignores a new query', async () => {
       await start('released');
       const { address: server } = await start('current');
-      expect((await runHoldfast(['doctor'], { server })).stdout).not.to.include('no reply');
+      expect((await runHoldfast(['doctor'], { server })).stdout).not.to.match(/no reply|too old/);
       expect((await runHoldfast(['servers'], { server })).stdout).not.to.include('no-reply');
     });
   });

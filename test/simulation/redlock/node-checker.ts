@@ -229,7 +229,6 @@ export class NodeChecker implements Witness {
           this.#stands(step.entry.key, step.entry.value, before, [], this.#mayReturn(step.entry));
         } else this.#refused(step);
         return;
-      case 'introduce':
       case 'read':
       case 'scan':
       case 'free_slots':

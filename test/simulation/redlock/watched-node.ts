@@ -37,7 +37,7 @@ import { splitByKey, valueAt, votesByKey } from './split-by-key.js';
 
 const LOSSES: ReadonlySet<NodeFault['kind']> = new Set(['unreachable', 'timed_out', 'unverified']);
 /** Operations whose node deadline is not shortened by the TTL of a lease. */
-const WITHOUT_TTL: ReadonlySet<BatchOperation> = new Set(['introduce', 'forget', 'read']);
+const WITHOUT_TTL: ReadonlySet<BatchOperation> = new Set(['forget', 'read']);
 
 /** Replies later than this count as slow. */
 const SLOW_MS = 20;

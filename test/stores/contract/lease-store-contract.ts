@@ -165,16 +165,14 @@ function describeAcquire(subject: Subject): void {
     it("returns the holder's metadata with a denial, even after adoption", async () => {
       const value = '{"at":"10.0.0.7:8080","zone":"süd"}';
       const token = await on.granted('a', { ...grantee('h'), value });
-      const deliverGrant = async (secret: string): Promise<void> => {
-        const { clientName, hash } = grantee('h', { secret });
-        // Redis nodes store only hashes, so the holder's server has to announce the holder.
-        subject.store.introduce([{ resource: resource('a'), hash, token, clientName, value }]);
+      const expectHolder = async (secret: string): Promise<void> => {
+        const { clientName } = grantee('h', { secret });
         const answer = await on.acquire('a', grantee('other'));
         expect(answer.kind === 'held' && answer.holder).to.include({ clientName, value });
       };
-      await deliverGrant('h');
+      await expectHolder('h');
       await on.adopt('a', ['h'], token, { ...grantee('h', { secret: 'h2' }), value });
-      await deliverGrant('h2');
+      await expectHolder('h2');
     });
 
     it('compares names byte by byte', async () => {

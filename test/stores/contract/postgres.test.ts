@@ -142,7 +142,7 @@ describe('the PostgreSQL store on a real database', function () {
       expect(granted).to.have.length(150);
       const backends = `select from pg_stat_activity where datname = '${database.name}' and usename = 'holdfast'`;
       expect((await database.client.query(backends)).rowCount).to.be.at.most(2);
-      for (const store of stores) store.listen({ released: () => undefined, wanted: () => undefined });
+      for (const store of stores) store.listen({ released: () => undefined });
       await eventually(10_000, 'hints', () => stores[2]?.messagingFault === undefined || undefined);
       expect(stores[0]?.messagingFault).to.be.a('string');
       await eventually(

@@ -2,7 +2,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
 import { hashOf, nextToken, nodeEntry, passing, tokenOf } from '#support/redis-entries.js';
 import { NodeRig } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
@@ -27,7 +26,6 @@ const SERVERS = ['server-1', 'server-2', 'server-3'] as const;
 type Server = (typeof SERVERS)[number];
 /** A clock step within the allowed window, but longer than a wait registration lasts. */
 const AHEAD_MS = 40_000;
-const HINT_MS = 5_000;
 
 /** One node, called by three servers. */
 interface TurnsNode {
@@ -41,8 +39,6 @@ interface TurnsNode {
   clear(): Promise<void>;
   /** Steps the node's clock forward or back. */
   step(ms: number): void;
-  /** Number of queries for an unknown holder so far. */
-  asked(): number;
   stop(): Promise<void>;
 }
 
@@ -109,14 +105,11 @@ for (const [name, start] of [
     });
 
     it('ignores stale waiters recorded while the clock was ahead', async () => {
-      const before = node.asked();
       node.step(AHEAD_MS);
       const value = await held('server-1');
       await acquire('server-2', 1_000);
-      await eventually(HINT_MS, 'a question', () => node.asked() === before + 1 || undefined);
       node.step(-AHEAD_MS);
       await acquire('server-3', 2_000);
-      await eventually(HINT_MS, 'a second question', () => node.asked() === before + 2 || undefined);
       expect(await release('server-1', value)).to.deep.equal({ kind: 'released', wanted: true });
       expect(await acquire('server-3', 2_000)).to.deep.equal({ kind: 'ok' });
     });
@@ -159,7 +152,6 @@ async function startReal(): Promise<TurnsNode> {
       aheadMs += ms;
       clock.shiftBy(aheadMs);
     },
-    asked: () => rigOf('server-1').events.filter(({ kind }) => kind === 'wanted').length,
     stop: async () => {
       for (const rig of rigs.values()) await rig.node.close();
       await redis.stop();
@@ -174,17 +166,12 @@ async function startModel(): Promise<TurnsNode> {
   const settings = redlockSettings();
   const redis = new ModelRedis(clock, 'redis-1');
   const nodes = new Map<Server, ModelNode>();
-  let questions = 0;
-  const noteQuestion = (): void => {
-    questions += 1;
-  };
   for (const serverId of SERVERS) {
     const node = new ModelNode(redis, settings, { serverId });
     node.open({
       verified: () => undefined,
       down: noop,
       released: noop,
-      wanted: serverId === 'server-1' ? noteQuestion : noop,
     });
     nodes.set(serverId, node);
   }
@@ -225,7 +212,6 @@ async function startModel(): Promise<TurnsNode> {
       expectedStamps = await admitNodes([{ id: redis.id, facts: redis.facts, command }], settings.configuration);
     },
     step: (ms) => redis.stepClock(ms),
-    asked: () => questions,
     stop: async () => {
       for (const node of nodes.values()) await node.close();
     },

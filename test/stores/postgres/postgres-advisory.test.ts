@@ -115,7 +115,7 @@ describe('leases with advisory locks', function () {
     const [here, there] = [await open(), await open()];
     const lost: string[] = [];
     const ignored = (): void => undefined;
-    stores[0]?.listen({ released: ignored, wanted: ignored, lost: (key, token) => void lost.push(`${key} ${token}`) });
+    stores[0]?.listen({ released: ignored, lost: (key, token) => void lost.push(`${key} ${token}`) });
     const token = await here.granted('a', grantee('h', LONG));
     await session.query(`select pg_terminate_backend(pid) from pg_locks where locktype = 'advisory'`);
     const ended = await eventually(PATIENCE_MS, 'the loss', async () => {

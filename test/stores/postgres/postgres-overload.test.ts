@@ -76,7 +76,7 @@ describe('the PostgreSQL store, with a backlog on its only connection,', functio
         received.push(message);
         answeredBeforeLast = answered;
       };
-      other.listen({ released: ignore, wanted: ignore, lost: ignore, onMessage });
+      other.listen({ released: ignore, lost: ignore, onMessage });
       await eventually(PATIENCE_MS, 'a listener', () => (other.messagingFault === undefined ? true : undefined));
       acquireMany(names(3_000));
       for (const message of names(300)) store.broadcast([message]);

@@ -80,7 +80,7 @@ describe('several PostgreSQL stores on one database', function () {
         heard.push(key);
         if (key === resource('last')) resolve();
       };
-      listening?.listen({ released: notify, wanted: () => undefined });
+      listening?.listen({ released: notify });
     });
     await eventually(PATIENCE_MS, 'hints', () => listening?.messagingFault === undefined || undefined);
     for (const name of ['unwanted', 'wanted "by" \\ many', 'last']) await here.granted(name, grantee(name));

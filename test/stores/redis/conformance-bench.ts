@@ -111,7 +111,7 @@ export class ConformanceBench {
       kindsOf(step, answer).forEach(count);
     }
     const hints = await this.#heard();
-    for (const hint of hints) count(hint.startsWith('r') ? 'hint released' : 'hint wanted');
+    if (hints.length > 0) count('hint released');
     if (hints.join() !== model.hints.join()) {
       return describeDifference(`the model hints ${text(model.hints)}, the real Redis ${text(hints)}`);
     }

@@ -36,7 +36,6 @@ const WEIGHTS: Readonly<Record<Choice['kind'], number>> = {
   extend: 5,
   adopt: 5,
   repair: 6,
-  introduce: 5,
   forget: 3,
   read: 4,
   scan: 1,

@@ -69,7 +69,6 @@ export class Chooser {
       case 'extend':
       case 'adopt':
       case 'repair':
-      case 'introduce':
       case 'forget':
       case 'read':
       case 'scan':
@@ -126,10 +125,6 @@ export class Chooser {
         ballot: this.#ballot(key, entry.token),
         notAfterUs: now + leftUs,
       };
-    },
-    introduce: (entry) => {
-      const key = this.#key(entry);
-      return { key, value: this.#known(key, entry.value), holder: ['ada', 'bob on host-2'][entry.more % 2] ?? '' };
     },
     free_slots: (entry) => ({ key: `${this.#key(entry)}\u0001`, of: 2, waitingSinceUs: [] }),
     read: (entry) => ({ key: this.#key(entry) }),

@@ -4,10 +4,8 @@ import { runBatch } from '#support/redlock/model-operations.js';
 import {
   BALLOT_PREFIX,
   BOOKKEEPING,
-  HOLDER_PREFIX,
   METADATA_PREFIX,
   PRECEDENCE_PREFIX,
-  QUESTION_PREFIX,
   type ScriptContext,
   type ScriptRule,
   WANT_PREFIX,
@@ -34,8 +32,6 @@ const BEGINNINGS = [
   [BALLOT_PREFIX, 'b'],
   [WANT_PREFIX, 'w'],
   [PRECEDENCE_PREFIX, 'p'],
-  [QUESTION_PREFIX, 'q'],
-  [HOLDER_PREFIX, 'i'],
 ] as const;
 
 /** Runs steps against the model of a node. */
@@ -139,7 +135,7 @@ export class ModelSide {
 
 function realValue(key: string, value: string): string {
   if (value === WRONG_TYPE || key === BOOKKEEPING.proposal || key === BOOKKEEPING.reachability) return NO_TEXT;
-  if (key === BOOKKEEPING.mark || key.startsWith(HOLDER_PREFIX)) return value.replace(' ', '\u0000');
+  if (key === BOOKKEEPING.mark) return value.replace(' ', '\u0000');
   if (!key.startsWith(WANT_PREFIX)) return value;
   const wants = JSON.parse(value) as readonly { who: string; sinceUs: number; seenUs: number }[];
   return wants.map(({ who, sinceUs, seenUs }) => `${who} ${sinceUs} ${seenUs}\n`).join('');

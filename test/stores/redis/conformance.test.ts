@@ -45,13 +45,11 @@ const EVERYTHING = [
   ...['extend', 'adopt'].flatMap((operation) =>
     ['ok', 'missing', 'lost', 'wrong_type'].map((vote) => `${operation} ${vote}`),
   ),
-  ...['repair', 'introduce'].flatMap((operation) =>
-    ['ok', 'refused', 'wrong_type'].map((vote) => `${operation} ${vote}`),
-  ),
-  ...['acquire', 'hand_off', 'repair', 'introduce'].map((operation) => `${operation} out_of_memory`),
+  ...['ok', 'refused', 'wrong_type'].map((vote) => `repair ${vote}`),
+  ...['acquire', 'hand_off', 'repair'].map((operation) => `${operation} out_of_memory`),
   ...['forgotten', 'kept', 'absent'].map((vote) => `forget ${vote}`),
   ...['prepare', 'accept'].flatMap((half) => [`${half} true`, `${half} false`]),
   ...['read ok', 'scan ok'],
   ...['poll', 'install', 'retag', 'census', 'reset', 'pulse'],
-  ...['released', 'wanted'].map((hint) => `hint ${hint}`),
+  'hint released',
 ];

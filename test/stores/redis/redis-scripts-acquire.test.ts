@@ -50,7 +50,7 @@ describe('acquiring at a Redis node', () => {
       await rig.vote('acquire', nodeEntry(KEY, value));
       for (const again of [value, nextValue(hashOf('b2'))]) {
         const vote = await rig.vote('acquire', nodeEntry(KEY, again));
-        expect(vote).to.deep.include({ kind: 'held', value, holder: undefined });
+        expect(vote).to.deep.include({ kind: 'held', value });
         expect(vote.kind === 'held' && vote.expiresInMs).to.be.within(TTL_MS - 5_000, TTL_MS);
       }
       expect(await redis.client.get(ballotKey(KEY))).to.equal(String(tokenOf(value)));
@@ -59,7 +59,7 @@ describe('acquiring at a Redis node', () => {
     it('reports a lock that has no expiry', async () => {
       await redis.client.set(KEY, 'somebody else');
       const vote = await rig.vote('acquire', nodeEntry(KEY, nextValue()));
-      expect(vote).to.deep.equal({ kind: 'held', value: 'somebody else', expiresInMs: -1, holder: undefined });
+      expect(vote).to.deep.equal({ kind: 'held', value: 'somebody else', expiresInMs: -1 });
     });
 
     it('answers HELD before checking the token', async () => {

@@ -149,42 +149,10 @@ describe('hand-offs and waiters on a Redis node', () => {
       expect(handed).to.deep.include({ wanted: true });
     });
 
-    it('do not ask for the holder’s name if its metadata is stored', async () => {
+    it('get the holder’s metadata with a refusal', async () => {
       await rig.vote('acquire', nodeEntry(KEY, nextValue(), { metadata: 'invoicer' }));
       const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() });
       expect(await other.vote('acquire', wanting)).to.include({ kind: 'held', metadata: 'invoicer' });
-      expect(await redis.client.exists(`${KEY}\u0000q`)).to.equal(0);
-    });
-
-    it('ask for the holder’s name once, and not after it is stored', async () => {
-      const held = nextValue();
-      const from = rig.events.length;
-      await rig.vote('acquire', nodeEntry(KEY, held));
-      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() });
-      await other.votes('acquire', wanting, wanting);
-      await other.vote('acquire', wanting);
-      await rig.waitForEvent((event) => event.kind === 'wanted' && event.key === KEY, from);
-      expect(await rig.vote('introduce', { key: KEY, value: held, holder: 'invoicer' })).to.deep.equal({ kind: 'ok' });
-      await redis.client.del(`${KEY}\u0000q`);
-      expect(await other.vote('acquire', wanting)).to.deep.include({ kind: 'held', value: held, holder: 'invoicer' });
-      // Notifications arrive in order, so no earlier one is still in transit.
-      await rig.vote('release', { key: KEY, values: [held], tombstone: 0, waitingSinceUs: 0 });
-      await rig.waitForEvent((event) => event.kind === 'released', from);
-      expect(rig.events.slice(from).filter(({ kind }) => kind === 'wanted')).to.have.length(1);
-    });
-  });
-
-  describe('holder names', () => {
-    it('apply to one lock value only', async () => {
-      const [held, next] = [nextValue(), nextValue(hashOf('b2'))];
-      const early = await rig.vote('introduce', { key: KEY, value: held, holder: 'invoicer' });
-      expect(early).to.deep.equal({ kind: 'refused' });
-      await rig.vote('acquire', nodeEntry(KEY, held));
-      await rig.vote('introduce', { key: KEY, value: held, holder: 'invoicer' });
-      await rig.vote('hand_off', passing(KEY, [held], next));
-      const vote = await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4'))));
-      expect(vote).to.deep.include({ kind: 'held', value: next, holder: undefined });
-      expect(await redis.client.pttl(`${KEY}\u0000i`)).to.be.greaterThan(0);
     });
   });
 

@@ -11,7 +11,6 @@ import type {
   Grantee,
   HandOffAnswer,
   HandOffEntry,
-  Introduction,
   LeaseInspection,
   LeaseStore,
   Nomination,
@@ -147,17 +146,12 @@ export class ObservedStore implements LeaseStore {
   listen(listener: StoreListener): void {
     this.store.listen({
       released: (resource, endsYield) => listener.released(resource, endsYield),
-      wanted: (resource) => listener.wanted(resource),
       lost: (resource, token) => listener.lost(resource, token),
       onMessage: (payload) => {
         this.listening.heard?.(payload);
         listener.onMessage(payload);
       },
     });
-  }
-
-  introduce(introductions: readonly Introduction[]): void {
-    this.store.introduce(introductions);
   }
 
   get broadcast(): LeaseStore['broadcast'] {

@@ -150,8 +150,7 @@ export class ModelDatabase {
     const { leaseId, clientName = '' } = holder.grantee ?? {};
     const heldMs = this.nowMs() - holder.grantedMs;
     const retryAfterMs = Math.max(SOON_MS, holder.expiresMs - this.nowMs());
-    const isShared = holder.shares !== undefined && { isShared: true };
-    return { kind: 'held', resource, holder: { leaseId, clientName, heldMs }, retryAfterMs, ...isShared };
+    return { kind: 'held', resource, holder: { leaseId, clientName, heldMs }, retryAfterMs };
   }
 
   /** Grants a shared lease alongside other readers. */

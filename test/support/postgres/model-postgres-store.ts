@@ -123,10 +123,6 @@ export class ModelPostgresStore implements LeaseStore {
     this.listener = listener;
   }
 
-  introduce(): void {
-    // A denied request reads the holder from the row.
-  }
-
   broadcast(messages: readonly string[]): void {
     for (const message of messages) this.link.announce((listener) => listener.onMessage(message));
   }

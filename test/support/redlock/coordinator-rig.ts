@@ -111,7 +111,6 @@ export class CoordinatorRig {
         verified: () => undefined,
         down: () => undefined,
         released: () => undefined,
-        wanted: () => undefined,
       });
       return node;
     });
@@ -156,7 +155,6 @@ class RigVoters implements Voters {
         },
         down: () => this.#verified.delete(index),
         released: () => undefined,
-        wanted: () => undefined,
       });
     });
   }

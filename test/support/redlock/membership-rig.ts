@@ -42,7 +42,6 @@ export class MembershipServer {
       onReconnect: () => undefined,
       trusted: () => undefined,
       released: () => undefined,
-      wanted: () => undefined,
       addressOf: (node) => places[node]?.address ?? '',
     };
     this.membership = new Membership(settings, this.nodes, ports);

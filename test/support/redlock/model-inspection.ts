@@ -5,7 +5,7 @@ import type {
   ScanVote,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { sharesKeys } from '../../../server/src/store/redlock/coordinator/settings.js';
-import { holderKey, metadataKey, nowUs, type ScriptContext, WRONG_TYPE } from './script-context.js';
+import { metadataKey, nowUs, type ScriptContext, WRONG_TYPE } from './script-context.js';
 
 const LEASE_VALUE = /^[0-9a-f]+:\d+$/i;
 
@@ -25,15 +25,13 @@ export function read(ctx: ScriptContext, { key, slots }: ReadEntry): Extract<Rea
   if (current.startsWith('~') && !sharesKeys(ctx.settings)) {
     const readers = [...current.matchAll(/(\S+) (\d+)\n/g)].map(([, value = '', expiry]) => {
       const expiresInMs = Math.ceil((Number(expiry) - nowUs(ctx)) / 1_000);
-      return { value: `~${value}`, expiresInMs, metadata: metadataOf(value), holder: '' };
+      return { value: `~${value}`, expiresInMs, metadata: metadataOf(value) };
     });
     return { kind: 'ok', leases: readers.filter(({ expiresInMs }) => expiresInMs > 0) };
   }
   const expiresInMs = ctx.keys.expiresInMs(key);
-  if (!LEASE_VALUE.test(current)) return { kind: 'ok', leases: [{ value: '', expiresInMs, metadata: '', holder: '' }] };
-  const named = ctx.keys.get(holderKey(key));
-  const holder = named?.startsWith(`${current} `) ? named.slice(current.length + 1) : '';
-  return { kind: 'ok', leases: [{ value: current, expiresInMs, metadata: metadataOf(current), holder }] };
+  if (!LEASE_VALUE.test(current)) return { kind: 'ok', leases: [{ value: '', expiresInMs, metadata: '' }] };
+  return { kind: 'ok', leases: [{ value: current, expiresInMs, metadata: metadataOf(current) }] };
 }
 
 /** Models `scan.lua`, in a single step. */

@@ -131,11 +131,11 @@ export class ModelNode implements RedisNode, ModelConnection {
     this.#end(fault);
   }
 
-  hinted(hint: 'released' | 'wanted' | 'message', key: string): void {
+  hinted(hint: 'released' | 'message', key: string): void {
     const connection = this.#connection;
     if (connection !== undefined)
       this.#reply(connection, () =>
-        hint === 'message' ? this.#listener?.onMessage(key) : this.#listener?.[hint](key),
+        hint === 'message' ? this.#listener?.onMessage(key) : this.#listener?.released(key),
       );
   }
 

@@ -19,7 +19,7 @@ const EPOCH_MS = 1_789_999_999_000;
 export interface ModelConnection {
   /** Called when Redis stops or closes the connection. */
   dropped(fault: NodeFault): void;
-  hinted(hint: 'released' | 'wanted' | 'message', key: string): void;
+  hinted(hint: 'released' | 'message', key: string): void;
   /** Runs the periodic verification now. */
   recheck(): void;
 }
@@ -215,7 +215,7 @@ export class ModelRedis {
     else run();
   }
 
-  publish(hint: 'released' | 'wanted' | 'message', key: string): void {
+  publish(hint: 'released' | 'message', key: string): void {
     for (const connection of [...this.#connections]) connection.hinted(hint, key);
   }
 

@@ -35,8 +35,6 @@ export const BOOKKEEPING = {
 export const BALLOT_PREFIX = '\u0000ballot ';
 export const WANT_PREFIX = '\u0000want ';
 export const PRECEDENCE_PREFIX = '\u0000precedence ';
-export const QUESTION_PREFIX = '\u0000question ';
-export const HOLDER_PREFIX = '\u0000holder ';
 export const METADATA_PREFIX = '\u0000metadata ';
 
 export const metadataKey = (lock: string, value: string): string =>
@@ -44,8 +42,6 @@ export const metadataKey = (lock: string, value: string): string =>
 export const ballotKey = (lock: string): string => `${BALLOT_PREFIX}${lock}`;
 export const wantKey = (lock: string): string => `${WANT_PREFIX}${lock}`;
 export const precedenceKey = (lock: string): string => `${PRECEDENCE_PREFIX}${lock}`;
-export const questionKey = (lock: string): string => `${QUESTION_PREFIX}${lock}`;
-export const holderKey = (lock: string): string => `${HOLDER_PREFIX}${lock}`;
 
 /** Marks a lock key that another program has set to a non-string type. */
 export const WRONG_TYPE = '\u0000wrong type';
@@ -70,7 +66,7 @@ export interface ScriptContext {
   /** Writes that need memory are refused, until the script has made one that needs none. */
   outOfMemory: boolean;
   /** Notifies all subscribed servers. */
-  publish(hint: 'released' | 'wanted', key: string): void;
+  publish(hint: 'released', key: string): void;
 }
 
 export function status(ctx: ScriptContext): NodeReplyStatus {

@@ -59,7 +59,7 @@ interface Answer {
 
 /**
  * Asks the servers in turn until one names a holder, and otherwise returns the first answer. A server may have lost its
- * store, and older servers know only their own clients.
+ * store.
  */
 async function preferHolder(
   options: Pick<ResourceOptions, 'servers' | 'access'>,

@@ -93,21 +93,13 @@ function leaseLines(name: string, lease: ListedLease, wallMs: number): readonly 
 }
 
 function holderLines(name: string, explanation: ResourceExplanation, wallMs: number): readonly string[] {
-  const { alsoHeldBy = [], lease, heldElsewhere } = explanation;
+  const { alsoHeldBy = [], lease } = explanation;
   if (lease !== undefined) {
     return [
       ...leaseLines(name, lease, wallMs),
       holderStatus(explanation),
-      ...othersLines(lease, alsoHeldBy, explanation.holderCount || alsoHeldBy.length + 1),
+      ...othersLines(lease, alsoHeldBy, explanation.holderCount ?? alsoHeldBy.length + 1),
     ];
-  }
-  // Servers up to 0.2.0 report the holder at another server in this form.
-  if (heldElsewhere !== undefined) {
-    const { clientName, heldMs, value } = heldElsewhere;
-    const about = value === undefined ? '' : ` (${escaped(value)})`;
-    const who = clientName === undefined ? 'a client of another server' : `${quoted(clientName)}${about}`;
-    const since = heldMs === undefined ? '' : ` for ${roughDuration(heldMs)}`;
-    return [`${escaped(name)} is held by ${who}${since}, connected to another server: query it with --server`];
   }
   return [`${escaped(name)} ${withoutHolder(explanation)}`];
 }

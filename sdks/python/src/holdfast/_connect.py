@@ -25,11 +25,12 @@ ENVELOPE = struct.Struct(">BI")
 END_OF_STREAM = 2
 
 
-def encode(call: Call, fields: dict[str, Any]) -> tuple[dict[str, str], bytes]:
+def encode(call: Call) -> tuple[dict[str, str], bytes]:
     """Returns the headers and the body of one try. Both carry a new nonce, so that no cache has an answer."""
     nonce = secrets.randbits(NONCE_BITS)
     # In the body, the nonce's bits become spaces and tabs after the opening brace, which JSON ignores.
     white_space = f"{nonce:0{NONCE_BITS}b}".replace("0", " ").replace("1", "\t")
+    fields = fields_of(call.request)
     body = ("{" + white_space + json.dumps(fields, ensure_ascii=False, separators=(",", ":"))[1:]).encode()
     headers = {
         **call.headers,
@@ -68,7 +69,7 @@ def decode(address: str, call: Call, headers: dict[str, str], response: Response
         body = None
     if response.status != 200 or not isinstance(body, dict):
         raise _error_of(address, response.status, body)
-    # A 0.3.0 server returns no nonce.
+    # A proxy may have dropped the header, and the server then returns no nonce.
     if body.pop("nonce", None) not in (None, headers["Holdfast-Nonce"]):
         raise unavailable(address, "replayed response: it answers another request; turn off caching")
     if response_type is pb.BatchLocksResponse:

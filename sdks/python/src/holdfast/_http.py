@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from google.protobuf.empty_pb2 import Empty
 
 from . import _connect
-from ._clock import Stopwatch, monotonic
+from ._clock import monotonic
 from ._endpoint import METHODS, SERVING, USER_AGENT, Call, Tls, unavailable
 from ._errors import HoldfastError
 from ._future import Future, OwnThread, new_queue
@@ -27,9 +27,6 @@ from .v1.lock_service_pb2 import ExtendRequest
 IDLE_TIMEOUT = 30.0
 # The system's certificates are read again after this time.
 CONTEXT_LIFETIME = 60.0
-# Servers before 0.4.0 refuse these fields of `Acquire`. A balancer may lead to new servers again later.
-NEW_FIELDS = ("report_waiting", "waited_ms")
-OLD_SERVER_TIMEOUT = 60.0
 
 _connections: set["Connection"] = set()
 
@@ -42,7 +39,6 @@ class HttpEndpoint:
         parts = urlsplit(url)
         self.host = Host(parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80))
         # Runs from the last time that this address refused `NEW_FIELDS`.
-        self.found_old: Stopwatch | None = None
         self._loop = loop
         self._idle: dict[Connection, None] = {}
         # Counts the calls of `reconnect`. A connection from an earlier generation is normally not reused.
@@ -133,7 +129,7 @@ class Connection:
 
     def _serve(self, call: Call, response: Future[Any]) -> None:
         try:
-            response.set_result(self._check_health(call) if isinstance(call.request, Empty) else self._call(call))
+            response.set_result(self._check_health(call) if isinstance(call.request, Empty) else self._post(call))
         except HoldfastError as error:
             response.set_exception(error)
         except Exception as error:
@@ -151,20 +147,8 @@ class Connection:
         finally:
             self._disconnect()
 
-    def _call(self, call: Call) -> Any:
-        """Posts the call, and repeats it without `NEW_FIELDS` if an old server refuses them."""
-        endpoint, fields = self._endpoint, _connect.fields_of(call.request)
-        if not endpoint.found_old or endpoint.found_old.elapsed > OLD_SERVER_TIMEOUT:
-            try:
-                return self._post(call, fields)
-            except HoldfastError as error:
-                if error._code != "INVALID_ARGUMENT" or not any(f in fields and f in str(error) for f in NEW_FIELDS):
-                    raise
-                endpoint.found_old = Stopwatch()
-        return self._post(call, {name: value for name, value in fields.items() if name not in NEW_FIELDS})
-
-    def _post(self, call: Call, fields: dict[str, Any]) -> Any:
-        headers, body = _connect.encode(call, fields)
+    def _post(self, call: Call) -> Any:
+        headers, body = _connect.encode(call)
         was_open, is_reusable = self._http is not None, False
         try:
             connection = self._http or self._open(call.timeout)
@@ -185,7 +169,7 @@ class Connection:
             if not is_reusable:
                 self._disconnect()
         # The other side had closed the idle connection.
-        return self._post(call, fields)
+        return self._post(call)
 
     def _open(self, timeout: float) -> http.client.HTTPConnection:
         url = urlsplit(self._endpoint.url)

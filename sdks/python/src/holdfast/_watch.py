@@ -97,9 +97,7 @@ class Feed:
                 if self._call is call:
                     self._state.apply(response)
                     interval = response.progress_interval_ms / 1000
-                    # A 0.2.0 server sends nothing while nothing changes.
-                    quiet = math.inf if self._state.is_complete else FIRST_RESPONSE_TIMEOUT
-                    self._heard, self._silence = Stopwatch(), SILENT_INTERVALS * interval or quiet
+                    self._heard, self._silence = Stopwatch(), SILENT_INTERVALS * interval or FIRST_RESPONSE_TIMEOUT
                     self._announce()
 
         self._heard, self._silence = Stopwatch(), FIRST_RESPONSE_TIMEOUT

@@ -5,8 +5,8 @@ const MAX_HAND_OFFS = 8;
 
 /**
  * Limits how long this server passes a lock among its own waiters while a competitor waits for an unknown time: a
- * server before 0.4.0, a server whose messages are lost, another Redlock library, or a multi-resource request. When the
- * turn is over, this server releases the lock and stays away briefly, so that the competitor does not starve.
+ * server whose messages are lost, another Redlock library, or a multi-resource request. When the turn is over, this
+ * server releases the lock and stays away briefly, so that the competitor does not starve.
  */
 export class Turn {
   #handOffs = 0;

@@ -1,5 +1,5 @@
 // The wire format of the messages with which servers tell each other about watched locks. They repeat names, values and
-// slots that the store also has, because 0.2.0 servers neither store nor read those, and may run during an upgrade.
+// slots that the store also has, because servers of other releases read this format during an upgrade.
 import { isPermit, type ResourceKey, type SessionId } from '../names.js';
 import { MAX_MESSAGE_BYTES } from '../ports/peers.js';
 import type { ReportedHolder } from '../watching/holder-state.js';

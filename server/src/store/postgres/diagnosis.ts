@@ -52,10 +52,8 @@ function sequenceSymptoms({ sequenceLag }: DryRunResult): readonly Symptom[] {
   return sequenceLag ? [{ severity: 'error', subject: SUBJECT, ...sequenceLag, preventsGrants: true }] : [];
 }
 
-function failoverSymptoms(
-  { split, unchecked, otherScopes, ceilingMs, runningLongestMs, lacksWalFunctions, hasLegacyServers }: DryRunResult,
-  options: Omit<OpenPostgresStoreOptions, 'events'>,
-): readonly Symptom[] {
+function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreOptions, 'events'>): readonly Symptom[] {
+  const { split, unchecked, otherScopes, ceilingMs, runningLongestMs, lacksWalFunctions, hasLegacyServers } = result;
   const symptoms: Symptom[] = [];
   const add = (severity: Symptom['severity'], finding: string, remedy: string): void => {
     symptoms.push({ severity, subject: SUBJECT, finding, remedy });
@@ -68,6 +66,10 @@ function failoverSymptoms(
   if (otherScopes !== undefined) {
     const finding = `lock scope mismatch: this server uses ${options.scope}, others use ${otherScopes}`;
     add('error', finding, 'give all servers the same --postgres-scope and --postgres-lock-keys');
+  }
+  if (result.hasRunningLegacyServers) {
+    const finding = 'server too old: a server of 0.2.0 or older has used this database within 30 s';
+    add('warning', finding, 'stop or upgrade it; see docs/operations/upgrading.md');
   }
   // The longest that a lease of this server can last: `--max-ttl` plus the allowance for clock error.
   const ownLongestMs = coverMs(options.maxTtlMs, options);

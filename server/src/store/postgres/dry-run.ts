@@ -44,7 +44,7 @@ const writeAndRead = (
     on conflict (namespace, name) do nothing;
   select (select extract(epoch from resumes_at) - extract(epoch from clock_timestamp()) from holdfast.state) * 1000,
     h.ceiling_ms, starts_with(h.current_identity, '-/'), h.other_scopes,
-    exists (select from holdfast.servers where scope is null),
+    (select bool_or(seen_at > clock_timestamp() - interval '30 s') from holdfast.servers where scope is null),
     (select max(longest_ms) from holdfast.servers where seen_at > clock_timestamp() - interval '30 s'),
     (select coalesce(json_agg(json_build_object(
         'id', id, 'isSilent', seen_at < clock_timestamp() - interval '30 s', 'trustsFailover', trusts_failover
@@ -76,6 +76,8 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
   readonly lacksWalFunctions: boolean;
   /** Servers up to 0.2.0 stay registered after they have stopped. */
   readonly hasLegacyServers: boolean;
+  /** Whether one of them has sent a heartbeat within 30 s. */
+  readonly hasRunningLegacyServers: boolean;
   /** The other registered servers. */
   readonly servers: readonly Registration[];
   /** The servers that have not confirmed the last promotion, if its pause could still end early. */
@@ -129,7 +131,8 @@ export async function dryRun<Result>(
       ceilingMs: Number(ceilingMs),
       runningLongestMs: Number(runningMs),
       lacksWalFunctions: lacksWal === 't',
-      hasLegacyServers: legacy === 't',
+      hasLegacyServers: legacy === 't' || legacy === 'f',
+      hasRunningLegacyServers: legacy === 't',
       servers: JSON.parse(servers ?? '[]'),
       unconfirmed: JSON.parse(unconfirmed ?? '[]'),
       otherScopes: otherScopes ?? undefined,

@@ -22,7 +22,6 @@ const LEASE: NonNullable<ResourceExplanation['lease']> = {
 
 const EXPLANATION: ResourceExplanation = {
   lease: LEASE,
-  heldElsewhere: undefined,
   detachedMs: undefined,
   freeWithinMs: 22_000,
   silentMs: 1_500,
@@ -85,9 +84,7 @@ describe('holdfast explain shows', () => {
     );
   });
 
-  it('that the holder is on another server or unknown', () => {
-    const heldElsewhere = { clientName: undefined, heldMs: undefined };
-    expect(lines({ lease: undefined, heldElsewhere })[0]).to.include('is held by a client of another server');
+  it('that the name is free, or its holder unknown', () => {
     const lock = { node: 'redis-1', state: 'held', token: 7n, endsInMs: 1_000 } as const;
     for (const [nodeLocks, said] of [
       [[], 'is free'],

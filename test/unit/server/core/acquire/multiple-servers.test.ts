@@ -149,23 +149,8 @@ describe('core: several servers on one store', () => {
     await first.clock.settle();
     const waiting = other?.acquire('r', { waitMs: 1_000 }) ?? 0;
     await first.clock.advance(1_001);
-    const expected = { leaseId: undefined, clientName: 'A', heldMs: undefined, value: undefined };
-    expect(other?.answer('queued', waiting).holder).to.deep.equal(expected);
-    expect(other?.answer('denied', waiting)).to.deep.include({ reason: 'wait_expired', holder: expected });
-    expect(first.store.introductions.map(({ clientName }) => clientName)).to.include('A');
-  });
-
-  it('does not name a client that holds nothing', async () => {
-    const [[first = new CoreRig()], [holder]] = await several(2, ['A', 'B']);
-    first.store.listener?.wanted(resource('r'));
-    const held = holder?.acquire('r') ?? 0;
-    await first.clock.settle();
-    first.store.answerDelayMs = () => 10;
-    holder?.release(held);
-    await first.clock.settle();
-    first.store.listener?.wanted(resource('r'));
-    await first.clock.advance(100);
-    expect(first.store.introductions).to.deep.equal([]);
+    expect(other?.answer('queued', waiting).holder).to.include({ clientName: 'A' });
+    expect(other?.answer('denied', waiting)).to.nested.include({ reason: 'wait_expired', 'holder.clientName': 'A' });
   });
 
   it('denies a try-acquire while yielding to other servers, then drops the resource state (L4)', async () => {

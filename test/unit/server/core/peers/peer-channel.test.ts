@@ -43,7 +43,6 @@ describe('the peer channel', () => {
     check(topics.INTENTS_DATABASE, { place: '7/1' }, '{"kind":"intents","server":"a","place":"7/1"}');
     check(topics.SESSION_MOVED, { session: sessionId }, `{"kind":"moved","server":"a","session":"${sessionId}"}`);
     check(topics.SEMAPHORE_LIMIT, { how: 'held', key, of: 2 }, 'permits ["held","a","n\\u0000r",2]');
-    check(topics.WRITER_WAITING, { key, waits: true, waitedMs: 5 }, 'alone ["a","n\\u0000r",true,5]');
     check(topics.RESOURCE_RESERVED, { key, waits: false, waitedMs: 0 }, 'reserved ["a","n\\u0000r",false,0]');
     check(
       topics.LEASE_REVOKED,

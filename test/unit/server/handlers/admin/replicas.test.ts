@@ -44,6 +44,27 @@ describe('admin handlers on three replicas', () => {
     clients = (await Promise.all(rigs.map((rig, index) => rig.client(`client-${index}`)))) as Three<ManualClient>;
   });
 
+  it('report a server before 0.6.0, once in the log and in every diagnosis until it leaves', async () => {
+    const tooOld = async () => {
+      const { symptoms } = await admin.call(admin.handlers.diagnose, {});
+      return symptoms.flatMap(({ finding, subject }) => (finding.startsWith('server too old') ? subject : []));
+    };
+    for (const [index, version] of [
+      [1, '0.5.0'],
+      [2, '0.10.0'],
+    ] as const) {
+      admins[index].replicas.leave();
+      await pass();
+      admins[index].replicas.join({ name: `host-${index}`, version });
+    }
+    await pass(20_000);
+    expect(admin.oldServers).to.deep.equal(['host-1']);
+    expect(await tooOld()).to.deep.equal(['server host-1']);
+    admins[1].replicas.leave();
+    await pass();
+    expect(await tooOld()).to.deep.equal([]);
+  });
+
   it('accept each other’s page tokens, which reveal no forbidden name', async () => {
     for (const name of ['hr/1', 'hr/2', 'hr/3', 'orders/1', 'orders/2', 'orders/3', 'pay/1']) clients[1].acquire(name);
     await pass();

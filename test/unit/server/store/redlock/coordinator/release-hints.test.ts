@@ -24,7 +24,7 @@ describe('the hint that another server released a lock on Redis', () => {
         return new RedlockStore(settings, nodes, { clock, random: new SeededRandom(1), events });
       });
       const hints: boolean[] = [];
-      waiter.listen({ released: (_key, ends) => void hints.push(ends), wanted: ignore, onMessage: ignore });
+      waiter.listen({ released: (_key, ends) => void hints.push(ends), onMessage: ignore });
       for (const step of [
         () => holder.open(),
         () => holder.nodes.declareNew(),

@@ -33,7 +33,6 @@ class Rig {
       verified: () => void this.heard.push('verified'),
       down: ({ kind }) => this.heard.push(`down ${kind}`),
       released: () => this.heard.push('released'),
-      wanted: () => this.heard.push('wanted'),
     });
     await this.clock.advance(1);
     return this;
@@ -104,7 +103,7 @@ describe('the model of a Redis node', () => {
     expect(await rig.acquire(lockValue(TWO, rig.now()))).to.deep.equal({ kind: 'ok' });
   });
 
-  it('keeps a late acquire out with a tombstone, and asks once who the holder is', async () => {
+  it('keeps a late acquire out with a tombstone', async () => {
     const rig = await new Rig().admitted();
     const t = rig.now();
     const gone = { key: KEY, values: [lockValue(ONE, t)], tombstone: t, waitingSinceUs: 0 };
@@ -112,17 +111,12 @@ describe('the model of a Redis node', () => {
     expect(await rig.acquire(lockValue(ONE, t))).to.deep.equal({ kind: 'low', ballot: t + 1 });
     const held = lockValue(ONE, t + 2);
     await rig.acquire(held);
-    await rig.acquire(lockValue(TWO, t + 3), { waitingSinceUs: t });
-    await rig.one('introduce', { key: KEY, value: held, holder: 'invoicer' });
-    expect(await rig.acquire(lockValue(TWO, t + 3), { waitingSinceUs: t })).to.include({
-      kind: 'held',
-      holder: 'invoicer',
-    });
+    expect(await rig.acquire(lockValue(TWO, t + 3), { waitingSinceUs: t })).to.include({ kind: 'held' });
     expect(await rig.one('release', { key: KEY, values: [held], tombstone: t + 2, waitingSinceUs: 0 })).to.deep.equal({
       kind: 'released',
       wanted: false,
     });
-    expect(rig.heard).to.deep.equal(['verified', 'wanted']);
+    expect(rig.heard).to.deep.equal(['verified']);
   });
 
   it('extends, adopts and repairs, and never shortens an expiry', async () => {

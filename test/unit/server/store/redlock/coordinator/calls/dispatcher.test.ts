@@ -42,11 +42,10 @@ describe('the dispatcher', () => {
     expect(await rig.during(Promise.all(answers), 250)).to.deep.equal(['unknown', 'unknown', 'unknown', 'unknown']);
   });
 
-  it('is not blocked past the deadline by nodes that hang on a broadcast (L6)', async () => {
+  it('is not blocked past the deadline by nodes that hang on an operator’s command (L6)', async () => {
     const token = await rig.during(server.on.granted('a', grantee('h')));
     for (const number of [2, 3]) rig.redis(number).pause();
-    const introduction = { resource: resource('a'), hash: grantee('h').hash, token, clientName: 'h' };
-    for (let index = 0; index < 4; index += 1) server.coordinator.introduce([introduction]);
+    for (let index = 0; index < 4; index += 1) server.coordinator.forget(resource('b'), 0, () => undefined);
     server.coordinator.release([{ ...releaseEntry('a', 'h'), token }], () => undefined);
     await rig.pass(rig.settings.nodeDeadlineMs + 10);
     expect(rig.values('a')[0]).to.equal(undefined);
@@ -85,15 +84,6 @@ describe('the dispatcher', () => {
     expect(outcomes.map(([answer]) => answer)).to.deep.equal(['renewed', 'adopted']);
     for (const [, servedBefore] of outcomes) expect(servedBefore, 'two batches were in flight').to.be.at.most(512);
   }).timeout(60_000);
-
-  it('sends an extension before a backlog of introductions (L7)', async () => {
-    const token = await rig.during(server.on.granted('a', grantee('h')));
-    const operations = callsOf(server.nodes[0] as RedisNode);
-    const introduction = { resource: resource('a'), hash: grantee('h').hash, token, clientName: 'h' };
-    for (let index = 0; index < 30; index += 1) server.coordinator.introduce([introduction]);
-    expect(await rig.during(server.on.extend('a', 'h', token, 10_000))).to.equal('renewed');
-    expect(operations.slice(0, 3)).to.deep.equal(['introduce', 'introduce', 'extend']);
-  });
 
   it('reads a lease for its extension before a backlog of other reads (L7)', async () => {
     const { inspection } = server.coordinator;
@@ -198,9 +188,6 @@ describe('the dispatcher', () => {
     coordinator.adopt(
       names.map((name) => adoptEntry(name, older, 1n, to)),
       none,
-    );
-    coordinator.introduce(
-      names.map((name) => ({ resource: resource(name), hash: to.hash, token: 1n, clientName: 'n'.repeat(256) })),
     );
     await rig.pass(100);
     // The limit also applies to deferred cleanups.

@@ -28,7 +28,6 @@ describe('the membership', () => {
       onReconnect: () => undefined,
       trusted: () => undefined,
       released: () => undefined,
-      wanted: () => undefined,
     });
     membership.open();
     await world.advance(2 * rig.waitMs);

@@ -36,7 +36,6 @@ describe('the next cluster record', () => {
         verified: () => undefined,
         down: () => undefined,
         released: () => undefined,
-        wanted: () => undefined,
       });
     }
     await world.advance(10);
