@@ -18,7 +18,8 @@ interface Parts {
 }
 
 export function queueLockCalls({ clock, core }: Parts, handlers: LockHandlers): LockHandlers {
-  return { ...handlers, getHolders: queued({ clock, queue: core.admission.queues.read }, handlers.getHolders) };
+  const read = { clock, queue: core.admission.queues.read };
+  return { ...handlers, getHolders: queued(read, handlers.getHolders), getTicks: queued(read, handlers.getTicks) };
 }
 
 export function queueAdminCalls({ clock, core }: Parts, handlers: AdminHandlers): AdminHandlers {

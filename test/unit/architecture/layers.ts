@@ -43,7 +43,7 @@ export const LAYERS: readonly Layer[] = [
   {
     path: 'server/src/handlers',
     layers: ['server/src/access', 'server/src/core', 'server/src/idempotency'],
-    packages: ['node:', '@holdfast/protocol'],
+    packages: ['node:', '@holdfast/protocol', 'cron-parser'],
   },
   {
     path: 'server/src/rpc',

@@ -21,6 +21,7 @@ import type { Answer, CallContext, Handlers } from '../handler.js';
 import { readPermitSize } from '../wire-permit.js';
 import { batch } from './batch.js';
 import { getHolders } from './get-holders.js';
+import { getTicks } from './get-ticks.js';
 import { checkKey, lockOf } from './lock-key.js';
 import { WaitingCalls } from './waiting-calls.js';
 
@@ -80,6 +81,7 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
     release,
     batchLocks: batch(extend, release),
     getHolders: getHolders(core, authorizer),
+    getTicks: getTicks(clock, authorizer),
 
     async acquire(request, context) {
       const receivedAtMs = clock.nowMs();

@@ -1,0 +1,124 @@
+import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
+import { type CronExpression, CronExpressionParser } from 'cron-parser';
+import { checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
+import { type Failure, printable } from '../../core/failure.js';
+import type { Answer } from '../handler.js';
+
+const DAY_MS = 86_400_000;
+const LAST_MS = 9_999_999_999_999n;
+const MIN_TICKS = 3;
+const MAX_TICKS = 101;
+
+/** A stretch of time, without its end, whose ticks are the expression's local times less one offset from UTC. */
+interface Span {
+  readonly fromMs: number;
+  readonly toMs: number;
+  readonly offsetMs: number;
+}
+
+/** Validates a request, and lists the latest tick up to its time and those of about the following day. */
+export function listTicks({ atMs, cron, timeZone }: GetTicksRequest, nowMs: number): Answer<GetTicksResponse> {
+  const failure = checkName('cron', cron, MAX_LABEL_BYTES) ?? checkName('time_zone', timeZone, MAX_LABEL_BYTES);
+  if (failure !== undefined) return { failure };
+  if (atMs < 0n || atMs > LAST_MS) return invalid('at_ms', String(atMs), `from 0 to ${LAST_MS}`);
+  const zone = zoneNamed(timeZone);
+  if (zone === undefined) return invalid('time_zone', timeZone, 'the IANA name of a zone, such as Europe/Berlin');
+  if (![5, 6].includes(cron.trim().split(/\s+/).length)) return invalid('cron', cron, 'five or six fields');
+  if (/H/.test(cron.replace(/thu/gi, ''))) return invalid('cron', cron, 'without H, which picks a random time');
+  const fromMs = Math.floor(Number(atMs) || nowMs);
+  try {
+    const schedule = new CronSchedule(CronExpressionParser.parse(cron, { tz: 'UTC' }), zone);
+    let tickMs = schedule.findNearest(fromMs + 1, -1);
+    const ticksMs = [BigInt(tickMs)];
+    while (ticksMs.length < MIN_TICKS || (ticksMs.length < MAX_TICKS && tickMs < fromMs + DAY_MS)) {
+      tickMs = schedule.findNearest(tickMs, 1);
+      ticksMs.push(BigInt(tickMs));
+    }
+    return { response: { ticksMs } };
+  } catch (error) {
+    // cron-parser throws plain errors, both for bad syntax and when its bounded search finds no date.
+    const { message } = error as Error;
+    const isNever = /loop limit|explicit day of month/.test(message);
+    return invalid('cron', cron, isNever ? 'an expression that fires on some date' : `a cron expression (${message})`);
+  }
+}
+
+function invalid(field: string, text: string, limit: string): { readonly failure: Failure } {
+  const value = printable(text);
+  const message = `invalid schedule: ${field} is ${value}; it must be ${limit}`;
+  return { failure: { reason: 'FIELD_INVALID', message, field, value, limit } };
+}
+
+function zoneNamed(timeZone: string): Intl.DateTimeFormat | undefined {
+  // Only some versions of Node.js take an offset such as +02:00 for a zone.
+  if (!/^[a-z]/i.test(timeZone)) return undefined;
+  try {
+    return new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * The ticks of an expression in a zone. cron-parser finds the local times, on a calendar whose clocks never change:
+ * given the zone itself, its results around a change can depend on where its search began.
+ *
+ * An expression that names every hour fires whenever the clocks show one of its times. Any other fires once for each
+ * local time: at the first of a repeated time, and for a skipped time when it would have come without the change.
+ */
+class CronSchedule {
+  readonly #spansByDay = new Map<number, readonly Span[]>();
+
+  constructor(
+    private readonly expression: CronExpression,
+    private readonly zone: Intl.DateTimeFormat,
+  ) {}
+
+  /** Returns the first tick after a time, or with the direction -1 the last one before it. */
+  findNearest(startMs: number, direction: 1 | -1): number {
+    for (let ms = startMs; ; ) {
+      const distances = this.#spansAround(ms).flatMap(({ fromMs, offsetMs, toMs }) => {
+        const tickMs = this.#findLocal(Math.min(Math.max(ms, fromMs - 1), toMs) + offsetMs, direction) - offsetMs;
+        return tickMs >= fromMs && tickMs < toMs ? [(tickMs - ms) * direction] : [];
+      });
+      const nearest = Math.min(...distances);
+      // The spans hold only near `ms`. No offset reaches a day, so no tick is passed by going to a day before a match.
+      if (nearest <= DAY_MS) return ms + nearest * direction;
+      ms += Math.max(DAY_MS, Math.abs(this.#findLocal(ms, direction) - ms) - DAY_MS) * direction;
+    }
+  }
+
+  #findLocal(localMs: number, direction: 1 | -1): number {
+    this.expression.reset(new Date(localMs));
+    return (direction === 1 ? this.expression.next() : this.expression.prev()).getTime();
+  }
+
+  /** Returns the spans that hold for two days on either side of a time, in which clocks change at most once. */
+  #spansAround(ms: number): readonly Span[] {
+    const day = Math.floor(ms / DAY_MS);
+    const spans = this.#spansByDay.get(day) ?? this.#findSpans((day - 2) * DAY_MS, (day + 3) * DAY_MS);
+    this.#spansByDay.set(day, spans);
+    return spans;
+  }
+
+  #findSpans(fromMs: number, toMs: number): readonly Span[] {
+    const [before, after] = [this.#offsetAt(fromMs), this.#offsetAt(toMs)];
+    if (before === after) return [{ fromMs: -Infinity, toMs: Infinity, offsetMs: before }];
+    let [earlierMs, changeMs] = [fromMs, toMs];
+    while (changeMs - earlierMs > 1) {
+      const middleMs = Math.floor((earlierMs + changeMs) / 2);
+      if (this.#offsetAt(middleMs) === before) earlierMs = middleMs;
+      else changeMs = middleMs;
+    }
+    const shiftMs = this.expression.fields.hour.values.length === 24 ? 0 : after - before;
+    return [
+      { fromMs: -Infinity, toMs: changeMs + Math.max(0, shiftMs), offsetMs: before },
+      { fromMs: changeMs + Math.max(0, -shiftMs), toMs: Infinity, offsetMs: after },
+    ];
+  }
+
+  #offsetAt(ms: number): number {
+    const [, sign, hours = 0, minutes = 0] = /GMT(\D)(\d\d):(\d\d)/.exec(this.zone.format(ms)) ?? [];
+    return (Number(hours) * 60 + Number(minutes)) * (sign === '+' ? 60_000 : -60_000);
+  }
+}

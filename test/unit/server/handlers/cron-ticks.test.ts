@@ -1,0 +1,137 @@
+import { expect } from 'chai';
+import { CronExpressionParser } from 'cron-parser';
+import fc from 'fast-check';
+import { listTicks } from '../../../../server/src/handlers/locks/cron-ticks.js';
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 86_400_000;
+/** The changes of the clocks in 2027: in both hemispheres, at midnight, by half an hour and by two hours. */
+const CHANGES = {
+  'Europe/Berlin': ['2027-03-28T01:00Z', '2027-10-31T01:00Z'],
+  'America/New_York': ['2027-03-14T07:00Z', '2027-11-07T06:00Z'],
+  'America/Havana': ['2027-03-14T05:00Z', '2027-11-07T05:00Z'],
+  'America/Santiago': ['2027-04-04T03:00Z', '2027-09-05T04:00Z'],
+  'Australia/Lord_Howe': ['2027-04-03T15:00Z', '2027-10-02T15:30Z'],
+  'Antarctica/Troll': ['2027-03-28T01:00Z', '2027-10-31T01:00Z'],
+};
+const EXPRESSIONS = [
+  '0 3 * * *',
+  '30 2 * * *',
+  '0 0 * * *',
+  '15,45 0-3 * * *',
+  '0 * * * *',
+  '*/20 * * * *',
+  '30 */7 * * * *',
+  '0 */6 * * *',
+  '0 9 * * MON-FRI',
+  '30 2 * * 0',
+  '0 12 1,15 * THU',
+  '0 0 L * *',
+  '0 6 * * 1#2',
+  '0 0 29 2 *',
+];
+
+function ticksAround(cron: string, timeZone: string, atMs: number): number[] {
+  const answer = listTicks({ cron, timeZone, atMs: BigInt(atMs) }, 0);
+  if ('failure' in answer) throw new Error(answer.failure.message);
+  return answer.response.ticksMs.map(Number);
+}
+
+describe("the server's ticks of a cron expression", function () {
+  this.timeout(60_000);
+
+  for (const [zone, changes] of Object.entries(CHANGES)) {
+    for (const change of changes) {
+      describe(`when the clocks change in ${zone} at ${change}`, () => {
+        const changeMs = Date.parse(change);
+        const clock = new Intl.DateTimeFormat('en-GB', { timeZone: zone, timeStyle: 'short' });
+        const night = Array.from({ length: 145 }, (_, step) => changeMs + (step - 72) * 5 * MINUTE_MS);
+        const isThatNight = (ms: number): boolean => Math.abs(ms - changeMs) <= 6 * HOUR_MS;
+        const nearby = fc.integer({ min: changeMs - 3 * HOUR_MS, max: changeMs + 3 * HOUR_MS });
+
+        it('a daily time is one tick: the first of a repeated time, or when a skipped one would have come', () => {
+          // Each time is what the clock would show without the change.
+          const daily = fc.property(fc.integer({ min: -30, max: 30 }), nearby, (step, askedMs) => {
+            const unchangedMs = changeMs + step * 5 * MINUTE_MS;
+            const time = clock.format(unchangedMs - DAY_MS);
+            const [hour, minute] = time.split(':').map(Number);
+            const expected = night.find((ms) => clock.format(ms) === time) ?? unchangedMs;
+            const ticks = ticksAround(`${minute} ${hour} * * *`, zone, askedMs);
+            expect(ticks.filter(isThatNight), time).to.deep.equal([expected]);
+          });
+          const examples = [-12, -6, -1, 0, 3, 6, 12].map((step): [number, number] => [step, changeMs]);
+          fc.assert(daily, { numRuns: 30, examples });
+        });
+
+        it('an hourly expression fires whenever the clock shows one of its minutes', () => {
+          const expected = night.filter((ms) => /:[14]0$/.test(clock.format(ms)));
+          expect(ticksAround('10,40 * * * *', zone, changeMs - 7 * HOUR_MS).filter(isThatNight)).to.deep.equal(
+            expected,
+          );
+        });
+
+        it('the ticks do not depend on when they are asked for', () => {
+          const agree = fc.property(fc.constantFrom(...EXPRESSIONS), nearby, (cron, askedMs) => {
+            const early = ticksAround(cron, zone, changeMs - 4 * HOUR_MS);
+            const fromEarly = early.slice(early.findLastIndex((ms) => ms <= askedMs));
+            const late = ticksAround(cron, zone, askedMs);
+            const shared = Math.min(fromEarly.length, late.length);
+            expect(shared).to.be.at.least(2);
+            expect(late.slice(0, shared)).to.deep.equal(fromEarly.slice(0, shared));
+          });
+          fc.assert(agree, { numRuns: 20 });
+        });
+      });
+    }
+  }
+
+  it("equal those of cron-parser in the zone, which 0.8.0's guide used, on days without a change", () => {
+    const zones = fc.constantFrom('UTC', 'Europe/Berlin', 'America/Havana', 'Asia/Kathmandu', 'Pacific/Kiritimati');
+    const times = fc.integer({ min: Date.parse('2027-05-01T00:00Z'), max: Date.parse('2027-08-01T00:00Z') });
+    const equal = fc.property(fc.constantFrom(...EXPRESSIONS), zones, times, (cron, tz, atMs) => {
+      const ticks = ticksAround(cron, tz, atMs);
+      const recipe = CronExpressionParser.parse(cron, { tz, currentDate: atMs + 1 });
+      expect(ticks).to.deep.equal([recipe.prev(), ...recipe.take(ticks.length - 1)].map((at) => at.getTime()));
+    });
+    fc.assert(equal, { numRuns: 50 });
+  });
+
+  it('begin with a tick at the very time, and cover a day with 2 to 100 more', () => {
+    const atMs = Date.parse('2027-01-01T00:00Z');
+    const counts = { '0 0 1 1 *': 3, '0 * * * *': 25, '* * * * * *': 101 };
+    for (const [cron, count] of Object.entries(counts)) {
+      expect(ticksAround(cron, 'UTC', atMs))
+        .to.have.length(count)
+        .and.to.have.property('0', atMs);
+      expect(ticksAround(cron, 'UTC', atMs - 1)[1]).to.equal(atMs);
+    }
+  });
+
+  const refusals: readonly (readonly [request: object, field: string, message: RegExp])[] = [
+    [{ cron: '' }, 'cron', /is empty/],
+    [{ cron: `${'1,'.repeat(200)}1 * * * *` }, 'cron', /bytes long/],
+    [{ cron: '3 * * *' }, 'cron', /five or six fields/],
+    [{ cron: '0 0 3 * * * 2027' }, 'cron', /five or six fields/],
+    [{ cron: '@daily' }, 'cron', /five or six fields/],
+    [{ cron: 'H 3 * * *' }, 'cron', /random/],
+    [{ cron: '0 3 * * THU,H' }, 'cron', /random/],
+    [{ cron: '0 24 * * *' }, 'cron', /expected range 0-23/],
+    [{ cron: '0 3 30 2 *' }, 'cron', /fires on some date/],
+    [{ cron: '0 3 31 4,6 *' }, 'cron', /fires on some date/],
+    [{ timeZone: '' }, 'time_zone', /is empty/],
+    [{ timeZone: 'Europe/Bonn' }, 'time_zone', /IANA name/],
+    [{ timeZone: 'local' }, 'time_zone', /IANA name/],
+    [{ timeZone: '+02:00' }, 'time_zone', /IANA name/],
+    [{ atMs: -1n }, 'at_ms', /from 0 to/],
+    [{ atMs: 10n ** 13n }, 'at_ms', /from 0 to/],
+  ];
+  it('are refused for a bad request, with the field at fault', () => {
+    for (const [request, field, message] of refusals) {
+      const answer = listTicks({ cron: '0 3 * * *', timeZone: 'UTC', atMs: 0n, ...request }, 1_800_000_000_000);
+      const failure = 'failure' in answer ? answer.failure : undefined;
+      expect(failure, String(Object.values(request))).to.include({ reason: 'FIELD_INVALID', field });
+      expect(failure?.message).to.match(message);
+    }
+  });
+});
