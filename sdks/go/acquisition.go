@@ -70,7 +70,7 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 
 // hold starts to keep a lease, and calls release when it has ended. extend is nil if a session extends it.
 func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(done func(error))) {
-	a.lease, lease.maxHold = lease, a.terms.maxHold
+	a.lease, lease.ttl, lease.maxHold = lease, a.terms.ttl, a.terms.maxHold
 	a.keeper.keep(lease, extend, func() {
 		a.endWork()
 		if loss := lease.Err(); errors.Is(loss, ErrLost) {

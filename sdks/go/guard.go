@@ -17,9 +17,9 @@ type Tx interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// Pgx adapts a transaction of pgx for Guard. Pass the transaction's Exec method:
+// Pgx adapts a transaction of pgx for Fence. Pass the transaction's Exec method:
 //
-//	lease.GuardWithin(ctx, holdfast.Pgx(tx.Exec), lease.Remaining())
+//	lease.Fence(ctx, holdfast.Pgx(tx.Exec))
 func Pgx[Tag any](exec func(ctx context.Context, query string, args ...any) (Tag, error)) Tx {
 	return pgxTx[Tag](exec)
 }
@@ -37,24 +37,80 @@ var staleMessage = regexp.MustCompile(`fencing token \d+ of .* is stale`)
 // guardPatience is how long a guard waits before it logs a warning.
 var guardPatience = 10 * time.Second
 
-// Guard fences a PostgreSQL transaction with the lease's token. Call it before reading the rows that you will change.
-// Other guarded transactions on the same names wait until this one ends. The database needs the schema holdfast_guard.
-//
-// The error matches ErrLost if the database has seen a greater token. After any error, roll the transaction back.
-// Call Guard before any savepoint, because a rollback to an earlier one ends the guard.
-//
-// Prefer GuardWithin: without a limit, a process that freezes inside the transaction blocks the next holder.
-func (l *Lease) Guard(ctx context.Context, tx Tx) error { return l.guard(ctx, tx, 0) }
+// waitFactor times the limit is the wait for an earlier transaction. A frozen predecessor can use up its limit twice:
+// in a statement, and in the pause after it.
+const waitFactor = 3
 
-// GuardWithin is like Guard, and has PostgreSQL end the transaction if a statement, or the pause between two, takes
-// longer than limit. Pass the lease's Remaining. Unlike a context's deadline, the limit holds while this process is
-// frozen. If the wait for another guarded transaction exceeds it, the error has SQLSTATE 57014: roll back and retry.
-func (l *Lease) GuardWithin(ctx context.Context, tx Tx, limit time.Duration) error {
-	return l.guard(ctx, tx, shorter(longer(limit, time.Millisecond), math.MaxInt32*time.Millisecond))
+const (
+	statementTimeout = "statement_timeout"
+	idleTimeout      = "idle_in_transaction_session_timeout"
+	// sendTimeout is the only setting that ends a server process which is blocked in sending rows.
+	sendTimeout = "tcp_user_timeout"
+	maxTimeout  = math.MaxInt32 * time.Millisecond
+)
+
+// timeouts are settings of PostgreSQL for the rest of a transaction.
+type timeouts []struct {
+	setting string
+	limit   time.Duration
 }
 
-// guard keeps the database's timeouts if limit is 0.
-func (l *Lease) guard(ctx context.Context, tx Tx, limit time.Duration) error {
+// Fence guards a PostgreSQL transaction with the lease's token. Call it before reading the rows that you will change,
+// and before any savepoint, because a rollback to an earlier one ends the guard. The database needs the schema
+// holdfast_guard.
+//
+// Other guarded transactions on the same names wait until this one ends. PostgreSQL ends it if a statement, a pause
+// between two, or a pause in reading rows takes longer than the lease's TTL. Unlike a context's deadline, that limit
+// holds while this process is frozen.
+//
+// The error matches ErrLost if the database has seen a greater token, and ErrUnavailable if an earlier transaction
+// outlasts three times the TTL. After any error, roll the transaction back.
+func (l *Lease) Fence(ctx context.Context, tx Tx) error {
+	return l.fence(ctx, tx, l.timeToLive())
+}
+
+// FenceWithin is like Fence, with another limit than the TTL. It waits for three times the longer of the two.
+func (l *Lease) FenceWithin(ctx context.Context, tx Tx, limit time.Duration) error {
+	if limit < time.Millisecond {
+		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
+	}
+	return l.fence(ctx, tx, limit)
+}
+
+// Guard is the older form of Fence. It sets no limit, so a process that freezes inside the transaction blocks the next
+// holder.
+func (l *Lease) Guard(ctx context.Context, tx Tx) error { return l.guard(ctx, tx, nil) }
+
+// GuardWithin is the older form of FenceWithin. Its limit also ends its own wait, with SQLSTATE 57014.
+func (l *Lease) GuardWithin(ctx context.Context, tx Tx, limit time.Duration) error {
+	return l.guard(ctx, tx, timeouts{{statementTimeout, limit}, {idleTimeout, limit}})
+}
+
+// timeToLive returns the TTL. Servers do not report their default, so the longest validity stands in for it.
+func (l *Lease) timeToLive() time.Duration {
+	if l.ttl > 0 {
+		return l.ttl
+	}
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.fullValidity
+}
+
+func (l *Lease) fence(ctx context.Context, tx Tx, limit time.Duration) error {
+	wait := waitFactor * shorter(longer(limit, l.timeToLive()), maxTimeout)
+	err := l.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
+	if err == nil {
+		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
+	}
+	// A driver may also report a cancelled context as 57014. 55P03 comes from the database's own lock_timeout.
+	if state := sqlState(err); ctx.Err() != nil || state != "57014" && state != "55P03" {
+		return err
+	}
+	return &Error{kind: ErrUnavailable, cause: err, message: fmt.Sprintf("guard timed out: an earlier transaction on %s "+
+		`outlasted the wait of at most %v. See "A blocked guard" in the runbook`, l.names(), wait)}
+}
+
+func (l *Lease) guard(ctx context.Context, tx Tx, limits timeouts) error {
 	if l.target.shared {
 		return newError(ErrRefused, "a shared lease guards no writes: others hold it too; use an exclusive lease")
 	}
@@ -78,15 +134,13 @@ func (l *Lease) guard(ctx context.Context, tx Tx, limit time.Duration) error {
 	if _, err := tx.ExecContext(ctx, "set local holdfast.guard = 'on'"); err != nil {
 		return err
 	}
-	if limit > 0 {
-		if err := setTimeouts(ctx, tx, limit); err != nil {
-			return err
-		}
+	if err := setTimeouts(ctx, tx, limits); err != nil {
+		return err
 	}
 	patience := guardPatience
 	warning := time.AfterFunc(patience, func() {
 		l.client.warn("guard blocked: waited %v for %q, probably because an earlier holder is frozen inside its "+
-			"transaction. Use GuardWithin everywhere, so that PostgreSQL ends such a transaction. "+
+			"transaction. Use Fence in every writer, so that PostgreSQL ends such a transaction. "+
 			`To end it now, see "A blocked guard" in the runbook.`, patience, rows)
 	})
 	defer warning.Stop()
@@ -101,8 +155,10 @@ func (l *Lease) guard(ctx context.Context, tx Tx, limit time.Duration) error {
 
 // setTimeouts limits the rest of the transaction. It prefers SET LOCAL, because set_config can pin a connection at a
 // proxy, but only set_config takes parameters.
-func setTimeouts(ctx context.Context, tx Tx, limit time.Duration) (err error) {
-	for _, setting := range []string{"statement_timeout", "idle_in_transaction_session_timeout"} {
+func setTimeouts(ctx context.Context, tx Tx, limits timeouts) (err error) {
+	for _, each := range limits {
+		// PostgreSQL would take 0 as no limit.
+		setting, limit := each.setting, shorter(longer(each.limit, time.Millisecond), maxTimeout)
 		if keepsStatements(tx) {
 			_, err = tx.ExecContext(ctx, "select set_config($1, $2, true)", setting, fmt.Sprint(limit.Milliseconds()))
 		} else {
@@ -139,11 +195,17 @@ func passStatement(rows []string, token uint64, namespace string, hasParameters 
 }
 
 func isStale(err error) bool {
+	state := sqlState(err)
+	return state == "HF001" || state == "" && staleMessage.MatchString(err.Error())
+}
+
+// sqlState returns the code of a driver's error, or "" if the driver does not give it.
+func sqlState(err error) string {
 	var coded interface{ SQLState() string }
 	if errors.As(err, &coded) {
-		return coded.SQLState() == "HF001"
+		return coded.SQLState()
 	}
-	return staleMessage.MatchString(err.Error())
+	return ""
 }
 
 // textLiteral quotes text so that neither server settings nor a library's placeholders can change its meaning.

@@ -23,8 +23,9 @@ type Lease struct {
 	slot   int
 	slots  []int
 	// margin is the application's time to stop between the loss and the end of the validity.
-	margin  time.Duration
-	maxHold time.Duration
+	margin time.Duration
+	// ttl is 0 for the server's default.
+	ttl, maxHold time.Duration
 	// onEnd runs once, in a goroutine of its own.
 	onEnd func()
 

@@ -2,6 +2,10 @@
  * The schema of the fencing guard, which keeps a holder whose lease has ended from overwriting its successor's data.
  * `tokens` has the greatest fencing token seen for each lock name, and `pass` fails a transaction with a lower one. The
  * schema is safe to apply repeatedly and may be copied into a migration.
+ *
+ * `require_guard` makes a table refuse the writes of a transaction that has not passed the guard. A trigger on `tokens`
+ * marks those that have, because an older client's `installGuard` replaces `pass`. Only `require_guard` creates that
+ * trigger: it has to wait for every guarded transaction, which applying the schema must not.
  */
 export const GUARD_SCHEMA = `create schema if not exists holdfast_guard;
 
@@ -32,6 +36,51 @@ begin
     if not found then
       raise exception 'fencing token % of % is stale: a greater token was already used', entry.token, entry.name
         using errcode = 'HF001', detail = entry.name;
+    end if;
+  end loop;
+end
+$function$;
+
+-- The marker is the transaction's id, so that it is void in any other transaction of the connection.
+create or replace function holdfast_guard.mark_passed() returns trigger language plpgsql as $function$
+begin
+  perform set_config('holdfast.guard_passed', txid_current()::text, true);
+  return null;
+end
+$function$;
+
+create or replace function holdfast_guard.refuse_write() returns trigger language plpgsql as $function$
+begin
+  raise exception 'unguarded write: % on %.% needs a transaction that has passed the guard',
+    tg_op, tg_table_schema, tg_table_name using errcode = 'HF004',
+    hint = 'Call the guard first. A commit, a lost connection and a rollback to an earlier savepoint all end it.';
+end
+$function$;
+
+create or replace function holdfast_guard.require_guard(target regclass) returns void language plpgsql as $function$
+declare
+  refusal constant text := $when$ when (current_setting('holdfast.guard_passed', true)
+    is distinct from txid_current()::text) execute function holdfast_guard.refuse_write()$when$;
+  member regclass;
+begin
+  -- Creating a trigger blocks the table's writers, so existing triggers are left alone.
+  perform from pg_trigger where tgrelid = 'holdfast_guard.tokens'::regclass and tgname = 'mark_passed';
+  if not found then
+    execute 'create or replace trigger mark_passed after insert or update on holdfast_guard.tokens
+      for each row execute function holdfast_guard.mark_passed()';
+  end if;
+  for member in
+    with recursive tree(id, depth) as (
+      select target::oid, 0 union all select inhrelid, depth + 1 from pg_inherits join tree on inhparent = id
+    ) select id from tree order by depth
+  loop
+    -- Unlike a statement trigger, a row trigger fires whichever table of the tree the statement names.
+    if not exists (select from pg_trigger where tgrelid = member and tgname = 'holdfast_guard_rows') then
+      execute 'create or replace trigger holdfast_guard_rows after insert or update or delete on ' || member::text
+        || ' for each row' || refusal;
+    end if;
+    if not exists (select from pg_trigger where tgrelid = member and tgname = 'holdfast_guard_truncate') then
+      execute 'create or replace trigger holdfast_guard_truncate before truncate on ' || member::text || refusal;
     end if;
   end loop;
 end

@@ -3,7 +3,7 @@ import { SystemClock } from '../runtime/system-clock.js';
 const PATIENCE_MS = 10_000;
 const CLOCK = new SystemClock();
 const REMEDY =
-  'Pass `withinMs` to every guard, so that PostgreSQL ends such a transaction. ' +
+  'Use `fence` or `fencedTransaction` in every writer, so that PostgreSQL ends such a transaction. ' +
   'To end it now, see "A blocked guard" in the runbook.';
 
 /** Warns once that the guard of these names is blocked, unless the returned function is called in time. */

@@ -1,7 +1,7 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
-import { InvalidArgumentError } from '../errors.js';
-import { callVerified, type Database, installSchema } from '../sql/database.js';
-import { staleError } from '../sql/sql-error.js';
+import { InvalidArgumentError, UnavailableError } from '../errors.js';
+import { callVerified, type Database, installSchema, run } from '../sql/database.js';
+import { sqlState, staleError } from '../sql/sql-error.js';
 import { textLiteral } from '../sql/sql-text.js';
 import {
   inTransaction,
@@ -9,6 +9,7 @@ import {
   type Pool,
   type PooledClient,
   type TransactionOptions,
+  timeoutStatements,
 } from '../sql/transaction.js';
 import { GUARD_SCHEMA } from './guard-schema.js';
 import { warnIfBlocked } from './guard-warning.js';
@@ -23,6 +24,7 @@ export interface GuardingLease {
   readonly mode?: 'exclusive' | 'shared';
   readonly slot?: number | undefined;
   readonly slots?: readonly number[];
+  readonly ttlMs?: number;
 }
 
 export interface GuardOptions extends TransactionOptions {
@@ -33,36 +35,122 @@ export interface GuardOptions extends TransactionOptions {
   readonly namespace?: string | undefined;
 }
 
+export interface FenceOptions extends GuardOptions {
+  /**
+   * Ends the transaction when a statement, a pause between two, or a pause in reading rows takes longer. Default: the
+   * lease's TTL. Tokens in a `Map` have no TTL, so pass this with them.
+   */
+  readonly withinMs?: number | undefined;
+}
+
+/** The timeouts that `fence` sets around the check of the tokens. `guard` has none beyond its `withinMs`. */
+interface Limits {
+  readonly before: readonly string[];
+  readonly after: readonly string[];
+  /** The message of the error that ends the wait for an earlier transaction. */
+  readonly timedOut?: string;
+}
+
+const NO_LIMITS: Limits = { before: [], after: [] };
+/** A frozen predecessor can use up its limit twice: in a statement, and in the pause after it. */
+const WAIT_FACTOR = 3;
+
 /**
  * Checks a lease's fencing token in the transaction that `database` is in. If a later holder has already used a greater
- * token, the transaction fails and cannot commit. Other guarded transactions on the same names wait until this one
- * ends, so pass `withinMs` in case this process freezes. Call this before reading the data you are going to change.
+ * token, the transaction fails and cannot commit. Call this before reading the data you are going to change.
+ *
+ * Other guarded transactions on the same names wait until this one ends. If this process freezes, PostgreSQL ends the
+ * transaction after `withinMs`.
+ *
+ * @throws LeaseLostError if the guard has seen a greater token.
+ * @throws UnavailableError if an earlier transaction outlasts three times the TTL, or `withinMs` if that is longer.
+ */
+export async function fence(database: Database, lease: Fence, options: FenceOptions = {}): Promise<void> {
+  await passGuard(database, lease, { ...options, withinMs: undefined }, limitsOf(lease, options));
+}
+
+/**
+ * Runs `work` after `fence` in a transaction on a pooled connection. Commits if it returns and rolls back if it throws.
+ */
+export async function fencedTransaction<Client extends PooledClient, Result>(
+  pool: Pool<Client>,
+  lease: Fence,
+  work: (client: Client) => PromiseLike<Result> | Result,
+  options: FenceOptions = {},
+): Promise<Result> {
+  return await runGuarded(pool, lease, work, { ...options, withinMs: undefined }, limitsOf(lease, options));
+}
+
+/**
+ * The older form of `fence`. It has no limit without `withinMs`, which also ends its own wait with SQLSTATE 57014.
  *
  * @throws LeaseLostError if the guard has seen a greater token.
  */
 export async function guard(database: Database, fence: Fence, options: GuardOptions = {}): Promise<void> {
+  await passGuard(database, fence, options, NO_LIMITS);
+}
+
+/** The older form of `fencedTransaction`, with the limits of `guard`. */
+export async function guardedTransaction<Client extends PooledClient, Result>(
+  pool: Pool<Client>,
+  fence: Fence,
+  work: (client: Client) => PromiseLike<Result> | Result,
+  options: GuardOptions = {},
+): Promise<Result> {
+  return await runGuarded(pool, fence, work, options, NO_LIMITS);
+}
+
+function limitsOf(fence: Fence, { withinMs }: FenceOptions): Limits {
+  const names = [...namesOf(fence)];
+  if (names.length === 0) throw new InvalidArgumentError('invalid fence: give at least one name');
+  const ttlMs = 'tokens' in fence ? fence.ttlMs : undefined;
+  const limitMs = withinMs ?? ttlMs;
+  if (limitMs === undefined || !(limitMs > 0)) {
+    const text = 'invalid withinMs: give more than 0 ms; only a lease or a lock handle has a default, its TTL';
+    throw new InvalidArgumentError(text, { field: 'withinMs' });
+  }
+  const waitMs = WAIT_FACTOR * Math.max(limitMs, ttlMs ?? 0);
+  return {
+    before: [
+      // Only tcp_user_timeout ends a server process that is blocked in sending rows.
+      ...timeoutStatements(limitMs, 'idle_in_transaction_session_timeout', 'tcp_user_timeout'),
+      ...timeoutStatements(waitMs, 'statement_timeout'),
+    ],
+    after: timeoutStatements(limitMs, 'statement_timeout'),
+    timedOut:
+      `guard timed out: an earlier transaction on ${JSON.stringify(names)} outlasted the wait of at most ${waitMs} ms. ` +
+      'See "A blocked guard" in the runbook',
+  };
+}
+
+async function passGuard(database: Database, fence: Fence, options: GuardOptions, limits: Limits): Promise<void> {
   if (options.isolation !== undefined) {
     throw new InvalidArgumentError('guard cannot set isolation: set it where you begin the transaction', {
       field: 'isolation',
     });
   }
   // Sets a transaction-local flag, without which the SQL function refuses to run. This rules out autocommit.
-  await markTransaction(database, options);
+  await markTransaction(database, options, limits.before);
   const endWait = warnIfBlocked(namesOf(fence));
   try {
     for (const call of passCalls(fence, options)) await callVerified(database, call);
   } catch (error) {
-    throw guardError(error, options);
+    throw guardError(error, options, limits);
   } finally {
     endWait();
   }
+  for (const statement of limits.after) await run(database, statement);
 }
 
 function namesOf(fence: Fence): Iterable<string> {
   return 'tokens' in fence ? fence.tokens.keys() : Array.from(fence, ([name]) => name);
 }
 
-function guardError(error: unknown, { namespace }: GuardOptions): unknown {
+function guardError(error: unknown, { namespace }: GuardOptions, { timedOut }: Limits): unknown {
+  // 55P03 comes from the database's own lock_timeout.
+  if (timedOut !== undefined && ['57014', '55P03'].includes(sqlState(error) ?? '')) {
+    return new UnavailableError(timedOut, { cause: error });
+  }
   const hint = "; if this name is used in several namespaces, pass the guard's `namespace` option";
   return staleError(error, namespace === undefined ? hint : '') ?? error;
 }
@@ -94,16 +182,12 @@ function entriesOf({ mode, slot, slots, tokens }: GuardingLease): readonly (read
   );
 }
 
-/**
- * Runs `work` in a guarded transaction on a pooled connection. Commits if it returns and rolls back if it throws.
- *
- * @throws LeaseLostError if the guard has seen a greater token.
- */
-export async function guardedTransaction<Client extends PooledClient, Result>(
+async function runGuarded<Client extends PooledClient, Result>(
   pool: Pool<Client>,
   fence: Fence,
   work: (client: Client) => PromiseLike<Result> | Result,
-  options: GuardOptions = {},
+  options: GuardOptions,
+  limits: Limits,
 ): Promise<Result> {
   refuseGenerator('work', work);
   // Only an error from before the work started can be the guard's.
@@ -111,7 +195,7 @@ export async function guardedTransaction<Client extends PooledClient, Result>(
   let endWait: (() => void) | undefined;
   const opening = (): readonly string[] => {
     endWait = warnIfBlocked(namesOf(fence));
-    return passCalls(fence, options).map((call) => `select ${call}`);
+    return [...limits.before, ...passCalls(fence, options).map((call) => `select ${call}`), ...limits.after];
   };
   const guarded = (client: Client): PromiseLike<Result> | Result => {
     hasPassed = true;
@@ -122,7 +206,7 @@ export async function guardedTransaction<Client extends PooledClient, Result>(
     return await inTransaction(pool, options, opening, guarded);
   } catch (error) {
     endWait?.();
-    throw hasPassed ? error : guardError(error, options);
+    throw hasPassed ? error : guardError(error, options, limits);
   }
 }
 

@@ -2,9 +2,9 @@
  * Fencing and idempotency inside your own PostgreSQL transactions.
  *
  * ```ts
- * await guardedTransaction(pool, lease, async (tx) => {
+ * await fencedTransaction(pool, lease, async (tx) => {
  *   await tx.query('update orders set state = $1 where id = 42', ['paid']);
- * }, { withinMs: lease.remainingMs() });
+ * });
  * ```
  */
 
@@ -12,6 +12,9 @@ export type { Database } from '../sql/database.js';
 export type { Pool, PooledClient, TransactionOptions } from '../sql/transaction.js';
 export {
   type Fence,
+  type FenceOptions,
+  fence,
+  fencedTransaction,
   type GuardOptions,
   guard,
   guardedTransaction,

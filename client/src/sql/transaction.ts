@@ -6,6 +6,7 @@ import { TransactionScope } from './transaction-scope.js';
 const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
 /** Lets Holdfast's SQL functions tell a transaction from autocommit. */
 const MARK = "set local holdfast.guard = 'on'";
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
 export interface TransactionOptions {
   /**
@@ -140,13 +141,18 @@ export function beginStatements(options: TransactionOptions): readonly string[] 
 }
 
 /**
- * Sends `MARK` and the timeouts in a transaction that the application manages. Each setting is a query of its own: sent
- * together with a later call, it would form an implicit transaction, and the check against autocommit would pass.
- * `set_config` is avoided because it can pin a connection at a proxy.
+ * Sends `MARK`, the timeouts and `further` settings in a transaction that the application manages. Each is a query of
+ * its own: sent together with a later call, it would form an implicit transaction, and the check against autocommit
+ * would pass. `set_config` is avoided because it can pin a connection at a proxy.
  */
-export async function markTransaction(database: Database, options: TransactionOptions): Promise<void> {
+export async function markTransaction(
+  database: Database,
+  options: TransactionOptions,
+  further: readonly string[] = [],
+): Promise<void> {
+  const statements = [...settings(options), ...further];
   try {
-    for (const statement of settings(options)) await run(database, statement);
+    for (const statement of statements) await run(database, statement);
   } catch (error) {
     throw adapterError(error);
   }
@@ -154,6 +160,15 @@ export async function markTransaction(database: Database, options: TransactionOp
 
 function settings({ withinMs }: TransactionOptions): readonly string[] {
   if (withinMs === undefined) return [MARK];
-  const ms = Math.max(1, Math.floor(withinMs));
-  return [MARK, `set local statement_timeout = ${ms}`, `set local idle_in_transaction_session_timeout = ${ms}`];
+  return [MARK, ...timeoutStatements(withinMs, 'statement_timeout', 'idle_in_transaction_session_timeout')];
+}
+
+/** Builds the statements that set timeouts for the rest of a transaction. */
+export function timeoutStatements(limitMs: number, ...names: readonly string[]): readonly string[] {
+  // PostgreSQL would take 0 as no limit.
+  const ms = Math.min(Math.max(1, Math.floor(limitMs)), MAX_TIMEOUT_MS);
+  if (Number.isNaN(ms)) {
+    throw new InvalidArgumentError('invalid withinMs: give a number of milliseconds', { field: 'withinMs' });
+  }
+  return names.map((name) => `set local ${name} = ${ms}`);
 }

@@ -44,6 +44,8 @@ export class LockHandle implements AsyncDisposable {
   #stalls: Stalls | undefined;
   /** The latest validity, which stands in for the TTL if that is the server's default. */
   #validMs = 0;
+  /** The most validity that was left when an answer arrived. Unlike `#validMs`, it excludes the wait for a grant. */
+  #longestMs = 0;
   /** Acquires the names again if the first `extend` of a restored handle finds that the lock has ended. */
   #acquireAgain: (() => Promise<LockHandle>) | undefined;
   /** That first `extend` while it is in flight. Concurrent calls share it, so that only one of them acquires. */
@@ -76,6 +78,11 @@ export class LockHandle implements AsyncDisposable {
   /** The UUID that identifies the lease in listings and logs. */
   get id(): string {
     return this.#state.leaseId;
+  }
+
+  /** The TTL, for the guard. Servers do not report their default, so the longest validity stands in. @internal */
+  get ttlMs(): number {
+    return this.#state.ttlMs || this.#longestMs;
   }
 
   /** The semaphore slot, starting at 0; `undefined` for locks. */
@@ -294,6 +301,8 @@ export class LockHandle implements AsyncDisposable {
     this.#validMs = validMs;
     this.#deadline ??= new Deadline(sentAt, durationMs);
     this.#deadline.raise(sentAt, durationMs);
+    const leftMs = this.#deadline.remainingMs(this.#host.runtime) + abortMarginMs(validMs);
+    this.#longestMs = Math.max(this.#longestMs, Math.ceil(leftMs));
   }
 
   #watchDeadline(): void {

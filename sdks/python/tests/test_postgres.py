@@ -1,19 +1,25 @@
 import asyncio
+import contextlib
 import math
 import os
 import unittest
 from datetime import timedelta
 from unittest import mock
 
+import asyncpg
 import holdfast
 import psycopg
+import psycopg2
 import sqlalchemy
-from holdfast.postgres import GUARD_SCHEMA, guard, guard_async, guarded_async
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guard, guard_async, guarded_async
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from support import SERVER
 
 DATABASE = os.environ["TEST_DATABASE"]
+URL = sqlalchemy.engine.make_url(DATABASE)
+LIMITS = """select array_agg(setting::int) from pg_settings
+    where name in ('statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')"""
 
 
 class Guard(unittest.TestCase):
@@ -68,7 +74,7 @@ class Guard(unittest.TestCase):
             guard(frozen, {"a": 1})
             self.assertRaises(psycopg.errors.QueryCanceled, self.write, {"a": 2}, within=2.5)
         (warning,) = (line for line in logs.output if "guard blocked" in line)
-        self.assertRegex(warning, r"\['a'\].*frozen.*`within`")
+        self.assertRegex(warning, r"\['a'\].*frozen.*`fence`")
 
     def test_the_limit_is_optional_and_applies_to_each_guarded_transaction_only(self):
         show = sqlalchemy.text("show idle_in_transaction_session_timeout")
@@ -141,3 +147,99 @@ class Guard(unittest.TestCase):
         asyncio.run(write(2))
         self.assertRaises(holdfast.LeaseLostError, asyncio.run, write(1))
         self.assertEqual(self.rows(), [("default", "a", 2)])
+
+
+def with_dbapi(driver):
+    def transaction(lease, **options):
+        with contextlib.closing(driver.connect(DATABASE)) as connection:
+            cursor = connection.cursor()
+            fence(cursor, lease, **options)
+            cursor.execute(LIMITS)
+            return cursor.fetchone()[0]
+
+    return transaction
+
+
+def with_sqlalchemy(lease, **options):
+    engine = sqlalchemy.create_engine(URL.set(drivername="postgresql+psycopg2"), poolclass=sqlalchemy.pool.NullPool)
+    with engine.begin() as connection:
+        fence(connection, lease, **options)
+    with Session(engine) as session, fenced(session, lease, **options):
+        session.commit()
+        return session.scalar(sqlalchemy.text(LIMITS))
+
+
+async def with_async_psycopg(lease, **options):
+    async with await psycopg.AsyncConnection.connect(DATABASE) as connection:
+        await fence_async(connection, lease, **options)
+        return (await (await connection.execute(LIMITS)).fetchone())[0]
+
+
+async def with_asyncpg(lease, **options):
+    connection = await asyncpg.connect(DATABASE)
+    try:
+        async with connection.transaction():
+            await fence_async(connection, lease, **options)
+            return await connection.fetchval(LIMITS)
+    finally:
+        await connection.close()
+
+
+async def with_async_session(lease, **options):
+    engine = create_async_engine(URL.set(drivername="postgresql+asyncpg"), poolclass=sqlalchemy.pool.NullPool)
+    async with AsyncSession(engine) as session, fenced_async(session, lease, **options):
+        await session.commit()
+        return await session.scalar(sqlalchemy.text(LIMITS))
+
+
+def blocking(function):
+    return lambda lease, **options: asyncio.run(function(lease, **options))
+
+
+# Each runs a fenced transaction, and returns its three timeouts.
+TRANSACTIONS = {
+    "psycopg": with_dbapi(psycopg),
+    "psycopg2": with_dbapi(psycopg2),
+    "SQLAlchemy": with_sqlalchemy,
+    "async psycopg": blocking(with_async_psycopg),
+    "asyncpg": blocking(with_asyncpg),
+    "async SQLAlchemy": blocking(with_async_session),
+}
+
+
+class Fence(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(holdfast.Client(SERVER))
+        self.database = self.enterContext(psycopg.connect(DATABASE, autocommit=True))
+        self.database.execute(f"{GUARD_SCHEMA}; truncate holdfast_guard.tokens")
+
+    def test_the_limit_is_the_ttl_unless_the_caller_gives_one(self):
+        with self.client.lock("fence", ttl=20) as lease:
+            for name, transaction in TRANSACTIONS.items():
+                with self.subTest(name):
+                    self.assertEqual(transaction(lease), [20_000] * 3)
+                    self.assertEqual(transaction(lease, within=timedelta(seconds=7)), [7_000] * 3)
+        with self.client.lock("fence") as lease:
+            self.assertTrue(lease.remaining * 1000 < TRANSACTIONS["psycopg"](lease)[0] <= 30_000)
+
+    def test_a_missing_or_invalid_limit_is_refused(self):
+        for within in (None, 0, -1, math.nan):
+            self.assertRaisesRegex(ValueError, "invalid within", fence, self.database, {"a": 1}, within=within)
+        self.assertEqual(TRANSACTIONS["psycopg"]({"a": 1}, within=math.inf), [2**31 - 1] * 3)
+
+    def test_a_stale_token_and_a_wait_that_ends_have_their_own_errors(self):
+        with self.database.transaction():
+            guard(self.database, {"passed": 2})
+        with self.database.transaction():
+            guard(self.database, {"blocked": 1})
+            for name, transaction in TRANSACTIONS.items():
+                with self.subTest(name):
+                    self.assertRaises(holdfast.LeaseLostError, transaction, {"passed": 1}, within=30)
+                    with self.assertRaisesRegex(holdfast.UnavailableError, r"guard timed out.*'blocked'.* 1\.5 s"):
+                        transaction({"blocked": 2}, within=0.5)
+
+    def test_a_successor_outwaits_a_holder_that_stops_reading_rows(self):
+        frozen = self.enterContext(contextlib.closing(psycopg.connect(DATABASE)))
+        fence(frozen, {"a": 1}, within=3)
+        frozen.pgconn.send_query(b"select repeat('x', 1000) from generate_series(1, 100000)")
+        self.assertEqual(TRANSACTIONS["psycopg"]({"a": 2}, within=2.5), [2_500] * 3)

@@ -135,6 +135,12 @@ describe('the Go SDK', function () {
     );
   });
 
+  it('limits fenced transactions, and outwaits a frozen holder', async () => {
+    const database = started(await (await sharedPostgres()).newDatabase());
+    await installGuard(database.client);
+    await passes('TestFence', first.httpUrl, database.url);
+  });
+
   it('moves the money once in the transfer example', async () => {
     await run('sh', '-ec', 'cd examples/transfer; go vet -race .; go build -race -o "$0/transfer"', folder);
     const script = 'cd "$0"; export HOLDFAST_HTTP_SERVER="$1"; ./transfer $2 2>&1 || echo "exit $?"';

@@ -53,6 +53,8 @@ class LeaseState:
         self.blocked_for: Callable[[], float] = lambda: 0
         self.grant = AcquireResponse()
         self.margin = 0.0
+        # The most seconds that were left when an answer arrived. It stands in for a TTL that is the server's default.
+        self.longest_validity = 0.0
         self.last_failure: HoldfastError | None = None
         self.revoke_requested = False
         # Whether `should_stop` or `wait_stop` has returned true, so that the work may have ended early.
@@ -104,6 +106,7 @@ class LeaseState:
         # The lease is capped from the start if its first validity already reaches about to the maximum hold.
         is_capped = 0 < self.request.max_hold_ms < remaining_ms * 1.1
         self.grant, self.margin = grant, abort_margin(remaining_ms / 1000)
+        self.longest_validity = remaining_ms / 1000
         self._validity = Validity(sent, Stopwatch(), grant.valid_ms / 1000, is_capped)
         self._note_revocation(grant)
         self.answered.set_result()
@@ -119,6 +122,7 @@ class LeaseState:
         gained = last.sent.until(sent) + duration - last.duration
         is_capped = gained < last.received.until(sent) / 2 or (last.is_capped and duration < last.duration)
         self._validity, self.last_failure = Validity(sent, Stopwatch(), duration, is_capped), None
+        self.longest_validity = max(self.longest_validity, duration)
         self._note_revocation(extension)
 
     def remaining(self) -> float:

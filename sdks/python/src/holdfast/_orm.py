@@ -1,4 +1,4 @@
-"""SQLAlchemy support for `postgres.guard`, which checks a fencing token inside the application's transaction.
+"""SQLAlchemy support for `postgres.fence`, which checks a fencing token inside the application's transaction.
 
 Objects that a session loaded before that check may be stale, so they are reloaded. SQLAlchemy is never imported here.
 """

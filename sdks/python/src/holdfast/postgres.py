@@ -13,13 +13,23 @@ from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from . import _orm
-from ._clock import Duration, time_limit
-from ._errors import LeaseLostError
+from ._clock import Duration, seconds, time_limit
+from ._errors import LeaseLostError, UnavailableError
 from ._future import OwnThread, new_queue
 from ._lease import BaseLease
 from ._loop import warn
 
-__all__ = ["GUARD_SCHEMA", "guard", "guard_async", "guarded", "guarded_async"]
+__all__ = [
+    "GUARD_SCHEMA",
+    "fence",
+    "fence_async",
+    "fenced",
+    "fenced_async",
+    "guard",
+    "guard_async",
+    "guarded",
+    "guarded_async",
+]
 
 GUARD_SCHEMA = """\
 create schema if not exists holdfast_guard;
@@ -55,6 +65,51 @@ begin
   end loop;
 end
 $function$;
+
+-- The marker is the transaction's id, so that it is void in any other transaction of the connection.
+create or replace function holdfast_guard.mark_passed() returns trigger language plpgsql as $function$
+begin
+  perform set_config('holdfast.guard_passed', txid_current()::text, true);
+  return null;
+end
+$function$;
+
+create or replace function holdfast_guard.refuse_write() returns trigger language plpgsql as $function$
+begin
+  raise exception 'unguarded write: % on %.% needs a transaction that has passed the guard',
+    tg_op, tg_table_schema, tg_table_name using errcode = 'HF004',
+    hint = 'Call the guard first. A commit, a lost connection and a rollback to an earlier savepoint all end it.';
+end
+$function$;
+
+create or replace function holdfast_guard.require_guard(target regclass) returns void language plpgsql as $function$
+declare
+  refusal constant text := $when$ when (current_setting('holdfast.guard_passed', true)
+    is distinct from txid_current()::text) execute function holdfast_guard.refuse_write()$when$;
+  member regclass;
+begin
+  -- Creating a trigger blocks the table's writers, so existing triggers are left alone.
+  perform from pg_trigger where tgrelid = 'holdfast_guard.tokens'::regclass and tgname = 'mark_passed';
+  if not found then
+    execute 'create or replace trigger mark_passed after insert or update on holdfast_guard.tokens
+      for each row execute function holdfast_guard.mark_passed()';
+  end if;
+  for member in
+    with recursive tree(id, depth) as (
+      select target::oid, 0 union all select inhrelid, depth + 1 from pg_inherits join tree on inhparent = id
+    ) select id from tree order by depth
+  loop
+    -- Unlike a statement trigger, a row trigger fires whichever table of the tree the statement names.
+    if not exists (select from pg_trigger where tgrelid = member and tgname = 'holdfast_guard_rows') then
+      execute 'create or replace trigger holdfast_guard_rows after insert or update or delete on ' || member::text
+        || ' for each row' || refusal;
+    end if;
+    if not exists (select from pg_trigger where tgrelid = member and tgname = 'holdfast_guard_truncate') then
+      execute 'create or replace trigger holdfast_guard_truncate before truncate on ' || member::text || refusal;
+    end if;
+  end loop;
+end
+$function$;
 """
 """The schema of the guard, for a migration. It is safe to apply repeatedly."""
 
@@ -62,9 +117,10 @@ $function$;
 # statement of its own: statements that are sent together share a transaction even in autocommit.
 MARK_TRANSACTION = "set local holdfast.guard = 'on'"
 STALE = re.compile(r"fencing token (-?\d+) of .* is stale.*")
-ASYNC_CURSOR = "invalid cursor: it is asynchronous; await guard_async instead"
-TIMEOUTS = ("statement_timeout", "idle_in_transaction_session_timeout")
+ASYNC_CURSOR = "invalid cursor: it is asynchronous; await fence_async or guard_async instead"
 MAX_TIMEOUT_MS = 2**31 - 1
+# A frozen predecessor can use up its limit twice: in a statement, and in the pause after it.
+WAIT_FACTOR = 3
 # The seconds that a guard waits before it logs a warning.
 PATIENCE = 10
 
@@ -74,6 +130,8 @@ Fence: TypeAlias = BaseLease | Mapping[str, int]
 class _Check(NamedTuple):
     names: list[str]
     statements: list[str]
+    # The most seconds that `fence` waits for an earlier transaction. `guard` has no such bound.
+    wait: float | None = None
 
 
 class Cursor(Protocol):
@@ -84,21 +142,78 @@ class AsyncCursor(Protocol):
     def execute(self, statement: Any, /) -> Awaitable[object]: ...
 
 
-def guard(cursor: Cursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None) -> None:
+def fence(cursor: Cursor, lease: Fence, *, namespace: str | None = None, within: Duration | None = None) -> None:
     """Guards the transaction that `cursor` is in. Call it before reading the rows that you will change.
 
     `cursor` may also be a connection or a session of SQLAlchemy. A session's objects are then loaded again, except for
-    their pending changes. The guard ends with the transaction, so prefer `guarded` for a session.
+    their pending changes. The guard ends with the transaction, so prefer `fenced` for a session.
 
-    `fence` is a lease, or names with the tokens of their holder. `namespace` defaults to that of the lease. Other
-    guarded transactions on the same names wait until this one ends. If the guard has seen a greater token, this raises
-    `LeaseLostError`, and the transaction cannot commit.
+    `lease` may also be a dict of names with the tokens of their holder. `namespace` defaults to that of the lease. If
+    the guard has seen a greater token, this raises `LeaseLostError`, and the transaction cannot commit.
 
-    With `within`, PostgreSQL ends the transaction if a statement, or the pause between two, takes more seconds. Pass
-    `lease.remaining`: without a limit, a process that freezes in the transaction blocks the next holder. If the guard's
-    own wait exceeds the limit, the driver raises SQLSTATE 57014; run the transaction again.
+    Other guarded transactions on the same names wait until this one ends. PostgreSQL ends it if a statement, a pause
+    between two, or a pause in reading rows takes more than `within` seconds. The default is the lease's TTL, and a dict
+    has none. If an earlier transaction outlasts three times the longer of the two, this raises `UnavailableError`.
     """
-    check = _build_check(fence, namespace, within)
+    _guard(cursor, _fence_check(lease, namespace, within))
+
+
+async def fence_async(
+    cursor: AsyncCursor, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> None:
+    """Like `fence`, for a cursor, connection or session whose `execute` is awaited."""
+    await _guard_async(cursor, _fence_check(lease, namespace, within))
+
+
+@contextlib.contextmanager
+def fenced(
+    session: Any, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> Iterator[None]:
+    """Like `fence`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes."""
+    with _guarded(session, _fence_check(lease, namespace, within)):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def fenced_async(
+    session: Any, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> AsyncIterator[None]:
+    """Like `fenced`, for an `AsyncSession`."""
+    async with _guarded_async(session, _fence_check(lease, namespace, within)):
+        yield
+
+
+def guard(cursor: Cursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None) -> None:
+    """The older form of `fence`. It has no limit without `within`, which also ends its own wait with SQLSTATE 57014."""
+    _guard(cursor, _guard_check(fence, namespace, within))
+
+
+async def guard_async(
+    cursor: AsyncCursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> None:
+    """The older form of `fence_async`, with the limits of `guard`."""
+    await _guard_async(cursor, _guard_check(fence, namespace, within))
+
+
+@contextlib.contextmanager
+def guarded(
+    session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> Iterator[None]:
+    """The older form of `fenced`, with the limits of `guard`."""
+    with _guarded(session, _guard_check(fence, namespace, within)):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def guarded_async(
+    session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
+) -> AsyncIterator[None]:
+    """The older form of `fenced_async`, with the limits of `guard`."""
+    async with _guarded_async(session, _guard_check(fence, namespace, within)):
+        yield
+
+
+def _guard(cursor: Cursor, check: _Check) -> None:
     if session := _orm.session_of(cursor):
         if _orm.is_async(session):
             raise TypeError(ASYNC_CURSOR)
@@ -107,31 +222,23 @@ def guard(cursor: Cursor, fence: Fence, *, namespace: str | None = None, within:
         _execute(cursor, check)
 
 
-async def guard_async(
-    cursor: AsyncCursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
-) -> None:
-    """Like `guard`, for a cursor, connection or session whose `execute` is awaited."""
-    check = _build_check(fence, namespace, within)
+async def _guard_async(cursor: AsyncCursor, check: _Check) -> None:
     if (session := _orm.session_of(cursor)) and _orm.is_async(session):
         await session.run_sync(_guard_session, check)
         return
-    with _reporting_stale_tokens(), _warning_if_blocked(check.names):
+    with _reporting_errors(check), _warning_if_blocked(check.names):
         for statement in _statements(cursor, check):
             await cursor.execute(statement)
 
 
 @contextlib.contextmanager
-def guarded(
-    session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
-) -> Iterator[None]:
-    """Like `guard`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes."""
+def _guarded(session: Any, check: _Check) -> Iterator[None]:
+    """`check` has the token, so that the database checks each transaction even after the lease has ended."""
     actual = _orm.session_of(session)
     if actual is None or _orm.is_async(actual):
-        raise TypeError("invalid session: give a Session of SQLAlchemy; use guarded_async for an AsyncSession")
+        raise TypeError("invalid session: give a Session of SQLAlchemy; use fenced_async or guarded_async otherwise")
     if actual.in_nested_transaction():
         raise RuntimeError("savepoint open: its rollback would end the guard; enter the block before begin_nested()")
-    # The statement has the token, so that the database checks each transaction even after the lease has ended.
-    check = _build_check(fence, namespace, within)
     # Without a transaction, the session is left without one, so that the block can call `begin`.
     with contextlib.nullcontext() if actual.in_transaction() else actual.begin():
         _guard_session(actual, check)
@@ -149,17 +256,12 @@ def guarded(
 
 
 @contextlib.asynccontextmanager
-async def guarded_async(
-    session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
-) -> AsyncIterator[None]:
-    """Like `guarded`, for an `AsyncSession`."""
+async def _guarded_async(session: Any, check: _Check) -> AsyncIterator[None]:
     actual = _orm.session_of(session)
     if actual is None or not _orm.is_async(actual):
-        raise TypeError("invalid session: give an AsyncSession of SQLAlchemy; use guarded for a Session")
+        raise TypeError("invalid session: give an AsyncSession of SQLAlchemy; use fenced or guarded for a Session")
     with contextlib.ExitStack() as stack:
-        await actual.run_sync(
-            lambda inner: stack.enter_context(guarded(inner, fence, namespace=namespace, within=within))
-        )
+        await actual.run_sync(lambda inner: stack.enter_context(_guarded(inner, check)))
         yield
         await actual.run_sync(lambda _: stack.close())
 
@@ -172,7 +274,7 @@ def _guard_session(session: Any, check: _Check) -> None:
 
 
 def _execute(cursor: Cursor, check: _Check) -> None:
-    with _reporting_stale_tokens(), _warning_if_blocked(check.names):
+    with _reporting_errors(check), _warning_if_blocked(check.names):
         for statement in _statements(cursor, check):
             result = cursor.execute(statement)
             if inspect.isawaitable(result):
@@ -195,8 +297,29 @@ def _statements(cursor: Any, check: _Check) -> Iterator[object]:
     yield from map(sqlalchemy.text, check.statements)
 
 
-def _build_check(fence: Fence, namespace: str | None, within: Duration | None) -> _Check:
-    """Builds the timeouts and the call of `holdfast_guard.pass`, which checks the tokens."""
+def _fence_check(lease: Fence, namespace: str | None, within: Duration | None) -> _Check:
+    names, call = _pass_call(lease, namespace)
+    ttl = (lease._state.request.ttl_ms / 1000 or lease._state.longest_validity) if isinstance(lease, BaseLease) else 0
+    limit = ttl if within is None else seconds(within)
+    if not limit > 0:
+        raise ValueError("invalid within: give more than 0 seconds; only a lease has a default, its TTL")
+    wait = WAIT_FACTOR * max(limit, ttl)
+    # Only tcp_user_timeout ends a server process that is blocked in sending rows.
+    before = _timeouts(limit, "idle_in_transaction_session_timeout", "tcp_user_timeout")
+    before += _timeouts(wait, "statement_timeout")
+    return _Check(names, [*before, call, *_timeouts(limit, "statement_timeout")], wait)
+
+
+def _guard_check(fence: Fence, namespace: str | None, within: Duration | None) -> _Check:
+    names, call = _pass_call(fence, namespace)
+    if within is None:
+        return _Check(names, [call])
+    limit = time_limit("within", within)
+    return _Check(names, [*_timeouts(limit, "statement_timeout", "idle_in_transaction_session_timeout"), call])
+
+
+def _pass_call(fence: Fence, namespace: str | None) -> tuple[list[str], str]:
+    """Returns the names of the rows, and the call of `holdfast_guard.pass` that checks their tokens."""
     if isinstance(fence, BaseLease):
         request = fence._state.request
         if request.shared_names:
@@ -208,15 +331,13 @@ def _build_check(fence: Fence, namespace: str | None, within: Duration | None) -
         raise ValueError("invalid fence: give a lease, or at least one name with an integer token")
     names, tokens = ", ".join(map(_literal, fence)), ", ".join(map(str, fence.values()))
     arguments = f"array[{names}]::text[], array[{tokens}]::bigint[], {_literal(namespace or 'default')}"
-    return _Check(list(fence), [*_timeouts(within), f"select holdfast_guard.pass({arguments})"])
+    return list(fence), f"select holdfast_guard.pass({arguments})"
 
 
-def _timeouts(within: Duration | None) -> list[str]:
-    if within is None:
-        return []
+def _timeouts(limit: float, *settings: str) -> list[str]:
     # PostgreSQL would take 0 as no limit.
-    limit_ms = max(1, int(min(time_limit("within", within) * 1000, MAX_TIMEOUT_MS)))
-    return [f"set local {setting} = {limit_ms}" for setting in TIMEOUTS]
+    limit_ms = max(1, int(min(limit * 1000, MAX_TIMEOUT_MS)))
+    return [f"set local {setting} = {limit_ms}" for setting in settings]
 
 
 def _literal(text: str) -> str:
@@ -225,8 +346,8 @@ def _literal(text: str) -> str:
 
 
 @contextlib.contextmanager
-def _reporting_stale_tokens() -> Iterator[None]:
-    """Goes by the message, because DB-API has no common place for a SQLSTATE and frameworks wrap the errors."""
+def _reporting_errors(check: _Check) -> Iterator[None]:
+    """Recognizes a stale token by the message, because DB-API has no common place for a SQLSTATE."""
     try:
         yield
     except Exception as error:
@@ -234,7 +355,22 @@ def _reporting_stale_tokens() -> Iterator[None]:
             loss = LeaseLostError(f"lease lost: {stale[0]}", how="displaced")
             loss._stale_token = int(stale[1])
             raise loss from error
+        # 55P03 comes from the database's own lock_timeout.
+        if check.wait is not None and _sqlstate(error) in ("57014", "55P03"):
+            raise UnavailableError(
+                f"guard timed out: an earlier transaction on {check.names} outlasted the wait of at most "
+                f'{check.wait:g} s. See "A blocked guard" in the runbook'
+            ) from error
         raise
+
+
+def _sqlstate(error: BaseException) -> object:
+    """Returns the SQLSTATE of psycopg, psycopg2, asyncpg or pg8000, also from within SQLAlchemy's or Django's error."""
+    for each in (error, error.__cause__):
+        fields = next((argument for argument in getattr(each, "args", ()) if isinstance(argument, dict)), {})
+        if code := getattr(each, "sqlstate", None) or getattr(each, "pgcode", None) or fields.get("C"):
+            return code
+    return None
 
 
 @contextlib.contextmanager
@@ -248,7 +384,7 @@ def _warning_if_blocked(names: list[str]) -> Iterator[None]:
         except queue.Empty:
             warn(
                 f"guard blocked: waited {PATIENCE} s for {names}, probably because an earlier holder is frozen inside "
-                "its transaction. Pass `within` to every guard, so that PostgreSQL ends such a transaction. "
+                "its transaction. Use `fence` in every writer, so that PostgreSQL ends such a transaction. "
                 'To end it now, see "A blocked guard" in the runbook.'
             )
 

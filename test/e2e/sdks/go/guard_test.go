@@ -1,6 +1,7 @@
 package servertests
 
 import (
+	"context"
 	"database/sql"
 	"flag"
 	"fmt"
@@ -84,4 +85,89 @@ func TestGuard(t *testing.T) {
 			t.Fatal("the idle transaction has committed")
 		}
 	}
+}
+
+// The second argument is the URL of a database with the guard's schema.
+func TestFence(t *testing.T) {
+	const limits = `select string_agg(setting, ' ') from pg_settings
+		where name in ('statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')`
+	native, err := pgx.Connect(ctx, flag.Arg(1))
+	expect(t, err, nil)
+	db, err := sql.Open("pgx", flag.Arg(1))
+	expect(t, err, nil)
+	orm, err := gorm.Open(postgres.Open(flag.Arg(1)), &gorm.Config{PrepareStmt: true})
+	expect(t, err, nil)
+	client := connect(t, holdfast.Config{})
+	lease := hold(t, client, holdfast.Exclusive("fence"), holdfast.TTL(20*time.Second))
+	defer lease.Release()
+
+	// Each runs a transaction that begins with fence, and returns its timeouts.
+	type fence = func(context.Context, holdfast.Tx) error
+	transactions := []func(fence) (string, error){
+		func(f fence) (shown string, err error) {
+			err = pgx.BeginFunc(ctx, native, func(tx pgx.Tx) error {
+				if err := f(ctx, holdfast.Pgx(tx.Exec)); err != nil {
+					return err
+				}
+				return tx.QueryRow(ctx, limits).Scan(&shown)
+			})
+			return shown, err
+		},
+		func(f fence) (shown string, err error) {
+			tx, err := db.Begin()
+			expect(t, err, nil)
+			defer tx.Rollback()
+			if err = f(ctx, tx); err == nil {
+				err = tx.QueryRow(limits).Scan(&shown)
+			}
+			return shown, err
+		},
+		func(f fence) (shown string, err error) {
+			err = orm.Transaction(func(tx *gorm.DB) error {
+				if err := f(ctx, tx.Statement.ConnPool); err != nil {
+					return err
+				}
+				return tx.Raw(limits).Scan(&shown).Error
+			})
+			return shown, err
+		},
+	}
+	limited := func(limit time.Duration) fence {
+		return func(ctx context.Context, tx holdfast.Tx) error { return lease.FenceWithin(ctx, tx, limit) }
+	}
+	for _, transaction := range transactions {
+		shown, err := transaction(lease.Fence)
+		expect(t, err, nil)
+		expectText(t, shown, "20000 20000 20000")
+		shown, err = transaction(limited(7 * time.Second))
+		expect(t, err, nil)
+		expectText(t, shown, "7000 7000 7000")
+
+		blocker, err := db.Begin()
+		expect(t, err, nil)
+		expect(t, lease.Guard(ctx, blocker), nil)
+		_, err = transaction(func(ctx context.Context, tx holdfast.Tx) error {
+			_, err := tx.ExecContext(ctx, "set local lock_timeout = 50")
+			expect(t, err, nil)
+			return lease.Fence(ctx, tx)
+		})
+		expect(t, err, holdfast.ErrUnavailable)
+		expectText(t, err, "guard timed out")
+		blocker.Rollback()
+	}
+
+	// The wait outlasts the successor's own limit, and a holder that has stopped reading rows.
+	frozen, err := pgx.Connect(ctx, flag.Arg(1))
+	expect(t, err, nil)
+	tx, err := frozen.Begin(ctx)
+	expect(t, err, nil)
+	expect(t, lease.FenceWithin(ctx, holdfast.Pgx(tx.Exec), 3*time.Second), nil)
+	frozen.PgConn().Exec(ctx, "select repeat('x', 1000) from generate_series(1, 100000)")
+	_, err = transactions[0](limited(2 * time.Second))
+	expect(t, err, nil)
+
+	_, err = db.Exec("update holdfast_guard.tokens set token = token + 1 where name = 'fence'")
+	expect(t, err, nil)
+	_, err = transactions[0](lease.Fence)
+	expect(t, err, holdfast.ErrLost)
 }

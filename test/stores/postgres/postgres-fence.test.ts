@@ -1,0 +1,154 @@
+import { connect, InvalidArgumentError, LeaseLostError, UnavailableError } from '@holdfast/client';
+import { LockClient } from '@holdfast/client/fetch';
+import {
+  type Fence,
+  type FenceOptions,
+  fence,
+  fencedTransaction,
+  guard,
+  guardedTransaction,
+  installGuard,
+} from '@holdfast/client/postgres';
+import { expect } from 'chai';
+import pg from 'pg';
+import { errorOf } from '#support/postgres/ledger.js';
+import { startPgBouncer } from '#support/postgres/pgbouncer.js';
+import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
+import { V0_8 } from '#support/releases.js';
+import { startServer } from '#support/server-process.js';
+
+const LIMITS = `select array_agg(setting::int) as ms from pg_settings
+  where name in ('statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')`;
+
+const leaseOf = (name: string, token: bigint, ttlMs: number) => ({ tokens: new Map([[name, token]]), ttlMs });
+const limitsOf = async (client: pg.ClientBase | pg.Pool): Promise<number[]> => (await client.query(LIMITS)).rows[0].ms;
+
+describe('the limits of a fenced transaction', function () {
+  this.timeout(60_000);
+  let database: TestDatabase;
+  let pool: pg.Pool;
+
+  /** Both forms run a transaction, and return its timeouts. */
+  const FORMS = {
+    fencedTransaction: (lease: Fence, options?: FenceOptions) => fencedTransaction(pool, lease, limitsOf, options),
+    async fence(lease: Fence, options?: FenceOptions): Promise<number[]> {
+      const client = (await pool.connect()).on('error', () => undefined);
+      try {
+        await client.query('begin');
+        await fence(client, lease, options);
+        return await limitsOf(client);
+      } finally {
+        await client.query('commit').finally(() => client.release());
+      }
+    },
+  };
+
+  before(async () => {
+    database = await (await sharedPostgres()).newDatabase();
+    pool = new pg.Pool({ connectionString: database.url });
+    // The limits need no upgrade of the schema.
+    await V0_8.postgresClient().installGuard(pool);
+  });
+  beforeEach(() => pool.query('truncate holdfast_guard.tokens'));
+  after(async () => {
+    await endPool(pool);
+    await database.stop();
+  });
+
+  it('are the TTL of a lease or a lock handle, and end with the transaction', async () => {
+    const server = await startServer({ args: ['--http-listen', '127.0.0.1:0', '--default-ttl', '40s'] });
+    try {
+      await using client = await connect(server.address);
+      const locks = new LockClient(server.httpUrl);
+      for (const transaction of Object.values(FORMS)) {
+        expect(await client.using('a', (lease) => transaction(lease))).to.deep.equal([40_000, 40_000, 40_000]);
+        await using given = await locks.acquire('b', { ttlMs: 20_000 });
+        expect(await transaction(given)).to.deep.equal([20_000, 20_000, 20_000]);
+        expect(await transaction(given, { withinMs: 7_000 })).to.deep.equal([7_000, 7_000, 7_000]);
+        await using usual = await locks.acquire('c');
+        for (const ms of await transaction(usual)) expect(ms).to.be.within(usual.remainingMs(), 40_000);
+        expect(await limitsOf(pool)).to.deep.equal([0, 0, 0]);
+      }
+    } finally {
+      await server.stop();
+    }
+  });
+
+  for (const [name, transaction] of Object.entries(FORMS)) {
+    it(`of ${name} must be valid, and a stale token is refused (S2)`, async () => {
+      const tokens = new Map([['a', 7n]]);
+      for (const withinMs of [undefined, 0, -1, Number.NaN]) {
+        expect(await errorOf(transaction(tokens, { withinMs }))).to.include({ field: 'withinMs' });
+      }
+      expect(await errorOf(transaction(new Map(), { withinMs: 9_000 }))).to.be.instanceOf(InvalidArgumentError);
+      expect(await transaction(tokens, { withinMs: Infinity })).to.deep.equal(Array(3).fill(2 ** 31 - 1));
+      expect(await errorOf(transaction(leaseOf('a', 6n, 9_000)))).to.be.instanceOf(LeaseLostError);
+    });
+
+    it(`of ${name} end the wait for a transaction without a limit`, async () => {
+      const error = await guardedTransaction(pool, new Map([['a', 7n]]), () =>
+        errorOf(transaction(leaseOf('a', 8n, 600), { withinMs: 500 })),
+      );
+      expect(error).to.be.instanceOf(UnavailableError);
+      expect(String(error)).to.match(/guard timed out: .*\["a"].* 1800 ms/);
+    });
+  }
+
+  it("report the database's shorter lock_timeout in the same way", async () => {
+    const { client } = database;
+    await client.query('begin; set local lock_timeout = 50');
+    const error = await guardedTransaction(pool, new Map([['a', 7n]]), () =>
+      errorOf(fence(client, leaseOf('a', 8n, 30_000))),
+    );
+    await client.query('rollback');
+    expect(error).to.be.instanceOf(UnavailableError);
+  });
+
+  for (const way of ['directly', 'behind PgBouncer']) {
+    it(`end a holder that freezes ${way}, and its successor needs no retry`, async () => {
+      const bouncer = way === 'directly' ? undefined : await startPgBouncer(database.server, 8);
+      const url = database.url.replace(`:${database.server.port}/`, `:${bouncer?.port ?? database.server.port}/`);
+      const successors = new pg.Pool({ connectionString: url });
+      const lastStatements = {
+        idle: 'select 1',
+        // The pause begins when most of the successor's own limit has passed.
+        'after a slow statement': 'select pg_sleep(2)',
+        'reading rows': "select repeat('x', 1000) from generate_series(1, 100000)",
+      };
+      try {
+        await Promise.all(
+          Object.entries(lastStatements).map(async ([name, statement]) => {
+            const frozen = new pg.Client(url).on('error', () => undefined);
+            await frozen.connect();
+            await frozen.query('begin');
+            await fence(frozen, leaseOf(name, 7n, 3_000));
+            frozen.connection.stream.pause();
+            const thawed = errorOf(frozen.query(statement).then(() => frozen.query('commit')));
+            await fencedTransaction(successors, leaseOf(name, 8n, 3_000), () => undefined).finally(() =>
+              frozen.connection.stream.resume(),
+            );
+            expect(await thawed, name).to.be.instanceOf(Error);
+            await frozen.end();
+          }),
+        );
+      } finally {
+        await endPool(successors);
+        await bouncer?.stop();
+      }
+    });
+  }
+
+  it('leave the older calls as they were, which refuse NaN and accept Infinity', async () => {
+    await installGuard(pool);
+    const lease = leaseOf('a', 7n, 9_000);
+    const limits = (withinMs?: number) => guardedTransaction(pool, lease, limitsOf, { withinMs });
+    expect(await limits()).to.deep.equal([0, 0, 0]);
+    expect(await limits(8_000)).to.have.members([8_000, 8_000, 0]);
+    expect(await limits(Infinity)).to.have.members([2 ** 31 - 1, 2 ** 31 - 1, 0]);
+    for (const refused of [errorOf(limits(Number.NaN)), errorOf(guard(pool, lease, { withinMs: Number.NaN }))]) {
+      expect(await refused)
+        .to.be.instanceOf(InvalidArgumentError)
+        .and.to.include({ field: 'withinMs' });
+    }
+  });
+});
