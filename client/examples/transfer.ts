@@ -8,10 +8,10 @@
  * Run it with `DATABASE_URL=postgres://… npx tsx client/examples/transfer.ts KEY FROM TO CENTS`.
  */
 import { pathToFileURL } from 'node:url';
-import { type Client, connect, FinalError, LeaseLostError, type OnceAnswer } from '@holdfast/client';
+import { type Client, connect, FinalError, type OnceAnswer } from '@holdfast/client';
 import {
-  guard,
-  guardedTransaction,
+  fence,
+  fencedTransaction,
   installGuard,
   installRecords,
   postgresOnce,
@@ -42,9 +42,7 @@ export async function transfer(
   const accounts = accountsOf(request);
   return client.once(key, { records: postgresRecords(pool), fingerprint: { from, to, cents } }, (attempt) =>
     client.using(accounts, { under: attempt.lease }, (lease) =>
-      guardedTransaction(pool, lease, async (tx: pg.PoolClient) => attempt.complete(tx, await move(tx, key, request)), {
-        withinMs: lease.remainingMs(),
-      }),
+      fencedTransaction(pool, lease, async (tx: pg.PoolClient) => attempt.complete(tx, await move(tx, key, request))),
     ),
   );
 }
@@ -60,7 +58,7 @@ export async function transferWithoutKeyLease(
   return client.using(accountsOf(request), (lease) => {
     const options = { fingerprint: { from, to, cents }, waitMs: 0, withinMs: lease.remainingMs() };
     return postgresOnce<pg.PoolClient>(pool).once(key, options, async (tx) => {
-      await guard(tx, lease);
+      await fence(tx, lease);
       return move(tx, key, request);
     });
   });
@@ -106,13 +104,7 @@ if (import.meta.url === pathToFileURL(process.argv[1] ?? '').href) {
   await using client = await connect(process.env['HOLDFAST_SERVER'] ?? 'localhost:7420', { name: 'transfer' });
   try {
     await prepare(pool);
-    const send = (): Promise<OnceAnswer<Receipt>> => transfer(client, pool, key, { from, to, cents: Number(cents) });
-    const { replayed, result } = await send().catch((error: unknown) => {
-      // This process was frozen, or its wait for the transaction of a frozen one timed out.
-      if (error instanceof LeaseLostError || (error instanceof pg.DatabaseError && error.code === '57014'))
-        return send();
-      throw error;
-    });
+    const { replayed, result } = await transfer(client, pool, key, { from, to, cents: Number(cents) });
     console.log(`${replayed ? 'done before' : 'done'}: ${result.cents} cents moved, ${result.leftCents} left`);
   } finally {
     await pool.end();

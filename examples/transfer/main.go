@@ -44,7 +44,7 @@ func transfer(ctx context.Context, client *holdfast.Client, ledger Ledger, t Tra
 			return 0, &holdfast.FinalError{Message: fmt.Sprintf("declined: %s has only %d cents", t.From, balance)}
 		}
 		// A file cannot check a fencing token, so a stall after this check could still write late. With accounts in
-		// PostgreSQL, call accounts.GuardWithin in the transaction instead.
+		// PostgreSQL, call accounts.Fence in the transaction instead.
 		for _, lease := range []*holdfast.Lease{attempt, accounts} {
 			if err := lease.Err(); err != nil {
 				return 0, fmt.Errorf("%w: %v", holdfast.ErrNothingDone, err)

@@ -61,7 +61,7 @@ func ExampleClient_Acquire() {
 	fmt.Println("using slot", lease.Slot())
 }
 
-func ExampleLease_GuardWithin() {
+func ExampleLease_Fence() {
 	pay := func(lease *holdfast.Lease) error {
 		tx, err := db.BeginTx(lease.Context(), nil)
 		if err != nil {
@@ -69,7 +69,7 @@ func ExampleLease_GuardWithin() {
 		}
 		defer tx.Rollback()
 		// For a transaction of pgx, pass holdfast.Pgx(tx.Exec).
-		if err := lease.GuardWithin(lease.Context(), tx, lease.Remaining()); err != nil {
+		if err := lease.Fence(lease.Context(), tx); err != nil {
 			return err
 		}
 		if _, err := tx.Exec("update orders set state = 'paid' where id = 42"); err != nil {
@@ -77,17 +77,8 @@ func ExampleLease_GuardWithin() {
 		}
 		return tx.Commit()
 	}
-	for tries := 1; ; tries++ {
-		err := client.Do(ctx, holdfast.Exclusive("orders/42"), pay)
-		// The wait for a frozen holder's transaction can time out.
-		var failure interface{ SQLState() string }
-		if tries < 3 && errors.As(err, &failure) && failure.SQLState() == "57014" {
-			continue
-		}
-		if err != nil {
-			log.Print(err)
-		}
-		return
+	if err := client.Do(ctx, holdfast.Exclusive("orders/42"), pay); err != nil {
+		log.Print(err)
 	}
 }
 

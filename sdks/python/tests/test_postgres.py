@@ -3,6 +3,7 @@ import contextlib
 import math
 import os
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from unittest import mock
 
@@ -230,13 +231,14 @@ class Fence(unittest.TestCase):
     def test_a_stale_token_and_a_wait_that_ends_have_their_own_errors(self):
         with self.database.transaction():
             guard(self.database, {"passed": 2})
-        with self.database.transaction():
+        with ThreadPoolExecutor(len(TRANSACTIONS)) as threads, self.database.transaction():
             guard(self.database, {"blocked": 1})
+            waits = {name: threads.submit(each, {"blocked": 2}, within=1.5) for name, each in TRANSACTIONS.items()}
             for name, transaction in TRANSACTIONS.items():
                 with self.subTest(name):
                     self.assertRaises(holdfast.LeaseLostError, transaction, {"passed": 1}, within=30)
-                    with self.assertRaisesRegex(holdfast.UnavailableError, r"guard timed out.*'blocked'.* 1\.5 s"):
-                        transaction({"blocked": 2}, within=0.5)
+                    with self.assertRaisesRegex(holdfast.UnavailableError, r"guard timed out.*'blocked'.* 4\.5 s"):
+                        waits[name].result(60)
 
     def test_a_successor_outwaits_a_holder_that_stops_reading_rows(self):
         frozen = self.enterContext(contextlib.closing(psycopg.connect(DATABASE)))

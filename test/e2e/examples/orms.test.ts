@@ -6,6 +6,8 @@ import { LeaseLostError, UnavailableError } from '@holdfast/client';
 import { HoldfastModule, Locked } from '@holdfast/client/nestjs';
 import {
   type Database,
+  fence,
+  fencedTransaction,
   guard,
   installGuard,
   installRecords,
@@ -112,6 +114,7 @@ describe('the ORM guide', function () {
       let proxy: TcpProxy;
       let db: Connected;
       const key = `${name} ? :b $1 $$`;
+      const leaseOf = (token: bigint) => ({ tokens: new Map([[key, token]]), ttlMs: 30_000 });
       const insert = (what: string): string => `insert into ledger (key) values ('${name} ${what}')`;
       const replay = async (database: Database) =>
         ledger.client.once(key, { records: postgresRecords(database), waitMs: 0 }, () => expect.fail('called'));
@@ -128,24 +131,31 @@ describe('the ORM guide', function () {
 
       it('refuses a stale token, and a guard outside the transaction', async () => {
         const write = (token: bigint) =>
-          db.transaction((tx) => guard(tx, new Map([[key, token]])).then(() => tx(insert('guarded'))));
+          db.transaction((tx) => fence(tx, leaseOf(token)).then(() => tx(insert('guarded'))));
         await write(8n);
         expect(await errorOf(write(7n))).to.be.instanceOf(LeaseLostError);
         expect(await ledger.paid(`${name} guarded`)).to.equal(1);
-        const outside = await errorOf(db.transaction(() => guard(db.adapter, new Map([[key, 9n]]))));
+        const outside = await errorOf(db.transaction(() => fence(db.adapter, leaseOf(9n))));
         expect(inspect(outside)).to.include('outside of a transaction');
+      });
+
+      it('reports the end of its wait for an earlier transaction', async () => {
+        const error = await fencedTransaction(ledger.pool, leaseOf(9n), () =>
+          errorOf(db.transaction(async (tx) => tx('set local lock_timeout = 50').then(() => fence(tx, leaseOf(9n))))),
+        );
+        expect(error).to.be.instanceOf(UnavailableError);
       });
 
       it('writes nothing after the limit has ended its transaction, and carries on', async () => {
         let late: Promise<unknown> | undefined;
         const thaw = async (tx: Adapter): Promise<unknown> => {
-          await db.transaction((next) => guard(next, new Map([[key, 11n]])));
+          await db.transaction((next) => fence(next, leaseOf(11n)));
           // Other requests make the pool replace the closed connection.
           for (const _ of [1, 2]) await Promise.allSettled(Array.from({ length: 12 }, () => db.adapter('select 1')));
           return await tx(insert('late'));
         };
         const stalled = db.transaction(async (tx) => {
-          await guard(tx, new Map([[key, 10n]]), { withinMs: 1_000 });
+          await fence(tx, leaseOf(10n), { withinMs: 1_000 });
           late = thaw(tx);
           await late;
         });

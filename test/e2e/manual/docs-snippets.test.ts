@@ -93,21 +93,18 @@ describe('examples in the documents', function () {
     await import(folder.write({ ...recipe, line: 0, text: recipe.text + lateWrite }, server.address));
   });
 
-  it('retry a guarded transaction that times out behind a frozen holder', async () => {
+  it("wait for the end of a frozen holder's transaction", async () => {
     const recipe = blocks.find(({ page, language }) => page.endsWith('/fencing.md') && language === 'ts') as Block;
-    const freeze = `import { guard } from '@holdfast/client/postgres';
-      const frozen = await pool.connect();
+    const freeze = `import { fence } from '@holdfast/client/postgres';
+      const frozen = (await pool.connect()).on('error', () => {});
       await frozen.query('begin');
-      await guard(frozen, new Map([['orders/retried', 1n]]));
+      await fence(frozen, new Map([['orders/frozen', 1n]]), { withinMs: 2_000 });
       pool.once('release', () => frozen.release(true));`;
-    const text = recipe.text
-      .replace("'orders/42'", "'orders/retried'")
-      .replace('lease.remainingMs()', '1_000')
-      .replace('await installGuard(pool);', freeze);
+    const text = recipe.text.replace("'orders/42'", "'orders/frozen'").replace('await installGuard(pool);', freeze);
     expect(text).to.include(freeze);
     await import(folder.write({ ...recipe, line: 1, text }, server.address));
     const { rows } = await database.client.query(
-      "select token from holdfast_guard.tokens where name = 'orders/retried'",
+      "select token from holdfast_guard.tokens where name = 'orders/frozen'",
     );
     expect(Number(rows[0]?.token)).to.be.above(1);
   });

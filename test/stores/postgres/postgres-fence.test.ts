@@ -32,7 +32,7 @@ describe('the limits of a fenced transaction', function () {
   const FORMS = {
     fencedTransaction: (lease: Fence, options?: FenceOptions) => fencedTransaction(pool, lease, limitsOf, options),
     async fence(lease: Fence, options?: FenceOptions): Promise<number[]> {
-      const client = (await pool.connect()).on('error', () => undefined);
+      const client = await pool.connect();
       try {
         await client.query('begin');
         await fence(client, lease, options);
@@ -46,6 +46,7 @@ describe('the limits of a fenced transaction', function () {
   before(async () => {
     database = await (await sharedPostgres()).newDatabase();
     pool = new pg.Pool({ connectionString: database.url });
+    pool.on('connect', (client) => client.on('error', () => undefined));
     // The limits need no upgrade of the schema.
     await V0_8.postgresClient().installGuard(pool);
   });
@@ -87,10 +88,10 @@ describe('the limits of a fenced transaction', function () {
 
     it(`of ${name} end the wait for a transaction without a limit`, async () => {
       const error = await guardedTransaction(pool, new Map([['a', 7n]]), () =>
-        errorOf(transaction(leaseOf('a', 8n, 600), { withinMs: 500 })),
+        errorOf(transaction(leaseOf('a', 8n, 1_100), { withinMs: 1_000 })),
       );
       expect(error).to.be.instanceOf(UnavailableError);
-      expect(String(error)).to.match(/guard timed out: .*\["a"].* 1800 ms/);
+      expect(String(error)).to.match(/guard timed out: .*\["a"].* 3300 ms/);
     });
   }
 

@@ -30,7 +30,7 @@ export const TRANSFER_CONTROLS: readonly TransferControl[] = [
         original: 'inTransaction(pool, options, opening,',
         replacement: 'inTransaction(pool, {}, () => (fence ? [] : opening()),',
       },
-      { file: EXAMPLE, original: 'await guard(tx, lease);', replacement: '' },
+      { file: EXAMPLE, original: 'await fence(tx, lease);', replacement: '' },
       { file: EXAMPLE, original: 'waitMs: 0, withinMs: lease.remainingMs()', replacement: 'waitMs: 0' },
     ],
     breaks: /^money is not conserved|^account /,
