@@ -3,6 +3,7 @@ package holdfast
 import (
 	"encoding/json"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type keeper struct {
 	// timer is nil or stopped while nothing is held, so a client that is no longer used can be collected.
 	timer  *time.Timer
 	tickAt time.Time
+	// grantedAt is when the client got its latest lease.
+	grantedAt atomic.Pointer[instant]
 }
 
 // holding is the keeper's state of one lease. extend is its encoded Extend request, or nil if a session extends it.
@@ -54,6 +57,8 @@ func newKeeper(c *Client) *keeper {
 
 // keep extends a lease until it ends, and then calls onEnd.
 func (k *keeper) keep(lease *Lease, extend json.RawMessage, onEnd func()) {
+	now := k.client.now()
+	k.grantedAt.Store(&now)
 	k.mutex.Lock()
 	defer k.mutex.Unlock()
 	lease.onEnd = func() {
@@ -178,23 +183,26 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 	return e
 }
 
-// release tries for as long as the lock may be held, and then calls done. An unconfirmed release leaves the lock to
-// expire.
+// release tries for as long as the lock may be held, and then calls done. validity is 0 if no grant was seen.
+//
+// Time alone does not end a lease, because the embedded store restores it for a whole TTL at a restart. So a release
+// is given up only after a server has granted another lease since its validity ended. That also bounds their number.
 func (k *keeper) release(lock lockFields, validity time.Duration, done func(error)) {
 	c := k.client
 	request, _ := json.Marshal(lock)
-	started := c.now()
+	started, mayBeHeld := c.now(), validity > 0
 	e := &entry{request: request, rank: started.Monotonic, patience: func() time.Duration { return releasePatience }}
 	e.finish = func(_ instant, _ answer, err *Error) bool {
 		if err == nil {
 			done(nil)
 			return true
 		}
-		mayBeHeld := c.now().Since(started) < validity
 		if err.kind == ErrUnavailable && c.closed.Err() == nil && (mayBeHeld || e.failures < c.transport.minTries()) {
 			if e.failures == c.transport.minTries() {
 				c.transport.logf("%v; still trying", err)
 			}
+			// One more try follows, because this one may have failed before that grant.
+			mayBeHeld = mayBeHeld && k.grantedAt.Load().Since(started) < validity
 			return false
 		}
 		done(err)

@@ -155,6 +155,25 @@ func TestReleasesBehindTwoOpenCallsFormABatch(t *testing.T) {
 	}
 }
 
+func TestAReleaseOutlastsAnOutageButNotAServerThatGrants(t *testing.T) {
+	f := start(t, map[string]http.HandlerFunc{"Release": reply(502, "")})
+	lease := f.hold(t)
+	lease.end(ErrReleased)
+	<-f.released
+	f.wall.Store(int64(time.Hour))
+	for tries := 0; tries < f.transport.minTries()+2; tries++ {
+		select {
+		case <-f.released:
+		case <-lease.released:
+			t.Fatal("given up during the outage")
+		}
+	}
+	f.hold(t)
+	<-lease.released
+	expect(t, lease.releaseErr, ErrUnavailable)
+	f.abandon()
+}
+
 func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
 	var started atomic.Int64
 	answer := make(chan struct{})

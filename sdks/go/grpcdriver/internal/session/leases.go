@@ -162,7 +162,14 @@ func (s *Session) release(r *request, done func(*driver.Failure)) {
 // giveUp keeps a request in every resume for as long as it may hold a lock.
 func (s *Session) giveUp(r *request) {
 	r.stage, r.heldAfter = givenUp, 0
-	s.set(&r.endTimer, cmp.Or(r.TTL, fromMs(s.limits.DefaultTtlMs)), func() { s.forget(r, s.unconfirmed()) })
+	s.set(&r.endTimer, cmp.Or(r.TTL, fromMs(s.limits.DefaultTtlMs)), func() {
+		// The embedded store restores a lease for a whole TTL at a restart, so an outage does not end it.
+		if isOutage := s.current == nil && s.linkFailure != nil && s.linkFailure.IsTransient; isOutage && r.grant != nil {
+			s.giveUp(r)
+		} else {
+			s.forget(r, s.unconfirmed())
+		}
+	})
 }
 
 func (st *Stream) sendRelease(r *request) {

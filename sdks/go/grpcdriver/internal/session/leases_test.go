@@ -137,11 +137,29 @@ func TestAnUnconfirmedReleaseIsForgottenAfterATTL(t *testing.T) {
 	f := start(t, "a")
 	h := f.hold(driver.Request{})
 	h.release()
+	f.onDial = func(w *wire) { w.Ended(&driver.Failure{Reason: "SESSION_SECRET_MISMATCH"}) }
 	f.pass(29 * second)
 	equal(f, h.story(), "granted")
 	f.pass(10 * second)
 	equal(f, h.story(), "granted confirmed:false")
 	equal(f, len(f.alarms), 0)
+}
+
+func TestAReleaseOutlastsAnOutage(t *testing.T) {
+	f := start(t, "a")
+	h, waiter := f.hold(driver.Request{}), f.request(driver.Request{Wait: time.Minute})
+	h.release()
+	waiter.cancel()
+	f.pass(time.Hour)
+	for f.dialing == nil {
+		f.pass(10 * ms)
+	}
+	w := f.accept()
+	entries := w.last().GetResume().GetEntries()
+	equal(f, len(entries), 1)
+	equal(f, entries[0].Claim, pb.ResumeEntry_CLAIM_GIVEN_UP)
+	w.answer(0, resumedAs(pb.ResumedLease_OUTCOME_RELEASED, h.id, nil))
+	equal(f, h.story(), "granted confirmed:true")
 }
 
 func TestCloseReconnectsToWithdrawARequest(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 )
 
 // A request goes from unsent to open when its Acquire is sent, and back for a retry. A grant makes it held. A
-// cancellation or a release makes it givenUp, until a server confirms that or a TTL has passed. Then it is forgotten.
+// cancellation or a release makes it givenUp, until a server confirms that or a TTL has passed outside an outage.
+// Then it is forgotten.
 type stage int
 
 const (
