@@ -61,10 +61,10 @@ func (t Tick) latest(now time.Time) Tick {
 
 // catchUp implements RunScheduled with CatchUp. It returns neither an outcome nor an error if the call's tick is not
 // after Since, and so must run without a record.
-func (t *tickCall) catchUp(ctx context.Context, run func(*Lease, time.Time) error) (TickOutcome, error) {
+func (t *tickCall) catchUp(ctx context.Context) (TickOutcome, error) {
 	if t.tick.Every > 0 {
 		if latest := t.tick.latest(t.wallTime()); latest.isRecorded() && !t.job.isReported(latest.At) {
-			outcome, err := t.owed(latest, run).await(ctx)
+			outcome, err := t.owed(latest).await(ctx)
 			if err != nil || outcome == TickRan || outcome == TickOverlap {
 				return outcome, err
 			}
@@ -80,7 +80,7 @@ func (t *tickCall) catchUp(ctx context.Context, run func(*Lease, time.Time) erro
 	if !t.tick.isRecorded() {
 		return "", nil
 	}
-	return t.owed(t.tick, run).await(ctx)
+	return t.owed(t.tick).await(ctx)
 }
 
 // checkRecords finds what will make the job fail when its tick is due, which may be hours away.
@@ -120,7 +120,6 @@ func (t *tickCall) readRecord(ctx context.Context, key string) (record, error) {
 type owedTick struct {
 	tickCall
 	records records
-	work    func(*Lease, time.Time) error
 	// waiting ends with the caller's context, at Shutdown, and when a call for a newer tick takes this one's place.
 	waiting context.Context
 	// unstarted has the leases of attempts that may have begun the record, but did not call the function.
@@ -130,9 +129,11 @@ type owedTick struct {
 	wasInterrupted, isBehindOwnRun bool
 }
 
-func (t *tickCall) owed(tick Tick, work func(*Lease, time.Time) error) *owedTick {
-	o := &owedTick{tickCall: *t, work: work, unstarted: map[string]bool{}}
-	o.tick = tick
+func (t *tickCall) owed(tick Tick) *owedTick {
+	o := &owedTick{tickCall: *t, unstarted: map[string]bool{}}
+	if o.tick = tick; tick.Every > 0 {
+		o.next = tick.At.Add(tick.Every)
+	}
 	o.records = records{client: t.Client, key: recordKeyOf(t.name, tick.At.UnixMilli()), retryFor: recordRetries}
 	return o
 }
@@ -140,8 +141,8 @@ func (t *tickCall) owed(tick Tick, work func(*Lease, time.Time) error) *owedTick
 // left returns for how long the tick is still owed, unless it gets a record.
 func (o *owedTick) left() time.Duration {
 	window := o.tick.CatchUp.Within
-	if o.tick.Every > 0 {
-		window = shorter(window, o.tick.Every)
+	if !o.next.IsZero() {
+		window = shorter(window, o.next.Sub(o.tick.At))
 	}
 	if o.waiting.Err() != nil {
 		return 0
@@ -251,7 +252,11 @@ func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
 		return "", nil
 	}
 	defer endTurn()
-	lease, err := o.acquire(o.waiting, ctx, Exclusive(o.name), []Option{withTerms(o.runTerms), Wait(o.left())})
+	parent := ctx
+	if o.outlivesContext {
+		parent = uncancelled{ctx}
+	}
+	lease, err := o.acquire(o.waiting, parent, Exclusive(o.name), []Option{withTerms(o.runTerms), Wait(o.left())})
 	if err != nil {
 		return "", err
 	}
@@ -299,7 +304,7 @@ func (o *owedTick) runAndRecord(ctx context.Context, lease, keyLease *Lease) err
 			keyLease.end(ErrReleased)
 		}
 	}()
-	failure := o.work(lease, o.tick.At)
+	failure := o.run(lease, o.tick.At)
 	loss := lease.lossAfter(failure)
 	if loss == nil && errors.Is(failure, refusalOf{lease}) {
 		loss = failure

@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 
 	"holdfast/internal/driver"
 )
@@ -62,5 +63,8 @@ func driverError(failure *driver.Failure) *Error {
 	}
 	err := classify(failure.Server, failure.Reason, failure.Message, failure.IsTransient)
 	err.retryAfter, err.holder = failure.RetryAfter, failure.Holder
+	if failure.IsUnimplemented {
+		err.status = http.StatusNotFound
+	}
 	return err
 }

@@ -52,7 +52,7 @@ type Error struct {
 	message    string
 	cause      error
 	retryAfter time.Duration
-	// status is that of the HTTP response, if there was one.
+	// status is that of the HTTP response, if there was one. A method that gRPC does not know counts as 404.
 	status int
 	// refused is the lease whose token a guard has refused.
 	refused *Lease

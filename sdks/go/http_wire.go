@@ -87,6 +87,10 @@ func (w *httpWire) send(ctx context.Context, to *server, c call) *Error {
 		}
 		return connectionError(to, err)
 	}
+	if response.StatusCode == http.StatusNotFound {
+		// Another replica may have the method.
+		w.poolOf(c).CloseIdleConnections()
+	}
 	if response.StatusCode != http.StatusOK {
 		return errorOf(to.url, response.StatusCode, body)
 	}

@@ -56,23 +56,12 @@ func (c *Client) RunScheduled(
 	ctx context.Context, name string, tick Tick, run func(lease *Lease, at time.Time) error, options ...Option,
 ) (TickOutcome, error) {
 	// The rules are those of docs/internals/jobs.md, which all clients share.
-	runTerms, err := termsOf(Exclusive(name), options)
+	t, err := c.newTickCall(name, tick, run, options)
 	if err != nil {
 		return "", err
 	}
-	if run == nil || name == "" {
-		return "", newError(ErrRefused, "invalid job: give a name and a function")
-	}
-	if tick, err = tick.resolve(c.wallTime()); err != nil {
-		return "", err
-	}
-	if err := tick.checkCatchUp(name); err != nil {
-		return "", err
-	}
-	runTerms.wait = 0
-	t := &tickCall{Client: c, name: name, job: c.jobs.of(name), tick: tick, runTerms: runTerms}
-	if tick.CatchUp != nil {
-		if outcome, err := t.catchUp(ctx, run); outcome != "" || err != nil {
+	if tick = t.tick; tick.CatchUp != nil {
+		if outcome, err := t.catchUp(ctx); outcome != "" || err != nil {
 			return outcome, err
 		}
 	}
@@ -80,7 +69,7 @@ func (c *Client) RunScheduled(
 		return TickLate, nil
 	}
 	// A refusal is returned when the tick is due. Otherwise a loop that logs errors would flood the server.
-	refusal := t.checkTerms(ctx, t.runTerms)
+	refusal := missed(ctx, t.checkTerms(ctx, t.runTerms))
 	if tick.At.Sub(c.wallTime()) > tickLockWait && t.warnOf(refusal) && refusal == nil && !t.job.hasWarned.Load() {
 		t.warnOf(t.explainTolerance(t.checkTerms(ctx, terms{ttl: t.tickLockTTL()})))
 	}
@@ -90,37 +79,70 @@ func (c *Client) RunScheduled(
 	if refusal != nil {
 		return "", refusal
 	}
-	// Other replicas skip a claimed tick, so from here on Shutdown must wait for the run.
-	if _, err := c.beginWork(ctx); err != nil {
-		return "", err
-	}
-	defer c.endWork()
-	ctx = context.WithValue(ctx, tickKey{}, c)
-	claimBegan := c.now()
-	if skipped, err := t.claim(ctx); skipped != "" || err != nil {
-		return skipped, err
-	}
-	outcome, err := t.run(ctx, 0, run)
-	if outcome == TickOverlap && c.now().Since(claimBegan) >= tickLockWait {
-		// The outage that delayed this tick may also have delayed the release of the last run.
-		return t.run(ctx, tickLockWait, run)
-	}
-	return outcome, err
+	return t.claimAndRun(ctx)
 }
 
-// tickCall is one call of RunScheduled. It takes two locks: the tick lock, named after the tick's time, picks the one
+// tickCall is the call for one tick. It takes two locks: the tick lock, named after the tick's time, picks the one
 // replica that runs the tick, and the job's lock keeps runs from overlapping. Terms are a lock's options, such as TTL.
 type tickCall struct {
 	*Client
 	name     string
 	job      *jobState
 	tick     Tick
+	run      func(*Lease, time.Time) error
 	runTerms terms
+	// next is the time of the following tick, if that is known. It ends this tick's turn.
+	next time.Time
+	// With outlivesContext, a cancellation ends the waits, but not the run.
+	outlivesContext bool
+}
+
+func (c *Client) newTickCall(
+	name string, tick Tick, run func(*Lease, time.Time) error, options []Option,
+) (*tickCall, error) {
+	runTerms, err := termsOf(Exclusive(name), options)
+	if err != nil {
+		return nil, err
+	}
+	if run == nil || name == "" {
+		return nil, newError(ErrRefused, "invalid job: give a name and a function")
+	}
+	if tick, err = tick.resolve(c.wallTime()); err != nil {
+		return nil, err
+	}
+	if err := tick.checkCatchUp(name); err != nil {
+		return nil, err
+	}
+	runTerms.wait = 0
+	return &tickCall{Client: c, name: name, job: c.jobs.of(name), tick: tick, run: run, runTerms: runTerms}, nil
+}
+
+// claimAndRun handles a tick that is due, and gets no record.
+func (t *tickCall) claimAndRun(ctx context.Context) (TickOutcome, error) {
+	// Other replicas skip a claimed tick, so from here on Shutdown must wait for the run.
+	if _, err := t.beginWork(ctx); err != nil {
+		return "", err
+	}
+	defer t.endWork()
+	ctx = context.WithValue(ctx, tickKey{}, t.Client)
+	claimBegan := t.now()
+	if skipped, err := t.claim(ctx); skipped != "" || err != nil {
+		return skipped, err
+	}
+	outcome, err := t.runLocked(ctx, 0)
+	if outcome == TickOverlap && t.now().Since(claimBegan) >= tickLockWait {
+		// The outage that delayed this tick may also have delayed the release of the last run.
+		return t.runLocked(ctx, tickLockWait)
+	}
+	return outcome, err
 }
 
 func (t *tickCall) lastMoment() time.Time { return t.tick.At.Add(t.tick.Tolerance) }
 
-func (t *tickCall) isLate() bool { return t.wallTime().After(t.lastMoment()) }
+func (t *tickCall) isLate() bool {
+	now := t.wallTime()
+	return now.After(t.lastMoment()) || !t.next.IsZero() && !now.Before(t.next)
+}
 
 // decided returns an option that retries a lock request under the same key through an outage, until the tick is late.
 // A request that was given up may have been granted, and nobody would then run the tick.
@@ -154,7 +176,7 @@ func (t *tickCall) checkTerms(ctx context.Context, checked terms) error {
 	}
 	name := fmt.Sprintf("%s/tick/check-%.7s", t.name, hex.EncodeToString(random[:]))
 	if err := t.touch(ctx, name, t.decided(checked, 0)); err != nil {
-		return missed(ctx, err)
+		return err
 	}
 	t.accepted.add(checked)
 	return nil
@@ -208,12 +230,12 @@ func (t *tickCall) claim(ctx context.Context) (TickOutcome, error) {
 	return "", missed(ctx, t.explainTolerance(err))
 }
 
-// run calls the function under the job's lock.
-func (t *tickCall) run(ctx context.Context, wait time.Duration, run func(*Lease, time.Time) error) (TickOutcome, error) {
+// runLocked calls the function under the job's lock.
+func (t *tickCall) runLocked(ctx context.Context, wait time.Duration) (TickOutcome, error) {
 	hasStarted := false
 	err := t.Do(ctx, Exclusive(t.name), func(lease *Lease) error {
 		hasStarted = true
-		return run(lease, t.tick.At)
+		return t.run(lease, t.tick.At)
 	}, t.decided(t.runTerms, wait))
 	switch {
 	case hasStarted:

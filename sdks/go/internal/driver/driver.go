@@ -67,6 +67,6 @@ type Call struct {
 type Failure struct {
 	// Reason and Holder come from Holdfast's ErrorInfo.
 	Server, Message, Reason, Holder string
-	IsTransient                     bool
+	IsTransient, IsUnimplemented    bool
 	RetryAfter                      time.Duration
 }

@@ -27,6 +27,7 @@ func FailureOf(server string, status *status.Status) *driver.Failure {
 		}
 	}
 	failure.IsTransient = failure.Reason == "" || slices.Contains(transientCodes, status.Code())
+	failure.IsUnimplemented = status.Code() == codes.Unimplemented
 	return failure
 }
 

@@ -25,10 +25,11 @@ var job struct {
 
 type step struct {
 	Step, Name, Database, Key, Work, IfUnknown, ID string
-	Server, Act                                    string
+	Server, Act, Cron, TimeZone                    string
 	Escapes                                        bool
 	At, Since                                      int64
 	Grace, Tolerance, TTL, Every, Within, MaxHold  float64
+	Lasts                                          float64
 	Wait                                           *float64
 	Fingerprint, Result                            json.RawMessage
 }
@@ -57,6 +58,9 @@ type outcome struct {
 }
 
 var errWork = errors.New("the work failed")
+
+// config is that of the worker's own client.
+var config holdfast.Config
 
 // interrupted ends at SIGINT.
 var interrupted, _ = signal.NotifyContext(context.Background(), os.Interrupt)
@@ -94,7 +98,7 @@ func seconds(s float64) time.Duration { return time.Duration(s*1000+0.5) * time.
 
 func main() {
 	must(0, json.Unmarshal([]byte(os.Args[1]), &job))
-	config := holdfast.Config{Servers: job.Servers, Name: job.Name, Namespace: job.Namespace}
+	config = holdfast.Config{Servers: job.Servers, Name: job.Name, Namespace: job.Namespace}
 	if job.CA != "" {
 		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 		config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(job.CA)))
