@@ -56,13 +56,13 @@ type batchResult struct {
 	Error    *struct{ Reason, Message string }
 }
 
-// refusesBatches recognizes a 0.3.0 server, and a proxy that passes only the single calls or only small bodies.
+// refusesBatches recognizes a proxy that passes only the single calls, or only small bodies.
 func refusesBatches(err *Error) bool {
 	if err == nil {
 		return false
 	}
 	switch err.status {
-	case http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge, http.StatusNotImplemented:
+	case http.StatusForbidden, http.StatusNotFound, http.StatusRequestEntityTooLarge:
 		return true
 	}
 	return false

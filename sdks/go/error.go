@@ -56,7 +56,7 @@ type Error struct {
 	status int
 	// refused is the lease whose token a guard has refused.
 	refused *Lease
-	// holder says whether the server knew who has a held lock: "known" or "unknown". It is empty before 0.6.0.
+	// holder says whether the server knew who has a held lock: "known" or "unknown".
 	holder string
 }
 

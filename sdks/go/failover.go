@@ -8,17 +8,21 @@ import (
 	"time"
 )
 
-// A server that lacked a feature is asked again after this time, because it may have been upgraded.
-const featureRetry = time.Minute
+// An address that has refused batches gets one again after this time, because its proxy may have been reconfigured.
+const batchRetry = time.Minute
 
-// server is one address, which may be that of a load balancer with servers of several versions behind it.
+// server is one address, which may be that of a load balancer.
 type server struct {
 	index int32
 	url   string
 	host  *host
-	// A 0.3.0 server has neither BatchLocks nor the fields reportWaiting and waitedMs.
-	batches, waitFields feature
+	// singleCallsUntil is set when a proxy refuses batches. It is a reading of the monotonic clock.
+	singleCallsUntil atomic.Int64
 }
+
+func (s *server) takesBatches() bool { return int64(now().Monotonic) >= s.singleCallsUntil.Load() }
+
+func (s *server) pauseBatches() { s.singleCallsUntil.Store(int64(now().Monotonic + batchRetry)) }
 
 func (s *server) unavailable(problem string) *Error {
 	return newError(ErrUnavailable, "%s: %s", s.url, problem)
@@ -35,13 +39,6 @@ func (s *server) route() route {
 	_, rotations := s.host.state()
 	return route{s, rotations}
 }
-
-// feature is a part of the API that is used until a server refuses it.
-type feature struct{ missingUntil atomic.Int64 }
-
-func (f *feature) isUsable() bool { return int64(now().Monotonic) >= f.missingUntil.Load() }
-
-func (f *feature) noteMissing() { f.missingUntil.Store(int64(now().Monotonic + featureRetry)) }
 
 // current returns the server that last worked.
 func (t *transport) current() *server {

@@ -113,8 +113,9 @@ func reply(status int, body string) http.HandlerFunc {
 	}
 }
 
-func failure(code, reason, domain string) string {
-	info := fmt.Sprintf("\x0a%c%s\x12%c%s", len(reason), reason, len(domain), domain)
+// failure returns the body of an error. metadata has further fields of its ErrorInfo, in protobuf.
+func failure(code, reason, domain string, metadata ...string) string {
+	info := fmt.Sprintf("\x0a%c%s\x12%c%s", len(reason), reason, len(domain), domain) + strings.Join(metadata, "")
 	value := base64.RawStdEncoding.EncodeToString([]byte(info))
 	return fmt.Sprintf(`{"code":%q,"message":"no","details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`, code, value)
 }

@@ -96,8 +96,7 @@ func TestAFailedBatchNeitherExtendsNorEndsALease(t *testing.T) {
 }
 
 func TestSingleCallsReplaceARefusedBatch(t *testing.T) {
-	unknown := reply(404, failure("unimplemented", "UNKNOWN_FRAME", "holdfast"))
-	f := start(t, map[string]http.HandlerFunc{"BatchLocks": unknown})
+	f := start(t, map[string]http.HandlerFunc{"BatchLocks": reply(http.StatusRequestEntityTooLarge, "<html>")})
 	leases := f.holdMany(t, 100, "a")
 	f.extendAll(t, leases)
 	for _, lease := range leases {
@@ -108,7 +107,7 @@ func TestSingleCallsReplaceARefusedBatch(t *testing.T) {
 	}
 }
 
-func TestABatchThatOnlySomeReplicasRefuseStaysABatch(t *testing.T) {
+func TestABatchThatIsRefusedOnlyBrieflyStaysABatch(t *testing.T) {
 	var calls atomic.Int64
 	f := start(t, map[string]http.HandlerFunc{"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
 		batch := batchOf(r)
@@ -119,7 +118,7 @@ func TestABatchThatOnlySomeReplicasRefuseStaysABatch(t *testing.T) {
 			results(len(batch.Extensions), granted), results(len(batch.Releases), released))
 	}})
 	f.extendAll(t, f.holdMany(t, 10, "a"))
-	if !f.transport.current().batches.isUsable() || calls.Load() < 3 {
+	if !f.transport.current().takesBatches() || calls.Load() < 3 {
 		t.Fatal(calls.Load())
 	}
 }
@@ -271,7 +270,7 @@ func TestSilentCallsFillALaneOnlyIfAnswersAreSlow(t *testing.T) {
 func checkSilentCalls(t *testing.T, answerTime time.Duration, flights, load int) {
 	f := start(t, map[string]http.HandlerFunc{"Extend": silence})
 	defer f.Close()
-	f.transport.current().batches.noteMissing()
+	f.transport.current().pauseBatches()
 	lane := &f.keeper.extensions
 	lane.answerTime = answerTime
 	for i := 0; i < 2*maxFlights; i++ {

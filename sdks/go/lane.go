@@ -12,7 +12,7 @@ const (
 	// A lane (a send queue) starts calls while its load is below laneCapacity. A single call has a load of 1.
 	laneCapacity = 32
 	batchLoad    = 8
-	// Any call with releases has this load, unless the server lacks batches. A call costs the server far more than an
+	// Any call with releases has this load, unless a proxy refuses batches. A call costs the server far more than an
 	// entry does, and a busy client would otherwise send most of its releases one by one.
 	releaseLoad = laneCapacity / 2
 	// A call counts as load only for a multiple of the latest answer's time. Otherwise the calls at a frozen replica
@@ -25,8 +25,8 @@ const (
 	// Up to this many overdue flights stay open, because a slow answer still counts.
 	maxOverdue = 64
 
-	// A refused batch is sent again this often before single calls replace it. Behind a balancer, the next replica may
-	// accept it, and hundreds of single calls can overload the servers.
+	// A refused batch is sent again this often before single calls replace it. A proxy may lack its route only briefly,
+	// and hundreds of single calls can overload the servers.
 	maxRefusedBatches = 10
 
 	maxBatchEntries = 500
@@ -117,7 +117,7 @@ func (l *lane) nextFlightLocked() *flight {
 	first := l.transport.current()
 	f := &flight{to: []route{first.route()}, load: 1, patience: Forever}
 	limit, size := 1, 0
-	if first.batches.isUsable() {
+	if first.takesBatches() {
 		limit, f.load = maxBatchEntries, l.minLoad
 	}
 	for len(l.queue) > 0 && len(f.entries) < limit {
@@ -180,7 +180,7 @@ func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err 
 	if len(f.entries) > 1 && refusesBatches(err) {
 		for _, e := range f.entries {
 			if e.refusedBatches++; e.refusedBatches >= maxRefusedBatches {
-				from.batches.noteMissing()
+				from.pauseBatches()
 			}
 		}
 		l.settleLocked(f, 0)

@@ -60,7 +60,7 @@ func (l *Lease) Token() (uint64, error) {
 func (l *Lease) ID() string { return l.id }
 
 // Revoked returns a channel that is closed when a server reports that an operator has revoked the lease. The lease
-// then lasts only for its Remaining time, so finish the work and release it. A 0.3.0 server gives no such notice.
+// then lasts only for its Remaining time, so finish the work and release it.
 func (l *Lease) Revoked() <-chan struct{} { return l.revoked }
 
 // Slot returns the zero-based index of a semaphore permit.

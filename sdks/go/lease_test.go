@@ -142,14 +142,11 @@ func TestWhetherAHolderWasSeenIsReadFromTheMetadata(t *testing.T) {
 	entry := func(key, value string) protobuf {
 		return protobuf{}.withBytes(1, []byte(key)).withBytes(2, []byte(value))
 	}
-	for holder, message := range map[string]string{"unknown": "reworded", "known": "held by another client"} {
-		info := protobuf{}.withBytes(1, []byte("HELD")).withBytes(2, []byte("holdfast")).
-			withBytes(3, entry("holder", holder)).withBytes(3, entry("field", "names"))
-		body := fmt.Sprintf(`{"code":"aborted","message":%q,"details":[{"type":"google.rpc.ErrorInfo","value":%q}]}`,
-			message, base64.RawStdEncoding.EncodeToString(info))
-		if showsNoHolder(errorOf("server", 409, []byte(body))) != (holder == "unknown") {
-			t.Fatal(holder)
-		}
+	info := protobuf{}.withBytes(1, []byte("HELD")).withBytes(2, []byte("holdfast")).
+		withBytes(3, entry("holder", "unknown")).withBytes(3, entry("field", "names"))
+	details := []detail{{"google.rpc.ErrorInfo", base64.RawStdEncoding.EncodeToString(info)}}
+	if _, holder, _ := readDetails(details); holder != "unknown" {
+		t.Fatal(holder)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // response, such as the grant of a lock that has since been released.
 
 // withNonce returns a new nonce, and the request in JSON with the nonce's bits added as white space. No two bodies are
-// then equal, so a cache has no answer for them, even in front of a 0.3.0 server, which returns no nonce.
+// then equal, so a cache has no answer for them, even if a proxy drops the header that carries the nonce.
 func withNonce(request any) (nonce string, body []byte, err error) {
 	var random [16]byte
 	if _, err := rand.Read(random[:]); err != nil {

@@ -101,7 +101,7 @@ func TestATickKeepsEachKeyThroughAnOutage(t *testing.T) {
 	var f *fixture
 	var mutex sync.Mutex
 	tries := map[string]int{}
-	noHolder := strings.Replace(failure("aborted", "HELD", "holdfast"), `"no"`, `"job is held by another client"`, 1)
+	noHolder := failure("aborted", "HELD", "holdfast", "\x1a\x11\x0a\x06holder\x12\x07unknown")
 	f = start(t, map[string]http.HandlerFunc{"Acquire": func(w http.ResponseWriter, r *http.Request) {
 		mutex.Lock()
 		defer mutex.Unlock()

@@ -3,8 +3,6 @@ package holdfast
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"strings"
 	"time"
 
 	"holdfast/internal/driver"
@@ -89,7 +87,9 @@ func (w *waiter) wait(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 		case err.kind == ErrHeld && w.left() <= 0:
-			if wasDoubted || !showsNoHolder(err) || !w.mustDecide() {
+			// The wait may have run out before the store had decided. A name that only a minimum hold keeps taken gets
+			// the same answer.
+			if wasDoubted || err.holder != "unknown" || !w.mustDecide() {
 				return err
 			}
 			// The next try does not wait, and so confirms the answer quickly. But if the answer came late, the server
@@ -127,16 +127,6 @@ func (w *waiter) wait(ctx context.Context) error {
 // mustDecide reports whether the caller, RunScheduled, still needs a definite answer: a grant or a known holder. After
 // any other end, the wait then starts over with the same key.
 func (w *waiter) mustDecide() bool { return w.wallTime().Before(w.terms.decideBy) }
-
-// showsNoHolder recognizes the answer to a wait that may have run out before the store had decided. A name that only a
-// minimum hold keeps taken gets the same answer.
-func showsNoHolder(held *Error) bool {
-	if held.holder != "" {
-		return held.holder == "unknown"
-	}
-	// Servers before 0.6.0 say so only in words.
-	return strings.HasSuffix(held.message, "held by another client")
-}
 
 // noteMiss records an answer without a grant, and shares a refusal with the client's other waiters for the lock.
 func (w *waiter) noteMiss(err *Error) {
@@ -198,18 +188,12 @@ func (w *waiter) ask(ctx context.Context) *Error {
 	if ctx.Err() != nil {
 		return to.unavailable("not asked")
 	}
-	// The wait fields are reportWaiting and waitedMs. A 0.3.0 server refuses them, and is then asked without them.
-	usesWaitFields, wasSent := w.terms.wait > 0 && to.waitFields.isUsable(), false
+	wasSent := false
 	acquire.request = func() any {
 		w.grant, w.sent, wasSent = answer{}, w.now(), true
-		return w.request(mayWait, usesWaitFields)
+		return w.request(mayWait)
 	}
 	err := send(ctx, to, acquire)
-	if usesWaitFields && refusesWaitFields(err) {
-		to.waitFields.noteMissing()
-		usesWaitFields, wasSent = false, false
-		err = send(ctx, to, acquire)
-	}
 	if err == nil {
 		err = w.checkGrant(to)
 	}
@@ -219,14 +203,14 @@ func (w *waiter) ask(ctx context.Context) *Error {
 	return err
 }
 
-func (w *waiter) request(mayWait, usesWaitFields bool) acquireRequest {
+func (w *waiter) request(mayWait bool) acquireRequest {
 	r := acquireRequest{extendRequest: extendRequest{w.lock, driver.Milliseconds(w.terms.ttl)}}
 	r.ClientName, r.Value = w.name, w.terms.value
 	r.MaxHoldMs, r.HoldLeastMs = driver.Milliseconds(w.terms.maxHold), driver.Milliseconds(w.terms.holdLeast)
 	if mayWait {
 		r.WaitMs = driver.Milliseconds(w.window())
 	}
-	if usesWaitFields {
+	if w.terms.wait > 0 {
 		r.ReportWaiting, r.WaitedMs = true, w.sent.Since(w.started).Milliseconds()
 	}
 	return r
@@ -245,9 +229,4 @@ func (w *waiter) checkGrant(from *server) *Error {
 		return classify(from.url, "ASK_AGAIN", "no grant with enough validity left", true)
 	}
 	return nil
-}
-
-func refusesWaitFields(err *Error) bool {
-	return err != nil && err.status == http.StatusBadRequest && err.Reason == "" &&
-		(strings.Contains(err.message, "reportWaiting") || strings.Contains(err.message, "waitedMs"))
 }

@@ -11,7 +11,7 @@ import { expect } from 'chai';
 import pg from 'pg';
 import { Deployment } from '#support/deployment.js';
 import { ROOT } from '#support/project-root.js';
-import { V0_3 } from '#support/releases.js';
+import { V0_6 } from '#support/releases.js';
 import { startSecuredServer } from '#support/secured-server.js';
 import { runServer, type ServerProcess } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
@@ -68,7 +68,7 @@ describe('the Go SDK', function () {
       await new Deployment({ store: 'postgres', args: ['--http-listen', '127.0.0.1:0'] }).start(),
     );
     databaseUrl = deployment.database.url;
-    released = await deployment.addServer({ program: V0_3.program });
+    released = await deployment.addServer({ program: V0_6.program });
     first = await deployment.addServer();
     second = await deployment.addServer();
     ({ httpUrl: balancers.current, address: balancers.grpc } = await deployment.balance([first, second]));
@@ -80,7 +80,7 @@ describe('the Go SDK', function () {
 
   for (const [where, url] of [
     ['behind a balancer', () => balancers.current],
-    ['at a 0.3.0 server', () => released.httpUrl],
+    ['at a 0.6.0 server', () => released.httpUrl],
     ['behind a balancer with both versions', () => balancers.mixed],
     ['over gRPC, behind a balancer', () => balancers.grpc],
   ] as const) {
