@@ -10,6 +10,7 @@ import { installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
 import { Deployment } from '#support/deployment.js';
+import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
 import { V0_6 } from '#support/releases.js';
 import { startSecuredServer } from '#support/secured-server.js';
