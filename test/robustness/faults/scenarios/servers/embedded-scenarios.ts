@@ -43,11 +43,10 @@ async function sleepRandomly(): Promise<void> {
 async function failDiskWrites(stage: Stage, { pid, ended, logs }: ServerProcess): Promise<string> {
   await promisify(execFile)('prlimit', ['--pid', String(pid), `--fsize=${HEADER_BYTES}`]);
   const { code, signal } = await ended;
-  // After a failed write, libc may detect corrupted LMDB memory and abort first.
-  const isRight = code === EXIT.storeRefused || signal === 'SIGABRT';
-  stage.check('G1', `the server ended with ${code ?? signal} when the disk refused a write`, isRight);
   const words = logs.find(({ event }) => event === 'store_failed');
-  return words === undefined ? `${signal}` : `exit code ${code}, ${words.msg}`;
+  const isRight = code === EXIT.storeRefused && words !== undefined;
+  stage.check('G1', `the server ended with ${code ?? signal} when the disk refused a write`, isRight);
+  return `exit code ${code}, ${words?.msg}`;
 }
 
 async function killRepeatedly(stage: Stage, crowd: CrowdProcess) {
