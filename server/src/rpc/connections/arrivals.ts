@@ -12,14 +12,23 @@ export interface Step {
   run(): void;
 }
 
-/** Orders the steps of new connections, so that a probe or an extension does not wait behind thousands of them. */
+interface QueuedStep extends Step {
+  /** Whether the step was added since the last group. */
+  isNew: boolean;
+  stopPeeking?: () => void;
+}
+
+/**
+ * Orders the steps of new connections, so that a probe or an extension does not wait behind thousands of them.
+ *
+ * Node.js accepts one connection per turn of its event loop, and serving a connection costs far more than accepting it.
+ * In a burst, the quickest way to a probe at the end of the kernel's queue is therefore to accept everything before it,
+ * and to serve none of that yet. Only a connection's first bytes show whether it is urgent. So every step begins in
+ * `#others`; if the next group leaves it there, its socket is peeked at, and an urgent step moves to `#urgent`.
+ */
 export class Arrivals {
-  readonly #urgent: Step[] = [];
-  readonly #others: Step[] = [];
-  /** The steps that have been added since the last group. */
-  readonly #new = new Set<Step>();
-  /** The function that ends the `peek` of each waiting step. */
-  readonly #peeks = new Map<Step, () => void>();
+  readonly #urgent: QueuedStep[] = [];
+  readonly #others: QueuedStep[] = [];
 
   /** `isUrgent` gets the first bytes of each connection that has to wait for a later group. */
   constructor(private readonly isUrgent?: (firstBytes: Buffer) => boolean) {}
@@ -29,41 +38,34 @@ export class Arrivals {
   }
 
   add(step: Step): void {
-    this.#others.push(step);
-    this.#new.add(step);
+    this.#others.push({ ...step, isNew: true });
   }
 
-  /**
-   * Removes the steps for one turn. While the kernel has further connections, these are only the urgent steps, because
-   * the next urgent connection cannot be recognised until all before it have been accepted.
-   */
+  /** Removes the steps for one turn. While the kernel has further connections, these are only the urgent steps. */
   takeGroup(areMoreArriving: boolean): readonly Step[] {
     const isSearching = this.isUrgent !== undefined && this.length < MAX_SEARCHED;
     const group = takeFromBothEnds(this.#urgent);
     if (!(isSearching && areMoreArriving)) group.push(...takeFromBothEnds(this.#others));
-    for (const step of group) {
-      this.#new.delete(step);
-      this.#peeks.get(step)?.();
-      this.#peeks.delete(step);
+    for (const step of group) step.stopPeeking?.();
+    for (const step of this.#others.slice(this.#others.findLastIndex(({ isNew }) => !isNew) + 1)) {
+      step.isNew = false;
+      if (isSearching) this.#promoteIfUrgent(step);
     }
-    if (isSearching) for (const step of this.#new) this.#promoteIfUrgent(step);
-    this.#new.clear();
     return group;
   }
 
-  #promoteIfUrgent(step: Step): void {
-    const stop = peek(step.socket, (bytes) => {
+  #promoteIfUrgent(step: QueuedStep): void {
+    step.stopPeeking = peek(step.socket, (bytes) => {
       if (this.isUrgent?.(bytes)) this.#urgent.push(...this.#others.splice(this.#others.lastIndexOf(step), 1));
     });
-    this.#peeks.set(step, stop);
   }
 }
 
 /** Takes the oldest and newest steps in turn. TLS hides a probe, but one that follows a burst is among the newest. */
-function takeFromBothEnds(steps: Step[]): Step[] {
-  const group: Step[] = [];
+function takeFromBothEnds(steps: QueuedStep[]): QueuedStep[] {
+  const group: QueuedStep[] = [];
   for (let cost = 0; cost < GROUP_COST && steps.length > 0; ) {
-    const step = (group.length % 2 === 0 ? steps.shift() : steps.pop()) as Step;
+    const step = (group.length % 2 === 0 ? steps.shift() : steps.pop()) as QueuedStep;
     group.push(step);
     cost += step.cost;
   }
