@@ -30,17 +30,22 @@ export class HolderChecks {
 
   /**
    * Whether a read since the request's arrival found no room: any holder for a lock, or too many for a semaphore's
-   * limit (`use.of`). If not, starts or schedules another read, unless one is pending, and then calls `onChecked`.
+   * limit (`use.of`).
    */
   isTaken(resource: Resource, { arrivedAtMs, use }: LeaseRequest): boolean {
-    const check = this.#checkOf(resource);
-    if (check.readAtMs < arrivedAtMs) this.read(resource);
-    else if (check.holders + use.weight > (use.kind === 'permit' ? use.of : 1)) return true;
-    else if (!check.isReading && !check.reread.isPending)
-      this.ctx.timers.set(check.reread, this.ctx.nowMs() + REREAD_MS);
-    return false;
+    const check = this.#checks.get(resource);
+    if (check === undefined || check.readAtMs < arrivedAtMs) return false;
+    return check.holders + use.weight > (use.kind === 'permit' ? use.of : 1);
   }
 
+  /** Reads the holders now if the last read is older than the request, and otherwise after a pause. */
+  refresh(resource: Resource, { arrivedAtMs }: LeaseRequest): void {
+    const { isReading, readAtMs, reread } = this.#checkOf(resource);
+    if (readAtMs < arrivedAtMs) this.read(resource);
+    else if (!isReading && !reread.isPending) this.ctx.timers.set(reread, this.ctx.nowMs() + REREAD_MS);
+  }
+
+  /** Starts a read unless one is in flight, and calls `onChecked` when the store has answered. */
   read(resource: Resource): void {
     const check = this.#checkOf(resource);
     if (check.isReading) return;
