@@ -3,29 +3,29 @@ import { isPermit, permitsKey, type ResourceKey, resourceKey, resourceParts } fr
 import type { HolderRecord, HoldersAnswer } from '../ports/index.js';
 import { positionOf } from '../ports/inspection.js';
 import { isUnreachable } from '../sessions/store-outage.js';
-import { KEYS_PER_READ, type StoreReader, takeFirst } from '../store-reader.js';
-import { Deadline } from '../structures/timer-queue.js';
+import type { StoreReader } from '../store-reader.js';
 import { HolderCache } from './holder-cache.js';
 import { currentReport, leaseKey, type ReportedHolder, type WatchedHolder } from './holder-state.js';
+import { ReadQueue } from './read-queue.js';
 import type { Selector } from './selectors.js';
 import { Watch, type WatchListener } from './watch.js';
 
 export const TICK_MS = 1_000;
-/** Changes within this time are merged, so that a busy name costs little more than a quiet one. */
-export const COALESCE_MS = 20;
-/** Slow reads, as of thousands of readers, are spaced by this many times their duration, up to `RETRY_MS`. */
-const READ_SPACING = 5;
+
 /** The pause between full checks against the store, which find the changes that no hint announced. */
 const CHECK_TICKS = 3;
 /** The pause after a listing is this many times its duration, within `CHECK_TICKS` and `MAX_CHECK_TICKS`. */
 const LISTING_PAUSE_FACTOR = 9;
 const MAX_CHECK_TICKS = 15;
+const PAGE_SIZE = 5_000;
+
 /** Watches fail when a read has not succeeded for this long. Counting ticks excuses a stall of this process. */
 const FAIL_TICKS = 5;
 /** Watches also fail when a check, or the backlog of changes, takes this long. */
 const BACKLOG_TICKS = 30;
+/** The pause before a read is repeated. */
 const RETRY_MS = 250;
-const PAGE_SIZE = 5_000;
+/** Stands for the listing among the unanswered reads. */
 const LISTING = Symbol('listing');
 
 /** A comparison of the whole selector with the store. */
@@ -41,17 +41,13 @@ interface Check {
  * Follows the holders of one name or prefix (a selector), and passes each change to all clients that watch it. Only the
  * store says who holds what. A hint, from a local lease or another server, just triggers a read, and may carry a report
  * with details of the holder. Hints can be lost, so the feed also checks the whole selector every few ticks.
+ *
+ * Hints and checks both put keys into `#reads`. Each answer updates the cache, whose changes go to the watches.
  */
 export class Feed {
   readonly cache: HolderCache;
   readonly #watches = new Set<Watch>();
-  /** The keys to read, oldest first, each with the tick at which it was queued. */
-  readonly #dirty = new Map<ResourceKey, number>();
-  readonly #nextRead = new Deadline<Feed>(this, (feed) => feed.#read());
-  #readsInFlight = 0;
-  /** No read starts before this time, unless a full batch is queued. */
-  #pausedUntilMs = Number.NEGATIVE_INFINITY;
-  readonly #retries = new Map<ResourceKey, Deadline<ResourceKey>>();
+  readonly #reads: ReadQueue;
   /** Other servers' reports that await confirmation by the store. */
   readonly #reports = new Map<ResourceKey, Map<string, WatchedHolder>>();
   /** Keys whose update was postponed once to wait for a report. */
@@ -67,17 +63,23 @@ export class Feed {
   constructor(
     private readonly ctx: CoreContext,
     readonly selector: Selector,
-    private readonly reader: StoreReader,
+    reader: StoreReader,
     /** Called when the last watch has ended. The feed cannot be used again. */
     private readonly onClosed: () => void,
   ) {
     this.cache = new HolderCache(ctx, selector);
+    this.#reads = new ReadQueue(
+      ctx,
+      reader,
+      () => this.#ticks,
+      (key) => this.#beginRead(key),
+    );
   }
 
   open(listener: WatchListener): Watch {
     const watch: Watch = new Watch(listener, () => {
       if (!this.#watches.delete(watch) || !this.#isClosed) return;
-      for (const deadline of [this.#nextRead, ...this.#retries.values()]) this.ctx.timers.cancel(deadline);
+      this.#reads.close();
       this.onClosed();
     });
     this.#watches.add(watch);
@@ -95,8 +97,7 @@ export class Feed {
       const lease = leaseKey(report);
       this.#reports.set(key, reports.set(lease, currentReport(reports.get(lease), report) ?? report));
     }
-    if (!this.#dirty.has(key)) this.#dirty.set(key, this.#ticks);
-    this.#scheduleRead();
+    this.#reads.add(key);
   }
 
   /** `permitCheckTicks` is the desired pause between checks of a single name's permits. */
@@ -118,7 +119,7 @@ export class Feed {
   /** Whether the feed has fallen so far behind the store that its watches must fail. */
   #isStale(): boolean {
     const [tried = this.#ticks] = this.#unanswered.values();
-    const [queued = this.#ticks] = this.#dirty.values();
+    const queued = this.#reads.oldestTick;
     if (this.#ticks - tried >= FAIL_TICKS) return true;
     if (this.#ticks - Math.min(queued, this.#check?.startTick ?? queued) >= BACKLOG_TICKS) return true;
     // Fail early without a store connection, so that the caller can try another server.
@@ -184,57 +185,37 @@ export class Feed {
     if ([...this.#watches].some(({ hasStarted }) => !hasStarted)) this.#startCheck();
   }
 
-  #scheduleRead(): void {
-    if (this.#isClosed || this.#dirty.size === 0 || this.#readsInFlight > 0 || this.#nextRead.isPending) return;
-    const nowMs = this.ctx.nowMs();
-    // A full batch gains nothing by waiting.
-    this.ctx.timers.set(
-      this.#nextRead,
-      this.#dirty.size >= KEYS_PER_READ ? nowMs : Math.max(nowMs, this.#pausedUntilMs),
-    );
-  }
-
-  #read(): void {
-    const { watchCoalesceMs = COALESCE_MS } = this.ctx.settings;
-    const startMs = this.ctx.nowMs();
+  /** Notes that the read of a key begins, and returns the function that applies its answer. */
+  #beginRead(key: ResourceKey): (answer: HoldersAnswer) => void {
+    this.#expectAnswer(key);
+    // This read counts only for the check that was under way, and the reports that had arrived, when it began.
     const unread = this.#check?.unread;
-    for (const [key] of takeFirst(this.#dirty, KEYS_PER_READ)) {
-      this.#readsInFlight += 1;
-      this.#expectAnswer(key);
-      // This read confirms or refutes only the reports that arrived before it began.
-      const earlierReports = [...(this.#reports.get(key)?.keys() ?? [])];
-      this.reader.read(key, (answer) => {
-        if (this.#isClosed) return;
-        this.#readsInFlight -= 1;
-        if (this.#apply(key, answer)) {
-          this.#discardReports(key, earlierReports);
-          unread?.delete(key);
-          this.#finishCheck();
-        }
-        const spacingMs = Math.min(RETRY_MS, READ_SPACING * (this.ctx.nowMs() - startMs));
-        this.#pausedUntilMs = startMs + Math.max(watchCoalesceMs, spacingMs);
-        this.#scheduleRead();
-      });
-    }
+    const earlierReports = [...(this.#reports.get(key)?.keys() ?? [])];
+    return (answer) => {
+      if (!this.#apply(key, answer)) return;
+      this.#discardReports(key, earlierReports);
+      unread?.delete(key);
+      this.#finishCheck();
+    };
   }
 
   /** Returns false if the key has to be read again first. */
   #apply(key: ResourceKey, answer: HoldersAnswer): boolean {
     if (answer.kind === 'unknown') {
       this.#problem = answer.message;
-      this.#readLater(key, RETRY_MS);
+      this.#reads.addAfter(key, RETRY_MS);
       return false;
     }
     this.#unanswered.delete(key);
     const holders = this.cache.describe(key, answer.holders, this.#reports.get(key));
     if (!this.#postponed.delete(key) && this.cache.awaitsReport(key, holders)) {
       this.#postponed.add(key);
-      this.#readLater(key, RETRY_MS);
+      this.#reads.addAfter(key, RETRY_MS);
       return false;
     }
     // The store does not announce an expiry, so read again when a lease is due to expire before the next check.
     const expiryMs = answer.holders.reduce((least, { remainingMs }) => Math.min(least, remainingMs ?? least), Infinity);
-    if (expiryMs < CHECK_TICKS * TICK_MS) this.#readLater(key, Math.max(1, Math.ceil(expiryMs)));
+    if (expiryMs < CHECK_TICKS * TICK_MS) this.#reads.addAfter(key, Math.max(1, Math.ceil(expiryMs)));
     const changes = this.cache.update(key, holders);
     if (changes.length > 0) for (const watch of this.#watches) watch.push(changes);
     return true;
@@ -248,16 +229,5 @@ export class Feed {
 
   #expectAnswer(read: ResourceKey | typeof LISTING): void {
     if (!this.#unanswered.has(read)) this.#unanswered.set(read, this.#ticks);
-  }
-
-  #readLater(key: ResourceKey, delayMs: number): void {
-    const retry =
-      this.#retries.get(key) ??
-      new Deadline(key, () => {
-        this.#retries.delete(key);
-        this.hint(key);
-      });
-    this.#retries.set(key, retry);
-    this.ctx.timers.set(retry, this.ctx.nowMs() + delayMs);
   }
 }

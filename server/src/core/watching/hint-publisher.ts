@@ -2,8 +2,8 @@ import type { CoreContext } from '../core-context.js';
 import { baseKey, isBaseKey, type ResourceKey } from '../names.js';
 import { WATCH_HINTS } from '../peers/compatibility.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { COALESCE_MS } from './feed.js';
 import { localHolders, type ReportedHolder } from './holder-state.js';
+import { COALESCE_MS } from './read-queue.js';
 import { type KeyRange, RangeMap } from './selectors.js';
 
 const SUBSCRIPTION_TTL_MS = 35_000;
