@@ -5,11 +5,18 @@ import { invalid } from '../arguments/validation.js';
 import { refuseLoss } from './as-json.js';
 
 const MAX_BYTES = 2_048;
-/** Hash length in the fingerprints that client version 0.2.0 computes identically. Its records must still match. */
-const COMPATIBLE = 22;
-/** Hash length in all other fingerprints. */
-const EXTENDED = 24;
-/** 0.2.0 hashed a typed array as an object with one property per element, which only small arrays can afford. */
+/**
+ * The two formats of a fingerprint. A stored fingerprint has no version field, so the length of its hashes shows which
+ * format it has.
+ *
+ * - `original` is what client version 0.2.0 computes. A request gets it whenever the hashes are the same as there, so
+ *   that the records of all versions match.
+ * - `extended` is for the other requests: those with binary data that is hashed as bytes, and those of which 0.2.0
+ *   hashed another part. Such a request still matches its record from 0.2.0; see `originalText`.
+ */
+const HASH_LENGTH = { original: 22, extended: 24 } as const;
+type Format = keyof typeof HASH_LENGTH;
+/** The original format hashes a typed array as an object with a property per element. Longer ones cannot afford it. */
 const MAX_ENUMERATED = 4_096;
 const CHUNK_BYTES = 16_384;
 /** Matches the source of a class with private fields, native or transpiled. */
@@ -22,14 +29,15 @@ const PRIVATE_FIELDS = /\bthis\.#|_classPrivateField|__private(?:Add|Get)/;
  */
 export class Fingerprint {
   readonly text: string;
-  readonly #legacyValue: (() => unknown) | undefined;
+  /** Returns what 0.2.0 hashed for this request. Set only if `text` has the extended format. */
+  readonly #originalValue: (() => unknown) | undefined;
 
-  /** `legacyValue` returns what 0.2.0 hashed for this request, if that was not `value`. */
-  constructor(value: unknown, legacyValue?: () => unknown) {
+  /** `originalValue` returns what 0.2.0 hashed for this request, if that was not `value`. */
+  constructor(value: unknown, originalValue?: () => unknown) {
     try {
-      const snapshot = new Snapshot(value, MAX_ENUMERATED);
-      this.#legacyValue = legacyValue ?? (snapshot.isCompatible ? undefined : () => value);
-      this.text = value === undefined ? '' : textOf(snapshot.root, this.#legacyValue ? EXTENDED : COMPATIBLE);
+      const { root, hasHashedBytes } = new Snapshot(value, MAX_ENUMERATED);
+      this.#originalValue = originalValue ?? (hasHashedBytes ? () => value : undefined);
+      this.text = value === undefined ? '' : textOf(root, this.#originalValue ? 'extended' : 'original');
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       throw invalid('fingerprint', value, `JSON or bytes, such as { to: "accounts/7", cents: 500 }, but ${reason}`);
@@ -38,14 +46,21 @@ export class Fingerprint {
 
   matches(stored: string): boolean {
     if (stored === this.text) return true;
-    // The hash length shows the stored format. Only a short hash can have been made from the legacy value.
-    const [firstHash = stored] = membersOf(stored)?.values() ?? [];
-    if (this.#legacyValue === undefined || firstHash.length !== COMPATIBLE) return false;
-    try {
-      return stored === textOf(new Snapshot(this.#legacyValue(), Number.POSITIVE_INFINITY).root, COMPATIBLE);
-    } catch {
-      return false;
-    }
+    return this.#originalValue !== undefined && isOriginal(stored) && stored === originalText(this.#originalValue);
+  }
+}
+
+function isOriginal(fingerprint: string): boolean {
+  const [firstHash = fingerprint] = membersOf(fingerprint)?.values() ?? [];
+  return firstHash.length === HASH_LENGTH.original;
+}
+
+/** Computes a fingerprint as 0.2.0 did, however large its typed arrays are. Returns `undefined` if that fails. */
+function originalText(value: () => unknown): string | undefined {
+  try {
+    return textOf(new Snapshot(value(), Number.POSITIVE_INFINITY).root, 'original');
+  } catch {
+    return undefined;
   }
 }
 
@@ -54,7 +69,9 @@ export function differences(one: string, other: string): readonly string[] {
   const [first, second] = [membersOf(one), membersOf(other)];
   if (first === undefined || second === undefined) return [];
   const names = [...new Set([...first.keys(), ...second.keys()])];
-  return names.filter((name) => first.get(name)?.slice(0, COMPATIBLE) !== second.get(name)?.slice(0, COMPATIBLE));
+  // The formats may differ, so only the shorter length is compared.
+  const { original } = HASH_LENGTH;
+  return names.filter((name) => first.get(name)?.slice(0, original) !== second.get(name)?.slice(0, original));
 }
 
 function membersOf(fingerprint: string): ReadonlyMap<string, string> | undefined {
@@ -73,8 +90,8 @@ type Node = string | Buffer | Node[] | Map<string, Node>;
 /** Reads a value as JSON would, but leaves buffers intact and throws for state that JSON would miss. */
 class Snapshot {
   readonly root: Node;
-  /** Whether version 0.2.0 computes the same hashes for this value. */
-  isCompatible = true;
+  /** Whether binary data was replaced by its hash, which the original format does not do. */
+  hasHashedBytes = false;
   readonly #ancestors = new Set<object>();
 
   constructor(
@@ -91,7 +108,7 @@ class Snapshot {
     const value: unknown = typeof toJSON === 'function' ? toJSON.call(given, name) : given;
     if (isTypedArray(value) && value.length > 0 && value.length <= this.maxEnumerated) return this.#properties(value);
     if (isAnyArrayBuffer(value) || ArrayBuffer.isView(value)) {
-      this.isCompatible = false;
+      this.hasHashedBytes = true;
       return `bytes:${hash('sha256', bytesOf(value))}`;
     }
     refuseLoss(name, value);
@@ -135,7 +152,8 @@ function hasPrivateState(value: object): boolean {
 }
 
 /** Returns one hash per property as a JSON object if that fits into `MAX_BYTES`, and otherwise a single hash. */
-function textOf(root: Node, hashLength: number): string {
+function textOf(root: Node, format: Format): string {
+  const hashLength = HASH_LENGTH[format];
   if (root instanceof Map && root.size * hashLength < MAX_BYTES) {
     const members = [...root].map(([name, node]) => [name, digest(node).slice(0, hashLength)]);
     const text = canonicalize(Object.fromEntries(members)) ?? '';
