@@ -45,7 +45,7 @@ export async function isCronActive(method: object, modules: ModuleRef): Promise<
 }
 
 /** Returns a coming tick of a `@Cron` method for which Nest's timer will not fire. @internal */
-export async function untimedTick(method: object, modules: ModuleRef, nowMs: number): Promise<number | undefined> {
+export async function tickLostByTimer(method: object, modules: ModuleRef, nowMs: number): Promise<number | undefined> {
   const cron = cronOf(method);
   const job = typeof cron?.cronTime === 'string' ? await findJob(modules, cron) : undefined;
   return job && untimedTime(job, nowMs);

@@ -5,7 +5,7 @@ import { DEFAULT_TOLERANCE_MS, isRecorded, type JobOptions } from '../jobs/sched
 import type { Lease } from '../locks/lease.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { SystemClock } from '../runtime/system-clock.js';
-import { cronOf, dueTick, untimedTick } from './due-tick.js';
+import { cronOf, dueTick, tickLostByTimer } from './due-tick.js';
 import { intervalOf, type ScheduledMethod, scheduledMethods } from './scheduled-methods.js';
 
 /** `ScheduleModule` starts its timers in a bootstrap hook of its own, which slow hooks of other modules can delay. */
@@ -14,8 +14,20 @@ const MAX_BOOTSTRAP_MS = 600_000;
 
 /**
  * The provider behind `@Locked` and `@Scheduled`. It supplies the client, and turns each call from `@nestjs/schedule`
- * into `client.runScheduled` for a tick: a scheduled time on which all replicas agree. The ticks of an `@Interval` are
- * the multiples of its period since 1970. At shutdown it waits for running ticks, and then closes the client.
+ * into `client.runScheduled` for a tick: a scheduled time on which all replicas agree. At shutdown it waits for running
+ * ticks, and then closes the client.
+ *
+ * Nest does not say which tick a call is for:
+ *
+ * - A `@Cron` is called at a time of its schedule, so the call is for the schedule's latest time.
+ * - The ticks of an `@Interval` are the multiples of its period since 1970. Nest's timer counts from the start of the
+ *   process instead, so a call falls between two ticks, and waits for the next one.
+ *
+ * Nest's timers also leave ticks out. The runner calls the method itself for:
+ *
+ * - the first tick of an `@Interval`, which comes before the timer's first call;
+ * - with `catchUp`, the latest tick before the start, which no replica may have run;
+ * - with `catchUp`, a tick that the timer loses because the process started just after a clock change.
  *
  * @internal
  */
@@ -24,8 +36,8 @@ export class MethodRunner {
   readonly #logger = new Logger('Holdfast');
   readonly #stopping = new AbortController();
   readonly #ticks = new Set<Promise<unknown>>();
-  /** The last tick that each interval job has waited for. */
-  readonly #awaitedTicks = new Map<string, number>();
+  /** For each interval job, the latest tick that a call has taken on. */
+  readonly #takenTicks = new Map<string, number>();
   #startedMs = Number.POSITIVE_INFINITY;
   #graceEndsMs = 0;
 
@@ -53,7 +65,7 @@ export class MethodRunner {
     }
   }
 
-  /** Calls a method whose latest tick may be owed, as soon as Nest has started its timer. */
+  /** Calls a method for its latest tick, as soon as Nest has started its timer. */
   async #catchUp(method: ScheduledMethod): Promise<void> {
     const { decorated, options } = method;
     const nowMs = this.#clock.wallMs();
@@ -61,8 +73,8 @@ export class MethodRunner {
       if (nowMs < this.#startedMs + MAX_BOOTSTRAP_MS) this.#callAt(nowMs + TIMER_CHECK_MS, () => this.#catchUp(method));
       return;
     }
-    const untimedMs = await untimedTick(decorated, this.modules, nowMs);
-    if (untimedMs !== undefined) this.#callAt(untimedMs, () => this.#catchUp(method));
+    const lostMs = await tickLostByTimer(decorated, this.modules, nowMs);
+    if (lostMs !== undefined) this.#callAt(lostMs, () => this.#catchUp(method));
     if (intervalOf(decorated) !== undefined || (await this.#cronTick(decorated, options)) !== undefined) {
       await method.call();
     }
@@ -96,18 +108,21 @@ export class MethodRunner {
     return await this.#run(name, options, atMs, fn);
   }
 
-  /** Returns the ticks that this call runs: the next one, preceded by the last one if it was skipped or is owed. */
+  /** Returns the ticks that a call of an interval job runs: the next one, and the previous one if that was missed. */
   #intervalTicks(name: string, everyMs: number, options: JobOptions): readonly number[] {
     const nowMs = this.#clock.wallMs();
     const nextMs = nextMultiple(nowMs, everyMs);
-    const lastMs = nextMs - everyMs;
-    const awaitedMs = this.#awaitedTicks.get(name);
-    this.#awaitedTicks.set(name, nextMs);
+    const previousMs = nextMs - everyMs;
+    const takenMs = this.#takenTicks.get(name);
+    this.#takenTicks.set(name, nextMs);
     // An earlier call is already waiting for the next tick.
-    if (awaitedMs === nextMs) return [];
-    const isLastOurs = lastMs > this.#startedMs || isRecorded(options, lastMs);
-    const isLastOpen = awaitedMs !== lastMs && isLastOurs && nowMs - lastMs <= lookBackMs(options, nowMs);
-    return isLastOpen ? [lastMs, nextMs] : [nextMs];
+    if (takenMs === nextMs) return [];
+    // Nest's timer drifts, so two calls can be more than a period apart, and leave a tick between them untaken.
+    const wasMissed = takenMs !== previousMs;
+    // A tick from before the start runs only with `catchUp`, whose record shows whether another replica has run it.
+    const mayRun = previousMs > this.#startedMs || isRecorded(options, previousMs);
+    const isRecent = nowMs - previousMs <= lookBackMs(options, nowMs);
+    return wasMissed && mayRun && isRecent ? [previousMs, nextMs] : [nextMs];
   }
 
   async #run(name: string, options: JobOptions, atMs: number, fn: (lease: Lease) => unknown): Promise<unknown> {
