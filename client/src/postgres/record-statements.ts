@@ -38,73 +38,46 @@ export interface OpenTransaction {
   readonly settings: Readonly<Record<string, string>>;
 }
 
-/**
- * The empty lookup makes a proxy route this statement like every other call of the schema. Pgpool-II would otherwise
- * take it for a read and send it to a standby, where `txid_current()` fails.
- */
-const DESCRIBE_TRANSACTION = `json_build_object('id', txid_current()::text, 'settings', json_build_object(
-  'synchronous_commit', current_setting('synchronous_commit'), 'lock_timeout', current_setting('lock_timeout')),
-  'routing', holdfast_once.find('[]'))`;
+/** The record that an insert has made, or else the application's transaction, in which nothing was inserted. */
+interface BeginAnswer {
+  readonly begun?: Row | undefined;
+  readonly open?: OpenTransaction;
+}
 
-/**
- * Sends the SQL calls for the idempotency records in one database. Only a pg pool batches concurrent lookups and
- * inserts. An ORM may find its transaction in the asynchronous context, where one caller's rollback would erase the
- * records of a whole batch. Leaving that context is no remedy: if every connection is in such a transaction, a
- * statement would wait forever for another one.
- */
-export class RecordStatements {
-  readonly #found = new CallBatcher<IntentKey, Row | undefined>((keys) => this.#find(keys));
-  readonly #begun = new CallBatcher<Beginning, Row | undefined>((beginnings) => this.#begin(beginnings));
-  readonly #isPool: boolean;
-
-  private constructor(private readonly database: Database) {
-    checkDatabase(database);
-    this.#isPool = isPgPool(database);
-  }
+/** Sends the SQL calls for the idempotency records in one database. */
+export abstract class RecordStatements {
+  constructor(private readonly database: Database) {}
 
   static of(database: Database): RecordStatements {
-    const statements = STATEMENTS.get(database) ?? new RecordStatements(database);
+    checkDatabase(database);
+    const statements =
+      STATEMENTS.get(database) ?? (isPgPool(database) ? new PoolStatements(database) : new AdapterStatements(database));
     STATEMENTS.set(database, statements);
     return statements;
   }
 
-  async find(key: IntentKey): Promise<Row | undefined> {
-    return this.#isPool ? await this.#found.call(key) : (await this.#find([key]))[0];
-  }
+  abstract find(key: IntentKey): Promise<Row | undefined>;
 
   /** Inserts and commits the record of a new key. If the caller is in a transaction, only reports that transaction. */
-  async begin(beginning: Beginning): Promise<{ readonly begun?: Row | undefined; readonly open?: OpenTransaction }> {
-    if (this.#isPool) return { begun: await this.#begun.call(beginning) };
-    // Two statements have the same transaction id only inside an open transaction.
-    const first = (await this.#select(DESCRIBE_TRANSACTION)) as OpenTransaction;
-    const rows = (await this.#select(
-      `case when txid_current() = ${first.id} then 'null' else holdfast_once.${beginCall([beginning])} end`,
-    )) as readonly Row[] | null;
-    return rows === null ? { open: first } : { begun: rows[0] };
-  }
+  abstract begin(beginning: Beginning): Promise<BeginAnswer>;
 
   /** Undoes a function's changes to the settings, which would last until the application's commit. */
   async restore({ settings }: OpenTransaction): Promise<void> {
     const calls = Object.entries(settings).map(([name, value]) => `set_config('${name}', ${textLiteral(value)}, true)`);
-    await this.#select(`json_build_array(${calls.join(', ')})`);
+    await this.select(`json_build_array(${calls.join(', ')})`);
   }
 
   /** Calls a function of the schema. */
   ask(call: string): Promise<unknown> {
-    return this.#select(`holdfast_once.${call}`);
+    return this.select(`holdfast_once.${call}`);
   }
 
-  async #find(keys: readonly IntentKey[]): Promise<readonly (Row | undefined)[]> {
+  protected async findAll(keys: readonly IntentKey[]): Promise<readonly (Row | undefined)[]> {
     return inOrder(keys, (await this.ask(`find(${jsonLiteral(keys)})`)) as readonly Row[]);
   }
 
-  async #begin(beginnings: readonly Beginning[]): Promise<readonly (Row | undefined)[]> {
-    const rows = beginnings.map(({ row }) => row);
-    return inOrder(rows, (await this.ask(beginCall(beginnings))) as readonly Row[]);
-  }
-
   /** Evaluates an expression as JSON. All are idempotent, so transient failures are retried. */
-  async #select(expression: string): Promise<unknown> {
+  protected async select(expression: string): Promise<unknown> {
     let previous: unknown;
     for (let retries = 0; ; retries += 1) {
       try {
@@ -113,12 +86,58 @@ export class RecordStatements {
         // 25P02: the previous error has failed the application's transaction, which only the application can repeat.
         if (sqlState(thrown) === '25P02') throw previous ?? thrown;
         previous = thrown;
-        const error = this.#isPool ? thrown : adapterError(thrown);
+        const error = isPgPool(this.database) ? thrown : adapterError(thrown);
         // SQLSTATE 40001 is a serialization failure.
         const limit = sqlState(error) === '40001' ? SERIALIZATION_RETRIES : 1;
         if (retries >= limit || !isTransient(error)) throw recordsError(error);
       }
     }
+  }
+}
+
+/** A pg pool runs each statement outside any transaction, so concurrent lookups and inserts can share one. */
+class PoolStatements extends RecordStatements {
+  readonly #found = new CallBatcher<IntentKey, Row | undefined>((keys) => this.findAll(keys));
+  readonly #begun = new CallBatcher<Beginning, Row | undefined>(async (beginnings) => {
+    const rows = beginnings.map(({ row }) => row);
+    return inOrder(rows, (await this.ask(beginCall(beginnings))) as readonly Row[]);
+  });
+
+  find(key: IntentKey): Promise<Row | undefined> {
+    return this.#found.call(key);
+  }
+
+  async begin(beginning: Beginning): Promise<BeginAnswer> {
+    return { begun: await this.#begun.call(beginning) };
+  }
+}
+
+/**
+ * An empty lookup, which makes a proxy route a statement like every other call of the schema. Pgpool-II would otherwise
+ * take the statement for a read and send it to a standby, where `txid_current()` fails.
+ */
+const ROUTE_TO_PRIMARY = "holdfast_once.find('[]')";
+const DESCRIBE_TRANSACTION = `json_build_object('id', txid_current()::text, 'settings', json_build_object(
+  'synchronous_commit', current_setting('synchronous_commit'), 'lock_timeout', current_setting('lock_timeout')),
+  'routing', ${ROUTE_TO_PRIMARY})`;
+
+/**
+ * Any other database may be in the application's transaction: an ORM can find one in the asynchronous context. Calls
+ * are not batched, because one caller's rollback would erase the records of a whole batch. Leaving that context is no
+ * remedy: if every connection is in such a transaction, a statement would wait forever for another one.
+ */
+class AdapterStatements extends RecordStatements {
+  async find(key: IntentKey): Promise<Row | undefined> {
+    return (await this.findAll([key]))[0];
+  }
+
+  async begin(beginning: Beginning): Promise<BeginAnswer> {
+    // Two statements have the same transaction id only inside an open transaction.
+    const first = (await this.select(DESCRIBE_TRANSACTION)) as OpenTransaction;
+    const rows = (await this.select(
+      `case when txid_current() = ${first.id} then 'null' else holdfast_once.${beginCall([beginning])} end`,
+    )) as readonly Row[] | null;
+    return rows === null ? { open: first } : { begun: rows[0] };
   }
 }
 

@@ -163,7 +163,7 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'once-own-context',
     title: 'only pg pools share batches',
-    edits: [{ file: STATEMENTS, original: 'isPgPool(database);', replacement: "typeof database === 'object';" }],
+    edits: [{ file: STATEMENTS, original: 'isPgPool(database) ?', replacement: "typeof database === 'object' ?" }],
     test: "keeps one caller's statements out of another caller's transaction",
   },
   {
