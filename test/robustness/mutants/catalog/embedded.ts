@@ -16,7 +16,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     title: 'expired readers leave the log with their shared slot (embedded)',
     edits: [
       {
-        file: 'server/src/store/embedded/leases/slots.ts',
+        file: 'server/src/store/embedded/leases/rows.ts',
         original: 'if (kept === leases) return;',
         replacement: 'if (leases.size >= 0) return;',
       },
@@ -30,8 +30,8 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/embedded/leases/lease-table.ts',
-        original: "else if (claim.mode !== 'shared' || slot.kind !== 'shared') return",
-        replacement: "else if (slot.kind !== 'shared') return",
+        original: "else if (claim.mode !== 'shared' || row.kind !== 'shared') return",
+        replacement: "else if (row.kind !== 'shared') return",
       },
     ],
     tests: ['test/stores/contract/embedded.test.ts'],
@@ -60,8 +60,8 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/embedded/leases/lease-table.ts',
-        original: 'slot === undefined || this.#slots.isExpired(slot)) continue;',
-        replacement: 'slot === undefined || this.clock.nowMs() >= slot.expiresAtMs - 500) continue;',
+        original: 'row === undefined || this.#rows.isExpired(row)) continue;',
+        replacement: 'row === undefined || this.clock.nowMs() >= row.expiresAtMs - 500) continue;',
       },
     ],
     firstSeed: 27,
@@ -120,7 +120,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
   deferring(
     'deferred-nominee-ttl',
     'the longest TTL includes nominees',
-    { file: DEFERRED_LOG, original: 'of state.planned)', replacement: 'of state.planned.slice(0, 0))' },
+    { file: DEFERRED_LOG, original: 'of state.nominees)', replacement: 'of state.nominees.slice(0, 0))' },
     {
       test: "flushes a nominee's longer TTL before it hands off (S1)",
       unseen: 'it needs a crash during the one flush that follows the first hand-off with a much longer TTL',

@@ -287,7 +287,7 @@ describe('nominations in the embedded table', () => {
     expect(table.nominate(nomination, 1)).to.equal(true);
     expect(table.withdraw(nomination)).to.equal(true);
     expect(table.withdraw(nomination)).to.equal(false);
-    expect(table.drain()?.batch.changes[0]?.state?.planned).to.deep.equal([]);
+    expect(table.drain()?.batch.changes[0]?.state?.nominees).to.deep.equal([]);
   });
 
   it('distinguish two requests with the same secret', () => {

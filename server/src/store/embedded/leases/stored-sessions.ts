@@ -1,8 +1,8 @@
 import type { Hash, ResourceKey, SessionId } from '../../../core/names.js';
 import type { Clock, EarlierSession, SessionMemory, StoredLease, UnclaimedLease } from '../../../core/ports/index.js';
 import type { LogBatch, LogContents, SessionRecord } from '../log/commit-log.js';
-import { storedLease } from './lease-slot.js';
-import type { Slots } from './slots.js';
+import { storedLease } from './lease-row.js';
+import type { Rows } from './rows.js';
 
 /**
  * Persists the embedded store's client sessions. A restart can revive leases that their clients no longer hold. When a
@@ -19,24 +19,24 @@ export class StoredSessions implements SessionMemory {
   readonly #removed = new Set<SessionId>();
   /** Recovered sessions that are not currently open. */
   readonly #absent: Set<SessionId>;
-  /** The resources for which each session was stored as the holder, or as a planned next holder, at startup. */
+  /** The resources for which each session was stored as the holder, or as a nominee, at startup. */
   readonly #found = new Map<SessionId, ResourceKey[]>();
   /** When the last recovered lease expires. */
   readonly #resumableUntilMs: number;
 
   constructor(
     private readonly clock: Pick<Clock, 'nowMs'>,
-    private readonly slots: Slots,
+    private readonly rows: Rows,
     private readonly lastToken: () => bigint,
     sessions: LogContents['sessions'],
   ) {
     this.#records = new Map(sessions);
     this.#absent = new Set(sessions.keys());
     let untilMs = 0;
-    for (const [resource, slot] of slots.entries()) {
-      if (slot.kind !== 'recovered') continue;
-      untilMs = Math.max(untilMs, slot.expiresAtMs);
-      for (const { sessionId } of slot.candidates) this.#note(sessionId, resource);
+    for (const [resource, row] of rows.entries()) {
+      if (row.kind !== 'recovered') continue;
+      untilMs = Math.max(untilMs, row.expiresAtMs);
+      for (const { sessionId } of row.possibleHolders) this.#note(sessionId, resource);
     }
     this.#resumableUntilMs = untilMs;
   }
@@ -67,17 +67,17 @@ export class StoredSessions implements SessionMemory {
 
   *unclaimed(start: string): Generator<StoredLease> {
     const nowMs = this.clock.nowMs();
-    for (const [resource, slot] of this.slots.recoveredFrom(start)) {
-      const lease = storedLease(resource, slot, nowMs);
+    for (const [resource, row] of this.rows.recoveredFrom(start)) {
+      const lease = storedLease(resource, row, nowMs);
       if (lease !== undefined) yield lease;
     }
   }
 
-  /** Returns a resource's unclaimed lease, unless several candidates may have been its last holder. */
+  /** Returns a resource's unclaimed lease, unless it has several possible holders. */
   onlyUnclaimed(resource: ResourceKey): StoredLease | undefined {
-    const slot = this.slots.get(resource);
-    if (slot?.kind !== 'recovered' || slot.candidates.length > 1) return undefined;
-    return storedLease(resource, slot, this.clock.nowMs());
+    const row = this.rows.get(resource);
+    if (row?.kind !== 'recovered' || row.possibleHolders.length > 1) return undefined;
+    return storedLease(resource, row, this.clock.nowMs());
   }
 
   /** Returns the changes since the last call. */
@@ -100,10 +100,10 @@ export class StoredSessions implements SessionMemory {
   }
 
   #unclaimed(id: SessionId, resource: ResourceKey, { sinceToken }: SessionRecord): UnclaimedLease[] {
-    const slot = this.slots.get(resource);
-    if (slot?.kind !== 'recovered' || this.slots.isExpired(slot)) return [];
+    const row = this.rows.get(resource);
+    if (row?.kind !== 'recovered' || this.rows.isExpired(row)) return [];
     // Only leases with tokens above `sinceToken` were granted under the session's recorded secret.
-    return slot.candidates
+    return row.possibleHolders
       .filter(({ sessionId, token }) => sessionId === id && token > sinceToken)
       .map(({ hash, token }) => ({ resource, hash, token }));
   }

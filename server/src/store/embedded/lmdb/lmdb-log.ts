@@ -153,7 +153,7 @@ export class LmdbLog implements CommitLog {
     }
     const token = this.db.get(TOKEN_KEY);
     const lastToken = token === undefined ? 0n : this.#decoded('the last token', token, decodeToken);
-    const greatest = resources.flatMap(({ state }) => [state.holder, ...state.planned]).map((record) => record.token);
+    const greatest = resources.flatMap(({ state }) => [state.holder, ...state.nominees]).map((record) => record.token);
     if (greatest.some((used) => used > lastToken)) throw damaged(this.path, 'the last token is below one in use');
     return { lastToken, lostTtlMs: this.#lostTtlMs(), resources, sessions: this.#sessions() };
   }
@@ -176,10 +176,10 @@ export class LmdbLog implements CommitLog {
             void this.db.remove(key);
             continue;
           }
-          // `planned` lists the resource's next holders, which are encoded into the same value.
-          const isSame = last?.holder === state.holder && state.planned.length === 0;
+          // `nominees` lists the resource's next holders, which are encoded into the same value.
+          const isSame = last?.holder === state.holder && state.nominees.length === 0;
           const value = isSame && last ? last.value : encodeResource(state, buffer);
-          if (state.planned.length === 0) last = { holder: state.holder, value };
+          if (state.nominees.length === 0) last = { holder: state.holder, value };
           void this.db.put(key, value);
         }
         for (const { id, record } of sessions) {

@@ -7,7 +7,7 @@ const U16_BYTES = 2;
 const U32_BYTES = 4;
 const U64_BYTES = 8;
 const MAX_TEXT_BYTES = 0xffff;
-/** u64 token, f64 grantedAtWallMs, f64 ttlMs, f64 coverMs, four u16 lengths. */
+/** u64 token, f64 grantedAtWallMs, f64 ttlMs, f64 longestTtlMs, four u16 lengths. */
 const FIXED_BYTES = 4 * U64_BYTES + 4 * U16_BYTES;
 
 /** A stored value is corrupt. This codec adds checksums because LMDB has none. */
@@ -15,14 +15,14 @@ export class DamagedValueError extends Error {
   override readonly name = 'DamagedValueError';
 }
 
-/** Encodes a locked resource as an LMDB value: the holder, the waiters planned to follow it, then a CRC-32. */
-export function encodeResource({ holder, planned }: DurableResource, into = new BatchBuffer()): Buffer {
+/** Encodes a locked resource as an LMDB value: the holder, its nominees, then a CRC-32. */
+export function encodeResource({ holder, nominees }: DurableResource, into = new BatchBuffer()): Buffer {
   let atMost = U32_BYTES + bytesAtMost(holder);
-  for (const record of planned) atMost += bytesAtMost(record);
+  for (const record of nominees) atMost += bytesAtMost(record);
   into.reserve(atMost);
   const start = into.used;
   let at = writeRecord(into, start, holder);
-  for (const record of planned) at = writeRecord(into, at, record);
+  for (const record of nominees) at = writeRecord(into, at, record);
   return appendChecksum(into, start, at);
 }
 
@@ -40,9 +40,9 @@ export function decodeResource(value: Buffer): DurableResource {
     if (error instanceof RangeError) throw new DamagedValueError('a record is truncated');
     throw error;
   }
-  const [holder, ...planned] = records;
+  const [holder, ...nominees] = records;
   if (holder === undefined) throw new DamagedValueError('no holder');
-  return { holder, planned };
+  return { holder, nominees };
 }
 
 export function encodeToken(token: bigint): Buffer {
@@ -93,13 +93,13 @@ function bytesAtMost({ hash, leaseId, sessionId, clientName, value = '', terms =
   return FIXED_BYTES + ids + textBytesAtMost(clientName) + 1 + textBytesAtMost(value) + textBytesAtMost(terms);
 }
 
-/** Writes a lease record at `start`, and returns the end offset. `coverMs` is the lease's longest TTL so far. */
+/** Writes a lease record at `start`, and returns the end offset. `longestTtlMs` is the lease's longest TTL so far. */
 function writeRecord(into: BatchBuffer, start: number, record: LeaseRecord): number {
   const { view } = into;
   view.setBigUint64(start, record.token);
   view.setFloat64(start + U64_BYTES, record.grantedAtWallMs);
   view.setFloat64(start + 2 * U64_BYTES, record.ttlMs);
-  view.setFloat64(start + 3 * U64_BYTES, record.coverMs);
+  view.setFloat64(start + 3 * U64_BYTES, record.longestTtlMs);
   let at = writeText(into, start + 4 * U64_BYTES, record.hash);
   at = writeText(into, at, record.leaseId);
   at = writeText(into, at, record.sessionId);
@@ -125,7 +125,7 @@ function readRecord(body: Buffer, start: number): { readonly record: LeaseRecord
     token: body.readBigUInt64BE(start),
     grantedAtWallMs: body.readDoubleBE(start + U64_BYTES),
     ttlMs: body.readDoubleBE(start + 2 * U64_BYTES),
-    coverMs: body.readDoubleBE(start + 3 * U64_BYTES),
+    longestTtlMs: body.readDoubleBE(start + 3 * U64_BYTES),
     hash: text() as Hash,
     leaseId: text() as LeaseId,
     sessionId: text() as SessionId,

@@ -7,7 +7,7 @@ export interface LeaseRecord extends Grantee {
   /** Wall-clock milliseconds, for listings only. */
   readonly grantedAtWallMs: number;
   /** The longest TTL that this lease has ever had. After a restart the resource stays locked for this long. */
-  readonly coverMs: number;
+  readonly longestTtlMs: number;
 }
 
 /** The persisted state of one resource. */
@@ -17,7 +17,7 @@ export interface DurableResource {
    * Waiters that were persisted in advance as the next holders. Any of them may have received the lock through a
    * hand-off that was not committed yet. Tokens ascend and exceed the holder's.
    */
-  readonly planned: readonly LeaseRecord[];
+  readonly nominees: readonly LeaseRecord[];
 }
 
 /** The persisted state of a session, apart from its leases. */

@@ -77,9 +77,9 @@ export class DeferredLog implements CommitLog {
         continue;
       }
       this.#resources.set(resource, state);
-      this.#longestTtlMs = Math.max(this.#longestTtlMs, state.holder.coverMs);
-      // A planned next holder can get the lock without another batch, so its TTL must be covered now.
-      for (const { coverMs } of state.planned) this.#longestTtlMs = Math.max(this.#longestTtlMs, coverMs);
+      this.#longestTtlMs = Math.max(this.#longestTtlMs, state.holder.longestTtlMs);
+      // A nominee can get the lock without another batch, so its TTL must be covered now.
+      for (const { longestTtlMs } of state.nominees) this.#longestTtlMs = Math.max(this.#longestTtlMs, longestTtlMs);
     }
     for (const { id, record } of sessions) {
       if (record === undefined) this.#sessions.delete(id);

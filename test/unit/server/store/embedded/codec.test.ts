@@ -24,10 +24,10 @@ const record: fc.Arbitrary<LeaseRecord> = fc.record({
   value: fc.option(text, { nil: undefined }),
   token,
   ttlMs: fc.integer({ min: 1, max: 60_000 }),
-  coverMs: fc.integer({ min: 1, max: 60_000 }),
+  longestTtlMs: fc.integer({ min: 1, max: 60_000 }),
   grantedAtWallMs: fc.double({ noNaN: true, min: 0, max: 2 ** 42 }),
 });
-const state = fc.record({ holder: record, planned: fc.array(record, { maxLength: 4 }) });
+const state = fc.record({ holder: record, nominees: fc.array(record, { maxLength: 4 }) });
 
 describe('the embedded store’s values on disk', () => {
   it('survive a round trip', () => {

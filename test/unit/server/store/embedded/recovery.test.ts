@@ -3,7 +3,7 @@ import { EmbeddedInMemory } from '#support/stores/embedded-in-memory.js';
 import { acquireEntry, grantee, resource, TTL_MS } from '#support/stores/store-entries.js';
 import { expectRising, tokenOf } from '#support/stores/store-operations.js';
 import type { AcquireAnswer } from '../../../../../server/src/core/ports/index.js';
-import { MAX_PLANNED } from '../../../../../server/src/store/embedded/leases/lease-table.js';
+import { MAX_NOMINEES } from '../../../../../server/src/store/embedded/leases/lease-table.js';
 
 const NAME = 'a';
 
@@ -140,7 +140,7 @@ describe('the embedded store after a crash', () => {
     await subject.commit();
     const next = await subject.on.handedOff(NAME, { secret: 'h', token }, grantee('n1'));
     await subject.stop();
-    expect(subject.disk.resources.get(resource(NAME))).to.deep.include({ planned: [] });
+    expect(subject.disk.resources.get(resource(NAME))).to.deep.include({ nominees: [] });
     expect(await subject.adopted(NAME, 'n1', next)).to.deep.equal({ kind: 'adopted', token: next });
   });
 
@@ -187,9 +187,9 @@ describe('the embedded store after a crash', () => {
 
   it('limits the number of nominations', async () => {
     await subject.granted(NAME, 'h');
-    for (let index = 0; index < 3 * MAX_PLANNED; index += 1) subject.nominate(NAME, `n${index}`);
+    for (let index = 0; index < 3 * MAX_NOMINEES; index += 1) subject.nominate(NAME, `n${index}`);
     await subject.commit();
-    expect(subject.disk.resources.get(resource(NAME))?.planned).to.have.length(MAX_PLANNED);
+    expect(subject.disk.resources.get(resource(NAME))?.nominees).to.have.length(MAX_NOMINEES);
   });
 
   it('lists the durable holder', async () => {

@@ -10,14 +10,14 @@ const PLACEHOLDER_SESSION = 'all who share it' as SessionId;
 
 /**
  * Builds the record that stands in as the holder of a resource with shared (read) leases, and so blocks exclusive
- * requests. `coverMs` is how long the resource stays locked after a restart, and must cover the longest shared lease.
+ * requests. After a restart the resource stays locked for `longestTtlMs`, which must cover every shared lease.
  */
-export function placeholderRecord(newest: LeaseRecord, coverMs: number): LeaseRecord {
+export function placeholderRecord(newest: LeaseRecord, longestTtlMs: number): LeaseRecord {
   return {
     ...newest,
     hash: PLACEHOLDER_HASH,
     sessionId: PLACEHOLDER_SESSION,
-    coverMs: Math.max(newest.coverMs, coverMs),
+    longestTtlMs: Math.max(newest.longestTtlMs, longestTtlMs),
   };
 }
 
@@ -25,7 +25,7 @@ export function isPlaceholder({ hash }: LeaseRecord): boolean {
   return hash === PLACEHOLDER_HASH;
 }
 
-/** Indexes the shared leases on one resource by secret hash and by slot key, a lease's own key in the lease table. */
+/** Indexes the shared leases on one resource by secret hash and by row key, a lease's own key in the lease table. */
 export class SharedLeases {
   readonly #hashes = new Map<ResourceKey, Hash>();
   readonly #keys = new Map<Hash, ResourceKey>();

@@ -5,29 +5,29 @@ import { type Cell, type CellMap, OrderedKeys, OrderedMap } from '../../../core/
 import type { LogBatch, LogContents } from '../log/commit-log.js';
 import {
   durableOf,
-  type HeldSlot,
+  type HeldRow,
   isOwnerless,
   NO_NOMINEES,
-  type RecoveredSlot,
+  type RecoveredRow,
+  type Row,
   recovered,
-  type SharedSlot,
-  type Slot,
-} from './lease-slot.js';
-import { isPlaceholder, placeholderRecord, SharedLeases } from './shared-slots.js';
+  type SharedRow,
+} from './lease-row.js';
+import { isPlaceholder, placeholderRecord, SharedLeases } from './shared-leases.js';
 
 /**
- * The map behind the embedded store's `LeaseTable`: one slot (lease state) per locked resource. Tracks expiry and the
- * changes that the next commit must write. A slot is `recovered` from when it is loaded at startup until a client
+ * The map behind the embedded store's `LeaseTable`: one row (lease state) per locked resource. Tracks expiry and the
+ * changes that the next commit must write. A row is `recovered` from when it is loaded at startup until a client
  * proves that it holds the lease.
  *
- * A read lock has two levels. Each reader's shared lease has an ordinary slot, under a key made of the resource and the
- * reader's token. The resource's own slot is of kind `shared`: it lists those keys, and blocks writers until the last
+ * A read lock has two levels. Each reader's shared lease has an ordinary row, under a key made of the resource and the
+ * reader's token. The resource's own row is of kind `shared`: it lists those keys, and blocks writers until the last
  * reader has left or expired.
  */
-export class Slots {
-  readonly #slots = new OrderedMap<ResourceKey, Slot>();
+export class Rows {
+  readonly #rows = new OrderedMap<ResourceKey, Row>();
   #changed = new Set<ResourceKey>();
-  readonly #round = new SweepCursor(this.#slots);
+  readonly #round = new SweepCursor(this.#rows);
   /** Keys of recovered leases that no client has resumed yet. */
   readonly #recovered = new OrderedKeys<ResourceKey>();
   #recoveredCount = 0;
@@ -44,24 +44,24 @@ export class Slots {
       // A resource with shared leases is stored with a placeholder: a record that stands in for all its readers.
       if (isPlaceholder(state.holder)) {
         this.#haveShared = true;
-        const expiresAtMs = this.expiry(state.holder.coverMs);
-        this.#slots.set(resource, { kind: 'shared', holder: state.holder, expiresAtMs, leases: new SharedLeases() });
+        const expiresAtMs = this.expiry(state.holder.longestTtlMs);
+        this.#rows.set(resource, { kind: 'shared', holder: state.holder, expiresAtMs, leases: new SharedLeases() });
         continue;
       }
-      this.#slots.set(
+      this.#rows.set(
         resource,
         recovered(state, (ttlMs) => this.expiry(ttlMs)),
       );
       this.#recovered.add(resource);
       this.#recoveredCount += 1;
     }
-    // Each shared lease was loaded under its own key. Link those keys to the slots of their resources.
+    // Each shared lease was loaded under its own key. Link those keys to the rows of their resources.
     if (this.#haveShared)
       for (const { resource, state } of resources) this.#sharedOf(resource)?.leases.add(resource, state.holder.hash);
   }
 
   get size(): number {
-    return this.#slots.size;
+    return this.#rows.size;
   }
 
   /** Whether any recovered lease has been neither resumed nor removed. */
@@ -74,86 +74,86 @@ export class Slots {
     return this.#changed.size;
   }
 
-  get(resource: ResourceKey): Slot | undefined {
-    return this.#slots.get(resource);
+  get(resource: ResourceKey): Row | undefined {
+    return this.#rows.get(resource);
   }
 
-  /** Yields the slots in key order, beginning at `start`. */
-  from(start: string): Iterable<[ResourceKey, Slot]> {
-    return this.#slots.from(start);
+  /** Yields the rows in key order, beginning at `start`. */
+  from(start: string): Iterable<[ResourceKey, Row]> {
+    return this.#rows.from(start);
   }
 
-  entries(): Iterable<[ResourceKey, Slot]> {
-    return this.#slots.entries();
+  entries(): Iterable<[ResourceKey, Row]> {
+    return this.#rows.entries();
   }
 
   /** Yields the unclaimed recovered leases in key order, beginning at `start`. */
-  *recoveredFrom(start: string): Generator<[ResourceKey, RecoveredSlot]> {
+  *recoveredFrom(start: string): Generator<[ResourceKey, RecoveredRow]> {
     for (const resource of this.#recovered.from(start)) {
-      const slot = this.#slots.get(resource);
-      if (slot?.kind === 'recovered' && !this.isExpired(slot)) yield [resource, slot];
+      const row = this.#rows.get(resource);
+      if (row?.kind === 'recovered' && !this.isExpired(row)) yield [resource, row];
     }
   }
 
-  /** Updates a slot in memory only. */
-  setInMemory(resource: ResourceKey, slot: Slot): void {
-    this.#settled(resource, slot);
-    this.#slots.set(resource, slot);
+  /** Updates a row in memory only. */
+  setInMemory(resource: ResourceKey, row: Row): void {
+    this.#settled(resource, row);
+    this.#rows.set(resource, row);
   }
 
-  /** Updates a slot, and marks it for the next commit. */
-  write(resource: ResourceKey, slot: Slot): void {
+  /** Updates a row, and marks it for the next commit. */
+  write(resource: ResourceKey, row: Row): void {
     const before = this.#haveShared ? this.get(resource) : undefined;
-    this.setInMemory(resource, slot);
+    this.setInMemory(resource, row);
     this.#changed.add(resource);
-    if (before?.kind === 'shared') this.#removeReaders(before, slot);
+    if (before?.kind === 'shared') this.#removeReaders(before, row);
   }
 
   remove(resource: ResourceKey): void {
     const before = this.#haveShared ? this.get(resource) : undefined;
     this.#settled(resource, undefined);
-    this.#slots.delete(resource);
+    this.#rows.delete(resource);
     this.#changed.add(resource);
     if (before?.kind === 'shared') this.#removeReaders(before, undefined);
     else if (this.#haveShared) this.#leaveShared(resource);
   }
 
   /**
-   * Removes the expired readers of a shared slot that was replaced or removed. They must leave the log in the same
+   * Removes the expired readers of a shared row that was replaced or removed. They must leave the log in the same
    * commit, or a restart would give them a new TTL beside a later writer, which breaks mutual exclusion (S1).
    */
-  #removeReaders({ leases }: SharedSlot, successor: Slot | undefined): void {
+  #removeReaders({ leases }: SharedRow, successor: Row | undefined): void {
     const kept = successor?.kind === 'shared' ? successor.leases : undefined;
     if (kept === leases) return;
     for (const key of [...leases.keys()]) if (kept?.has(key) !== true) this.remove(key);
   }
 
-  /** Adds or extends a shared lease on a resource. The lease's own slot must already be written. */
-  share(resource: ResourceKey, key: ResourceKey, { expiresAtMs, holder }: HeldSlot): void {
+  /** Adds or extends a shared lease on a resource. The lease's own row must already be written. */
+  share(resource: ResourceKey, key: ResourceKey, { expiresAtMs, holder }: HeldRow): void {
     this.#haveShared = true;
     const before = this.get(resource);
     const isShared = before?.kind === 'shared' && !this.isExpired(before);
     const leases = isShared ? before.leases : new SharedLeases();
     const isKnown = leases.has(key);
     leases.add(key, holder.hash);
-    // `coverMs` is how long a restart keeps a record locked. If the stored value is long enough, no write is needed.
-    if (isShared && isKnown && holder.coverMs <= before.holder.coverMs) {
+    // A restart keeps a record locked for its longest TTL. If the stored one is long enough, no write is needed.
+    if (isShared && isKnown && holder.longestTtlMs <= before.holder.longestTtlMs) {
       this.setInMemory(resource, { ...before, expiresAtMs: Math.max(before.expiresAtMs, expiresAtMs) });
       return;
     }
     this.write(resource, {
       kind: 'shared',
-      holder: placeholderRecord(holder, isShared ? before.holder.coverMs : 0),
+      holder: placeholderRecord(holder, isShared ? before.holder.longestTtlMs : 0),
       expiresAtMs: isShared ? Math.max(before.expiresAtMs, expiresAtMs) : expiresAtMs,
       leases,
     });
   }
 
-  /** Returns the slot of the resource that a shared lease belongs to. */
-  #sharedOf(key: ResourceKey): SharedSlot | undefined {
+  /** Returns the row of the resource that a shared lease belongs to. */
+  #sharedOf(key: ResourceKey): SharedRow | undefined {
     const resource = resourceOfShared(key);
-    const slot = resource && this.get(resource);
-    return slot?.kind === 'shared' ? slot : undefined;
+    const row = resource && this.get(resource);
+    return row?.kind === 'shared' ? row : undefined;
   }
 
   /** Removes a shared lease from its resource, and frees the resource if it was the last. */
@@ -164,24 +164,24 @@ export class Slots {
     if (shared?.leases.size === 0 && resource !== undefined) this.remove(resource);
   }
 
-  /** Stops counting a resource as recovered when its slot is replaced. `now` is the new slot, if there is one. */
-  #settled(resource: ResourceKey, now: Slot | undefined): void {
+  /** Stops counting a resource as recovered when its row is replaced. `now` is the new row, if there is one. */
+  #settled(resource: ResourceKey, now: Row | undefined): void {
     if (this.#recoveredCount === 0 || now?.kind === 'recovered') return;
-    if (this.#slots.get(resource)?.kind !== 'recovered') return;
+    if (this.#rows.get(resource)?.kind !== 'recovered') return;
     this.#recovered.delete(resource);
     this.#recoveredCount -= 1;
   }
 
-  isExpired(slot: Slot): boolean {
+  isExpired(row: Row): boolean {
     const nowMs = this.clock.nowMs();
-    return nowMs >= slot.expiresAtMs || (slot.kind === 'shared' && this.endOfShared(slot, nowMs) <= nowMs);
+    return nowMs >= row.expiresAtMs || (row.kind === 'shared' && this.endOfShared(row, nowMs) <= nowMs);
   }
 
   /**
-   * Returns when the last remaining shared lease expires. After a release, this can precede the slot's own expiry.
+   * Returns when the last remaining shared lease expires. After a release, this can precede the row's own expiry.
    * Returns early with the first time found after `enoughMs`.
    */
-  endOfShared({ leases }: SharedSlot, enoughMs = Infinity): number {
+  endOfShared({ leases }: SharedRow, enoughMs = Infinity): number {
     let endsMs = 0;
     for (const key of leases.keys()) {
       endsMs = Math.max(endsMs, this.get(key)?.expiresAtMs ?? 0);
@@ -195,27 +195,24 @@ export class Slots {
     return this.clock.nowMs() + ttlMs * (1 + this.rule.clockRateDrift) + this.rule.clockMarginMs;
   }
 
-  /** Checks the next `steps` slots in rotation and removes expired ones, so that abandoned leases do not accumulate. */
+  /** Checks the next `steps` rows in rotation and removes expired ones, so that abandoned leases do not accumulate. */
   sweep(steps: number): void {
     const nowMs = this.clock.nowMs();
-    this.#round.visit(steps, (slot, resource) => {
-      if (nowMs >= slot.expiresAtMs) this.remove(resource);
+    this.#round.visit(steps, (row, resource) => {
+      if (nowMs >= row.expiresAtMs) this.remove(resource);
     });
   }
 
-  /**
-   * Drops expired leases and each slot's `plan` (the waiters persisted as its next holders) at shutdown, so that the
-   * next start finds exactly one holder per stored resource.
-   */
+  /** Drops expired leases and all nominees at shutdown, so that the next start finds one holder per resource. */
   finish(): void {
-    for (const [resource, slot] of this.#slots.entries()) {
-      const leftMs = slot.expiresAtMs - this.clock.nowMs();
+    for (const [resource, row] of this.#rows.entries()) {
+      const leftMs = row.expiresAtMs - this.clock.nowMs();
       if (leftMs <= 0) this.remove(resource);
-      else if (slot.kind === 'held' && (slot.plan.length > 0 || isOwnerless(slot.holder))) {
+      else if (row.kind === 'held' && (row.nominees.length > 0 || isOwnerless(row.holder))) {
         // An ownerless lease was released, but is kept for its minimum hold time. No client resumes such a lease, so a
         // restart must keep it only for the remaining time.
-        const holder = isOwnerless(slot.holder) ? { ...slot.holder, coverMs: leftMs } : slot.holder;
-        this.write(resource, { ...slot, holder, plan: NO_NOMINEES });
+        const holder = isOwnerless(row.holder) ? { ...row.holder, longestTtlMs: leftMs } : row.holder;
+        this.write(resource, { ...row, holder, nominees: NO_NOMINEES });
       }
     }
   }
@@ -223,8 +220,8 @@ export class Slots {
   /** Returns the changes since the last call. */
   takeChanges(): LogBatch['changes'] {
     const changes = Array.from(this.#changed, (resource) => {
-      const slot = this.#slots.get(resource);
-      return { resource, state: slot && durableOf(slot) };
+      const row = this.#rows.get(resource);
+      return { resource, state: row && durableOf(row) };
     });
     // Allocate a new set: `clear()` links V8's old table to the new one, which retains garbage.
     this.#changed = new Set();
