@@ -15,7 +15,6 @@ import {
   responseOf,
   unknownPropertyOf,
 } from './http-answer.js';
-import { readIdempotencyKey } from './idempotency-key.js';
 import { KEY_MALFORMED, KEY_MISSING, type Problem, problemOf } from './problem.js';
 import { type HttpRequest, type RequestContent, requestMembers } from './request-fingerprint.js';
 
@@ -181,4 +180,17 @@ function differs(returned: HttpAnswer | undefined, recorded: unknown): boolean {
   if (returned === undefined || returned === recorded) return false;
   const encoded = encodeAnswer(returned);
   return 'missing' in encoded || !isDeepStrictEqual(decodeJson(encoded.json), recorded);
+}
+
+/**
+ * Parses an `Idempotency-Key` header: a quoted string, or the equivalent bare word that many clients send. Returns
+ * `undefined` for anything else, including several keys.
+ */
+export function readIdempotencyKey(header: string): string | undefined {
+  const text = header.trim();
+  // Ignore trailing parameters, which have no defined meaning.
+  const quoted = /^"((?:[ !#-[\]-~]|\\["\\])+)"(?:\s*;[^,"]*)?$/.exec(text)?.[1];
+  if (quoted !== undefined) return quoted.replaceAll(/\\(["\\])/g, '$1');
+  // A bare word is visible ASCII without double quotes, commas and semicolons.
+  return /^[!#-+\--:<-~]+$/.test(text) ? text : undefined;
 }

@@ -1,10 +1,30 @@
-import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common';
-import { DiscoveryModule, DiscoveryService, ModuleRef } from '@nestjs/core';
+import type { DynamicModule, FactoryProvider, ModuleMetadata, OnModuleDestroy } from '@nestjs/common';
+import { DiscoveryModule, DiscoveryService, ModuleRef, ModulesContainer } from '@nestjs/core';
 import { checkInteger, MAX_WAIT_MS } from '../arguments/validation.js';
 import { Client } from '../client.js';
 import { type ConnectOptions, connect } from '../connect.js';
 import { MethodRunner } from './method-runner.js';
-import { SHUTDOWN_NOTICE } from './shutdown-notice.js';
+
+class HoldfastShutdownModule {}
+
+/**
+ * Tells `MethodRunner` of a shutdown before the application's hooks close what a run needs. Nest destroys modules in
+ * the order of their distance from the root, and global ones such as `HoldfastModule` last. It has no earlier hook, so
+ * this module puts itself before the root.
+ */
+const SHUTDOWN_NOTICE: DynamicModule = {
+  module: HoldfastShutdownModule,
+  providers: [
+    {
+      provide: Symbol('HoldfastShutdownNotice'),
+      inject: [ModulesContainer, MethodRunner],
+      useFactory: (modules: ModulesContainer, runner: MethodRunner): OnModuleDestroy => {
+        for (const each of modules.values()) if (each.metatype === HoldfastShutdownModule) each.distance = -1;
+        return { onModuleDestroy: () => runner.stop() };
+      },
+    },
+  ],
+};
 
 const DEFAULT_FINISH_MS = 20_000;
 const OPTIONS = Symbol('HoldfastModuleOptions');

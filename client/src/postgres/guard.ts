@@ -1,5 +1,6 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
+import { SystemClock } from '../runtime/system-clock.js';
 import { callVerified, type Database, installSchema, run } from '../sql/database.js';
 import { sqlState, staleError } from '../sql/sql-error.js';
 import { textLiteral } from '../sql/sql-text.js';
@@ -12,7 +13,6 @@ import {
   timeoutStatements,
 } from '../sql/transaction.js';
 import { GUARD_SCHEMA } from './guard-schema.js';
-import { warnIfBlocked } from './guard-warning.js';
 
 /** Names and their fencing tokens: a lease, a lock handle, or tokens received from its holder. */
 export type Fence = GuardingLease | ReadonlyMap<string, bigint>;
@@ -213,4 +213,28 @@ async function runGuarded<Client extends PooledClient, Result>(
 /** Creates or upgrades the schema `holdfast_guard`. Replicas may call this concurrently. */
 export async function installGuard(database: Database): Promise<void> {
   await installSchema(database, GUARD_SCHEMA);
+}
+
+const PATIENCE_MS = 10_000;
+const CLOCK = new SystemClock();
+const REMEDY =
+  'Use `fence` or `fencedTransaction` in every writer, so that PostgreSQL ends such a transaction. ' +
+  'To end it now, see "A blocked guard" in the runbook.';
+
+/** Warns once that the guard of these names is blocked, unless the returned function is called in time. */
+function warnIfBlocked(names: Iterable<string>): () => void {
+  let isWaiting = true;
+  const warn = (): void => {
+    if (!isWaiting) return;
+    const text =
+      `guard blocked: waited ${PATIENCE_MS / 1_000} s for ${JSON.stringify([...names])}, ` +
+      'probably because an earlier holder is frozen inside its transaction';
+    process.emitWarning(text, { code: 'HOLDFAST_GUARD_BLOCKED', detail: REMEDY });
+  };
+  // If this process was frozen itself, the timer runs before the database's answer is read.
+  const timer = CLOCK.after(PATIENCE_MS, () => CLOCK.atTurnEnd(warn));
+  return () => {
+    isWaiting = false;
+    timer.cancel();
+  };
 }

@@ -10,7 +10,7 @@ import { type Context, Hono } from 'hono';
 import pg from 'pg';
 import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
-import { readIdempotencyKey } from '../../../client/src/middleware/idempotency-key.js';
+import { readIdempotencyKey } from '../../../client/src/middleware/idempotent-route.js';
 
 describe('Idempotency-Key in a web application', function () {
   this.timeout(30_000);

@@ -2,8 +2,7 @@ import { connect, InvalidArgumentError } from '@holdfast/client';
 import { expect } from 'chai';
 import { rejectionOf } from '#support/client/harness.js';
 import { checkTargets } from '../../../client/src/arguments/targets.js';
-import { grpcTarget, targetOptions } from '../../../client/src/transport/grpc-target.js';
-import { isExempt } from '../../../client/src/transport/no-proxy.js';
+import { grpcTarget, isExempt, targetOptions } from '../../../client/src/transport/grpc-target.js';
 
 const ALLOWED = [
   'localhost:7420',

@@ -3,17 +3,23 @@ import { GroupNames } from '../../jobs/partition-group.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { type ListedNodes, listNodes } from '../../transport/admin-calls.js';
 import type { Destination } from '../../transport/admin-client.js';
-import { explainResource, type ResourceExplanation } from '../../transport/resource-explanation.js';
+import {
+  type EndedLease,
+  explainResource,
+  type ResourceExplanation,
+  type ResourceHistory,
+} from '../../transport/resource-explanation.js';
 import type { ResourceOptions } from '../args/command-options.js';
+import { roughDuration } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { firstServer } from '../first-server.js';
 import { leaseJson } from '../ls/list-command.js';
-import { escaped } from '../output/escape.js';
+import { escaped, quoted } from '../output/escape.js';
 import type { Output } from '../output/stdout.js';
+import { type Column, TextTable } from '../output/text-table.js';
 import { explanationLines } from './explain-text.js';
 import { groupReport } from './group-report.js';
 import { groupLines } from './group-text.js';
-import { historyLines } from './history-text.js';
 import { relatedLeases, runningKeyHint, runningKeyLock } from './related-leases.js';
 
 /** Runs `holdfast explain`: prints why a resource is not free, as text or one JSON object. */
@@ -91,4 +97,30 @@ async function nodesOf(server: Destination, deadline: number): Promise<ListedNod
       return undefined;
     throw error;
   });
+}
+
+const KINDS: Readonly<Record<EndedLease['kind'], string>> = { exclusive: '', shared: 'read lock', permit: 'permit' };
+
+const LEASES: readonly Column<EndedLease>[] = [
+  { head: 'LAST HOLDERS', cell: holder, align: 'left' },
+  { head: 'GRANTED', cell: ({ grantedAtWallMs }) => new Date(grantedAtWallMs).toISOString(), align: 'left' },
+  { head: 'FOR', cell: ({ heldMs }) => roughDuration(heldMs), align: 'right' },
+  { head: 'TOKEN', cell: ({ token }) => String(token), align: 'right' },
+  { head: 'END', cell: ({ end }) => escaped(end), align: 'left' },
+];
+
+/** Formats the last holders for `holdfast explain`, and says what the history covers. */
+function historyLines(history: ResourceHistory | undefined): readonly string[] {
+  if (history === undefined) return [];
+  const { leases, sinceWallMs, unansweredServers } = history;
+  const since = new Date(sinceWallMs).toISOString();
+  const missing = unansweredServers.map((server) => (server === '*' ? 'other servers' : escaped(server)));
+  const gap = missing.length === 0 ? '' : `; no history from ${missing.join(', ')}`;
+  if (leases.length === 0) return [`no lease has ended at the running servers since ${since}${gap}`];
+  return [...new TextTable(LEASES).lines(leases), `the history of the running servers reaches back to ${since}${gap}`];
+}
+
+function holder({ clientName, identity, kind }: EndedLease): string {
+  const name = clientName === '' ? 'unknown' : quoted(clientName);
+  return [name, identity && `of ${quoted(identity)}`, KINDS[kind] && `(${KINDS[kind]})`].filter(Boolean).join(' ');
 }

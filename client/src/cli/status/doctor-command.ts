@@ -1,13 +1,18 @@
+import { withoutStrayCharacters } from '../../arguments/stray-characters.js';
 import { HoldfastError, UnavailableError } from '../../errors.js';
+import { TICK_KEY_PREFIX } from '../../jobs/tick-key.js';
 import { SystemClock } from '../../runtime/system-clock.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
 import { diagnose, type Symptom } from '../../transport/diagnosis.js';
+import { listIntentsAfter } from '../../transport/intent-listing.js';
+import { listSessions } from '../../transport/session-listing.js';
 import type { ServerOptions } from '../args/command-options.js';
 import { firstServer } from '../first-server.js';
+import { PAGE_SIZE, type Run, readRuns } from '../jobs/job-runs.js';
 import { escaped } from '../output/escape.js';
+import { shellWord } from '../output/shell-word.js';
 import type { Output } from '../output/stdout.js';
-import { findFailedJobs } from './failed-jobs.js';
 import { findSeparateServices } from './service-survey.js';
-import { findSimilarNamespaces } from './similar-namespaces.js';
 
 const WORST_FIRST: readonly Symptom['severity'][] = ['error', 'warning', 'note'];
 const MARGIN = ' '.repeat(9);
@@ -48,4 +53,69 @@ export function symptomLines(symptoms: readonly Symptom[]): readonly string[] {
     const what = `${subjects.map(escaped).join(', ')}: ${escaped(finding)}${where}`;
     return `${severity.padEnd(MARGIN.length)}${what}\n${MARGIN}→ ${escaped(remedy)}`;
   });
+}
+
+const SEARCH_MS = 5_000;
+const MAX_JOBS = 20;
+const QUERY = { keyPrefix: TICK_KEY_PREFIX, pageSize: PAGE_SIZE };
+
+/** Finds, for `holdfast doctor`, the jobs of all namespaces whose latest tick failed or has an unknown outcome. */
+async function findFailedJobs(server: Destination): Promise<readonly Symptom[]> {
+  const deadline = new SystemClock().wallMs() + SEARCH_MS;
+  const admin = await AdminClient.open(server);
+  const found: Symptom[] = [];
+  try {
+    for await (const run of readRuns((after) => listIntentsAfter(admin, QUERY, after, deadline), 'latest')) {
+      if (run.state !== 'failed' && run.state !== 'unknown') continue;
+      if (found.length === MAX_JOBS) return [...found, incomplete(`more than ${MAX_JOBS} need attention`)];
+      found.push(symptomOf(run));
+    }
+  } catch (error) {
+    if (!(error instanceof HoldfastError)) throw error;
+    // A server that keeps no records has no jobs that catch up.
+    if (error.reason !== 'INTENTS_NOT_KEPT') found.push(incomplete(error.message));
+  } finally {
+    admin.close();
+  }
+  return found;
+}
+
+function symptomOf({ at, name, namespace, state }: Run): Symptom {
+  return {
+    severity: 'warning',
+    subject: `job ${name}`,
+    finding: `its latest tick, ${at.toISOString()}, ${state === 'failed' ? 'failed' : 'has an unknown outcome'}`,
+    remedy: `see holdfast jobs ${shellWord(name)} --namespace ${shellWord(namespace)}; check the work before a rerun`,
+  };
+}
+
+function incomplete(why: string): Symptom {
+  return { severity: 'note', subject: 'jobs', finding: `not all were checked: ${why}`, remedy: 'see holdfast jobs' };
+}
+
+/**
+ * Finds, for `holdfast doctor`, namespaces in use that differ only by surrounding blanks or quotes, as environment
+ * files leave them. Their clients probably mean the same namespace, but share no locks.
+ */
+async function findSimilarNamespaces(options: ServerOptions): Promise<readonly Symptom[]> {
+  const deadline = (): number => new SystemClock().wallMs() + options.connectTimeoutMs;
+  const sessions = await firstServer(options, (server) => listSessions(server, deadline)).catch((error: unknown) => {
+    // A caller that may not list sessions still gets the other findings.
+    if (error instanceof HoldfastError) return [];
+    throw error;
+  });
+  const spellings = new Map<string, Set<string>>();
+  for (const { namespace } of [...sessions, options]) {
+    if (namespace === undefined) continue;
+    const meant = withoutStrayCharacters(namespace) || 'default';
+    spellings.set(meant, (spellings.get(meant) ?? new Set<string>()).add(JSON.stringify(namespace || 'default')));
+  }
+  return [...spellings.values()]
+    .filter((names) => names.size > 1)
+    .map((names) => ({
+      severity: 'warning',
+      subject: 'namespaces',
+      finding: `${[...names].sort().join(' and ')} differ only by blanks or quotes, and their clients share no locks`,
+      remedy: 'stop the clients with the wrong HOLDFAST_NAMESPACE, then correct it; holdfast sessions lists them',
+    }));
 }

@@ -1,5 +1,5 @@
 import { HoldfastError, UnavailableError } from '../../errors.js';
-import type { Client } from '../../index.js';
+import { type Client, connect } from '../../index.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import type { ListedLease } from '../../transport/lease-listing.js';
 import { LeaseWatchState } from '../../transport/lease-watch-state.js';
@@ -10,7 +10,6 @@ import { DEFAULT_NAMESPACE, leaseJson, leasePages } from '../ls/list-command.js'
 import { openSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
 import type { Output } from '../output/stdout.js';
-import { ChangeNotifier } from './change-notifier.js';
 import { byName, changesBetween, changeText, type LeasesByName } from './lease-changes.js';
 
 /** Polling pauses for this multiple of the last listing's duration, to limit the load on a busy server. */
@@ -144,4 +143,52 @@ export async function allLeases(
   const leases: ListedLease[] = [];
   for await (const page of leasePages(options, clock, onUnanswered)) leases.push(...page);
   return leases;
+}
+
+/**
+ * Wakes the polling loop of `holdfast watch` early when a watched name is acquired or released on any server. That
+ * command polls if the server does not support or permit watching lease details, but watching names may still work.
+ */
+export class ChangeNotifier {
+  #hasChanged = false;
+  #wake: () => void = () => undefined;
+
+  constructor(private readonly clock: Pick<SystemClock, 'after'>) {}
+
+  /** Watches until the signal aborts. Does nothing if watching fails, as on an older server. */
+  async listen(
+    {
+      access,
+      connectTimeoutMs,
+      namespace,
+      prefix,
+      servers,
+    }: Omit<ViewOptions, 'allNamespaces' | 'everyMs' | 'isImmediate'>,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    try {
+      await using client = await connect(servers, { ...access, namespace, connectTimeoutMs, background: true });
+      for await (const _state of client.watch({ prefix }, { signal, resyncTimeoutMs: Infinity })) {
+        this.#hasChanged = true;
+        this.#wake();
+      }
+    } catch {
+      // The polling loop reports errors itself.
+    }
+  }
+
+  /** Waits for the next change or the timeout. */
+  async within(timeoutMs: number): Promise<void> {
+    if (!this.#hasChanged) {
+      await new Promise<void>((resolve) => {
+        const timer = this.clock.after(timeoutMs, resolve);
+        this.#wake = () => {
+          timer.cancel();
+          resolve();
+        };
+      });
+    }
+    this.#hasChanged = false;
+    this.#wake = () => undefined;
+  }
 }
