@@ -2,9 +2,9 @@ import { flagOf, type OptionName, type ServerOptions } from '../config/options.j
 import { inOptions, programOptions } from '../config/program-options.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { addressText } from '../config/values.js';
+import type { Clock, Timer } from '../core/ports/index.js';
 import type { Logger } from '../telemetry/logger.js';
 import { EXIT, StartRefused } from './exit-codes.js';
-import { ServerClock } from './server-clock.js';
 import { systemClock } from './system-clock.js';
 import { VERSION } from './version.js';
 
@@ -106,4 +106,41 @@ async function loggerFor({ logLevel, logFormat }: ServerOptions, { log }: Server
   const { createLogger, resolveLogFormat, silentLogger } = await import('../telemetry/logger.js');
   if (logLevel === undefined && logFormat === undefined) return silentLogger();
   return createLogger(log.level, resolveLogFormat(log.format));
+}
+
+/** A clock that tracks one server's timers, so that they cannot keep the process alive after the server stops. */
+class ServerClock implements Clock {
+  readonly nowMs: Clock['nowMs'];
+  readonly wallMs: Clock['wallMs'];
+  readonly atTurnEnd: Clock['atTurnEnd'];
+  readonly #timers = new Set<Timer>();
+  #stopped = false;
+
+  constructor(private readonly clock: Clock) {
+    this.nowMs = clock.nowMs;
+    this.wallMs = clock.wallMs;
+    this.atTurnEnd = clock.atTurnEnd;
+  }
+
+  after(delayMs: number, callback: () => void): Timer {
+    if (this.#stopped) return { cancel: () => undefined };
+    const timer = this.clock.after(delayMs, () => {
+      this.#timers.delete(timer);
+      callback();
+    });
+    this.#timers.add(timer);
+    return {
+      cancel: () => {
+        this.#timers.delete(timer);
+        timer.cancel();
+      },
+    };
+  }
+
+  /** Cancels all timers and ignores new ones. */
+  stop(): void {
+    this.#stopped = true;
+    for (const timer of this.#timers) timer.cancel();
+    this.#timers.clear();
+  }
 }

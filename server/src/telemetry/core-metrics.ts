@@ -1,3 +1,4 @@
+import type { QueueStatus } from '../core/admission.js';
 import type { AcquireOutcome, CoreSizes, LeaseEnd, StoreOperation } from '../core/ports/index.js';
 import { CounterFamily, HistogramFamily } from './instruments.js';
 import type { Reading } from './metric-table.js';
@@ -118,4 +119,12 @@ export function sizeReadings(sizes: CoreSizes, openStreams: number, maxSessions:
     { metric: 'holdfast_resources', labels: {}, value: sizes.resources },
     { metric: 'holdfast_timers', labels: {}, value: sizes.timers },
   ];
+}
+
+/** Reports the length and delay of the admission queues, in which unary calls wait to start on a busy server. */
+export function admissionReadings(queues: readonly QueueStatus[]): readonly Reading[] {
+  return queues.flatMap(({ calls, delayMs, queue }): readonly Reading[] => [
+    { metric: 'holdfast_queued_calls', labels: { queue }, value: calls },
+    { metric: 'holdfast_queue_delay_seconds', labels: { queue }, value: delayMs / 1_000 },
+  ]);
 }

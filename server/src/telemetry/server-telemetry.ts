@@ -1,6 +1,6 @@
 import type { Telemetry } from '../core/ports/index.js';
 import { CoreMetrics } from './core-metrics.js';
-import { coreTelemetry } from './core-telemetry.js';
+import { logEvent } from './event-log.js';
 import type { Logger } from './logger.js';
 import type { Reading } from './metric-table.js';
 import { EventLoopMonitor, processReadings } from './process-metrics.js';
@@ -75,4 +75,33 @@ async function tracingFor(
   const { otlpExporter, startTracing } = await import('./tracing.js');
   const exporter = await otlpExporter(environment, (setting) => logger.log('trace_setting_ignored', setting));
   return startTracing(serverId, exporter, environment, (cause) => logger.log('traces_lost', { cause }));
+}
+
+/** Implements the interface through which the lease logic (the core) reports: with metrics, the log and tracing. */
+export function coreTelemetry(
+  metrics: CoreMetrics,
+  logger: Logger,
+  tracing: Tracing | undefined,
+  onStoreAvailable: (available: boolean) => void,
+): Telemetry {
+  const storeAvailable = (available: boolean): void => {
+    metrics.storeIsAvailable(available);
+    onStoreAvailable(available);
+  };
+  return {
+    acquireStarted: tracing === undefined ? () => undefined : tracing.acquireStarted,
+    acquireEnded: (outcome, waitedMs) => metrics.acquireEnded(outcome, waitedMs),
+    leaseEnded: (end, heldMs, marginMs) => metrics.leaseEnded(end, heldMs, marginMs),
+    extended: (leases) => metrics.extended(leases),
+    resumed: (outcome) => metrics.resumed(outcome),
+    storeCalled: (operation, entries, tookMs) => metrics.storeCalled(operation, entries, tookMs),
+    failed: (reason) => metrics.failed(reason),
+    event: (event) => {
+      if (event.kind === 'store_unavailable') storeAvailable(false);
+      if (event.kind === 'store_available') storeAvailable(true);
+      if (event.kind === 'deadlock_suspected') metrics.deadlockSuspected();
+      if (event.kind === 'lease_long_held') metrics.longHeld();
+      logEvent(logger, event);
+    },
+  };
 }

@@ -32,7 +32,7 @@ export const GRANTS: ReadonlyMap<string, readonly string[]> = new Map([
   ],
   ['server/src/process/system-random.ts', ['Math.random']],
   // Generates a file name that is unique across servers.
-  ['server/src/store/embedded/directory/socket-files.ts', ['randomUUID']],
+  ['server/src/store/embedded/directory/directory-lock.ts', ['randomUUID']],
   // Exporters and spans need timestamps and durations, which never affect a lease.
   ['server/src/telemetry/metric-data.ts', ['Date.now']],
   ['server/src/telemetry/metrics-endpoint.ts', ['Date.now']],

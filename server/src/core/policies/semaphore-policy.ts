@@ -1,10 +1,14 @@
+import { limitMismatch } from '../acquire/request-check.js';
+import { backOffMs } from '../backoff.js';
 import type { CoreContext } from '../core-context.js';
+import type { Failure } from '../failure.js';
 import { invariant } from '../invariant.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { resourceParts } from '../names.js';
+import { SEMAPHORE_LIMIT, type SemaphoreLimit } from '../peers/topics.js';
+import type { SlotsAnswer } from '../ports/index.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import type { LockPolicy, SchedulerActions } from './lock-policy.js';
-import { SemaphoreLimits } from './semaphore-limits.js';
-import { SlotScans } from './slot-scans.js';
 
 /** Servers compare the limits that their clients use at the store's first refusal, and then once per this many. */
 const COMPARE_LIMITS_EVERY = 16;
@@ -147,4 +151,81 @@ function followsWeightedCall(waiter: LeaseRequest): boolean {
   const isFirst = (request: LeaseRequest): boolean =>
     request === waiter || (request.state === 'acquiring' && request.use.weight > 1);
   return waiter.resource.waiters.find(({ request }) => isFirst(request))?.request !== waiter;
+}
+
+/**
+ * Fails a semaphore request whose limit (number of permits) differs from that of the holders at another server, unless
+ * either is resizable. A server sends `wanted` with its limit, and one whose holders disagree replies `held`. Messages
+ * may be lost: even then there are never more holders than the largest limit in use.
+ */
+class SemaphoreLimits {
+  constructor(
+    private readonly ctx: CoreContext,
+    private readonly refuse: (request: LeaseRequest, failure: Failure) => void,
+  ) {
+    ctx.peers.on(SEMAPHORE_LIMIT, (limit) => this.#onLimit(limit));
+  }
+
+  /** Asks the other servers to object if their holders use a different limit. */
+  ask({ key }: Resource, of: number): void {
+    this.ctx.peers.send(SEMAPHORE_LIMIT, { how: 'wanted', key, of });
+  }
+
+  #onLimit({ how, key, of }: SemaphoreLimit): void {
+    const resource = this.ctx.resources.get(key);
+    if (resource === undefined) return;
+    const own = resource.findHolder(({ use }) => !use.isResizable)?.use.of;
+    if (how === 'wanted' && own !== undefined && own !== of) {
+      this.ctx.peers.send(SEMAPHORE_LIMIT, { how: 'held', key, of: own });
+    }
+    if (how === 'wanted') return;
+    const others: LeaseRequest[] = [];
+    for (const { request } of resource.waiters.owners()) {
+      if (request.state === 'waiting' && request.use.of !== of && !request.use.isResizable) others.push(request);
+    }
+    const { name } = resourceParts(resource.key);
+    for (const request of others) this.refuse(request, limitMismatch(name, request.use.of, of));
+  }
+}
+
+/** Takes the store's answer, and the time at which to ask again if no slot is free. */
+type Scanned = (answer: SlotsAnswer, retryAtMs: number) => void;
+
+/**
+ * Asks the store which slots of a semaphore are free; a slot is one of the numbered locks that serve as its permits.
+ * `SemaphorePolicy` scans after the store has refused a slot. Concurrent scans with the same limit share one call.
+ */
+class SlotScans {
+  readonly #inFlight = new Map<string, Scanned[]>();
+
+  constructor(private readonly ctx: CoreContext) {}
+
+  /** Refreshes the semaphore's `SemaphoreSlots` after the store has refused the request's slot, then calls `done`. */
+  scan(request: LeaseRequest, done: Scanned): void {
+    const { resource, use, waitMs } = request;
+    const { random, store } = this.ctx.ports;
+    const id = `${use.of} ${resource.key}`;
+    const callbacks = this.#inFlight.get(id) ?? [];
+    this.#inFlight.set(id, callbacks);
+    resource.beginCall(request);
+    callbacks.push((answer, retryAtMs) => {
+      resource.endCall(request);
+      done(answer, retryAtMs);
+    });
+    // A scan with this limit is already in flight, and will answer this request too.
+    if (callbacks.length > 1) return;
+    const endScan = resource.permits.beginScan(use.of);
+    // `waits` registers this server as a waiter in the store. `tries` counts the queued requests that do not wait.
+    const waits = waitMs > 0 || resource.waiters.size > resource.tries;
+    store.freeSlots({ semaphore: resource.key, of: use.of, waits }, (answer) => {
+      this.#inFlight.delete(id);
+      const free = answer.kind === 'free' ? answer.slots : undefined;
+      const retryAtMs = this.ctx.nowMs() + backOffMs(resource.refusals + 1, random.unit());
+      endScan(free, retryAtMs);
+      // A second refusal means that another server chose the same free slot, so start from a random one next time.
+      if (request.permitsRefused > 0)
+        resource.permits.firstChoice = free?.[Math.floor(random.unit() * free.length)] ?? 0;
+      for (const callback of callbacks) callback(answer, retryAtMs);
+    });
+  }
 }

@@ -1,6 +1,9 @@
 import {
   type AcquireRequest,
   type AcquireResponse,
+  type BatchLocksRequest,
+  type BatchLocksResponse,
+  type EntryError,
   type ExtendRequest,
   type ExtendResponse,
   type LockServiceService,
@@ -17,9 +20,8 @@ import { ASK_AGAIN, withUnaryField } from '../../core/unary/lock-failures.js';
 import type { AcquireTerms, HeldLock, Outcome, UnaryLock } from '../../core/unary/unary-lock.js';
 import type { Authorizer } from '../authorizer.js';
 import { callerNamed } from '../caller.js';
-import type { Answer, CallContext, Handlers } from '../handler.js';
+import type { Answer, CallContext, Handlers, UnaryHandler } from '../handler.js';
 import { readPermitSize } from '../wire-permit.js';
-import { batch } from './batch.js';
 import { getHolders } from './get-holders.js';
 import { getTicks } from './get-ticks.js';
 import { checkKey, lockOf } from './lock-key.js';
@@ -173,4 +175,37 @@ function parseTarget({ names, permit, sharedNames }: LockFields): Outcome<{ name
     return 'failure' in size ? size : { names: [permit.name], use: permitOf(size.of, permit.resizable, size.weight) };
   }
   return sharedNames.length > 0 ? { names: sharedNames, use: SHARED } : { names, use: EXCLUSIVE };
+}
+
+const MAX_ENTRIES = 500;
+
+/**
+ * Serves `BatchLocks`, which extends and releases many locks in one call, through the handlers of `Extend` and
+ * `Release`. All entries start in the same event loop turn, so that their store operations are sent as one batch.
+ */
+function batch(
+  extend: UnaryHandler<ExtendRequest, ExtendResponse>,
+  release: UnaryHandler<ReleaseRequest, ReleaseResponse>,
+): UnaryHandler<BatchLocksRequest, BatchLocksResponse> {
+  return async (request, context) => {
+    const count = request.extensions.length + request.releases.length;
+    if (count > MAX_ENTRIES) {
+      const message = `batch too large: it has ${count} entries; send at most ${MAX_ENTRIES} in one call`;
+      const details = { field: 'extensions', value: String(count), limit: String(MAX_ENTRIES) };
+      return { failure: { reason: 'FIELD_INVALID', message, ...details } };
+    }
+    const [extensions, releases] = await Promise.all([
+      Promise.all(request.extensions.map(async (entry) => resultOf(await extend(entry, context)))),
+      Promise.all(request.releases.map(async (entry) => resultOf(await release(entry, context)))),
+    ]);
+    return { response: { extensions, releases } };
+  };
+}
+
+function resultOf<Response>(answer: Answer<Response>): {
+  response: Response | undefined;
+  error: EntryError | undefined;
+} {
+  if ('response' in answer) return { response: answer.response, error: undefined };
+  return { response: undefined, error: { reason: answer.failure.reason, message: answer.failure.message } };
 }

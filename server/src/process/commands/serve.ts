@@ -7,7 +7,6 @@ import { unverifiedDatabases } from '../health/unverified-databases.js';
 import { startServer } from '../running-server.js';
 import { settledWithin, systemClock } from '../system-clock.js';
 import { announce } from './startup-message.js';
-import { StopSignals } from './stop-signals.js';
 
 /** Timeout for flushing the log at exit. */
 const LOG_FLUSH_MS = 1_000;
@@ -64,4 +63,31 @@ export async function serve(config: ServerConfig, environment: NodeJS.ProcessEnv
   await server.drainAndStop();
   logger.log('stopped', {});
   return end(EXIT.stopped);
+}
+
+type StopSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
+
+/** Handles shutdown signals. The first requests a graceful shutdown; the second forces an exit. */
+class StopSignals {
+  /** Resolves with the first signal. */
+  readonly first: Promise<StopSignal>;
+
+  /**
+   * `onSecond` is called for every signal after the first. SIGHUP stops the server only on a terminal. Elsewhere it
+   * conventionally requests a reload, and is ignored because files reload automatically.
+   */
+  constructor(hasTerminal: boolean, onSecond: (signal: StopSignal) => void) {
+    const signals: readonly StopSignal[] = ['SIGTERM', 'SIGINT', ...(hasTerminal ? ['SIGHUP' as const] : [])];
+    if (!hasTerminal) process.on('SIGHUP', () => undefined);
+    this.first = new Promise((resolve) => {
+      let asked = false;
+      for (const signal of signals) {
+        process.on(signal, () => {
+          if (asked) onSecond(signal);
+          asked = true;
+          resolve(signal);
+        });
+      }
+    });
+  }
 }

@@ -12,6 +12,8 @@ import {
 import { ClientTrust, parseBundle } from '../../access/client-trust.js';
 import { type Authenticate, authenticator } from '../../access/identity.js';
 import { allowsIntentLease } from '../../access/intent-permissions.js';
+import type { JwtVerifier } from '../../access/jwt.js';
+import type { FetchedKeys, JwtKeys } from '../../access/jwt-keys.js';
 import { formatLimits } from '../../access/limits.js';
 import { formatRule, type Permissions, RULE_FORM, readPermissions } from '../../access/permissions.js';
 import { readTokens, type TokenNames } from '../../access/tokens.js';
@@ -24,7 +26,6 @@ import type { Logger } from '../../telemetry/logger.js';
 import type { Reading } from '../../telemetry/metric-table.js';
 import type { MetricsAccess } from '../../telemetry/metrics-endpoint.js';
 import { systemClock } from '../system-clock.js';
-import { type JwtAccess, openJwt } from './jwt-access.js';
 import { openWatchedFiles, refuseStart } from './open-watched-files.js';
 
 /** The reload status of one setting's files or URL. */
@@ -274,4 +275,33 @@ export class Access {
 function summarize(entries: readonly string[] | undefined): string {
   if (entries === undefined) return 'none';
   return `contents ${hash('sha256', [...new Set(entries)].sort().join('\n'), 'hex').slice(0, 8)}`;
+}
+
+/** The JWT verifier and its key set, read from a file or fetched from a URL. */
+interface JwtAccess {
+  readonly check: JwtVerifier;
+  readonly keys: WatchedFiles<JwtKeys> | FetchedKeys;
+}
+
+/**
+ * Loads the JWT library on demand. Rejects with `StartRefused` if the key file is invalid, or is empty although signed
+ * tokens are the only way to authenticate (`isRequired`).
+ */
+async function openJwt(config: ServerConfig['access']['jwt'], isRequired: boolean): Promise<JwtAccess | undefined> {
+  if (config === undefined) return undefined;
+  const [{ JwtVerifier }, { FetchedKeys, readJwtKeys }] = await Promise.all([
+    import('../../access/jwt.js'),
+    import('../../access/jwt-keys.js'),
+  ]);
+  const { keys: from } = config;
+  if (typeof from !== 'string') {
+    const keys = new FetchedKeys(from, systemClock);
+    return { keys, check: new JwtVerifier(config, keys, systemClock) };
+  }
+  const keys = await openWatchedFiles({
+    paths: [from],
+    read: ([content = Buffer.alloc(0)]) => readJwtKeys(from, content),
+  });
+  if (keys.current.count === 0 && isRequired) refuseStart(`${from} has no key in it: copy the issuer's key set there`);
+  return { keys, check: new JwtVerifier(config, keys, systemClock) };
 }

@@ -2,7 +2,6 @@ import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:
 import type { Server } from '@grpc/grpc-js';
 import type { Clock } from '../../core/ports/index.js';
 import { type FrameSource, ReadRounds } from '../read-rounds.js';
-import { dropLongTimeout } from './long-deadlines.js';
 
 /** The cost of receiving a gRPC call, in frames of a session. */
 const FRAMES_PER_CALL = 16;
@@ -59,4 +58,16 @@ class NewCalls implements FrameSource {
     }
     return cost;
   }
+}
+
+const TIMEOUT_HEADER = 'grpc-timeout';
+const MAX_TIMER_MS = 2 ** 31 - 1;
+/** The header has at most eight digits, so smaller units cannot exceed the maximum. */
+const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000 };
+
+/** Removes a timeout beyond 24 days. grpc-js truncates timeouts to 32 bits, so the call could expire at once. */
+function dropLongTimeout(headers: IncomingHttpHeaders): void {
+  const timeout = headers[TIMEOUT_HEADER];
+  if (typeof timeout !== 'string') return;
+  if (Number(timeout.slice(0, -1)) * (UNIT_MS[timeout.slice(-1)] ?? 0) > MAX_TIMER_MS) delete headers[TIMEOUT_HEADER];
 }

@@ -1,9 +1,8 @@
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
-import type { handleBidiStreamingCall } from '@grpc/grpc-js';
+import type { handleBidiStreamingCall, ServerDuplexStream, UntypedServiceImplementation } from '@grpc/grpc-js';
 import type { MessageTypeDefinition, PackageDefinition } from '@grpc/proto-loader';
 import { ReflectionService } from '@grpc/reflection';
 import { readDescriptorSet } from '../package-files.js';
-import { withBackPressure } from './back-pressure.js';
 
 /** The codecs and the handler of one reflection method. */
 export interface ReflectionMethod {
@@ -72,4 +71,24 @@ function packageOf(fileDescriptorProtos: Buffer[]): PackageDefinition {
     deserialize: () => ({}),
   };
   return { descriptors: definition };
+}
+
+type Call = ServerDuplexStream<unknown, unknown>;
+
+/** Wraps bidirectional streaming methods so that they stop reading requests while responses go unread. */
+export function withBackPressure(implementation: UntypedServiceImplementation): UntypedServiceImplementation {
+  const bounded: UntypedServiceImplementation = {};
+  for (const [name, handler] of Object.entries(implementation)) {
+    const answer = handler as handleBidiStreamingCall<unknown, unknown>;
+    bounded[name] = (call: Call) => {
+      answer(call);
+      // Registered after the handler's listener, so that the check sees the response just written.
+      call.on('data', () => {
+        if (!call.writableNeedDrain) return;
+        call.pause();
+        call.once('drain', () => call.resume());
+      });
+    };
+  }
+  return bounded;
 }

@@ -2,7 +2,6 @@ import { expect } from 'chai';
 import { type LeaseId, resourceKey, type SessionId } from '../../../../server/src/core/names.js';
 import type { CoreEvent } from '../../../../server/src/core/ports/index.js';
 import { CoreMetrics } from '../../../../server/src/telemetry/core-metrics.js';
-import { coreTelemetry } from '../../../../server/src/telemetry/core-telemetry.js';
 import {
   LOG_EVENTS,
   type LogEventName,
@@ -10,7 +9,8 @@ import {
   type LogLevel,
 } from '../../../../server/src/telemetry/log-events.js';
 import type { Logger } from '../../../../server/src/telemetry/logger.js';
-import { PrettyLines } from '../../../../server/src/telemetry/pretty-lines.js';
+import { PrettyLines } from '../../../../server/src/telemetry/logger.js';
+import { coreTelemetry } from '../../../../server/src/telemetry/server-telemetry.js';
 
 const sessionId = '01890a5d-ac96-774b-bcce-b302099a8057' as SessionId;
 const leaseId = '01890a5d-ac96-774b-bcce-b302099a8058' as LeaseId;

@@ -13,9 +13,8 @@ import type {
   SessionRecord,
 } from '../log/commit-log.js';
 import { StoreRefusedError } from '../store-refused-error.js';
-import { checkAddressSpace } from './address-space.js';
 import { FileReserve } from './file-reserve.js';
-import { checkFile, damaged, exists, removeLockFile, sync } from './lmdb-file.js';
+import { checkAddressSpace, checkFile, damaged, exists, removeLockFile, sync } from './lmdb-file.js';
 import { LmdbIntents } from './lmdb-intents.js';
 import {
   BatchBuffer,

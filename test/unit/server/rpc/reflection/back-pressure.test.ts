@@ -1,7 +1,7 @@
 import { Duplex } from 'node:stream';
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import { expect } from 'chai';
-import { withBackPressure } from '../../../../../server/src/rpc/reflection/back-pressure.js';
+import { withBackPressure } from '../../../../../server/src/rpc/reflection/reflection-methods.js';
 
 const QUESTIONS = 1_000;
 
