@@ -215,9 +215,9 @@ export async function installGuard(database: Database): Promise<void> {
   await installSchema(database, GUARD_SCHEMA);
 }
 
-const PATIENCE_MS = 10_000;
+const WARN_AFTER_MS = 10_000;
 const CLOCK = new SystemClock();
-const REMEDY =
+const BLOCKED_REMEDY =
   'Use `fence` or `fencedTransaction` in every writer, so that PostgreSQL ends such a transaction. ' +
   'To end it now, see "A blocked guard" in the runbook.';
 
@@ -227,12 +227,12 @@ function warnIfBlocked(names: Iterable<string>): () => void {
   const warn = (): void => {
     if (!isWaiting) return;
     const text =
-      `guard blocked: waited ${PATIENCE_MS / 1_000} s for ${JSON.stringify([...names])}, ` +
+      `guard blocked: waited ${WARN_AFTER_MS / 1_000} s for ${JSON.stringify([...names])}, ` +
       'probably because an earlier holder is frozen inside its transaction';
-    process.emitWarning(text, { code: 'HOLDFAST_GUARD_BLOCKED', detail: REMEDY });
+    process.emitWarning(text, { code: 'HOLDFAST_GUARD_BLOCKED', detail: BLOCKED_REMEDY });
   };
   // If this process was frozen itself, the timer runs before the database's answer is read.
-  const timer = CLOCK.after(PATIENCE_MS, () => CLOCK.atTurnEnd(warn));
+  const timer = CLOCK.after(WARN_AFTER_MS, () => CLOCK.atTurnEnd(warn));
   return () => {
     isWaiting = false;
     timer.cancel();

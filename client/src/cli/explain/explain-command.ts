@@ -101,7 +101,7 @@ async function nodesOf(server: Destination, deadline: number): Promise<ListedNod
 
 const KINDS: Readonly<Record<EndedLease['kind'], string>> = { exclusive: '', shared: 'read lock', permit: 'permit' };
 
-const LEASES: readonly Column<EndedLease>[] = [
+const HISTORY_COLUMNS: readonly Column<EndedLease>[] = [
   { head: 'LAST HOLDERS', cell: holder, align: 'left' },
   { head: 'GRANTED', cell: ({ grantedAtWallMs }) => new Date(grantedAtWallMs).toISOString(), align: 'left' },
   { head: 'FOR', cell: ({ heldMs }) => roughDuration(heldMs), align: 'right' },
@@ -117,7 +117,10 @@ function historyLines(history: ResourceHistory | undefined): readonly string[] {
   const missing = unansweredServers.map((server) => (server === '*' ? 'other servers' : escaped(server)));
   const gap = missing.length === 0 ? '' : `; no history from ${missing.join(', ')}`;
   if (leases.length === 0) return [`no lease has ended at the running servers since ${since}${gap}`];
-  return [...new TextTable(LEASES).lines(leases), `the history of the running servers reaches back to ${since}${gap}`];
+  return [
+    ...new TextTable(HISTORY_COLUMNS).lines(leases),
+    `the history of the running servers reaches back to ${since}${gap}`,
+  ];
 }
 
 function holder({ clientName, identity, kind }: EndedLease): string {

@@ -55,32 +55,32 @@ export function symptomLines(symptoms: readonly Symptom[]): readonly string[] {
   });
 }
 
-const SEARCH_MS = 5_000;
+const JOB_SEARCH_MS = 5_000;
 const MAX_JOBS = 20;
-const QUERY = { keyPrefix: TICK_KEY_PREFIX, pageSize: PAGE_SIZE };
+const TICK_QUERY = { keyPrefix: TICK_KEY_PREFIX, pageSize: PAGE_SIZE };
 
 /** Finds, for `holdfast doctor`, the jobs of all namespaces whose latest tick failed or has an unknown outcome. */
 async function findFailedJobs(server: Destination): Promise<readonly Symptom[]> {
-  const deadline = new SystemClock().wallMs() + SEARCH_MS;
+  const deadline = new SystemClock().wallMs() + JOB_SEARCH_MS;
   const admin = await AdminClient.open(server);
   const found: Symptom[] = [];
   try {
-    for await (const run of readRuns((after) => listIntentsAfter(admin, QUERY, after, deadline), 'latest')) {
+    for await (const run of readRuns((after) => listIntentsAfter(admin, TICK_QUERY, after, deadline), 'latest')) {
       if (run.state !== 'failed' && run.state !== 'unknown') continue;
-      if (found.length === MAX_JOBS) return [...found, incomplete(`more than ${MAX_JOBS} need attention`)];
-      found.push(symptomOf(run));
+      if (found.length === MAX_JOBS) return [...found, jobsIncomplete(`more than ${MAX_JOBS} need attention`)];
+      found.push(jobSymptom(run));
     }
   } catch (error) {
     if (!(error instanceof HoldfastError)) throw error;
     // A server that keeps no records has no jobs that catch up.
-    if (error.reason !== 'INTENTS_NOT_KEPT') found.push(incomplete(error.message));
+    if (error.reason !== 'INTENTS_NOT_KEPT') found.push(jobsIncomplete(error.message));
   } finally {
     admin.close();
   }
   return found;
 }
 
-function symptomOf({ at, name, namespace, state }: Run): Symptom {
+function jobSymptom({ at, name, namespace, state }: Run): Symptom {
   return {
     severity: 'warning',
     subject: `job ${name}`,
@@ -89,7 +89,7 @@ function symptomOf({ at, name, namespace, state }: Run): Symptom {
   };
 }
 
-function incomplete(why: string): Symptom {
+function jobsIncomplete(why: string): Symptom {
   return { severity: 'note', subject: 'jobs', finding: `not all were checked: ${why}`, remedy: 'see holdfast jobs' };
 }
 

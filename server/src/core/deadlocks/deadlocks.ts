@@ -274,14 +274,14 @@ function describeCycle(cycle: readonly Wait[]): readonly CircularWait[] {
 }
 
 /** Fits about a thousand waits. Even sent twice, as JSON and as text, that is far below gRPC's message limit. */
-const MAX_BYTES = 200_000;
+const MAX_CYCLE_BYTES = 200_000;
 
-/** Returns the longest prefix of a cycle that fits in `MAX_BYTES`. */
+/** Returns the longest prefix of a cycle that fits in `MAX_CYCLE_BYTES`. */
 function truncate(cycle: readonly CircularWait[]): readonly CircularWait[] {
   let bytes = 0;
   return cycle.filter((wait) => {
     bytes += Buffer.byteLength(JSON.stringify(wait));
-    return bytes <= MAX_BYTES;
+    return bytes <= MAX_CYCLE_BYTES;
   });
 }
 

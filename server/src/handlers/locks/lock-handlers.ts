@@ -177,7 +177,7 @@ function parseTarget({ names, permit, sharedNames }: LockFields): Outcome<{ name
   return sharedNames.length > 0 ? { names: sharedNames, use: SHARED } : { names, use: EXCLUSIVE };
 }
 
-const MAX_ENTRIES = 500;
+const MAX_BATCH_ENTRIES = 500;
 
 /**
  * Serves `BatchLocks`, which extends and releases many locks in one call, through the handlers of `Extend` and
@@ -189,9 +189,9 @@ function batch(
 ): UnaryHandler<BatchLocksRequest, BatchLocksResponse> {
   return async (request, context) => {
     const count = request.extensions.length + request.releases.length;
-    if (count > MAX_ENTRIES) {
-      const message = `batch too large: it has ${count} entries; send at most ${MAX_ENTRIES} in one call`;
-      const details = { field: 'extensions', value: String(count), limit: String(MAX_ENTRIES) };
+    if (count > MAX_BATCH_ENTRIES) {
+      const message = `batch too large: it has ${count} entries; send at most ${MAX_BATCH_ENTRIES} in one call`;
+      const details = { field: 'extensions', value: String(count), limit: String(MAX_BATCH_ENTRIES) };
       return { failure: { reason: 'FIELD_INVALID', message, ...details } };
     }
     const [extensions, releases] = await Promise.all([
