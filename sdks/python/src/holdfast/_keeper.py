@@ -34,6 +34,10 @@ MAX_BATCH_ENTRIES = 500
 MAX_BATCH_BYTES = 60_000
 # The most that an entry takes in JSON beside its names and its namespace.
 ENTRY_BYTES = 150
+# How many releases may stay unconfirmed beyond their TTL. Requests without a grant get less room, because an outage
+# keeps adding them, and only the first can have reached a server.
+MAX_LATE_RELEASES = 10_000
+MAX_LATE_WITHDRAWALS = 100
 TRANSIENT_REASONS = {"STORE_UNAVAILABLE", "DRAINING", "LIMIT_REACHED", "INTERNAL"}
 
 
