@@ -79,6 +79,105 @@ class Jobs(unittest.TestCase):
         catch_up = holdfast.CatchUp(within=600, since=datetime.fromtimestamp(0, UTC))
         self.assertRaises(holdfast.OutcomeUnknownError, self.tick, work, at=datetime.now(UTC), catch_up=catch_up)
 
+    def recorded(self, **options):
+        """Returns a call of `once` and one for a tick. Each takes a function without arguments."""
+        key, at = str(uuid.uuid4()), datetime.now(UTC)
+        catch_up = holdfast.CatchUp(within=600, since=datetime.fromtimestamp(0, UTC), **options)
+        return (
+            lambda work: self.client.once(key, lambda _: work()),
+            lambda work: self.client.run_scheduled(key, lambda *_: work(), at=at, catch_up=catch_up),
+        )
+
+    def test_a_run_that_an_inner_lease_stops_has_an_unknown_outcome(self):
+        def in_this_thread():
+            with holdfast.Client(SERVER) as inner, inner.lock(self.name) as lease:
+                threading.Thread(target=inner.close, args=[60]).start()
+                until(lambda: lease.should_stop)
+
+        def in_another_thread():
+            with holdfast.Client(SERVER) as inner, inner.lock(self.name) as lease, ThreadPoolExecutor() as pool:
+                threading.Thread(target=inner.close, args=[60]).start()
+                pool.submit(lease.wait_stop)
+
+        for work in (in_this_thread, in_another_thread):
+            for call in self.recorded():
+                self.assertRaisesRegex(holdfast.OutcomeUnknownError, "told to stop", call, work)
+                self.assertRaisesRegex(holdfast.OutcomeUnknownError, "no outcome", call, self.fail)
+
+    def test_a_run_that_its_partition_stops_has_an_unknown_outcome_and_is_not_repeated(self):
+        for call in self.recorded(if_unknown="retry"):
+            stop, errors = threading.Event(), mock.Mock()
+
+            def work(_, lease, call=call, stop=stop):
+                call(lambda: (stop.set(), lease.wait_stop()))
+
+            self.client.run_partitions(self.name, 1, work, stop=stop, on_error=errors)
+            self.assertEqual([type(each.args[0]) for each in errors.call_args_list], [holdfast.OutcomeUnknownError])
+
+    def test_a_run_is_a_success_despite_a_released_lease_and_a_stop_for_other_work(self):
+        def work():
+            with self.client.lock(self.name) as lease:
+                pass
+            self.assertTrue(lease.should_stop and pool.submit(other.wait_stop).result())
+            return 7
+
+        with holdfast.Client(SERVER) as closed:
+            other = closed.lock(self.name).acquire()
+        with ThreadPoolExecutor() as pool:
+            self.assertEqual([call(work).result for call in self.recorded()], [7, 7])
+
+    def test_async_work_of_once_that_returns_after_wait_stop_is_no_success(self):
+        async def main():
+            async def work(attempt):
+                closing.append(asyncio.create_task(client.close(60)))
+                await asyncio.create_task(attempt.lease.wait_stop())
+
+            client, closing = holdfast.AsyncClient(SERVER), []
+            with self.assertRaisesRegex(holdfast.OutcomeUnknownError, "told to stop"):
+                await client.once(self.name, work)
+            await closing[0]
+
+        asyncio.run(main())
+
+    def test_schedule_refuses_mistakes_without_a_server(self):
+        async def later(*_):
+            pass
+
+        client = self.enterContext(holdfast.Client("http://127.0.0.1:1"))
+        for options in ({}, {"cron": "* * * * *"}, {"every": 1, "time_zone": "UTC"}, {"every": 1, "ttl": -1}):
+            self.assertRaises(ValueError, client.schedule, self.name, print, **options)
+        for work, options in ((later, {}), (lambda: 1, {}), (print, {"on_error": later}), (print, {"catch_up": 6})):
+            self.assertRaises(TypeError, client.schedule, self.name, work, every=1, **options)
+        client.close()
+        self.assertRaisesRegex(holdfast.HoldfastError, "client closed", client.schedule, self.name, print, every=1)
+
+    def test_schedule_logs_errors_and_outlasts_a_failing_handler(self):
+        for on_error, text in ((None, "job failed"), (mock.Mock(side_effect=KeyError), "on_error failed")):
+            work = mock.Mock(side_effect=[OSError, StopIteration, SystemExit])
+            with self.assertLogs("holdfast", "ERROR") as logs, self.assertRaises(SystemExit):
+                self.client.schedule(self.name, work, every=0.1, on_error=on_error)
+            self.assertEqual([record.getMessage().split(":")[0] for record in logs.records], [text] * 2)
+
+    def test_an_async_schedule_ends_only_when_its_own_task_is_cancelled(self):
+        async def main():
+            async def work(*_):
+                if not errors:
+                    raise asyncio.CancelledError
+                task.cancel()
+                try:
+                    await asyncio.Event().wait()
+                except asyncio.CancelledError:
+                    raise OSError from None
+
+            async with holdfast.AsyncClient(SERVER) as client:
+                call = client.schedule(self.name, work, every=0.1, on_error=lambda error, _: errors.append(type(error)))
+                await asyncio.wait([task := asyncio.create_task(call)])
+                self.assertTrue(task.cancelled())
+
+        errors = []
+        asyncio.run(main())
+        self.assertEqual(errors, [holdfast.HoldfastError, OSError])
+
     def test_a_closed_asyncio_client_lets_other_tasks_run_before_it_raises(self):
         async def main():
             client = holdfast.AsyncClient(SERVER)
@@ -86,6 +185,7 @@ class Jobs(unittest.TestCase):
             for call in (
                 lambda: client.lock("a").acquire(),
                 lambda: client.run_scheduled("a", mock.AsyncMock(), every=1),
+                lambda: client.schedule("a", mock.AsyncMock(), every=1),
                 lambda: client.run_partitions("a", 1, mock.AsyncMock()),
                 lambda: client.campaign("a", mock.AsyncMock()),
                 lambda: client.once("a", mock.AsyncMock()),

@@ -13,20 +13,22 @@ import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal
+from typing import Any, Literal, TypeAlias
 
 from ._background import closed_error
 from ._clock import Duration, Stopwatch, milliseconds
 from ._encoding import storable_message
 from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, OutcomeUnknownError, UnavailableError
 from ._future import Future
-from ._lease import BaseLease
+from ._lease import BaseLease, RecordedRun
 from ._lock import BaseLock, _current_task
 from ._loop import warn
-from ._once import FINISHED, MAX_MESSAGE_BYTES
+from ._once import FINISHED, MAX_MESSAGE_BYTES, STOPPED_EARLY
 from ._schedule import CLOCK_CHECK_INTERVAL, EPOCH, Job, Reason, Schedule, Tick, TickAcquisition
 from ._transport import Transport
 from .v1 import idempotency_service_pb2 as pb
+
+Work: TypeAlias = Callable[[Any, datetime], Awaitable[Any]]
 
 LAST_TICK_MS = 9_999_999_999_999
 MAX_NAME_BYTES = 256
@@ -77,18 +79,20 @@ class JobHost:
     # The one call that may request the locks and run the work, by process and job.
     runners: dict[tuple[int, str], object]
 
+    async def touch(self, name: str, **terms: Duration | None) -> None:
+        """Acquires a lock without waiting, and releases it."""
+
+        async def nothing(_: object) -> None:
+            pass
+
+        await self.hold(self.lock(name, wait=0, **terms), nothing)
+
 
 class CatchUpCall:
     """One call of `run_scheduled` with `catch_up`. `terms` are the run lock's TTL and maximum hold."""
 
     def __init__(
-        self,
-        host: JobHost,
-        job: Job,
-        schedule: Schedule,
-        catch_up: CatchUp,
-        terms: dict[str, Duration | None],
-        work: Callable[[Any, datetime], Awaitable[Any]],
+        self, host: JobHost, job: Job, schedule: Schedule, catch_up: CatchUp, terms: dict[str, Duration | None]
     ) -> None:
         if not isinstance(catch_up, CatchUp):
             raise TypeError("invalid catch_up: give a holdfast.CatchUp")
@@ -97,23 +101,23 @@ class CatchUpCall:
             raise ValueError("invalid within: give at least the tolerance")
         if len(f"intent:{tick_key(job.name, 0)}".encode()) > MAX_NAME_BYTES:
             raise ValueError("invalid name: too long for the keys of the job's records")
-        self.host, self.job, self.catch_up, self.terms, self.work = host, job, catch_up, terms, work
+        self.host, self.job, self.catch_up, self.terms = host, job, catch_up, terms
         self._next = schedule
 
-    async def run(self) -> Tick[Any] | None:
+    async def run(self, work: Work) -> Tick[Any] | None:
         """Returns `None` if the call's tick is not after `since`, and so must run without a record."""
         schedule = self._next
-        if schedule.every_ms and self._is_recorded(latest := schedule.latest()) and self.job.reported_ms < latest.at_ms:
-            tick = await OwedTick(self, latest).run()
+        if schedule.every_ms and self.is_recorded(latest := schedule.latest()) and self.job.reported_ms < latest.at_ms:
+            tick = await OwedTick(self, latest, work).run()
             if tick.reason not in ("claimed", "late"):
                 return tick
             # That wait may have lasted beyond the next tick, which is then the latest.
             schedule = max(schedule, schedule.latest(), key=lambda each: each.at_ms)
         if not self.job.is_checked and schedule.at_ms > schedule.now_ms():
             await self._check_setup(schedule)
-        return await OwedTick(self, schedule).run() if self._is_recorded(schedule) else None
+        return await OwedTick(self, schedule, work).run() if self.is_recorded(schedule) else None
 
-    def _is_recorded(self, schedule: Schedule) -> bool:
+    def is_recorded(self, schedule: Schedule) -> bool:
         return schedule.at > self.catch_up.since
 
     async def call(self, request: Any, **options: Any) -> Any:
@@ -131,23 +135,19 @@ class CatchUpCall:
             raise HoldfastError(f"invalid within: together with the tolerance, it must not exceed {limit}")
         return response.intent
 
-    async def touch(self, name: str) -> None:
-        """Acquires a lock without waiting, and releases it."""
-
-        async def nothing(_: object) -> None:
-            pass
-
-        await self.host.hold(self.host.lock(name, wait=0, **self.terms), nothing)
+    async def check(self, schedule: Schedule) -> None:
+        """Raises what a server would answer to this tick's requests."""
+        key = tick_key(self.job.name, 0)
+        await self.read(key)
+        # A tick without a record would be skipped while the run lock is taken.
+        for name in [f"intent:{key}", *([self.job.name] if self.is_recorded(schedule) else [])]:
+            with contextlib.suppress(HeldError, LeaseLostError):
+                await self.host.touch(name, **self.terms)
 
     async def _check_setup(self, schedule: Schedule) -> None:
         """Warns of a job that will fail when its tick is due, which may be hours away."""
-        key = tick_key(self.job.name, 0)
         try:
-            await self.read(key)
-            # A tick without a record would be skipped while the run lock is taken.
-            for name in [f"intent:{key}", *([self.job.name] if self._is_recorded(schedule) else [])]:
-                with contextlib.suppress(HeldError, LeaseLostError):
-                    await self.touch(name)
+            await self.check(schedule)
         except UnavailableError:
             return
         except HoldfastError as error:
@@ -159,8 +159,8 @@ class CatchUpCall:
 class OwedTick:
     """The wait for one tick, and its run."""
 
-    def __init__(self, call: CatchUpCall, schedule: Schedule) -> None:
-        self._call, self._host, self._job, self._schedule = call, call.host, call.job, schedule
+    def __init__(self, call: CatchUpCall, schedule: Schedule, work: Work) -> None:
+        self._call, self._host, self._job, self._schedule, self._work = call, call.host, call.job, schedule, work
         self._key = tick_key(call.job.name, schedule.at_ms)
         # Resolves when a call for a newer tick takes this one's place.
         self._superseded: Future[None] = Future()
@@ -169,7 +169,7 @@ class OwedTick:
         self._needs_tick_lock = True
         self._has_started = False
         self._is_behind_own_run = False
-        # The run lock of the latest run, if that run was interrupted and so gets no outcome.
+        # The run lock of the latest run, if that run was interrupted and this call may repeat it.
         self._interrupted: BaseLease | None = None
         self._earlier_cancels = _cancels()
 
@@ -199,7 +199,7 @@ class OwedTick:
         if self._superseded.done() or self._host.closing.done():
             return 0
         window_ms = min(self._call.within_ms, self._schedule.every_ms or math.inf)
-        return max(0, self._schedule.at_ms + window_ms - self._schedule.now_ms()) / 1000
+        return max(0, min(self._schedule.at_ms + window_ms, self._schedule.next_ms) - self._schedule.now_ms()) / 1000
 
     def _skip(self, reason: Reason) -> Tick[Any]:
         return Tick(self._schedule.at, reason=reason)
@@ -265,7 +265,7 @@ class OwedTick:
             if self._is_behind_own_run:
                 return self._skip("overlap")
             try:
-                await self._call.touch(self._job.name)
+                await self._host.touch(self._job.name, **self._call.terms)
                 if waited < MIN_OUTAGE:
                     return self._skip("late")
             except HeldError:
@@ -354,23 +354,25 @@ class OwedTick:
         self, lease: BaseLease, attempt: pb.IntentAttempt, send: Callable[[Any], Future[Any]]
     ) -> Tick[Any]:
         self._unstarted.clear()
-        state = lease._state
+        state, run = lease._state, RecordedRun()
         try:
             try:
-                result = await self._call.work(lease, self._schedule.at)
+                with run.under(state):
+                    result = await self._work(lease, self._schedule.at)
                 lease.check()
-                if state.has_seen_stop:
-                    raise self._unknown("was told to stop, and may have ended early")
+                if run.stopped_by:
+                    raise self._unknown(STOPPED_EARLY)
             finally:
                 # From here on, a loss of the run lock must not disturb the recording.
                 loss = state.give_up()
             if loss:
                 raise loss
         except BaseException as error:
-            is_stopped = loss or state.revoke_requested or self._host.closing.done()
+            is_stopped = loss or run.stopped_by or state.revoke_requested or self._host.closing.done()
             is_refused = isinstance(error, LeaseLostError) and error._stale_token == state.grant.token
             if is_stopped or is_refused or not isinstance(error, Exception) or self._is_cancelled(error):
-                self._interrupted = lease
+                # A lease around this call, such as a partition's, would stop every further run too.
+                self._interrupted = None if run.stopped_by and run not in run.stopped_by.runs else lease
             else:
                 failure = pb.IntentFailure(message=storable_message(str(error) or repr(error), MAX_MESSAGE_BYTES))
                 # If this fails, the outcome stays unknown. The work's error tells the caller more.

@@ -22,16 +22,17 @@ from ._catch_up import CatchUp, CatchUpCall, JobHost
 from ._clock import Duration, Stopwatch, milliseconds, monotonic, time_limit
 from ._encoding import lease_name
 from ._endpoint import Tls
-from ._errors import HeldError, InProgressError, LeaseLostError, NothingDoneError
+from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, NothingDoneError
 from ._future import Future, await_done, awaitable, may_block, refuse_while_finalizing, yielding
 from ._lease import RELEASE_WAIT, AsyncLease, BaseLease, Lease, LeaseState
 from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
 from ._loop import log
 from ._loop import wait as wait_for
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
-from ._partition_work import run_in_tasks, run_in_threads
+from ._partition_work import outlast, run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
 from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
+from ._scheduler import ErrorHandler, Scheduler
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
 from ._stopping import StoppableAcquisition, cancelled_by
 from ._transport import Transport
@@ -69,6 +70,9 @@ class Holder:
 
 class BaseClient(Generic[B]):
     _lock_type: type[B]
+    # The hooks of `JobHost`.
+    _wait_for: Callable[..., Awaitable[object]]
+    _hold: Callable[..., Awaitable[Any]]
 
     def __init__(
         self,
@@ -266,9 +270,15 @@ class BaseClient(Generic[B]):
         # A forked child has none of its parent's waiters.
         return self._jobs.setdefault((os.getpid(), name), Job(name, self._checked_terms))
 
-    def _job_host(self, wait: Any, hold: Any) -> JobHost:
-        closing = self._background().closing
-        return JobHost(self._namespace, self.name, closing, self.lock, self._call, wait, hold, self._job_runners)
+    def _job_host(self) -> JobHost:
+        closing, hooks = self._background().closing, (self._wait_for, self._hold)
+        return JobHost(self._namespace, self.name, closing, self.lock, self._call, *hooks, self._job_runners)
+
+    def _scheduler(self, name: str, work: object, *options: Any) -> Scheduler:
+        _check_tick_work(work)
+        if self._is_closed:
+            raise closed_error()
+        return Scheduler(self._job_host(), self._job(name), *options)
 
     def _partition_worker(
         self,
@@ -394,31 +404,70 @@ class Client(BaseClient[Lock]):
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
         unless the job has `catch_up`.
         """
+        _check_blocking(work)
+        _check_tick_work(work)
+        return self._run_tick(name, work, Schedule(at, every, tolerance), {"ttl": ttl, "max_hold": max_hold}, catch_up)
 
-        # `CatchUpCall` is async code that both clients share. Here its hooks block, so `_finish` needs no event loop.
-        async def wait(future: Future[Any], timeout: float) -> None:
-            future.block(timeout)
+    def schedule(
+        self,
+        name: str,
+        work: Callable[[Lease, datetime], object],
+        *,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        every: Duration | None = None,
+        tolerance: Duration = DEFAULT_TOLERANCE,
+        ttl: Duration | None = None,
+        max_hold: Duration | None = None,
+        catch_up: CatchUp | None = None,
+        on_error: ErrorHandler | None = None,
+    ) -> None:
+        """Runs each tick of a job on at most one replica, until the client closes.
 
-        async def hold(lock: Lock, body: Callable[[Lease], Awaitable[Any]]) -> Any:
-            with lock as lease:
-                return await body(lease)
+        Give `cron` with an IANA `time_zone`, or `every`. Invalid options raise at once. Later errors go to
+        `on_error(error, at)` or to the log, and the schedule goes on. The other options are those of `run_scheduled`.
+        """
 
+        def run(lease: Lease, at: datetime) -> object:
+            with scheduler.working():
+                return work(lease, at)
+
+        async def run_tick(tick: Schedule) -> Tick[object]:
+            return self._run_tick(name, run, tick, terms, catch_up)
+
+        _check_blocking(work)
+        terms = {"ttl": ttl, "max_hold": max_hold}
+        scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
+        _finish(scheduler.run(run_tick))
+
+    def _run_tick(
+        self,
+        name: str,
+        work: Callable[[Lease, datetime], T],
+        schedule: Schedule,
+        terms: dict[str, Duration | None],
+        catch_up: CatchUp | None,
+    ) -> Tick[T]:
         async def run(lease: Lease, at: datetime) -> T:
             return refuse_deferred(work(lease, at))
 
-        _check_blocking(work)
-        _check_tick_work(work)
-        schedule = Schedule(at, every, tolerance)
         if catch_up is not None:
-            terms = {"ttl": ttl, "max_hold": max_hold}
-            call = CatchUpCall(self._job_host(wait, hold), self._job(name), schedule, catch_up, terms, run)
-            if tick := _finish(call.run()):
+            call = CatchUpCall(self._job_host(), self._job(name), schedule, catch_up, terms)
+            if tick := _finish(call.run(run)):
                 return tick
         try:
-            with self._run_lock(name, schedule, ttl, max_hold) as lease:
+            with self._run_lock(name, schedule, **terms) as lease:
                 return Tick(schedule.at, refuse_deferred(work(lease, schedule.at)))
         except Skipped as skipped:
             return Tick(schedule.at, reason=skipped.why)
+
+    # Jobs are async code that both clients share. Here its hooks block, so `_finish` needs no event loop.
+    async def _wait_for(self, future: Future[Any], timeout: float) -> None:
+        future.block(timeout)
+
+    async def _hold(self, lock: Lock, body: Callable[[Lease], Awaitable[Any]]) -> Any:
+        with lock as lease:
+            return await body(lease)
 
     def run_partitions(
         self,
@@ -589,23 +638,76 @@ class AsyncClient(BaseClient[AsyncLock]):
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
         unless the job has `catch_up`.
         """
-
-        async def hold(lock: AsyncLock, body: Callable[[AsyncLease], Awaitable[Any]]) -> Any:
-            async with lock as lease:
-                return await body(lease)
-
         _check_tick_work(work)
-        schedule = Schedule(at, every, tolerance)
+        terms = {"ttl": ttl, "max_hold": max_hold}
+        return await self._run_tick(name, work, Schedule(at, every, tolerance), terms, catch_up)
+
+    @yielding
+    async def schedule(
+        self,
+        name: str,
+        work: Callable[[AsyncLease, datetime], Awaitable[object]],
+        *,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        every: Duration | None = None,
+        tolerance: Duration = DEFAULT_TOLERANCE,
+        ttl: Duration | None = None,
+        max_hold: Duration | None = None,
+        catch_up: CatchUp | None = None,
+        on_error: ErrorHandler | None = None,
+    ) -> None:
+        """Runs each tick of a job on at most one replica, until the client closes or the task is cancelled.
+
+        Give `cron` with an IANA `time_zone`, or `every`. Invalid options raise at once. Later errors go to
+        `on_error(error, at)` or to the log, and the schedule goes on. The other options are those of `run_scheduled`.
+        """
+
+        async def run(lease: AsyncLease, at: datetime) -> object:
+            with scheduler.working():
+                return await work(lease, at)
+
+        async def run_tick(tick: Schedule) -> Tick[object]:
+            # With a task for each tick, the work can neither swallow this call's cancellation nor pass on its own.
+            task = asyncio.create_task(self._run_tick(name, run, tick, terms, catch_up))
+            try:
+                await outlast({task}, on_cancel=task.cancel)
+            except asyncio.CancelledError:
+                if not task.cancelled() and isinstance(error := task.exception(), Exception):
+                    scheduler.report(error, tick.at)
+                raise
+            if task.cancelled():
+                raise HoldfastError("work cancelled: the function raised CancelledError while it should have run")
+            return task.result()
+
+        terms = {"ttl": ttl, "max_hold": max_hold}
+        scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
+        await scheduler.run(run_tick)
+
+    async def _run_tick(
+        self,
+        name: str,
+        work: Callable[[AsyncLease, datetime], Awaitable[T]],
+        schedule: Schedule,
+        terms: dict[str, Duration | None],
+        catch_up: CatchUp | None,
+    ) -> Tick[T]:
         if catch_up is not None:
-            terms = {"ttl": ttl, "max_hold": max_hold}
-            call = CatchUpCall(self._job_host(await_done, hold), self._job(name), schedule, catch_up, terms, work)
-            if tick := await call.run():
+            call = CatchUpCall(self._job_host(), self._job(name), schedule, catch_up, terms)
+            if tick := await call.run(work):
                 return tick
         try:
-            async with self._run_lock(name, schedule, ttl, max_hold) as lease:
+            async with self._run_lock(name, schedule, **terms) as lease:
                 return Tick(schedule.at, await work(lease, schedule.at))
         except Skipped as skipped:
             return Tick(schedule.at, reason=skipped.why)
+
+    async def _wait_for(self, future: Future[Any], timeout: float) -> None:
+        await await_done(future, timeout)
+
+    async def _hold(self, lock: AsyncLock, body: Callable[[AsyncLease], Awaitable[Any]]) -> Any:
+        async with lock as lease:
+            return await body(lease)
 
     @yielding
     async def run_partitions(

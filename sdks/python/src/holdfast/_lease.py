@@ -1,9 +1,11 @@
 """The state of a lease, and the views of it that applications get."""
 
+import contextlib
 import math
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import Any, NamedTuple
 
 from ._clock import Duration, Stopwatch, seconds
@@ -35,6 +37,30 @@ class Ending(NamedTuple):
     is_abandoned: bool
 
 
+class RecordedRun:
+    """A run of work whose outcome gets a record. If any lease has told the work to stop, its return is no success."""
+
+    def __init__(self) -> None:
+        self.stopped_by: LeaseState | None = None
+        self.is_over = False
+
+    @contextlib.contextmanager
+    def under(self, lease: "LeaseState") -> Iterator[None]:
+        lease.runs |= {self}
+        # A task that outlives its run keeps that run's context.
+        token = _current_runs.set(frozenset(run for run in _current_runs.get() if not run.is_over) | {self})
+        try:
+            yield
+        finally:
+            self.is_over = True
+            # The garbage collector closes an abandoned coroutine in another context.
+            with contextlib.suppress(ValueError):
+                _current_runs.reset(token)
+
+
+_current_runs: ContextVar[frozenset[RecordedRun]] = ContextVar("holdfast_runs", default=frozenset())
+
+
 class LeaseState:
     """One lock from its request to its release. Shared by the application's threads and the client's loop.
 
@@ -57,8 +83,8 @@ class LeaseState:
         self.longest_validity = 0.0
         self.last_failure: HoldfastError | None = None
         self.revoke_requested = False
-        # Whether `should_stop` or `wait_stop` has returned true, so that the work may have ended early.
-        self.has_seen_stop = False
+        # The runs that this lease belongs to, even if another thread reads it.
+        self.runs = _current_runs.get()
         # A call that the release waits for, because the next holder must see its effect.
         self.last_call: Future[Any] | None = None
         # Resolves when the application releases the lease or leaves its block, whether or not it was lost before.
@@ -152,6 +178,13 @@ class LeaseState:
     def ask_to_stop(self) -> None:
         self.should_stop.set_result()
 
+    def note_stop(self) -> None:
+        """Marks the runs that may end early because `should_stop` has returned true."""
+        # A run that has released its own inner lock was not interrupted by that.
+        is_released = self.given_up.done() and not self.was_lost
+        for run in _current_runs.get() - self.runs if is_released else _current_runs.get() | self.runs:
+            run.stopped_by = self
+
     def give_up(self) -> HoldfastError | None:
         """Releases the lease for the application. Returns its loss, if it was lost before."""
         if not self.is_inherited:
@@ -226,9 +259,9 @@ class BaseLease:
     @property
     def should_stop(self) -> bool:
         """Whether the lease has ended or is revoked, its client is closing, or its partition must move."""
-        if self.remaining == 0 or self._state.should_stop.done():
-            self._state.has_seen_stop = True
-        return self._state.has_seen_stop
+        if is_due := self.remaining == 0 or self._state.should_stop.done():
+            self._state.note_stop()
+        return is_due
 
     def check(self) -> None:
         """Raises `LeaseLostError` if the lease has ended. Reads the clocks, so it is right even after a stall."""

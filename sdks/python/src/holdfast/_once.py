@@ -23,7 +23,7 @@ from ._errors import (
     ResultMissingError,
 )
 from ._future import Future
-from ._lease import BaseLease, LeaseState
+from ._lease import BaseLease, LeaseState, RecordedRun
 from ._loop import warn
 from .v1 import idempotency_service_pb2 as pb
 
@@ -34,6 +34,7 @@ MAX_FAILURE_BYTES = 56 * 1024
 MAX_MESSAGE_BYTES = 3900
 MAX_MISSING_BYTES = 900
 FINISHED = (pb.Intent.STATE_DONE, pb.Intent.STATE_FAILED)
+STOPPED_EARLY = "was told to stop, and may have ended early"
 
 
 @dataclass(frozen=True)
@@ -117,7 +118,7 @@ class OnceCall:
         # `STATE_NEW` means that this attempt may do the work.
         record = await self._begin_or_withdraw(lease)
         if record.state == pb.Intent.STATE_UNKNOWN and self._if_unknown != "fail":
-            verdict = await self._host.invoke(self._if_unknown, attempt) if callable(self._if_unknown) else NotDone()
+            verdict = await self._invoke(self._if_unknown, attempt) if callable(self._if_unknown) else NotDone()
             if not isinstance(verdict, Done | NotDone):
                 raise TypeError("invalid verdict: if_unknown must return Done(result) or NotDone()")
             record = await self._begin(take_over=True)
@@ -161,10 +162,20 @@ class OnceCall:
     async def _call(self, request: Any) -> Any:
         return await self._host.result_of(self._send(request))
 
+    async def _invoke(self, function: Callable[[Any], Any], attempt: Attempt[BaseLease]) -> Any:
+        run = RecordedRun()
+        with run.under(attempt.lease._state):
+            result = await self._host.invoke(function, attempt)
+        if run.stopped_by:
+            raise OutcomeUnknownError(
+                f"outcome unknown: the work of {self.key} {STOPPED_EARLY}. Check whether it was done and settle the key"
+            )
+        return result
+
     async def _run(self, attempt: Attempt[BaseLease]) -> Answer:
         started = monotonic()
         try:
-            result = await self._host.invoke(self._work, attempt)
+            result = await self._invoke(self._work, attempt)
         except FinalError as error:
             failure = pb.IntentFailure(message=storable_message(str(error), MAX_MESSAGE_BYTES))
             problem = None

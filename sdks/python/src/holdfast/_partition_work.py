@@ -7,6 +7,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Awaitable, Callable
+from typing import Any
 
 from ._clock import Stopwatch
 from ._errors import HoldfastError
@@ -128,7 +129,7 @@ async def run_in_tasks(
         task = asyncio.create_task(run(partition, lease))
         awaitable(lease._state.should_stop).add_done_callback(lambda _: task.cancel())
         try:
-            await _outlast({task}, on_cancel=lease._state.ask_to_stop)
+            await outlast({task}, on_cancel=lease._state.ask_to_stop)
         finally:
             if loss := await lease._release():
                 worker.report(loss, partition)
@@ -150,13 +151,13 @@ async def run_in_tasks(
     finally:
         worker.leave()
         try:
-            await _outlast(tasks)
+            await outlast(tasks)
         finally:
             pulse.stop()
     worker.raise_failure()
 
 
-async def _outlast(tasks: set[asyncio.Task[None]], on_cancel: Callable[[], None] = lambda: None) -> None:
+async def outlast(tasks: set[asyncio.Task[Any]], on_cancel: Callable[[], object] = lambda: None) -> None:
     """Waits for the tasks to end, and only then passes on a cancellation."""
     cancellation = None
     while not all(task.done() for task in tasks):

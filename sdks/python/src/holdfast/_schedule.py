@@ -71,6 +71,8 @@ class Schedule:
         # In a test with a frozen clock, time runs on from the moment that this clock shows.
         self._offset = fake_time_offset()
         self.every_ms = milliseconds("every", every)
+        # When the next tick is due, if `schedule` knows that.
+        self.next_ms = math.inf
         if at is None and self.every_ms:
             self.at_ms = (math.floor(self.now_ms() / self.every_ms) + 1) * self.every_ms
         elif isinstance(at, datetime) and at.utcoffset() is not None and every is None:
@@ -89,15 +91,22 @@ class Schedule:
 
     def latest(self) -> "Schedule":
         """Returns the latest tick of the interval that is due."""
-        latest = copy.copy(self)
-        latest.at_ms = math.floor(self.now_ms() / self.every_ms) * self.every_ms
-        return latest
+        return self.between(math.floor(self.now_ms() / self.every_ms) * self.every_ms)
+
+    def between(self, at_ms: int, next_ms: float = math.inf) -> "Schedule":
+        """Returns another tick of this job, which may start only before `next_ms`."""
+        tick = copy.copy(self)
+        tick.at_ms, tick.next_ms = at_ms, next_ms
+        return tick
 
     def now_ms(self) -> float:
         return (_clock.wall() + self._offset) * 1000
 
     def is_in_time(self) -> bool:
         return self.now_ms() <= self.at_ms + self.tolerance_ms
+
+    def may_start(self) -> bool:
+        return (now_ms := self.now_ms()) <= self.at_ms + self.tolerance_ms and now_ms < self.next_ms
 
 
 class Job:
@@ -176,7 +185,7 @@ class TickAcquisition(Acquisition):
         try:
             await self._check(self._terms)
             if is_early:
-                with _explaining_tolerance():
+                with explaining_tolerance():
                     await self._check((self._schedule.tick_lock_ms, 0))
         except HoldfastError as error:
             # Only a server's refusal has a reason. Raised any sooner, it would make a loop flood the server.
@@ -204,17 +213,17 @@ class TickAcquisition(Acquisition):
         """Takes the tick lock. Its minimum hold outlasts the time in which any other replica may start the tick."""
         hold = self._schedule.tick_lock_ms * MILLISECOND
         try:
-            with _explaining_tolerance():
+            with explaining_tolerance():
                 await self._touch(str(self._schedule.at_ms), ttl=hold, hold_least=hold)
         except HeldError:
             raise Skipped("claimed") from None
         # A request that was delayed may have been granted after another replica's tick lock had ended.
-        if not self._schedule.is_in_time():
+        if not self._schedule.may_start():
             raise Skipped("late")
 
     async def _touch(self, suffix: str, **terms: timedelta | None) -> None:
         """Acquires and releases a name among those of the job's ticks."""
-        if not self._schedule.is_in_time():
+        if not self._schedule.may_start():
             raise Skipped("late")
         lock = self._lock(f"{self.state.label}/tick/{suffix}", **terms)
         acquisition = InsistentAcquisition(lock._request, self._schedule.is_in_time, self._headers)
@@ -245,7 +254,7 @@ class TickAcquisition(Acquisition):
 
 
 @contextlib.contextmanager
-def _explaining_tolerance() -> Iterator[None]:
+def explaining_tolerance() -> Iterator[None]:
     """Names the cause if a server refuses the TTL of a tick lock."""
     try:
         yield
