@@ -27,10 +27,11 @@ import {
 import type { Handling, JobHost } from './jobs/host.js';
 import { JobStates } from './jobs/job-states.js';
 import { type PartitionFunction, type PartitionHost, type PartitionOptions, runPartitions } from './jobs/partitions.js';
-import type { JobOptions, TickOptions, TickOutcome } from './jobs/schedule-options.js';
-import { runScheduled } from './jobs/scheduled.js';
+import { schedule } from './jobs/schedule.js';
+import type { JobOptions, RecurringOptions, TickOptions, TickOutcome } from './jobs/schedule-options.js';
+import { runScheduled, runTick } from './jobs/scheduled.js';
 import { checkSetup } from './jobs/setup-check.js';
-import { terms } from './locks/campaign.js';
+import { type Lead, leadTerms, terms } from './locks/campaign.js';
 import type { Holder } from './locks/holders.js';
 import { Lease } from './locks/lease.js';
 import { leasesInUse, runWithLease } from './locks/leases-in-use.js';
@@ -55,7 +56,7 @@ import type { Clock, Random, SessionPorts } from './session/ports.js';
 import type { AcquireSink, AcquireSpec, HeldLease, QueueView } from './session/request-state.js';
 import { type ClientState, Session, type StateListener } from './session/session.js';
 import { Timeout } from './session/timeout.js';
-import type { Connected } from './transport/server-connection.js';
+import { type Connected, type GetTicks, notConnected } from './transport/server-connection.js';
 import { readHolders } from './watching/holders-call.js';
 import { holdersIn, type NameHolder, type NameState, NameWatchState } from './watching/name-watch-state.js';
 import { type WatchedChanges, type WatchHost, watchFor } from './watching/watch-call.js';
@@ -176,6 +177,7 @@ export class Client implements AsyncDisposable {
     options: SessionOptions,
     records?: ServerRecords,
     private readonly connected: Connected = () => undefined,
+    private readonly getTicks: GetTicks = () => Promise.reject(notConnected()),
   ) {
     if (typeof ports?.transport !== 'object') throw internalConstructorError('Client', 'connect(targets, options)');
     this.#clock = ports.clock;
@@ -348,20 +350,73 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Joins a leader election and yields a lease, the term, each time this client becomes leader:
-   * `for await (const term of client.campaign('scheduler')) await lead(term.signal)`.
+   * Joins a leader election and calls `lead` with a lease, the term, each time this client becomes leader:
+   * `await client.campaign('scheduler', (term) => lead(term.signal))`. Rejoins after a term that was lost or that the
+   * guard refused, and survives server outages. If `lead` ends otherwise, resigns and passes its result or error on.
    *
-   * The term is released when the loop body returns. `term.signal` aborts when the term is lost or released, and when
-   * `signal` aborts; in that case the lease stays held until the body returns. The campaign survives server outages.
+   * `term.signal` also aborts with `signal` and when `close` is called. The call then resolves once `lead` has ended.
+   *
+   * @throws InvalidArgumentError, AccessDeniedError, LimitReachedError, ClientClosedError; what `lead` throws.
+   */
+  campaign<T>(name: string, lead: Lead<T>): Promise<T | undefined>;
+  campaign<T>(name: string, options: CampaignOptions, lead: Lead<T>): Promise<T | undefined>;
+  /**
+   * Without a function, yields each term, and releases it when the loop body returns. `term.signal` aborts when the term
+   * is lost or released, and when `signal` aborts; in that case the lease stays held until the body returns.
    *
    * @throws InvalidArgumentError, LimitReachedError, ClientClosedError; the reason of `signal` when that aborts.
    */
-  campaign(name: string, options?: CampaignOptions): AsyncGenerator<Lease, void, void> {
-    const settings = checkOptions('campaign', options, CAMPAIGN_OPTIONS);
+  campaign(name: string, options?: CampaignOptions): AsyncGenerator<Lease, void, void>;
+  campaign<T>(
+    name: string,
+    optionsOrLead?: CampaignOptions | Lead<T>,
+    ...rest: readonly Lead<T>[]
+  ): Promise<T | undefined> | AsyncGenerator<Lease, void, void> {
+    const [options, lead] = typeof optionsOrLead === 'function' ? [undefined, optionsOrLead] : [optionsOrLead, rest[0]];
+    const check = (): CampaignOptions => checkOptions('campaign', options, CAMPAIGN_OPTIONS);
     // A term is new work, so a client that is closing refuses it even inside another lease's `using`.
-    const acquire = (signal: AbortSignal): Promise<Lease> =>
+    const acquireWith = (settings: CampaignOptions) => (signal: AbortSignal) =>
       this.#acquire(name, { ...settings, signal, waitMs: MAX_WAIT_MS }, { continuesWork: false });
-    return endingOnClose(terms(acquire, settings.signal), settings.signal);
+    if (lead === undefined && rest.length === 0) {
+      const settings = check();
+      return endingOnClose(terms(acquireWith(settings), settings.signal), settings.signal);
+    }
+    const run = async (): Promise<T | undefined> => {
+      if (lead === optionsOrLead && rest.length > 0) throw invalid('options', lead, 'given before the function');
+      const settings = check();
+      return await leadTerms(acquireWith(settings), lead, this.#clock, this.closing, settings.signal);
+    };
+    return run().catch(rejectNextTurn);
+  }
+
+  /**
+   * Runs a job on a schedule, each tick on at most one replica, as `runScheduled` does:
+   * `await client.schedule('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin' }, bill)`. After an outage or a
+   * long run, only the latest tick runs. Resolves after `close` or `signal`, once a running tick has ended.
+   *
+   * Rejects only at its start. Later errors, also those of the function, go to `onError`, and the schedule continues.
+   *
+   * @throws InvalidArgumentError for a bad expression or option; ClientClosedError if the client is already closed.
+   */
+  schedule(name: string, options: RecurringOptions, fn: (lease: Lease, at: Date) => unknown): Promise<void> {
+    return schedule(this.#jobHost(), name, options, fn).catch(rejectNextTurn);
+  }
+
+  /** Asks a server once for the latest tick of a cron expression up to `atMs`, and at least two after it. @internal */
+  async ticksAround(cron: string, timeZone: string, atMs: number): Promise<readonly number[]> {
+    const request = { cron, timeZone, atMs: BigInt(Math.floor(atMs)) };
+    return (await this.getTicks(request, this.#options.answerTimeoutMs)).ticksMs.map(Number);
+  }
+
+  /** Runs one tick of a schedule, for `holdfast tick`. The caller has validated the options. @internal */
+  runTick<T>(
+    name: string,
+    atMs: number,
+    nextMs: number,
+    options: JobOptions & Pick<TickOptions, 'signal'>,
+    fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
+  ): Promise<TickOutcome<T>> {
+    return runTick(this.#jobHost(), name, atMs, nextMs, options, fn);
   }
 
   /**
@@ -439,6 +494,7 @@ export class Client implements AsyncDisposable {
         if (this.serverRecords === undefined) throw new Error('assertion failed: this client has no records');
         return this.serverRecords;
       },
+      ticksAround: (cron, timeZone, atMs) => this.ticksAround(cron, timeZone, atMs),
       namespace: this.#options.namespace || 'default',
       clientName: this.name,
       jobs: this.#jobs,

@@ -17,7 +17,7 @@ import { readNamespace, readServers, readTls, readToken } from './settings/envir
 import { readFailure } from './transport/failure-details.js';
 import { GrpcTransport } from './transport/grpc-transport.js';
 import { IntentCalls } from './transport/intent-calls.js';
-import type { Connected } from './transport/server-connection.js';
+import type { Connected, GetTicks } from './transport/server-connection.js';
 
 /** Options of `connect`. Durations are whole milliseconds. */
 export interface ConnectOptions extends AccessOptions {
@@ -114,7 +114,7 @@ export async function connectFromEnv(options?: ConnectOptions): Promise<Client> 
 
 /** The clock, randomness and transport of a client, which tests can replace. @internal */
 export interface ConnectionPorts extends Omit<SessionPorts, 'readFailure'> {
-  readonly transport: Transport & { readonly connection: ReturnType<Connected> };
+  readonly transport: Transport & { readonly connection: ReturnType<Connected>; readonly getTicks: GetTicks };
 }
 
 /** Validates the options and connects a client over the given ports. @internal */
@@ -126,9 +126,9 @@ export async function connectThrough(settings: ConnectOptions, portsFor: () => C
   const { clock, transport } = ports;
   const connected = (): ReturnType<Connected> => transport.connection;
   const records = new ServerRecords(new IntentCalls(connected, clock), clock);
-  const client = inOwnContext(
-    () => new Client({ ...ports, readFailure, unobservedLoss: warnOfLoss, warn }, sessionOptions, records, connected),
-  );
+  const getTicks: GetTicks = (request, timeoutMs) => transport.getTicks(request, timeoutMs);
+  const allPorts = { ...ports, readFailure, unobservedLoss: warnOfLoss, warn };
+  const client = inOwnContext(() => new Client(allPorts, sessionOptions, records, connected, getTicks));
   try {
     await inOwnContext(() => client.open(inBackground ? undefined : connectTimeoutMs));
     return client;

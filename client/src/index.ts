@@ -43,7 +43,14 @@ export {
   WaitTimeoutError,
 } from './errors.js';
 export type { PartitionFunction, PartitionOptions } from './jobs/partitions.js';
-export type { CatchUp, JobOptions, ScheduleOptions, TickOptions, TickOutcome } from './jobs/schedule-options.js';
+export type {
+  CatchUp,
+  JobOptions,
+  RecurringOptions,
+  ScheduleOptions,
+  TickOptions,
+  TickOutcome,
+} from './jobs/schedule-options.js';
 export type { Holder } from './locks/holders.js';
 export { Lease, type LeaseJson } from './locks/lease.js';
 export type { HttpAnswer } from './middleware/http-answer.js';

@@ -77,7 +77,7 @@ export class Network implements Wire {
     };
   }
 
-  async call(method: 'batch' | 'getHolders', request: Uint8Array): Promise<Uint8Array> {
+  async call(method: 'batch' | 'getHolders' | 'getTicks', request: Uint8Array): Promise<Uint8Array> {
     const lane = new Lane(this.clock);
     const passed = (): Promise<void> => new Promise((resolve) => lane.carry(this.delayMs, resolve));
     await passed();

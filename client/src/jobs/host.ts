@@ -40,6 +40,8 @@ export interface JobHost {
   warn(code: string, message: string): void;
   /** The server's idempotency records. */
   records(): ServerRecords;
+  /** Asks a server once for the latest tick of a cron expression up to `atMs`, and at least two after it. */
+  ticksAround(cron: string, timeZone: string, atMs: number): Promise<readonly number[]>;
   readonly namespace: string;
   readonly clientName: string;
   readonly jobs: JobStates;

@@ -52,6 +52,20 @@ export interface TickOptions extends JobOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Options of `schedule`. Either `cron` and `timeZone` are required, or `everyMs`. */
+export interface RecurringOptions extends JobOptions {
+  /** A cron expression of five fields, or of six with the seconds first. The server computes its ticks. */
+  readonly cron?: string | undefined;
+  /** The IANA name of the zone whose clocks `cron` follows, such as `Europe/Berlin` or `UTC`. */
+  readonly timeZone?: string | undefined;
+  /** The ticks are the times since 1970 that are multiples of this many milliseconds. At least 100. */
+  readonly everyMs?: number | undefined;
+  /** Receives each error after the start, with its tick if it belongs to one. Default: a process warning. */
+  readonly onError?: ((error: unknown, at: Date | undefined) => void) | undefined;
+  /** Ends the schedule. A run that has begun goes on, and the call resolves after it. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /**
  * What became of a tick on this replica. It is skipped if another call has `claimed` it, if it would `overlap` an
  * earlier run, or if this call is `late` by more than `toleranceMs`.
@@ -66,6 +80,15 @@ export const SCHEDULE_OPTIONS: OptionKeys<ScheduleOptions> = { toleranceMs: true
 export const JOB_OPTIONS: OptionKeys<JobOptions> = { ...SCHEDULE_OPTIONS, catchUp: true };
 /** @internal */
 export const TICK_OPTIONS: OptionKeys<TickOptions> = { ...JOB_OPTIONS, at: true, everyMs: true, signal: true };
+/** @internal */
+export const RECURRING_OPTIONS: OptionKeys<RecurringOptions> = {
+  ...JOB_OPTIONS,
+  cron: true,
+  timeZone: true,
+  everyMs: true,
+  onError: true,
+  signal: true,
+};
 const CATCH_UP_OPTIONS: OptionKeys<CatchUp> = { withinMs: true, since: true, ifUnknown: true };
 
 /** Validates the options that all ticks of a job share, also against a server's limits if they are known. @internal */
@@ -80,6 +103,8 @@ export function checkCatchUp(name: string, { catchUp, toleranceMs = DEFAULT_TOLE
   if (catchUp === undefined) return;
   if (typeof catchUp !== 'object' || catchUp === null) throw invalid('catchUp', catchUp, '{ withinMs, since }');
   const { ifUnknown = 'fail', since, withinMs } = checkOptions('catchUp', catchUp, CATCH_UP_OPTIONS);
+  if (withinMs < toleranceMs)
+    throw invalid('catchUp.withinMs', withinMs, `at least toleranceMs, which is ${toleranceMs}`);
   checkInteger('catchUp.withinMs', withinMs, toleranceMs, MAX_PERIOD_MS);
   const sinceMs = timeOf('catchUp.since', since);
   if (sinceMs < 0 || sinceMs > LAST_TICK_MS) throw invalid('catchUp.since', since, 'a date from 1970 to 2286');

@@ -3,10 +3,12 @@ import { checkInteger, checkName, checkSignal, checkWork, invalid } from '../arg
 import type { Lease } from '../locks/lease.js';
 import type { JobHost } from './host.js';
 import { OwedTick } from './owed-tick.js';
+import { withPermissionLines } from './permission-lines.js';
 import {
   checkCatchUp,
   checkSchedule,
   isRecorded,
+  type JobOptions,
   MAX_PERIOD_MS,
   TICK_OPTIONS,
   type TickOptions,
@@ -50,9 +52,39 @@ export async function runScheduled<T>(
     atMs = Math.max(atMs, timeOfTick(settings, host.clock.wallMs()) - everyMs);
   }
   if (isRecorded(settings, atMs)) return await new OwedTick(host, name, atMs, settings, fn).run();
+  return await runUnrecorded(host, new Tick(host, name, atMs, settings), new Date(atMs), fn);
+}
 
-  const at = new Date(atMs);
-  const lease = await new Tick(host, name, atMs, settings).take();
+/** Runs a tick of a schedule, with options that are valid. The tick stops being owed at `nextMs`. @internal */
+export async function runTick<T>(
+  host: JobHost,
+  name: string,
+  atMs: number,
+  nextMs: number,
+  options: JobOptions & Pick<TickOptions, 'signal'>,
+  fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
+): Promise<TickOutcome<T>> {
+  let hasRun = false;
+  const run: typeof fn = (lease, at) => {
+    hasRun = true;
+    return fn(lease, at);
+  };
+  try {
+    return isRecorded(options, atMs)
+      ? await new OwedTick(host, name, atMs, { ...options, everyMs: nextMs - atMs }, run).run()
+      : await runUnrecorded(host, new Tick(host, name, atMs, options, nextMs), new Date(atMs), run);
+  } catch (error) {
+    throw hasRun ? error : withPermissionLines(error, host, name, options);
+  }
+}
+
+async function runUnrecorded<T>(
+  host: JobHost,
+  tick: Tick,
+  at: Date,
+  fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
+): Promise<TickOutcome<T>> {
+  const lease = await tick.take();
   if (typeof lease === 'string') return { ran: false, at, reason: lease };
   return { ran: true, at, result: await host.runUnder(lease, (held) => fn(held, at)) };
 }

@@ -1,6 +1,6 @@
 import type { Limits } from '@holdfast/protocol';
 import { checkName, invalid } from '../arguments/validation.js';
-import { ClientClosedError, HoldfastError, WaitTimeoutError } from '../errors.js';
+import { ClientClosedError, HoldfastError, UnavailableError, WaitTimeoutError } from '../errors.js';
 import { leaseName } from '../once/once.js';
 import type { JobHost } from './host.js';
 import { checkRetention } from './owed-tick.js';
@@ -22,10 +22,7 @@ export function checkSetup(host: JobHost, name: string, options: JobOptions, atM
   const job = host.jobs.of(name);
   if (job.isChecked) return;
   job.isChecked = true;
-  const ageMs = host.clock.wallMs() - (options.catchUp?.since.getTime() ?? -Infinity);
-  if (ageMs >= 0 && ageMs <= Math.min(host.clock.nowMs(), START_MS)) {
-    host.warn(WARNING, `job cannot catch up after a restart: ${name}: catchUp.since is the present; give a fixed date`);
-  }
+  warnOfMovingSince(host, name, options);
   host.whenConnected(() => {
     findProblem(host, name, options, atMs).catch((error: unknown) => {
       // After an outage, the next call checks again.
@@ -34,6 +31,21 @@ export function checkSetup(host: JobHost, name: string, options: JobOptions, atM
       else host.warn(WARNING, `job cannot run: ${name}: ${(error as Error).message}`);
     });
   });
+}
+
+/** @internal */
+export function warnOfMovingSince(host: JobHost, name: string, options: JobOptions): void {
+  const ageMs = host.clock.wallMs() - (options.catchUp?.since.getTime() ?? -Infinity);
+  if (ageMs >= 0 && ageMs <= Math.min(host.clock.nowMs(), START_MS)) {
+    host.warn(WARNING, `job cannot catch up after a restart: ${name}: catchUp.since is the present; give a fixed date`);
+  }
+}
+
+/** Rejects with the reason why a server would refuse the ticks of a schedule, or cannot be asked now. @internal */
+export async function checkAtStart(host: JobHost, name: string, options: JobOptions, atMs: number): Promise<void> {
+  if (host.limits() === undefined) throw new UnavailableError('not connected to a server');
+  await findProblem(host, name, options, atMs);
+  await touch(host, `${name}/tick/0`);
 }
 
 async function findProblem(host: JobHost, name: string, options: JobOptions, atMs: number): Promise<void> {

@@ -38,6 +38,8 @@ export class Tick {
     private readonly name: string,
     private readonly atMs: number,
     private readonly options: TickOptions,
+    /** When the schedule's next tick is due, if the caller knows. */
+    private readonly nextMs = Infinity,
   ) {
     this.#toleranceMs = options.toleranceMs ?? DEFAULT_TOLERANCE_MS;
   }
@@ -46,7 +48,7 @@ export class Tick {
   async take(): Promise<Lease | 'claimed' | 'overlap' | 'late'> {
     const { host } = this;
     await this.waitUntilDue();
-    if (this.#leftMs() < 0) return 'late';
+    if (this.#isLate()) return 'late';
     // A graceful close must not end between the two locks.
     const disengage = host.engage();
     try {
@@ -54,7 +56,7 @@ export class Tick {
       const askedMs = host.clock.nowMs();
       if (!(await this.claim())) return 'claimed';
       // A request that was delayed may have been granted after another replica's tick lock had ended.
-      if (this.#leftMs() < 0) return 'late';
+      if (this.#isLate()) return 'late';
       const lease = await this.#requestRunLock(0);
       // A held run lock means an overlap, unless an outage may have delayed its release. Then wait briefly.
       if (lease !== undefined || host.clock.nowMs() - askedMs < OUTAGE_MS) return lease ?? 'overlap';
@@ -67,7 +69,11 @@ export class Tick {
     }
   }
 
-  /** Returns the time until the tick is late. */
+  #isLate(): boolean {
+    return this.#leftMs() < 0 || this.host.clock.wallMs() >= this.nextMs;
+  }
+
+  /** Returns the time until the tolerance has passed. */
   #leftMs(): number {
     return this.atMs + this.#toleranceMs - this.host.clock.wallMs();
   }

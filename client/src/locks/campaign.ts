@@ -1,8 +1,16 @@
-import { abortReason, checkSignal } from '../arguments/validation.js';
-import { UnavailableError, WaitTimeoutError } from '../errors.js';
+import { abortReason, checkSignal, checkWork } from '../arguments/validation.js';
+import { ClientClosedError, LeaseLostError, UnavailableError, WaitTimeoutError } from '../errors.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { interruptible } from '../runtime/interruptible.js';
+import type { Clock } from '../session/ports.js';
 import type { Lease } from './lease.js';
+import { runWithLease } from './leases-in-use.js';
+
+/** Prevents a busy loop if a guard refuses every term. */
+const REJOIN_DELAY_MS = 1_000;
+
+/** Works as the leader until it is done or `term.signal` aborts. */
+export type Lead<T> = (term: Lease) => T | PromiseLike<T>;
 
 /** Waits in the queue for the leader's lease. */
 export type AcquireTerm = (signal: AbortSignal) => Promise<Lease>;
@@ -46,6 +54,46 @@ export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): As
     hasReturned = !campaign.signal.aborted || hasReturned;
     campaign.abort();
   });
+}
+
+/** Implements `client.campaign` with a function. Waits for `lead` after a loss too, so that no two calls overlap. */
+export async function leadTerms<T>(
+  acquire: AcquireTerm,
+  lead: Lead<T> | undefined,
+  clock: Clock,
+  closing: AbortSignal,
+  signal: AbortSignal | undefined,
+): Promise<T | undefined> {
+  checkWork('lead', lead, 'a function to run as the leader');
+  checkSignal(signal);
+  if (closing.aborted) throw abortReason(closing);
+  if (signal?.aborted) return undefined;
+  const stop = new AbortController();
+  const cleanups = [closing, signal].map((each) => each && whenAborted(each, () => stop.abort(abortReason(each))));
+  try {
+    for await (const term of terms(acquire, stop.signal)) {
+      try {
+        const result = await runWithLease(term, async () => lead(term));
+        if (term.loss === undefined) return result;
+      } catch (error) {
+        if (term.loss !== undefined) continue;
+        // The lease is still held, but the guard may have refused its fencing token.
+        if (!(error instanceof LeaseLostError && error.resource === term.name)) throw error;
+        await term.release();
+        await new Promise<void>((resolve) => clock.after(REJOIN_DELAY_MS, resolve));
+      }
+    }
+  } catch (error) {
+    if (!isCausedBy(stop.signal, error)) throw error;
+  } finally {
+    for (const cleanup of cleanups) cleanup?.();
+  }
+  return undefined;
+}
+
+/** Whether an error only reports that the campaign was stopped. Node.js wraps a signal's reason in an `AbortError`. */
+function isCausedBy({ aborted, reason }: AbortSignal, error: unknown): boolean {
+  return aborted && (error === reason || error instanceof ClientClosedError || (error as Error)?.name === 'AbortError');
 }
 
 /** Acquires the lock, repeating the request after every timeout and outage until `signal` aborts. */

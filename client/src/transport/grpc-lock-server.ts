@@ -4,6 +4,8 @@ import {
   type AcquireResponse,
   ExtendRequest,
   type ExtendResponse,
+  type GetTicksRequest,
+  type GetTicksResponse,
   LockServiceClient,
   ReleaseRequest,
   type ReleaseResponse,
@@ -67,6 +69,10 @@ export class GrpcLockServer implements LockServer {
       client.release(request, ...rest),
     );
     return outcome === ReleaseResponse_Outcome.OUTCOME_RELEASED;
+  }
+
+  getTicks(request: GetTicksRequest, timeoutMs: number): Promise<GetTicksResponse> {
+    return this.#call({ signal: undefined, timeoutMs }, (client, ...rest) => client.getTicks(request, ...rest));
   }
 
   async #call<Response>({ signal, timeoutMs }: CallLimits, begin: Begin<Response>): Promise<Response> {

@@ -1,20 +1,26 @@
+import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
+import { HoldfastError, InvalidArgumentError } from '../errors.js';
 import type { Stream, StreamHandler, Transport } from '../session/ports.js';
 import type { Access } from './access.js';
 import { AddressRotation } from './address-rotation.js';
+import { GrpcLockServer } from './grpc-lock-server.js';
 import { GrpcStream } from './grpc-stream.js';
-import type { ServerConnection } from './server-connection.js';
+import { notConnected, type ServerConnection } from './server-connection.js';
 
 /** Opens session streams over gRPC. */
 export class GrpcTransport implements Transport {
   /** Oldest first. Two streams overlap during a failover. */
   #streams: readonly GrpcStream[] = [];
   readonly #targets: readonly AddressRotation[];
+  /** The targets for calls on a connection of their own, in the order of their next use. */
+  readonly #others: GrpcLockServer[];
 
   constructor(
     targets: readonly string[],
     private readonly access: Access,
   ) {
     this.#targets = targets.map((target) => new AddressRotation(target));
+    this.#others = targets.map((target) => new GrpcLockServer({ target, access }, { wallMs: Date.now }));
   }
 
   get targetCount(): number {
@@ -34,5 +40,21 @@ export class GrpcTransport implements Transport {
   /** The connection for calls outside the stream: the oldest live one, as no server may have accepted a newer one. */
   get connection(): ServerConnection | undefined {
     return this.#streams.find((stream) => stream.connection !== undefined)?.connection;
+  }
+
+  /** Asks the session's server. If that is too old, asks the next target on a new connection, so that no lease moves. */
+  async getTicks(request: GetTicksRequest, timeoutMs: number): Promise<GetTicksResponse> {
+    const { connection } = this;
+    if (connection === undefined) throw notConnected();
+    try {
+      return await connection.getTicks(Date.now() + timeoutMs, request);
+    } catch (error) {
+      if (!(error instanceof HoldfastError && error.code === 'REFUSED')) throw error;
+      const other = this.#others.shift() as GrpcLockServer;
+      this.#others.push(other);
+      return await other.getTicks(request, timeoutMs).catch((failure: unknown) => {
+        throw failure instanceof InvalidArgumentError ? failure : error;
+      });
+    }
   }
 }

@@ -4,6 +4,8 @@ import {
   BatchResponse,
   GetHoldersRequest,
   GetHoldersResponse,
+  GetTicksRequest,
+  GetTicksResponse,
   type IdempotencyServiceClient,
   SessionRequest,
   SessionResponse,
@@ -31,7 +33,7 @@ export interface Wire {
   /** A `WatchRequest` of `LockService`, and its answers. */
   watch(request: Uint8Array, end: WireEnd): { end(): void };
   /** A unary call and its answer; rejects with a status. */
-  call(method: 'batch' | 'getHolders', request: Uint8Array): Promise<Uint8Array>;
+  call(method: 'batch' | 'getHolders' | 'getTicks', request: Uint8Array): Promise<Uint8Array>;
 }
 
 /** Connects a client to the test server of `@holdfast/testing` in this process, with encoded messages but no socket. */
@@ -58,6 +60,13 @@ export class InProcessTransport implements Transport {
       send: (frames) => stream.send(SessionRequest.encode({ frames: [...frames] }).finish()),
       end: () => stream.end(),
     };
+  }
+
+  getTicks(request: GetTicksRequest): Promise<GetTicksResponse> {
+    return this.wire.call('getTicks', GetTicksRequest.encode(request).finish()).then(
+      (answer) => GetTicksResponse.decode(answer),
+      (status: ServiceError) => Promise.reject(errorFromEnd(endOf(NAME, status, true))),
+    );
   }
 
   /** The RPCs outside the session stream. `call` supports only `Batch`, which is all that the library uses. */

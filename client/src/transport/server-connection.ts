@@ -2,6 +2,8 @@ import type { CallOptions, Client, Metadata, ServiceError, StatusObject } from '
 import {
   type GetHoldersRequest,
   type GetHoldersResponse,
+  type GetTicksRequest,
+  type GetTicksResponse,
   IdempotencyServiceClient,
   LockServiceClient,
   type WatchRequest,
@@ -22,8 +24,8 @@ export type ServerCall<Response> = (
 ) => unknown;
 
 /**
- * Makes the RPCs that do not travel on the session's stream: idempotency calls, `GetHolders` and `Watch`. They share
- * the stream's connection, so that they reach the server that has the session's leases.
+ * Makes the RPCs that do not travel on the session's stream: idempotency calls and the reads of `LockService`. They
+ * share the stream's connection, so that they reach the server that has the session's leases.
  */
 export class ServerConnection {
   readonly #client: IdempotencyServiceClient;
@@ -57,6 +59,16 @@ export class ServerConnection {
     });
   }
 
+  /** Like `call`, for `LockService.GetTicks`. */
+  getTicks(deadline: number, request: GetTicksRequest): Promise<GetTicksResponse> {
+    return new Promise((resolve, reject) => {
+      this.#lockService().getTicks(request, this.auth.metadata, { deadline }, (error, response) => {
+        if (error === null) resolve(response);
+        else reject(this.#errorFrom(error, 'cannot compute the ticks of a cron expression', ' to 0.9.0 or later'));
+      });
+    });
+  }
+
   /** Starts a watch and returns a function that cancels it. */
   watch(
     request: WatchRequest,
@@ -84,10 +96,10 @@ export class ServerConnection {
   }
 
   /** Converts a call's status. `lacks` completes the message for a server that is too old to have the method. */
-  #errorFrom(error: StatusObject, lacks = 'keeps no intents'): HoldfastError {
+  #errorFrom(error: StatusObject, lacks = 'keeps no intents', version = ''): HoldfastError {
     const end = this.auth.endOf(error, true);
     if (end.statusCode === UNIMPLEMENTED && end.failure === undefined) {
-      return new HoldfastError('REFUSED', `server too old: it ${lacks}; upgrade it`, false);
+      return new HoldfastError('REFUSED', `server too old: it ${lacks}; upgrade it${version}`, false);
     }
     return errorFromEnd(end);
   }
@@ -95,6 +107,9 @@ export class ServerConnection {
 
 /** Returns the connection that the session currently uses, if any. */
 export type Connected = () => Pick<ServerConnection, 'call' | 'getHolders' | 'watch'> | undefined;
+
+/** Makes one attempt to get the ticks of a cron expression from a server. */
+export type GetTicks = (request: GetTicksRequest, timeoutMs: number) => Promise<GetTicksResponse>;
 
 export function notConnected(): UnavailableError {
   return new UnavailableError('not connected to a server');

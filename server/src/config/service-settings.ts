@@ -34,5 +34,7 @@ const FORMATS = {
 /** Returns, by flag, the settings that all servers on one store should share. `holdfast doctor` compares them. */
 export function serviceSettings(values: OptionValues): Readonly<Record<string, string>> {
   const names = Object.keys(FORMATS) as readonly (keyof typeof FORMATS)[];
-  return Object.fromEntries(names.map((name) => [flagOf(name), FORMATS[name](values[name] as never)]));
+  const flags = Object.fromEntries(names.map((name) => [flagOf(name), FORMATS[name](values[name] as never)]));
+  // The ticks of cron expressions depend on this data.
+  return { ...flags, 'time zone data of Node.js': process.versions['tz'] ?? 'unknown' };
 }

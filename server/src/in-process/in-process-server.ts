@@ -4,6 +4,8 @@ import {
   BatchResponse,
   GetHoldersRequest,
   GetHoldersResponse,
+  GetTicksRequest,
+  GetTicksResponse,
   WatchRequest,
   WatchResponse,
 } from '@holdfast/protocol';
@@ -20,6 +22,7 @@ import { uuidV7 } from '../core/uuid.js';
 import { Authorizer } from '../handlers/authorizer.js';
 import { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import { type IntentParts, runBatch } from '../handlers/intents/intent-handlers.js';
+import { listTicks } from '../handlers/locks/cron-ticks.js';
 import { getHolders } from '../handlers/locks/get-holders.js';
 import { checkSelector, selectorOf } from '../handlers/watch/watch-messages.js';
 import { WatchStream } from '../handlers/watch/watch-stream.js';
@@ -145,6 +148,13 @@ export class InProcessServer {
     const answered = await handler(GetHoldersRequest.decode(request), { identity: '' });
     if ('failure' in answered) throw grpcStatus(answered.failure);
     return GetHoldersResponse.encode(answered.response).finish();
+  }
+
+  /** Answers `LockService.GetTicks`. The parser is not loaded lazily here, because the test's clock would not wait. */
+  async getTicks(request: Uint8Array): Promise<Uint8Array> {
+    const answered = listTicks(GetTicksRequest.decode(request), this.#ports.clock.wallMs());
+    if ('failure' in answered) throw grpcStatus(answered.failure);
+    return GetTicksResponse.encode(answered.response).finish();
   }
 
   /** Serves `LockService.Watch` until the caller disconnects. */

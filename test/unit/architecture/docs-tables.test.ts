@@ -126,7 +126,15 @@ describe('docs/reference/client.md', () => {
       const members = [...source(path).matchAll(/^ {2}(?:get |async )?([a-z]\w*)(?:<\w+>)?\([^\n]*\{$/gm)];
       const names = new Set(members.map((match) => match[1] ?? ''));
       const internal = ['open', 'watchLeases', 'loss', 'abortSignal', 'abortOnRelease', 'covers', 'belongsTo', 'join'];
-      for (const own of ['constructor', 'isLive', 'ignoreLoss', 'endedAtMaxHold', 'checkJob', ...internal])
+      for (const own of [
+        'constructor',
+        'isLive',
+        'ignoreLoss',
+        'endedAtMaxHold',
+        'checkJob',
+        'ticksAround',
+        ...internal,
+      ])
         names.delete(own);
       expect(names.size, path).to.be.greaterThan(5);
       for (const name of names) {

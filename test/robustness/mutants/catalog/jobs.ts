@@ -23,7 +23,7 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: TICK,
-        original: "had ended.\n      if (this.#leftMs() < 0) return 'late';",
+        original: "had ended.\n      if (this.#isLate()) return 'late';",
         replacement: 'had ended.',
       },
     ],

@@ -1,0 +1,205 @@
+import { mock } from 'node:test';
+import {
+  type Client,
+  ClientClosedError,
+  InvalidArgumentError,
+  type Lease,
+  type RecurringOptions,
+  UnavailableError,
+} from '@holdfast/client';
+import { startTestServer, type TestServer } from '@holdfast/testing';
+import { expect } from 'chai';
+import { rejectionOf } from '#support/client/harness.js';
+
+const MINUTE_MS = 60_000;
+const CRON = { cron: '* * * * *', timeZone: 'Europe/Berlin' };
+const catchUp = { withinMs: 60 * MINUTE_MS, since: new Date(0) };
+
+describe('schedule', function () {
+  this.timeout(30_000);
+  let holdfast: TestServer;
+  let client: Client;
+  /** The whole minute that lies 30 s before the start of each test. */
+  let zeroMs: number;
+  const minuteOf = (at: Date): number => (at.getTime() - zeroMs) / MINUTE_MS;
+  /** The ticks that ran, and the errors with their ticks, in minutes after `zeroMs`. */
+  let ran: number[];
+  let errors: (readonly [message: string, minute: number | undefined])[];
+  let calls: Promise<void>[];
+
+  function start(options: RecurringOptions, work?: (lease: Lease) => unknown, on = client): Promise<void> {
+    const onError = (error: unknown, at: Date | undefined): unknown =>
+      errors.push([(error as Error).message, at && minuteOf(at)]);
+    const call = on.schedule('billing', { onError, ...options }, (lease, at) => {
+      ran.push(minuteOf(at));
+      return work?.(lease);
+    });
+    calls.push(call);
+    return call;
+  }
+
+  function gate(): { readonly open: () => void; readonly opened: Promise<void> } {
+    let open = (): void => undefined;
+    const opened = new Promise<void>((resolve) => {
+      open = resolve;
+    });
+    return { open, opened };
+  }
+
+  beforeEach(async () => {
+    [ran, errors, calls] = [[], [], []];
+    holdfast = await startTestServer();
+    client = holdfast.client;
+    // The kit's clock starts at the real time, so the first tick of a job shows where the minutes begin.
+    zeroMs = 0;
+    const first = client.runScheduled('clock', { everyMs: MINUTE_MS }, (_, at) => {
+      zeroMs = at.getTime();
+    });
+    while (zeroMs === 0) await holdfast.advance(250);
+    await Promise.all([first, holdfast.advance(30_000)]);
+  });
+  afterEach(async () => {
+    mock.restoreAll();
+    await holdfast.close();
+    await Promise.all(calls);
+  });
+
+  for (const [kind, times] of Object.entries({ cron: CRON, interval: { everyMs: MINUTE_MS } })) {
+    describe(`by ${kind}`, () => {
+      it('runs each tick once among replicas, and with catchUp also the one before the start', async () => {
+        for (const each of [client, await holdfast.connect()]) void start({ ...times, catchUp }, undefined, each);
+        await holdfast.advance(3 * MINUTE_MS);
+        expect({ ran, errors }).to.deep.equal({ ran: [0, 1, 2, 3], errors: [] });
+      });
+
+      it('runs only the latest tick after a long run', async () => {
+        const { open, opened } = gate();
+        void start({ ...times, catchUp }, () => opened);
+        await holdfast.advance(3 * MINUTE_MS);
+        open();
+        await holdfast.advance(MINUTE_MS);
+        expect(ran).to.deep.equal([0, 3, 4]);
+      });
+
+      it('reports the ticks that an outage cost, and then runs only the latest', async () => {
+        void start({ ...times, catchUp });
+        await holdfast.advance(1_000);
+        await holdfast.cut();
+        await holdfast.advance(3 * MINUTE_MS);
+        await holdfast.restore();
+        await holdfast.advance(20_000);
+        expect(ran).to.deep.equal([0, 3]);
+        expect(errors.map(([text, minute]) => `${text.split(':')[0]} ${minute}`)).to.deep.equal([
+          'tick missed 1',
+          'tick missed 2',
+        ]);
+      });
+
+      it('reports a failed tick once, and goes on', async () => {
+        void start(times, () => Promise.reject(new Error('no database')));
+        await holdfast.advance(2 * MINUTE_MS);
+        expect(errors).to.deep.equal([1, 2].map((minute) => ['no database', minute]));
+      });
+    });
+  }
+
+  it('does not start a tick without a record once the next one is due', async () => {
+    const seconds: number[] = [];
+    calls.push(client.schedule('fast', { everyMs: 1_000 }, (_, at) => seconds.push(at.getUTCSeconds())));
+    await holdfast.advance(500);
+    await holdfast.cut();
+    await holdfast.advance(5_000);
+    await holdfast.restore();
+    await holdfast.advance(5_000);
+    expect(seconds[0]).to.equal(30);
+    expect(seconds[1]).to.be.at.least(35);
+  });
+
+  it('asks ahead, keeps its ticks while no server answers, and reports that every minute', async () => {
+    const asked = mock.method(client, 'ticksAround');
+    void start({ cron: '*/2 * * * * *', timeZone: 'UTC' });
+    await holdfast.advance(1_000);
+    asked.mock.mockImplementation(() => Promise.reject(new UnavailableError('no answer')));
+    await holdfast.advance(180_000);
+    expect(ran).to.have.length(91);
+    expect(errors).to.deep.equal([1, 2].map(() => ['no answer', undefined]));
+    expect(asked.mock.callCount()).to.be.within(2, 130);
+  });
+
+  it('waits for a server at its start', async () => {
+    await holdfast.cut();
+    void start({ ...CRON, catchUp });
+    await holdfast.advance(10_000);
+    expect(errors).to.have.length(1);
+    await holdfast.restore();
+    await holdfast.advance(5_000);
+    expect(ran).to.deep.equal([0]);
+  });
+
+  it('logs an error if it has no handler or the handler fails, and goes on', async () => {
+    const warned = mock.method(process, 'emitWarning', () => undefined);
+    const fail = (): never => expect.fail('broken');
+    calls.push(client.schedule('plain', CRON, fail), client.schedule('handled', { ...CRON, onError: fail }, fail));
+    await holdfast.advance(2 * MINUTE_MS);
+    const times = [1, 2].map((minute) => new Date(zeroMs + minute * MINUTE_MS).toISOString());
+    expect(warned.mock.calls.map(({ arguments: [text] }) => text)).to.have.members(
+      times.flatMap((at) => [`tick failed: plain at ${at}`, `tick failed: handled at ${at}`]),
+    );
+  });
+
+  it('warns of a tick that an earlier run keeps from running', async () => {
+    const warned = mock.method(process, 'emitWarning', () => undefined);
+    await holdfast.hold('billing');
+    void start(CRON);
+    await holdfast.advance(MINUTE_MS);
+    expect(warned.mock.calls[0]?.arguments[0]).to.match(/^tick skipped: the previous run of billing/);
+    expect({ ran, errors }).to.deep.equal({ ran: [], errors: [] });
+  });
+
+  it('lets a run finish and get its record in a graceful close, and then resolves', async () => {
+    const { open, opened } = gate();
+    const call = start({ ...CRON, catchUp }, (lease) => opened.then(() => lease.assertHeld()));
+    await holdfast.advance(1_000);
+    const closed = client.close({ finishWithinMs: 10_000 });
+    await holdfast.advance(5_000);
+    open();
+    await Promise.all([call, closed, holdfast.advance(1_000)]);
+    void start({ ...CRON, catchUp }, undefined, await holdfast.connect());
+    await holdfast.advance(1_000);
+    expect({ ran, errors }).to.deep.equal({ ran: [0], errors: [] });
+    expect(await rejectionOf(client.schedule('billing', CRON, String))).to.be.instanceOf(ClientClosedError);
+  });
+
+  it('ends with its signal', async () => {
+    const stop = new AbortController();
+    const call = start({ ...CRON, signal: stop.signal });
+    await holdfast.advance(MINUTE_MS);
+    stop.abort();
+    await call;
+    await holdfast.advance(MINUTE_MS);
+    expect({ ran, errors }).to.deep.equal({ ran: [1], errors: [] });
+  });
+
+  it('fails at once for a bad expression or option, also one that only the server can judge', async () => {
+    const refused: readonly (readonly [object, RegExp])[] = [
+      [{}, /^cron is undefined/],
+      [{ cron: '0 3 * * *' }, /^timeZone is undefined/],
+      [{ ...CRON, everyMs: 1_000 }, /^everyMs/],
+      [{ everyMs: 1_000, timeZone: 'UTC' }, /^timeZone/],
+      [{ everyMs: 99 }, /^everyMs/],
+      [{ ...CRON, at: new Date() }, /\bat\b/],
+      [{ ...CRON, onError: 'log' }, /^onError/],
+      [{ ...CRON, cron: 'H 3 * * *' }, /random/],
+      [{ ...CRON, cron: '0 3 30 2 *' }, /fires on some date/],
+      [{ ...CRON, timeZone: 'Berlin' }, /IANA/],
+      [{ ...CRON, ttlMs: 3_600_000 }, /TTL|ttlMs/],
+      [{ ...CRON, toleranceMs: 60_000 }, /--max-ttl/],
+      [{ ...CRON, catchUp: { ...catchUp, withinMs: 15_000 } }, /at least toleranceMs, which is 20000/],
+      [{ ...CRON, catchUp: { ...catchUp, withinMs: 300 * 86_400_000 } }, /--intents-keep/],
+    ];
+    for (const [options, message] of refused) {
+      const [error] = await Promise.all([rejectionOf(client.schedule('job', options, String)), holdfast.advance(50)]);
+      expect(error).to.be.instanceOf(InvalidArgumentError).and.to.have.property('message').that.matches(message);
+    }
+  });
+});
