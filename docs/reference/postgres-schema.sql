@@ -1,4 +1,4 @@
--- The schema holdfast at version 20: its tables, views, functions and triggers.
+-- The schema holdfast at version 21: its tables, views, functions and triggers.
 -- Generated from server/sql by scripts/current-schema.mjs, for reading. To install it, run holdfast-server migrate.
 
 create schema if not exists holdfast;
@@ -309,7 +309,8 @@ begin
       select t.entry, case when t.own then 'mine' else 'held' end, 1, t.token, t.held_hash, t.lease_id, t.client_name,
         extract(epoch from clock_timestamp() - t.granted_at)::double precision * 1000,
         extract(epoch from t.expires_at - clock_timestamp())::double precision * 1000
-      from taken t;
+      from taken t
+      where hindrance = 0 or t.own is not true;
   end if;
 end
 $function$;
@@ -552,7 +553,33 @@ begin
 end
 $function$;
 
+-- For servers up to 0.8.0, which do not say what an adoption is for. Only a unary lock presents its new hash first, and
+-- that adoption delivers the grant unless the lease is stored under that hash already.
 create or replace function holdfast.adopt(
+  bids integer[], sizes integer[], namespaces text[], names text[], presented text[], tokens bigint[], hashes uuid[],
+  lease_ids text[], session_ids text[], client_names text[], ttls double precision[], covers double precision[]
+) returns table (bid integer, outcome text, token bigint)
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set jit = off
+as $function$
+declare
+  delivers constant boolean[] := array(
+    select (b.presented::uuid[])[1] = b.hash and not exists (
+      select from holdfast.leases l where l.namespace = b.namespace and l.name = b.name and l.hash = b.hash)
+    from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
+    order by b.place);
+begin
+  return query select * from holdfast.adopt_leases('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
+    hashes, lease_ids, session_ids, client_names, ttls, covers);
+end
+$function$;
+
+-- Moves exclusive leases to new hashes. "delivers" marks the adoptions whose client has not received the grant.
+create or replace function holdfast.adopt_leases(
+  seen pg_lsn,
+  delivers boolean[],
   bids integer[],
   sizes integer[],
   namespaces text[],
@@ -575,6 +602,7 @@ set jit = off
 as $function$
 #variable_conflict use_column
 declare
+  withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
   entries constant integer := cardinality(names);
   written integer;
 begin
@@ -588,6 +616,7 @@ begin
       ) b(bid, size, namespace, name, presented, token, hash, lease_id, session_id, client_name, ttl_ms, cover_ms)
       join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
       where l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()
+        and b.bid <> all (withheld)
       for update of l skip locked
     ), now as materialized (select clock_timestamp() as time, count(*) from locked), counted as materialized (
       select b.*, count(*) over (partition by b.bid) as found from locked b
@@ -606,12 +635,36 @@ begin
       from unnest(bids, namespaces, names, presented, tokens, hashes) b(bid, namespace, name, presented, token, hash)
       left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
       where (l.token = b.token and (l.hash = b.hash or l.hash = any (b.presented::uuid[]))
-        and l.expires_at > clock_timestamp()) is not true;
+        and l.expires_at > clock_timestamp()) is not true or b.bid = any (withheld);
   end if;
 end
 $function$;
 
+-- Like adopt(), for readers.
 create or replace function holdfast.adopt_shared(
+  bids integer[], sizes integer[], namespaces text[], names text[], presented text[], tokens bigint[], hashes uuid[],
+  lease_ids text[], session_ids text[], client_names text[], ttls double precision[], covers double precision[]
+) returns table (bid integer, outcome text, token bigint)
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set jit = off
+as $function$
+declare
+  delivers constant boolean[] := array(
+    select (b.presented::uuid[])[1] = b.hash and not exists (select from holdfast.shares s where s.hash = b.hash)
+    from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
+    order by b.place);
+begin
+  return query select * from holdfast.adopt_shares('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
+    hashes, lease_ids, session_ids, client_names, ttls, covers);
+end
+$function$;
+
+-- Like adopt_leases(), for readers.
+create or replace function holdfast.adopt_shares(
+  seen pg_lsn,
+  delivers boolean[],
   bids integer[],
   sizes integer[],
   namespaces text[],
@@ -634,6 +687,7 @@ set jit = off
 as $function$
 #variable_conflict use_column
 declare
+  withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
   readers constant uuid := '00000000-0000-0000-0000-000000000000';
   now timestamptz;
 begin
@@ -652,7 +706,7 @@ begin
         b(bid, size, namespace, name, presented, token, hash, cover_ms, lease_id, session_id, client_name, ttl_ms)
       join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
       join holdfast.shares s on s.hash = any (b.presented::uuid[])
-      where l.hash = readers and l.expires_at > now
+      where l.hash = readers and l.expires_at > now and b.bid <> all (withheld)
         and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
     ), adopted as (
       update holdfast.shares s set
@@ -1089,7 +1143,8 @@ begin
       from unnest(namespaces, names, from_hashes, from_tokens, hashes) with ordinality
         b(namespace, name, from_hash, from_token, hash, entry)
       left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      where (l.hash = b.from_hash and l.token = b.from_token) is not true;
+      where (l.hash = b.from_hash and l.token = b.from_token) is not true
+        and (hindrance = 0 or l.hash is distinct from b.hash);
   end if;
 end
 $function$;
@@ -1775,6 +1830,19 @@ begin
   return holdfast.lock_key(name, namespace);
 exception when lock_not_available then
   return null;
+end
+$function$;
+
+-- Returns the adoptions to refuse: during a pause, those that would deliver a grant. A late call does no harm.
+create or replace function holdfast.withheld_adoptions(seen pg_lsn, delivers boolean[], bids integer[])
+returns integer[] language plpgsql volatile as $function$
+begin
+  if true = any (delivers) then
+    if holdfast.hindrance('infinity', 0, seen) is distinct from 0 then
+      return array(select distinct b.bid from unnest(bids, delivers) b(bid, delivers) where b.delivers);
+    end if;
+  end if;
+  return '{}';
 end
 $function$;
 

@@ -2,6 +2,7 @@ import { SETTINGS } from '#support/core-rig.js';
 import { findLeaks } from '#support/history/leaks.js';
 import { type DatabaseRule, ModelDatabase } from '#support/postgres/model-database.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import { keyParts, type ResourceKey } from '../../server/src/core/names.js';
 import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from './deployment.js';
 import type { Outcome } from './outcome.js';
 import { PostgresServer } from './postgres-server.js';
@@ -21,8 +22,10 @@ import {
 
 /** The recovery time after the last fault, in addition to the failover pause. */
 const RECOVERY_MS = 4_000;
-/** The maximum replication lag. */
-const LAG_MS = 200;
+/** The maximum replication lag. Every order of magnitude below it is equally likely. */
+const LAG_MS = 10_000;
+/** The longest outages of the database. Only after a short one do most leases still exist. */
+const DOWN_MS = [20, 800];
 /** Where the database's clock begins: tokens are never below 1. */
 const EPOCH_MS = 1_790_000_000_000;
 
@@ -59,7 +62,8 @@ class PostgresDeployment implements SimDeployment {
     { name: 'cutDatabase', weight: 6, inject: (random) => this.#cut(random) },
     { name: 'slowDatabase', weight: 6, inject: (random) => this.#slow(random) },
     { name: 'crashDatabase', weight: 4, inject: (random) => this.#disconnect(random, () => this.#database.crash()) },
-    { name: 'failOver', weight: 2, inject: (random) => this.#failOver(random) },
+    { name: 'failOver', weight: 2, inject: (random) => this.#failOver(random, LAG_MS ** random.unit()) },
+    { name: 'loseUndoing', weight: 3, inject: (random) => this.#loseUndoing(random) },
   ];
   readonly recoveryMs: number;
   readonly #database: ModelDatabase;
@@ -146,14 +150,41 @@ class PostgresDeployment implements SimDeployment {
     );
   }
 
-  #failOver(random: SeededRandom): boolean {
-    const lagMs = random.between(0, LAG_MS);
+  /**
+   * Stops replication just before a grant is undone, and fails over once that name has been granted again. A failover at
+   * a random time almost never meets this window. Interrupting a client at its grant makes the server undo it.
+   */
+  #loseUndoing(random: SeededRandom): boolean {
+    const { activeFaults, history, network, world } = this.parts;
+    const what = 'replication is about to stop';
+    let undone: { readonly resource: ResourceKey; readonly client: string; readonly atMs: number } | undefined;
+    const observer: ModelDatabase['observer'] = (change, resource, { grantee: { clientName: client }, token }) => {
+      if (change === 'ended') {
+        if (!history.wasGranted(keyParts(resource).name, token))
+          undone = { resource, client, atMs: world.nowMs - 0.01 };
+      } else if (resource !== undone?.resource) {
+        if (random.chance(0.3)) world.after(0, () => network.interrupt(client, random.between(5, 100)));
+      } else if (client === undone.client) undone = undefined;
+      else {
+        const { atMs } = undone;
+        activeFaults.end(what);
+        const failOver = (): boolean => !activeFaults.over && this.#failOver(random, world.nowMs - atMs);
+        world.after(random.between(0, 10), failOver);
+      }
+    };
+    const observe = (by: ModelDatabase['observer']) => (): void => {
+      this.#database.observer = by;
+    };
+    return activeFaults.during(what, random.between(100, 1_500), observe(observer), observe(undefined));
+  }
+
+  #failOver(random: SeededRandom, lagMs: number): boolean {
     return this.#disconnect(random, () => this.#database.failOver(lagMs, this.parts.scenario.maxTtlMs));
   }
 
   /** Takes the database down for a while. `forget` applies its data loss. */
   #disconnect(random: SeededRandom, forget: () => void): boolean {
-    const downMs = random.between(1, 800);
+    const downMs = random.between(1, random.pick(DOWN_MS));
     if (this.servers.some(({ isCut }) => isCut !== undefined)) return false;
     const reach = (isCut: 'requests' | undefined): void => {
       for (const server of this.servers) server.isCut = isCut;

@@ -21,6 +21,8 @@ import type { PostgresStore } from '../../../server/src/store/postgres/postgres-
 const SEQUENCES = Number(process.env['CONFORMANCE_RUNS'] ?? 10);
 const SEED = Number(process.env['CONFORMANCE_SEED'] ?? 1);
 const CALLS = 80;
+/** The calls that follow, during a pause in which no lease ends. */
+const PAUSED_CALLS = 40;
 const KINDS = ['acquire', 'acquire', 'extend', 'extend', 'hand off', 'adopt', 'release', 'time', 'time'] as const;
 const NAMES = ['a', 'b'];
 const SECRETS = ['1', '2', '3'];
@@ -37,6 +39,7 @@ class Side {
   constructor(
     readonly store: Batches,
     readonly passTime: (ms: number) => Promise<void>,
+    readonly pause: () => Promise<unknown>,
   ) {}
 
   get granted(): number {
@@ -75,7 +78,8 @@ describe('the PostgreSQL store model', function () {
 
   function model(): Side {
     let nowMs = 1_000;
-    const store = new ModelPostgresStore('server', new ModelDatabase(() => nowMs, TERMS), {
+    const rows = new ModelDatabase(() => nowMs, TERMS);
+    const store = new ModelPostgresStore('server', rows, {
       call: (run) => {
         // Tokens derive from the clock, so each call needs its own instant.
         nowMs += 1;
@@ -86,19 +90,20 @@ describe('the PostgreSQL store model', function () {
     const passTime = async (ms: number): Promise<void> => {
       nowMs += ms;
     };
-    return new Side(new Batches(() => store), passTime);
+    return new Side(new Batches(() => store), passTime, async () => rows.failOver(0, 3_600_000));
   }
 
   /** Picks a random operation to run on both sides. */
-  function choose(random: SeededRandom, granted: number): (side: Side) => Promise<unknown> {
+  function choose(random: SeededRandom, granted: number, isPaused: boolean): (side: Side) => Promise<unknown> {
     const name = random.pick(NAMES);
     const names = random.chance(0.3) ? NAMES : [name];
     const [secret, other] = [random.pick(SECRETS), random.pick(SECRETS)];
     const number = Math.max(0, granted - random.pick([1, 1, 1, 2, 3]));
     const to = grantee(secret, { ttlMs: random.pick(TTLS_MS) });
     const earlierHashes = random.chance(0.4) ? [hashOf(other)] : [];
-    const kind = random.pick(KINDS);
+    const kind = random.pick(KINDS.filter((each) => !isPaused || (each !== 'time' && each !== 'release')));
     const isDelivered = random.chance(0.7);
+    const delivers = random.chance(0.5);
     const mode = random.chance(0.5) && SHARED;
     const wanted = claims(...names).map((claim) => ({ ...claim, ...mode }));
     return async (side) => {
@@ -112,8 +117,10 @@ describe('the PostgreSQL store model', function () {
           return (await store.extend([{ ...extendEntry(name, secret, token, to.ttlMs), ...mode }]))[0];
         case 'hand off':
           return side.normalize((await store.handOff([handOffEntry(name, { secret: other, token }, to)]))[0]);
-        case 'adopt':
-          return side.normalize((await store.adopt([{ ...adoptEntry(name, [other], token, to), claims: wanted }]))[0]);
+        case 'adopt': {
+          const entry = { ...adoptEntry(name, [other], token, to), claims: wanted, delivers };
+          return side.normalize((await store.adopt([entry]))[0]);
+        }
         case 'release':
           return (
             await store.release([
@@ -131,16 +138,18 @@ describe('the PostgreSQL store model', function () {
     for (let seed = SEED; seed < SEED + SEQUENCES; seed += 1) {
       await database.clear();
       const random = new SeededRandom(seed);
-      const sides = [model(), new Side(new Batches(() => real), (ms) => database.age(ms))] as const;
-      for (let call = 1; call <= CALLS; call += 1) {
-        const act = choose(random, sides[0].granted);
+      const pause = () => database.client.query(`update holdfast.state set resumes_at = now() + interval '1 h'`);
+      const sides = [model(), new Side(new Batches(() => real), (ms) => database.age(ms), pause)] as const;
+      for (let call = 1; call <= CALLS + PAUSED_CALLS; call += 1) {
+        if (call === CALLS + 1) for (const side of sides) await side.pause();
+        const act = choose(random, sides[0].granted, call > CALLS);
         const [expected, answer] = [await act(sides[0]), await act(sides[1])];
         expect(answer, `CONFORMANCE_SEED=${seed}, call ${call}`).to.deep.equal(expected);
         seen.add(String(Array.isArray(answer) ? answer[0] : answer));
       }
     }
     expect([...seen]).to.include.members([
-      ...['granted', 'held', 'mine', 'renewed', 'lost', 'adopted', 'released', 'gone'],
+      ...['granted', 'held', 'mine', 'renewed', 'lost', 'adopted', 'released', 'gone', 'unavailable'],
     ]);
   });
 });

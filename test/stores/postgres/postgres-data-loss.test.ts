@@ -1,8 +1,8 @@
 import { expect } from 'chai';
 import { sharedPostgres, TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { grantee, TTL_MS } from '#support/stores/store-entries.js';
-import { expectRising, StoreOperations } from '#support/stores/store-operations.js';
+import { acquireEntry, adoptEntry, claims, grantee, hashOf, TTL_MS } from '#support/stores/store-entries.js';
+import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { Clock } from '../../../server/src/core/ports/index.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
@@ -76,6 +76,58 @@ describe('PostgreSQL data-loss detection', function () {
     expect(await here.acquire('a', grantee('x'))).to.include({ kind: 'held' });
     expectPause(await (await open()).acquire('b', grantee('x')));
   });
+
+  const KINDS = {
+    'an exclusive lock': claims('a'),
+    'a lock on two names': claims('a', 'b'),
+    'a read lock': claims('a').map((claim) => ({ ...claim, mode: 'shared' as const })),
+  };
+  for (const [kind, wanted] of Object.entries(KINDS)) {
+    it(`delivers no stored grant of ${kind} during a pause, but lets its holder resume (S1)`, async () => {
+      const { batch } = await open();
+      const acquire = async () => (await batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0];
+      const token = tokenOf(await acquire());
+      const adopt = async (to: string, delivers: boolean) =>
+        (await batch.adopt([{ ...adoptEntry('a', ['1'], token, grantee(to)), claims: wanted, delivers }]))[0]?.kind;
+      expect(await adopt('1', true)).to.equal('adopted');
+      await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
+      // No heartbeat has started the pause yet.
+      expect(await adopt('2', true)).to.equal('lost');
+      expectPause(await acquire());
+      expect([await adopt('1', true), await adopt('2', true)]).to.deep.equal(['lost', 'lost']);
+      expect(await adopt('2', false)).to.equal('adopted');
+    });
+  }
+
+  it('does not confirm a repeated hand-off during a pause (S1)', async () => {
+    const here = await open();
+    const from = { secret: 'h', token: await here.granted('a', grantee('h')) };
+    await here.handedOff('a', from, grantee('x'));
+    await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
+    expectPause(await here.handOff('a', from, grantee('x')));
+  });
+
+  for (const [name, mode] of [
+    ['adopt', 'exclusive'],
+    ['adopt_shared', 'shared'],
+  ] as const) {
+    it(`keeps a released server from delivering a unary lock in ${mode} mode during a pause (S1)`, async () => {
+      const { batch } = await open();
+      const wanted = claims('a').map((claim) => ({ ...claim, mode }));
+      const token = tokenOf((await batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0]);
+      // A unary lock presents its stable hash first, and a session its newest secret last.
+      const adopt = async (to: string, ...presented: string[]) => {
+        const call = `holdfast.${name}('{1}', '{1}', '{default}', '{a}', $1, $2, $3, '{l}', '{s}', '{c}', '{9000}', '{9000}')`;
+        const values = [[`{${[...presented, to].map(hashOf)}}`], [token], [hashOf(to)]];
+        return (await database.client.query(`select outcome from ${call}`, values)).rows[0].outcome;
+      };
+      expect(await adopt('2', '2', '1')).to.equal('adopted');
+      await database.client.query('select holdfast.accept_restore()');
+      expect(await adopt('3', '3', '2')).to.equal('lost');
+      expect(await adopt('2', '2', '1')).to.equal('adopted');
+      expect(await adopt('3', '2', '3')).to.equal('adopted');
+    });
+  }
 
   it('pauses grants on a stale copy, but not on the original', async () => {
     await (await open()).granted('a', grantee('h'));

@@ -41,6 +41,8 @@ interface Share {
   readonly expiresMs: number;
 }
 
+type Lease = Pick<Share, 'grantee' | 'token'>;
+
 /** A change that a crash or failover may undo. */
 interface Change {
   readonly atMs: number;
@@ -59,6 +61,7 @@ const FREE: Row = {
 /** A rule that a control run leaves out. */
 export type DatabaseRule =
   | 'pause after a failover'
+  | 'deliver nothing during a pause'
   | 'check the holder'
   | 'flush before granting'
   | 'refuse a retired key';
@@ -68,6 +71,8 @@ export type DatabaseRule =
  * with a real database.
  */
 export class ModelDatabase {
+  /** Called within the transaction for each lease that is granted, and each that is released or replaced. */
+  observer: ((change: 'granted' | 'ended', resource: ResourceKey, lease: Lease) => void) | undefined;
   readonly #rows = new Map<ResourceKey, Row>();
   readonly #wants = new Map<ResourceKey, Map<string, number>>();
   /** When each retired lock key is forgotten. The table is unlogged. */
@@ -123,8 +128,9 @@ export class ModelDatabase {
 
   acquire(server: string, entry: AcquireEntry): AcquireAnswer {
     const pause = this.#pause();
-    if (pause !== undefined) return pause;
-    if (entry.claims[0]?.mode === 'shared') return this.#share(server, entry);
+    // During a pause, only the function for a single exclusive lock still looks at the row.
+    if (entry.claims[0]?.mode === 'shared') return pause ?? this.#share(server, entry);
+    if (pause !== undefined && entry.claims.length > 1) return pause;
     const resources = claimed(entry);
     const rows = resources.map((resource) => this.#row(resource));
     const own = [entry.grantee.hash, ...entry.earlierHashes];
@@ -135,7 +141,9 @@ export class ModelDatabase {
     const holder = rows[at];
     if (taken !== undefined && holder !== undefined) return this.#held(server, entry, taken, holder);
     const isWhole = rows.every((row) => this.#stands(row) && isOwn(row) && row.token === first?.token);
-    if (isWhole && first?.hash !== undefined) return { kind: 'mine', hash: first.hash, token: first.token };
+    if (isWhole && first?.hash !== undefined && !this.#withholdsGrants())
+      return { kind: 'mine', hash: first.hash, token: first.token };
+    if (pause !== undefined) return pause;
     const token = this.#nextToken(rows);
     for (const resource of resources) {
       this.#grant(resource, entry.grantee, token);
@@ -227,13 +235,14 @@ export class ModelDatabase {
   handOff(server: string, { resource, from, retires, to }: HandOffEntry): HandOffAnswer {
     this.#retire(retires);
     const pause = this.#pause();
-    if (pause !== undefined) return pause;
     const row = this.#row(resource);
     const wanted = this.#isWanted(resource, server);
     if (row.hash !== from.hash || row.token !== from.token) {
+      if (pause !== undefined && row.hash === to.hash) return pause;
       const isDone = row.hash === to.hash && this.#stands(row);
       return isDone ? { kind: 'granted', token: row.token, previous: 'released', wanted } : { kind: 'lost' };
     }
+    if (pause !== undefined) return pause;
     const token = this.#nextToken([row]);
     const previous = this.#stands(row) ? 'released' : 'gone';
     this.#grant(resource, to, token);
@@ -255,7 +264,8 @@ export class ModelDatabase {
   }
 
   #adopt(entry: AdoptEntry): AdoptAnswer {
-    const { grantee, presented, token } = entry;
+    const { delivers, grantee, presented, token } = entry;
+    if (delivers && this.#withholdsGrants()) return { kind: 'lost' };
     const proofs = [...presented, grantee.hash];
     if (entry.claims[0]?.mode === 'shared') {
       return this.#changeShare(claimed(entry), token, proofs, grantee) ? { kind: 'adopted', token } : { kind: 'lost' };
@@ -319,6 +329,10 @@ export class ModelDatabase {
     return this.without.includes(rule);
   }
 
+  #withholdsGrants(): boolean {
+    return this.pauseLeftMs > 0 && !this.#isWithout('deliver nothing during a pause');
+  }
+
   #pause(): { readonly kind: 'unavailable'; readonly message: string } | undefined {
     return this.pauseLeftMs > 0 ? { kind: 'unavailable', message: 'nothing is granted yet' } : undefined;
   }
@@ -347,8 +361,12 @@ export class ModelDatabase {
   }
 
   #change(resource: ResourceKey, row: Row): void {
+    const [had, has] = [leasesOf(this.#row(resource)), leasesOf(row)];
     this.#changes.push({ atMs: this.nowMs(), resource, before: this.#rows.get(resource) });
     this.#rows.set(resource, row);
+    const isIn = (leases: readonly Lease[], lease: Lease): boolean => leases.some(({ token }) => token === lease.token);
+    for (const lease of had) if (!isIn(has, lease)) this.observer?.('ended', resource, lease);
+    for (const lease of has) if (!isIn(had, lease)) this.observer?.('granted', resource, lease);
   }
 
   #flush(): void {
@@ -372,4 +390,8 @@ export class ModelDatabase {
     const wants = [...(this.#wants.get(resource) ?? [])];
     return wants.some(([other, untilMs]) => other !== server && untilMs > this.nowMs());
   }
+}
+
+function leasesOf({ grantee, hash, shares = [], token }: Row): readonly Lease[] {
+  return hash === undefined || grantee === undefined ? shares : [{ grantee, token }];
 }

@@ -61,8 +61,11 @@ export class Adoptions {
     this.revocations.onResumed(request);
   }
 
-  /** Moves the stored lease to the newest secret, and makes the request its holder if the store confirms that. */
-  adopt(request: LeaseRequest, adopter: Adopter): void {
+  /**
+   * Moves the stored lease to the newest secret, and makes the request its holder if the store confirms that.
+   * `delivers` is set if the client has not received the grant yet; see `AdoptEntry`.
+   */
+  adopt(request: LeaseRequest, adopter: Adopter, delivers = false): void {
     const { places } = request;
     request.transitionTo('adopting');
     request.clearDeferred('isOutdated');
@@ -77,6 +80,7 @@ export class Adoptions {
       presented: request.allHashes(),
       token: request.heldLease().token,
       grantee: request.adopter(this.ctx.nowMs()),
+      delivers,
     };
     this.scheduler.adoptionCalls.adopt(entry, request, (answer, calledAtMs) => {
       this.ctx.telemetry.resumed(answer.kind);

@@ -141,13 +141,11 @@ export class Resumption {
     { anchor, attachment, session }: Presenter,
     request: LeaseRequest,
     report: (adoption: Adoption) => void,
+    delivers = false,
   ): void {
-    this.#adoptions.adopt(request, {
-      anchor,
-      report,
-      isListening: () => session.attachment === attachment,
-      willRetry: () => session.attachment !== undefined || session.grace.isPending,
-    });
+    const isListening = (): boolean => session.attachment === attachment;
+    const willRetry = (): boolean => session.attachment !== undefined || session.grace.isPending;
+    this.#adoptions.adopt(request, { anchor, report, isListening, willRetry }, delivers);
   }
 
   #reportAdoption(reply: ResumeReply, request: LeaseRequest, adoption: Adoption): void {
@@ -205,7 +203,7 @@ export class Resumption {
   /** Adopts a grant that the client never received under the new secret, and sends it again. */
   #grantAgain(reply: ResumeReply, request: LeaseRequest, entry: OpenEntry): void {
     const { attachment, session } = reply;
-    this.#adopt(reply, request, (answer) => {
+    const report = (answer: Adoption): void => {
       // A later entry has replaced the request. The replacement gets the answer, and may already have been released.
       if (request.hasEnded) return;
       if (session.attachment !== attachment) {
@@ -219,7 +217,8 @@ export class Resumption {
       } else {
         this.#startOver(reply, request, entry);
       }
-    });
+    };
+    this.#adopt(reply, request, report, true);
   }
 
   /** Releases a lease that can no longer be delivered, and queues its request again. */

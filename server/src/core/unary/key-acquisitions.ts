@@ -277,7 +277,7 @@ export class KeyAcquisitions {
       case 'found':
       case 'other': {
         // The store shows that the key already has a lease, of this kind (`found`) or of another (`other`).
-        const extended = await this.parts.extensions.extendStored(lock, terms, end);
+        const extended = await this.parts.extensions.extendFound(lock, terms, end);
         return isLost(extended) ? undefined : extended;
       }
       case 'denied': {
@@ -306,7 +306,7 @@ export class KeyAcquisitions {
     const found = await this.parts.stored.find(lock);
     if (found.kind === 'unknown' && ifUnknown !== undefined) return { failure: ifUnknown };
     if (found.kind !== 'none') {
-      const extended = await this.parts.extensions.extendStored(lock, terms, found);
+      const extended = await this.parts.extensions.extendFound(lock, terms, found);
       if (!isLost(extended)) return extended;
     } else if (found.orphanToken !== undefined && lock.ownerKey !== undefined) {
       // A permit's slot is gone, but its `ownerKey` record remains, and would keep the key from getting another permit.

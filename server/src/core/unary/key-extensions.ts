@@ -1,5 +1,6 @@
 import type { AdoptionCalls } from '../acquire/adoption-calls.js';
 import { type CoreContext, storeUnavailable } from '../core-context.js';
+import { coverMs } from '../expiry-rule.js';
 import type { Adoption, Adoptions } from '../leases/adoptions.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest } from '../model/lease-request.js';
@@ -25,6 +26,7 @@ const GONE = { failure: LOST };
  */
 export class KeyExtensions {
   readonly #isShared: boolean;
+  readonly #startedAtMs: number;
   readonly #remembered = new RememberedLocks();
   /** Adoptions after a restart of the embedded store, which further calls for the key wait for. */
   readonly #adopting = new Map<KeyOwner, Promise<Outcome<HeldLock>>>();
@@ -39,6 +41,7 @@ export class KeyExtensions {
     private readonly takeovers: Takeovers,
   ) {
     this.#isShared = ctx.ports.store.capabilities.severalServers;
+    this.#startedAtMs = ctx.nowMs();
   }
 
   /** Extends a lock, whichever server granted it. The terms of the `caller` apply only if the store has none. */
@@ -52,18 +55,29 @@ export class KeyExtensions {
     // The result of an earlier search saves reading the store again.
     const remembered = owner === undefined ? this.#remembered.take(lock) : undefined;
     if (remembered !== undefined) {
-      const outcome = await this.extendStored(lock, caller, remembered);
+      const outcome = await this.#extendStored(lock, caller, remembered);
       // Only a fresh read may refuse the caller, because the key may have a newer lease.
       if (!('failure' in outcome) || outcome === UNCONFIRMED) return outcome;
     }
     const found = await this.stored.find(lock);
     // Another call has restored the lease meanwhile.
     if (!this.#isShared && this.owners.get(lock.id) !== owner) return await this.extend(lock, caller);
-    return await this.extendStored(lock, caller, found);
+    return await this.#extendStored(lock, caller, found);
+  }
+
+  /**
+   * Extends the lease that an `Acquire` has found. The call may be a delayed copy whose key was released, and a failover
+   * may have lost that release. A server that has started since the lease was last written cannot have heard of it.
+   */
+  extendFound(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
+    if (found.kind !== 'found') return this.#extendStored(lock, caller, found);
+    const { holdLeastMs = 0, ttlMs = this.ctx.settings.limits.maxTtlMs } = found.terms ?? {};
+    const writtenAtMs = found.readAtMs + found.remainingMs - coverMs(Math.max(ttlMs, holdLeastMs), this.ctx.settings);
+    return this.#extendStored(lock, caller, writtenAtMs < this.#startedAtMs ? { ...found, mayBeUndone: true } : found);
   }
 
   /** Extends the lease that a search has found. On a shared store, only `Takeovers` creates a request for it. */
-  async extendStored(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
+  async #extendStored(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
     if (found.kind === 'unknown') return { failure: storeUnavailable(found.message) };
     // `other`: the key holds these names in another mode, or with another semaphore limit.
     if (found.kind === 'other') return { failure: otherUse(lock, found.lock.use) };
@@ -129,7 +143,7 @@ export class KeyExtensions {
     found: StoredLock,
     durationMs: number,
   ): Promise<Outcome<HeldLock>> {
-    const { leaseId, slots, token } = found;
+    const { leaseId, mayBeUndone: delivers, slots, token } = found;
     const { clientName, value } = terms;
     const ttlMs = Math.ceil(durationMs);
     const grantee = {
@@ -143,13 +157,14 @@ export class KeyExtensions {
     };
     // `presented` are the hashes under which the lease may be stored. `unlessRetired` makes the store refuse a key that
     // was released.
-    const entry = { claims: claimsOf(lock, slots), presented: hashesOf(lock), token, grantee, unlessRetired: true };
+    const claims = claimsOf(lock, slots);
+    const entry = { claims, presented: hashesOf(lock), token, grantee, unlessRetired: true, delivers };
     const [answer, calledAtMs] = await new Promise<readonly [AdoptAnswer, number]>((resolve) =>
       this.adoptionCalls.adopt(entry, undefined, (...result) => resolve(result)),
     );
     if (answer.kind === 'unknown') return UNCONFIRMED;
     if (answer.kind === 'adopted') {
-      if (found.terms !== undefined) this.#remembered.add(lock, found);
+      if (found.terms !== undefined) this.#remembered.add(lock, { ...found, mayBeUndone: false });
       this.ctx.telemetry.extended(1);
       const timing = this.#timing(calledAtMs, durationMs);
       this.takeovers.onForeignExtension({ lock, terms, found, timing });

@@ -93,7 +93,7 @@ export class KeyReleases {
     if (found.kind === 'unknown') return 'unknown';
     // The key is enough to release a lock, even if the call names the wrong mode or limit.
     if (found.kind === 'other') return await this.#releaseStored(found.lock, recordedToken);
-    const { isRevoked, slots = [], terms } = found.kind === 'found' ? found : {};
+    const { isRevoked, slots = [], terms, token } = found.kind === 'found' ? found : {};
     const heldMs = found.kind === 'found' ? heldMsOf(found, this.ctx.clock) : 0;
     const resources = await this.#lockedResources(lock, slots);
     if (resources === undefined) return 'unknown';
@@ -102,7 +102,7 @@ export class KeyReleases {
     const isKept = terms !== undefined && keepMs > 0;
     if (isKept) {
       const owner = { clientName: terms.clientName, identity: lock.identity };
-      const lease = { owner, resources, hashes: hashesOf(lock), heldMs };
+      const lease = { owner, resources, hashes: hashesOf(lock), token, heldMs };
       const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
       if (kept === 'unknown') return kept;
     }

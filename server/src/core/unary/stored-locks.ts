@@ -18,6 +18,8 @@ export interface StoredLock {
   /** `undefined` if the store has no metadata, as for some leases that 0.2.0 granted. */
   readonly terms: HolderTerms | undefined;
   readonly isRevoked: boolean;
+  /** A store that has lost writes may show this lease although it has ended, as under a provisional hash. */
+  readonly mayBeUndone: boolean;
   /** When the read began, and the time until the store expires the lease. */
   readonly readAtMs: number;
   readonly remainingMs: number;
@@ -93,11 +95,11 @@ export class StoredLocks {
     const isPart = (each: HolderRecord): boolean => each.token === record.token && isOwn(each);
     const parts = slots?.filter(isPart) ?? lists.flatMap((list) => list.find(isPart) ?? []);
     // A lease counts only if all its records are there with the same token.
-    if (parts.length === recordCount(lock)) return this.#describe(parts, readAtMs);
+    if (parts.length === recordCount(lock)) return this.#describe(lock, parts, readAtMs);
     return { kind: 'none', orphanToken: ownerKey && record.token };
   }
 
-  #describe(parts: readonly HolderRecord[], readAtMs: number): StoredLock {
+  #describe(lock: UnaryLock, parts: readonly HolderRecord[], readAtMs: number): StoredLock {
     const { clock, random } = this.ctx.ports;
     const { details, token = 0n } = parts[0] as HolderRecord;
     // A token is the time of its grant in microseconds, unless a clock has stepped back.
@@ -110,6 +112,7 @@ export class StoredLocks {
       slots: parts.flatMap(({ slot }) => slot ?? []).sort(ascending),
       terms: details?.clientName ? decodeTerms(details) : undefined,
       isRevoked: parts.some(({ hashes }) => hashes.some((hash) => hash === sealedHash(hash))),
+      mayBeUndone: !parts.every(isUnder([lock.hash])),
       readAtMs,
       remainingMs: Math.min(...parts.map(({ remainingMs = 0 }) => remainingMs)),
     };
@@ -137,6 +140,7 @@ export class StoredLocks {
       remainingMs,
       readAtMs: this.ctx.nowMs(),
       isRevoked: false,
+      mayBeUndone: false,
       grantedAtWallMs,
       slots: lock.use.kind === 'permit' ? leases.map(({ resource }) => slotOf(resource)).sort(ascending) : [],
       terms: decodeTerms(first),

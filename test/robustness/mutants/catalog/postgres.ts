@@ -1,9 +1,12 @@
+import { POSTGRES_SEEDS_FROM } from '#support/seed-ranges.js';
 import { type Edit, type Mutant, sqlEdit } from '../mutant.js';
 
+const CORE = 'server/src/core';
 const STORE = 'server/src/store/postgres';
 
 /** Catches changes to the SQL functions by comparing a real database with the model. */
 const CONFORMANCE = ['test/stores/postgres/postgres-conformance.test.ts'];
+const DATA_LOSS = ['test/stores/postgres/postgres-data-loss.test.ts'];
 
 function inSql(id: string, title: string, ...edits: readonly (readonly [string, string])[]): Mutant {
   return {
@@ -194,6 +197,29 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
 export const POSTGRES_MUTANTS: readonly Mutant[] = [
   ...SHORT_PAUSE_MUTANTS,
   ...SILENT_SERVER_MUTANTS,
+  {
+    id: 'pause-delivery',
+    title: 'the core tells the store which adoptions would deliver a grant',
+    edits: [
+      { file: `${CORE}/acquire/grant-calls.ts`, original: 'delivers: true', replacement: 'delivers: false' },
+      { file: `${CORE}/sessions/resumption.ts`, original: 'report, true)', replacement: 'report, false)' },
+      { file: `${CORE}/unary/key-extensions.ts`, original: 'true, delivers }', replacement: 'true }' },
+    ],
+    firstSeed: POSTGRES_SEEDS_FROM,
+    tests: ['test/unit/server/core/acquire/undone-grants.test.ts'],
+  },
+  {
+    id: 'pause-adoption',
+    title: 'no adoption delivers a grant during a pause',
+    edits: [sqlEdit('if true = any (delivers) then', 'if false then')],
+    tests: DATA_LOSS,
+  },
+  {
+    id: 'pause-repeated-acquire',
+    title: 'no acquire finds its earlier grant during a pause',
+    edits: [sqlEdit('where hindrance = 0 or t.own is not true', '')],
+    tests: DATA_LOSS,
+  },
   {
     id: 'postgres-sequence-gap',
     title: 'a sequence that is behind is reported even if its next number is unused',

@@ -10,7 +10,7 @@ import { unlessRetired } from './retirement.js';
  * Adopts leases: moves each to a new secret and extends it under the same token, as when a client resumes its session.
  * The outcome `retired` means that the lease is a unary (sessionless) lock whose key was already released.
  */
-export const adoptOperation = (name: 'adopt' | 'adopt_shared' = 'adopt'): Operation<AdoptEntry, AdoptAnswer> => ({
+export const adoptOperation = (name: 'adopt_leases' | 'adopt_shares'): Operation<AdoptEntry, AdoptAnswer> => ({
   resources: claimed,
   problem: (request) =>
     resourcesProblem(claimed(request)) ?? hashesProblem(request.presented) ?? granteeProblem(request.grantee),
@@ -24,7 +24,11 @@ export const adoptOperation = (name: 'adopt' | 'adopt_shared' = 'adopt'): Operat
       claims.map(({ request }) => request.grantee),
       caller,
     );
+    // The last WAL position that this server saw lets the function notice a restore before any heartbeat has.
+    const [, , seenPosition = ''] = caller.grantParameters();
     const call = callOf(name, [
+      seenPosition,
+      plainArray(claims.map(({ request }) => request.delivers === true)),
       plainArray(claims.map(({ entry }) => entry)),
       plainArray(claims.map(({ size }) => size)),
       ...resourceColumns(claims.map(({ resource }) => resource)),
