@@ -40,6 +40,7 @@ export class PostgresServer implements SimServer {
   /** The longest a message may take. */
   slowestMs = USUAL_MS.most;
   #store: ModelPostgresStore | undefined;
+  #answerDelayMs = 0;
 
   constructor(private readonly parts: PostgresServerParts) {}
 
@@ -78,6 +79,11 @@ export class PostgresServer implements SimServer {
     network.serverDied(this);
   }
 
+  /** Delays the answer to the call that the database is running, if it is this server's. */
+  delayAnswer(byMs: number): void {
+    this.#answerDelayMs = byMs;
+  }
+
   #link(): DatabaseLink {
     const { neighbours, process, random, world } = this.parts;
     const { generation } = process;
@@ -94,8 +100,10 @@ export class PostgresServer implements SimServer {
         if (this.isCut === 'requests') return;
         world.at(later(), () => {
           if (world.nowMs > sentMs + LATE_MS) return;
+          this.#answerDelayMs = 0;
           const received = run();
-          if (this.isCut === undefined) process.schedule(later(), undefined, () => settle(received), generation);
+          if (this.isCut !== undefined) return;
+          process.schedule(later() + this.#answerDelayMs, undefined, () => settle(received), generation);
         });
       },
       announce: (notify) => {

@@ -36,7 +36,7 @@ function scenarioFor(random: SeededRandom): Scenario {
     clockFaults: random.pick(['none', 'walls'] as const),
     servers: random.pick([1, 2, 2, 3]),
     meanFaultEveryMs: random.pick([60, 150, 300]),
-    faultWeights: {},
+    faultWeights: random.pick([{}, {}, {}, { loseUndoing: 10 }] as Scenario['faultWeights'][]),
     minTtlMs: 300,
     maxTtlMs,
     graceMs: random.pick([1_500, 5_000]),
@@ -152,10 +152,10 @@ class PostgresDeployment implements SimDeployment {
 
   /**
    * Stops replication just before a grant is undone, and fails over once that name has been granted again. A failover at
-   * a random time almost never meets this window. Interrupting a client at its grant makes the server undo it.
+   * a random time almost never meets this window.
    */
   #loseUndoing(random: SeededRandom): boolean {
-    const { activeFaults, history, network, world } = this.parts;
+    const { activeFaults, history, world } = this.parts;
     const what = 'replication is about to stop';
     let undone: { readonly resource: ResourceKey; readonly client: string; readonly atMs: number } | undefined;
     const observer: ModelDatabase['observer'] = (change, resource, { grantee: { clientName: client }, token }) => {
@@ -163,7 +163,7 @@ class PostgresDeployment implements SimDeployment {
         if (!history.wasGranted(keyParts(resource).name, token))
           undone = { resource, client, atMs: world.nowMs - 0.01 };
       } else if (resource !== undone?.resource) {
-        if (random.chance(0.3)) world.after(0, () => network.interrupt(client, random.between(5, 100)));
+        if (random.chance(0.3)) this.#obstructDelivery(client, random);
       } else if (client === undone.client) undone = undefined;
       else {
         const { atMs } = undone;
@@ -176,6 +176,14 @@ class PostgresDeployment implements SimDeployment {
       this.#database.observer = by;
     };
     return activeFaults.during(what, random.between(100, 1_500), observe(observer), observe(undefined));
+  }
+
+  /** Breaks a session's stream while its grant is on the way, or delays the answer so that a unary call may end first. */
+  #obstructDelivery(client: string, random: SeededRandom): void {
+    const { network, world } = this.parts;
+    const isCaller = client.startsWith('caller');
+    if (!isCaller) world.after(0, () => network.interrupt(client, random.between(5, 100)));
+    if (isCaller || random.chance(0.2)) for (const server of this.servers) server.delayAnswer(random.between(0, 250));
   }
 
   #failOver(random: SeededRandom, lagMs: number): boolean {
