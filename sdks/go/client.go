@@ -12,8 +12,8 @@ import (
 	"net/http"
 	"os"
 	"time"
-	"unicode/utf8"
 
+	"holdfast/internal/codec"
 	"holdfast/internal/driver"
 )
 
@@ -186,8 +186,8 @@ func (c *Client) warn(format string, args ...any) {
 // checkText refuses invalid UTF-8, which JSON would replace, so that two names would become one lock.
 func checkText(texts ...string) error {
 	for _, text := range texts {
-		if !utf8.ValidString(text) {
-			return newError(ErrRefused, "%q is not valid UTF-8", text)
+		if err := codec.CheckText(text); err != nil {
+			return newError(ErrRefused, "%v", err)
 		}
 	}
 	return nil

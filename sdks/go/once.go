@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"time"
+
+	"holdfast/internal/codec"
 )
 
 // The errors of Once. Test for them with errors.Is.
@@ -89,7 +91,7 @@ func once[T any](
 		return none, err
 	}
 	// If the key is too long for a lock name, the name is a hash and the lease's value carries the key.
-	name, value := leaseNameOf(call.key)
+	name, value := codec.LeaseNameOf(call.key)
 	terms, err := termsOf(Exclusive(name), options)
 	if err != nil {
 		return none, err
@@ -218,8 +220,8 @@ func (o onceCall[T]) handleFailure(ctx context.Context, lease *Lease, failure er
 
 // finish records that the work is done, even if its result cannot be kept.
 func (o onceCall[T]) finish(ctx context.Context, lease *Lease, answer Answer[T]) (Answer[T], error) {
-	text, problem := resultJSON(answer.Result)
-	if stored := new(T); problem == nil && decodeResult(text, stored) == nil {
+	text, problem := codec.EncodeResult(answer.Result)
+	if stored := new(T); problem == nil && codec.DecodeResult(text, stored) == nil {
 		answer.Result = *stored
 	}
 	if isRecorded, err := o.complete(ctx, lease, text, problem); err != nil {
@@ -254,7 +256,7 @@ func (o onceCall[T]) replay(known record) (none Answer[T], _ error) {
 	}
 	answer := Answer[T]{Replayed: true}
 	if text := known.Result.JSON; text != "" {
-		if err := decodeResult([]byte(text), &answer.Result); err != nil {
+		if err := codec.DecodeResult([]byte(text), &answer.Result); err != nil {
 			return none, causedBy(err, ErrResultMissing, "%s is done, but its result has another type", o.key)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"holdfast/internal/codec"
 )
 
 // The calls for a record are repeated at least this long, which covers a restart or a failover. Tests shorten it.
@@ -53,12 +55,14 @@ type records struct {
 }
 
 func newRecords(client *Client, key string, request any) (r records, err error) {
-	if r.key, err = storedKey(key); err != nil {
-		return r, err
+	if r.key, err = codec.StoredKey(key); err != nil {
+		return r, newError(ErrRefused, "%v", err)
 	}
 	r.client, r.retryFor = client, recordRetries
-	r.fingerprint, err = fingerprintOf(request)
-	return r, err
+	if r.fingerprint, err = codec.FingerprintOf(request); err != nil {
+		return r, causedBy(err, ErrRefused, "invalid fingerprint")
+	}
+	return r, nil
 }
 
 // waiting returns a copy whose calls are repeated for at least wait.

@@ -27,6 +27,14 @@ func TestOnceWaitsThroughAnOutage(t *testing.T) {
 	}
 }
 
+func TestOnceRefusesAnInvalidKeyOrFingerprint(t *testing.T) {
+	f := start(t, nil)
+	for _, intent := range []Intent[int]{{}, {Key: "\xff"}, {Key: "a", Fingerprint: "\xff"}} {
+		_, err := Once(context.Background(), f.Client, intent, func(*Lease) (int, error) { panic("the work ran") })
+		expect(t, err, ErrRefused)
+	}
+}
+
 func TestAnOutcomeIsRepeatedWhileItsLeaseIsValidAndTheClientOpen(t *testing.T) {
 	f := start(t, nil)
 	lease, err := f.Acquire(context.Background(), Exclusive("a"))

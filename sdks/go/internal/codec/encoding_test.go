@@ -1,4 +1,4 @@
-package holdfast
+package codec
 
 import (
 	"encoding/json"
@@ -6,6 +6,13 @@ import (
 	"testing"
 	"time"
 )
+
+func expectSuccess(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 type account struct{ ID int }
 
@@ -16,13 +23,13 @@ func TestAFingerprintDependsOnlyOnTheJSON(t *testing.T) {
 		Cents  float64   `json:"cents"`
 		ignore int       `json:"-"`
 	}
-	want, err := fingerprintOf(json.RawMessage(`{"cents": 5.0, "at": "1970-01-01T00:00:00Z", "ID": 7}`))
-	expect(t, err, nil)
-	if got, err := fingerprintOf(&request{account{7}, time.Unix(0, 0).UTC(), 5, 1}); got != want {
+	want, err := FingerprintOf(json.RawMessage(`{"cents": 5.0, "at": "1970-01-01T00:00:00Z", "ID": 7}`))
+	expectSuccess(t, err)
+	if got, err := FingerprintOf(&request{account{7}, time.Unix(0, 0).UTC(), 5, 1}); got != want {
 		t.Fatal(got, want, err)
 	}
-	one, _ := fingerprintOf(uint64(1 << 60))
-	if other, _ := fingerprintOf(uint64(1<<60 + 1)); one == other {
+	one, _ := FingerprintOf(uint64(1 << 60))
+	if other, _ := FingerprintOf(uint64(1<<60 + 1)); one == other {
 		t.Fatal("two ids share a fingerprint")
 	}
 }
@@ -34,7 +41,8 @@ func TestAFingerprintThatJSONWouldBlurIsRefused(t *testing.T) {
 	for _, request := range []any{
 		private{5}, []any{&private{5}}, map[string]private{"a": {5}}, "\xff", map[string]int{"\xff": 1}, math.NaN(), cycle,
 	} {
-		_, err := fingerprintOf(request)
-		expect(t, err, ErrRefused)
+		if fingerprint, err := FingerprintOf(request); err == nil {
+			t.Error(fingerprint)
+		}
 	}
 }

@@ -1,6 +1,5 @@
-package holdfast
-
-// This file encodes idempotency keys and fingerprints exactly as the TypeScript and Python clients do.
+// Package codec encodes the keys, fingerprints and results of Once exactly as the TypeScript and Python clients do.
+package codec
 
 import (
 	"bytes"
@@ -8,12 +7,14 @@ import (
 	"encoding"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"sort"
 	"strings"
 	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 const (
@@ -24,12 +25,20 @@ const (
 	maxResultBytes      = 60 << 10
 )
 
-// storedKey replaces a key that a store could not hold by a prefix and a hash.
-func storedKey(key string) (string, error) {
-	if key == "" {
-		return "", newError(ErrRefused, "invalid key: it must not be empty")
+// CheckText refuses invalid UTF-8, which JSON would replace, so that two texts would become equal.
+func CheckText(text string) error {
+	if !utf8.ValidString(text) {
+		return fmt.Errorf("%q is not valid UTF-8", text)
 	}
-	if err := checkText(key); err != nil {
+	return nil
+}
+
+// StoredKey replaces a key that a store could not hold by a prefix and a hash.
+func StoredKey(key string) (string, error) {
+	if key == "" {
+		return "", errors.New("invalid key: it must not be empty")
+	}
+	if err := CheckText(key); err != nil {
 		return "", err
 	}
 	if len(key) <= maxNameBytes && strings.IndexFunc(key, unicode.IsControl) < 0 {
@@ -47,17 +56,17 @@ func storedKey(key string) (string, error) {
 	return fmt.Sprintf("%s#sha256:%x", string(characters[:length]), sha256.Sum256(littleEndian)), nil
 }
 
-// leaseNameOf returns the name and the value of a stored key's lease. The server needs the key behind a hashed name to
+// LeaseNameOf returns the name and the value of a stored key's lease. The server needs the key behind a hashed name to
 // check permissions.
-func leaseNameOf(key string) (name, value string) {
+func LeaseNameOf(key string) (name, value string) {
 	if name = "intent:" + key; len(name) <= maxNameBytes {
 		return name, ""
 	}
 	return fmt.Sprintf("intent:%x", sha256.Sum256([]byte(key))), key
 }
 
-// fingerprintOf hashes the canonical JSON (RFC 8785) of a value: per property for a small object, otherwise as a whole.
-func fingerprintOf(request any) (string, error) {
+// FingerprintOf hashes the canonical JSON (RFC 8785) of a value: per property for a small object, otherwise as a whole.
+func FingerprintOf(request any) (string, error) {
 	if request == nil {
 		return "", nil
 	}
@@ -71,7 +80,7 @@ func fingerprintOf(request any) (string, error) {
 		err = numberDecoder(text).Decode(&value)
 	}
 	if err != nil {
-		return "", causedBy(err, ErrRefused, "invalid fingerprint")
+		return "", err
 	}
 	if object, ok := value.(map[string]any); ok && len(object)*hashLength < maxFingerprintBytes {
 		hashes := map[string]any{}
@@ -92,7 +101,7 @@ func checkVisible(value reflect.Value) (err error) {
 	}
 	switch value.Kind() {
 	case reflect.String:
-		return checkText(value.String())
+		return CheckText(value.String())
 	case reflect.Pointer, reflect.Interface:
 		return checkVisible(value.Elem())
 	case reflect.Slice, reflect.Array:
@@ -189,8 +198,8 @@ func quote(text string) string {
 	return string(quoted) + `"`
 }
 
-// resultJSON fails if the servers cannot keep a result.
-func resultJSON(result any) ([]byte, error) {
+// EncodeResult fails if the servers cannot keep a result.
+func EncodeResult(result any) ([]byte, error) {
 	var buffer bytes.Buffer
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false)

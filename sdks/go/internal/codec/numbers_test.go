@@ -1,4 +1,4 @@
-package holdfast
+package codec
 
 import (
 	"encoding/json"
@@ -16,7 +16,7 @@ func TestANumberChangesItsTypeOnlyIfItsFloatPrintsOtherDigits(t *testing.T) {
 			want = json.Number(text)
 		}
 		var got []any
-		expect(t, decodeResult([]byte("["+text+",1234567890123456789]"), &got), nil)
+		expectSuccess(t, DecodeResult([]byte("["+text+",1234567890123456789]"), &got))
 		if got[0] != want {
 			t.Errorf("%s became %#v", text, got[0])
 		}
@@ -34,7 +34,7 @@ func TestOtherNumbersStayFloatsAtAnyDepth(t *testing.T) {
 	}
 	var got result
 	text := `{"Value":1,"ID":9007199254740993,"Number":2,"ByName":{"a":{"Value":[3]}},"Next":{"Value":{"b":4}}}`
-	expect(t, decodeResult([]byte(text), &got), nil)
+	expectSuccess(t, DecodeResult([]byte(text), &got))
 	want := result{inner{1.0}, 1<<53 + 1, "2", map[string]inner{"a": {[]any{3.0}}}, &inner{map[string]any{"b": 4.0}}}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %#v", got)
@@ -43,8 +43,8 @@ func TestOtherNumbersStayFloatsAtAnyDepth(t *testing.T) {
 
 func TestAFloatFieldDoesNotRoundAnID(t *testing.T) {
 	var got struct{ ID float64 }
-	if decodeResult([]byte(`{"ID":9007199254740993}`), &got) == nil {
+	if DecodeResult([]byte(`{"ID":9007199254740993}`), &got) == nil {
 		t.Fatal("rounded to", got.ID)
 	}
-	expect(t, decodeResult([]byte(`{"ID":9007199254740992,"Ignored":9007199254740993}`), &got), nil)
+	expectSuccess(t, DecodeResult([]byte(`{"ID":9007199254740992,"Ignored":9007199254740993}`), &got))
 }

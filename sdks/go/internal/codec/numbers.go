@@ -1,4 +1,4 @@
-package holdfast
+package codec
 
 // This file decodes the results of Once without changing their numbers.
 
@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// decodeResult is like json.Unmarshal, but an interface value gets a json.Number where a float64 would print other
+// DecodeResult is like json.Unmarshal, but an interface value gets a json.Number where a float64 would print other
 // digits. It fails if the result would round such a number, for example in a float64 field.
-func decodeResult(text []byte, result any) error {
+func DecodeResult(text []byte, result any) error {
 	// roundedTo maps what a float64 would make of each inexact number to the number itself.
 	stored, roundedTo := numbersIn(text), map[string]json.Number{}
 	for _, number := range stored {
