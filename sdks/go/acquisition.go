@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/internal/driver"
+	"holdfast/internal/unary"
 )
 
 // acquisition is one request for a lock. Whichever way takes the lock calls either hold or unreleased.Done.
@@ -49,23 +50,26 @@ func (c *Client) acquire(ctx, parent context.Context, target Target, options []O
 // takeWithCalls takes the lock through LockService.
 func (a *acquisition) takeWithCalls(ctx context.Context) error {
 	lock, err := a.newLock(a.target)
-	w := &waiter{Client: a.Client, lock: lock, terms: a.terms}
-	if err == nil {
+	var outcome unary.Outcome
+	if t := a.terms; err == nil {
 		ctx, cancel := until(ctx, a.stopping)
 		defer cancel()
-		err = w.wait(ctx)
+		outcome, err = a.transport.Acquire(ctx, unary.Terms{
+			Lock: lock, ClientName: a.name, Value: t.value, DecideBy: t.decideBy,
+			TTL: t.ttl, Wait: t.wait, MaxHold: t.maxHold, HoldLeast: t.holdLeast,
+		})
 	}
-	switch validity := w.grant.validity(); {
+	switch validity := outcome.Grant.Validity(); {
 	case err == nil:
-		extend, _ := json.Marshal(extendRequest{lock, driver.Milliseconds(a.terms.ttl)})
-		lease := a.newLease(a.parent, a.target, w.grant, w.sent)
+		extend, _ := json.Marshal(unary.ExtendRequest{LockFields: lock, TTLMs: driver.Milliseconds(a.terms.ttl)})
+		lease := a.newLease(a.parent, a.target, outcome.Grant, outcome.Sent)
 		a.hold(lease, extend, func(done func(error)) { a.keeper.release(lock, validity, done) })
-	case w.needsRelease:
+	case outcome.NeedsRelease:
 		a.keeper.release(lock, 0, func(error) { a.unreleased.Done() })
 	default:
 		a.unreleased.Done()
 	}
-	return err
+	return publicError(err)
 }
 
 // hold starts to keep a lease, and calls release when it has ended. extend is nil if a session extends it.
@@ -75,7 +79,7 @@ func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(do
 		a.endWork()
 		if loss := lease.Err(); errors.Is(loss, ErrLost) {
 			if loss != errLostByClose {
-				a.transport.logf("%v", loss)
+				a.transport.Logf("%v", loss)
 			}
 			// The margin is the application's time to stop before the release lets another client in.
 			time.Sleep(lease.margin)
@@ -89,10 +93,10 @@ func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(do
 }
 
 // newLock names a target for the server, with a new key: the secret that identifies this request in every call.
-func (c *Client) newLock(target Target) (lockFields, error) {
+func (c *Client) newLock(target Target) (unary.LockFields, error) {
 	var key [20]byte
 	_, err := rand.Read(key[:])
-	lock := lockFields{Namespace: c.namespace, Key: hex.EncodeToString(key[:]), Permit: target.permit}
+	lock := unary.LockFields{Namespace: c.namespace, Key: hex.EncodeToString(key[:]), Permit: target.permit}
 	if target.shared {
 		lock.SharedNames = target.names
 	} else if target.permit == nil {

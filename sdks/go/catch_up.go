@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const (
@@ -327,7 +329,7 @@ func (o *owedTick) runAndRecord(ctx context.Context, lease, keyLease *Lease) err
 		o.records.fail(ctx, keyLease, &FinalError{Message: failure.Error()})
 		return failure
 	}
-	if isRecorded, err := o.records.write(ctx, "Complete", keyLease, protobuf{}); err != nil {
+	if isRecorded, err := o.records.write(ctx, "Complete", keyLease, unary.Protobuf{}); err != nil {
 		return o.unknown(fmt.Sprintf("has run, but could not be recorded: %v", err))
 	} else if !isRecorded {
 		return o.unknown("has run, but its record was taken over or deleted")

@@ -10,11 +10,14 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"net/url"
 	"os"
+	"strings"
 	"time"
 
 	"holdfast/internal/codec"
 	"holdfast/internal/driver"
+	"holdfast/internal/unary"
 )
 
 // Config configures a Client. Only Servers is required.
@@ -52,14 +55,12 @@ type Config struct {
 type Client struct {
 	name      string
 	namespace string
-	transport *transport
+	transport *unary.Transport
 	// session takes the locks if the client has a driver.
 	session  driver.Locker
-	queues   queues
 	keeper   *keeper
 	accepted acceptedTerms
 	jobs     jobStates
-	now      func() instant
 	lifetime
 }
 
@@ -74,24 +75,27 @@ func New(config Config) (*Client, error) {
 	}
 	c, err := newClient(config, servers)
 	if err == nil {
-		c.transport.wire = newHTTPWire(c.transport, config)
+		c.transport.UseHTTP(config.TLS, config.Transport)
 	}
 	return c, err
 }
 
 // newClient returns a client whose transport still needs a wire.
-func newClient(config Config, servers []*server) (*Client, error) {
+func newClient(config Config, servers []*unary.Server) (*Client, error) {
 	if err := checkText(config.Name, config.Namespace); err != nil {
 		return nil, err
 	}
-	c := &Client{name: config.Name, namespace: config.Namespace, transport: newTransport(config, servers), now: now}
-	c.queues.byLock = map[string]*queue{}
+	c := &Client{name: config.Name, namespace: config.Namespace}
+	c.transport = unary.NewTransport(unary.Settings{
+		Servers: servers, PreferFirst: config.PreferFirst, Token: config.Token, InjectTrace: config.InjectTrace,
+		Log: config.ErrorLog, Now: driver.Now,
+	})
 	if c.name == "" {
 		host, _ := os.Hostname()
 		c.name = fmt.Sprintf("%s:%d", host, os.Getpid())
 	}
-	c.keeper = newKeeper(c)
 	c.lifetime.init()
+	c.keeper = newKeeper(c)
 	return c, nil
 }
 
@@ -131,7 +135,7 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 		}
 		// The term's lease is still held, but Guard has refused its fencing token.
 		if errors.Is(err, refusalOf{term}) {
-			c.transport.logf("%v; rejoining the election", err)
+			c.transport.Logf("%v; rejoining the election", err)
 			sleep(leading, rejoinDelay)
 			continue
 		}
@@ -176,7 +180,7 @@ func (l *Lease) lossAfter(err error) error {
 
 // warn reports a mistake that no error tells of yet, so it is logged even without an ErrorLog.
 func (c *Client) warn(format string, args ...any) {
-	logger := c.transport.log
+	logger := c.transport.Log
 	if logger == nil {
 		logger = log.Default()
 	}
@@ -191,4 +195,26 @@ func checkText(texts ...string) error {
 		}
 	}
 	return nil
+}
+
+func serversOf(config Config) (servers []*unary.Server, _ error) {
+	if len(config.Servers) == 0 {
+		return nil, errors.New("invalid servers: give at least one URL, such as http://localhost:7422")
+	}
+	for _, address := range config.Servers {
+		u, err := url.Parse(strings.TrimSpace(address))
+		switch {
+		case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
+			return nil, errors.New("invalid servers: give URLs of --http-listen, such as http://localhost:7422")
+		case u.User != nil || u.RawQuery != "" || u.Fragment != "":
+			return nil, errors.New("invalid servers: a URL must have no credentials, query or fragment")
+		case u.Scheme == "http" && config.TLS != nil:
+			return nil, fmt.Errorf("invalid servers: TLS is set, but %s does not use https", u)
+		case u.Scheme == "http" && config.Token != nil && !config.PlaintextToken && !unary.IsLocal(u):
+			return nil, fmt.Errorf(
+				"token without TLS: use https for %s, or set PlaintextToken or, for FromEnv, HOLDFAST_TLS=false", u)
+		}
+		servers = append(servers, unary.NewServer(len(servers), strings.TrimRight(u.String(), "/"), unary.NewHost(u)))
+	}
+	return servers, nil
 }

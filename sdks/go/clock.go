@@ -12,25 +12,9 @@ const pollInterval = 250 * time.Millisecond
 
 type instant = driver.Instant
 
-func now() instant { return driver.Now() }
+var shorter, longer, sleep = driver.Shorter, driver.Longer, driver.Sleep
 
-func shorter(a, b time.Duration) time.Duration {
-	if a < b {
-		return a
-	}
-	return b
-}
-
-func longer(a, b time.Duration) time.Duration { return -shorter(-a, -b) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
+func (c *Client) now() instant { return c.transport.Now() }
 
 // until returns a context that also ends with other.
 func until(ctx, other context.Context) (context.Context, context.CancelFunc) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"holdfast/internal/driver"
+	"holdfast/internal/unary"
 )
 
 // resolverPrefix matches the gRPC schemes that the other clients accept before host:port.
@@ -51,46 +52,47 @@ func newWithDriver(config Config, fromEnv bool, open func(driver.Settings) drive
 	if len(config.Servers) == 0 {
 		return nil, fmt.Errorf("invalid %s: give at least one address, such as localhost:7420", origin)
 	}
-	var servers []*server
+	var servers []*unary.Server
 	for index, address := range config.Servers {
 		target, host, err := grpcServer(resolverPrefix.ReplaceAllString(strings.TrimSpace(address), "$1"), config)
 		if err != nil {
 			return nil, fmt.Errorf("invalid %s: %w", origin, err)
 		}
-		servers = append(servers, &server{index: int32(index), url: target.Address, host: host})
+		servers = append(servers, unary.NewServer(index, target.Address, host))
 		settings.Servers = append(settings.Servers, target)
 	}
 	c, err := newClient(config, servers)
 	if err != nil {
 		return nil, err
 	}
-	settings.Name, settings.Namespace, settings.UserAgent = c.name, c.namespace, userAgent
-	settings.Header, settings.Logf = c.transport.callerHeader, c.transport.logf
+	settings.Name, settings.Namespace, settings.UserAgent = c.name, c.namespace, unary.UserAgent
+	settings.Header, settings.Logf = c.transport.CallerHeader, c.transport.Logf
 	settings.PreferFirst, settings.Closed = config.PreferFirst, c.closed
 	opened := open(settings)
-	c.session, c.transport.wire = opened, driverWire{opened}
+	c.session = opened
+	c.transport.UseDriver(opened)
 	return c, nil
 }
 
 // grpcServer validates an address. Its errors omit an invalid one, which may contain a password.
-func grpcServer(address string, config Config) (driver.Server, *host, error) {
+func grpcServer(address string, config Config) (driver.Server, *unary.Host, error) {
 	target := driver.Server{Address: address}
 	if strings.HasPrefix(address, "unix:") {
-		return target, &host{}, nil
+		return target, &unary.Host{}, nil
 	}
 	// gRPC reaches every server through the proxy for https.
 	u, err := url.Parse("https://" + address)
 	if err != nil || u.Host != address || u.Hostname() == "" || !isPort(u.Port()) {
 		return target, nil, errors.New("give the host:port of --listen, such as localhost:7420, and no URL")
 	}
-	if config.Token != nil && config.TLS == nil && !config.PlaintextToken && !isLocal(u) {
+	if config.Token != nil && config.TLS == nil && !config.PlaintextToken && !unary.IsLocal(u) {
 		return target, nil, fmt.Errorf(
 			"token without TLS: set TLS for %s, or set PlaintextToken or, for FromEnv, HOLDFAST_TLS=false", address)
 	}
-	host := newHost(u)
-	proxy, err := proxyFor(u, os.Getenv)
+	host := unary.NewHost(u)
+	proxy, err := unary.ProxyFor(u, os.Getenv)
 	if proxy == nil {
-		target.Dial = host.dialAround
+		target.Dial = host.DialAround
 	}
 	return target, host, err
 }

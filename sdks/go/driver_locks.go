@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"holdfast/internal/driver"
+	"holdfast/internal/unary"
 )
 
 // sessionHolder passes what a driver reports about one request on to its caller and its Lease.
 type sessionHolder struct {
 	*acquisition
 	// decided gets nil for a grant.
-	decided chan *Error
+	decided chan *unary.Error
 }
 
 // takeInSession takes the lock through the client's driver.
@@ -21,20 +22,20 @@ func (a *acquisition) takeInSession(ctx context.Context) error {
 		a.unreleased.Done()
 		return err
 	}
-	holder := sessionHolder{a, make(chan *Error, 1)}
+	holder := sessionHolder{a, make(chan *unary.Error, 1)}
 	cancel := a.session.Acquire(a.sessionRequest(ctx), holder)
 	select {
 	case err := <-holder.decided:
-		return orNil(err)
+		return publicError(err)
 	case <-ctx.Done():
 	case <-a.stopping.Done():
 	}
 	cancel()
 	switch err := <-holder.decided; {
 	case err == nil || ctx.Err() == nil:
-		return orNil(err)
+		return publicError(err)
 	case ctx.Err() == context.DeadlineExceeded:
-		return err.because(ctx.Err())
+		return errorFrom(err.Because(ctx.Err()))
 	}
 	return ctx.Err()
 }
@@ -50,7 +51,7 @@ func (a *acquisition) sessionRequest(ctx context.Context) driver.Request {
 	if deadline, ok := ctx.Deadline(); ok {
 		request.CancelAfter = time.Until(deadline)
 	}
-	if inject := a.transport.injectTrace; inject != nil {
+	if inject := a.transport.InjectTrace; inject != nil {
 		header := http.Header{}
 		inject(ctx, header)
 		if parent, state := header.Get("Traceparent"), header.Get("Tracestate"); checkText(parent, state) == nil {
@@ -62,28 +63,28 @@ func (a *acquisition) sessionRequest(ctx context.Context) driver.Request {
 
 func (h sessionHolder) Failed(failure *driver.Failure) {
 	h.unreleased.Done()
-	h.decided <- driverError(failure)
+	h.decided <- unary.DriverError(failure)
 }
 
 func (h sessionHolder) Granted(grant driver.Grant) {
-	granted := answer{Token: grant.Token, LeaseID: grant.LeaseID, ValidMs: grant.Duration.Milliseconds()}
+	granted := unary.Answer{Token: grant.Token, LeaseID: grant.LeaseID, ValidMs: grant.Duration.Milliseconds()}
 	if granted.Slots.Indexes = grant.Slots; len(grant.Slots) > 0 {
 		granted.Slot = grant.Slots[0]
 	}
 	lease := h.newLease(h.parent, h.target, granted, grant.Sent)
 	lease.margin = grant.Margin
 	h.hold(lease, nil, func(done func(error)) {
-		grant.Release(func(failure *driver.Failure) { done(orNil(driverError(failure))) })
+		grant.Release(func(failure *driver.Failure) { done(publicError(unary.DriverError(failure))) })
 	})
 	h.decided <- nil
 }
 
 func (h sessionHolder) Extended(validity driver.Validity) {
-	h.lease.renew(validity.Sent, answer{ValidMs: validity.Duration.Milliseconds()})
+	h.lease.renew(validity.Sent, unary.Answer{ValidMs: validity.Duration.Milliseconds()})
 }
 
 func (h sessionHolder) NotExtended(failure *driver.Failure) {
-	h.lease.noteFailure(driverError(failure))
+	h.lease.noteFailure(publicError(unary.DriverError(failure)))
 }
 
 func (h sessionHolder) RevokeRequested() {
@@ -98,13 +99,7 @@ func (h sessionHolder) Lost(wasRevoked bool) {
 	}
 	// A lease that has already run out by the client's clock keeps that cause.
 	h.lease.check()
-	h.lease.expire(classify("", "LEASE_LOST", "the server no longer has the "+h.lease.String(), false))
-}
-
-// orNil avoids an error value that holds a nil pointer.
-func orNil(err *Error) error {
-	if err == nil {
-		return nil
-	}
-	return err
+	loss := lost(LossExpired, "the server no longer has the %v", h.lease)
+	loss.Reason = "LEASE_LOST"
+	h.lease.expire(loss)
 }

@@ -12,6 +12,8 @@ import (
 	"os"
 	"strings"
 	"unicode"
+
+	"holdfast/internal/unary"
 )
 
 const maxNamespaceBytes = 256
@@ -72,7 +74,7 @@ func (c *Config) namespaceFromEnv() error {
 
 func tokenFromEnv() (func(context.Context) (string, error), error) {
 	token, path := os.Getenv("HOLDFAST_ACCESS_TOKEN"), os.Getenv("HOLDFAST_ACCESS_TOKEN_FILE")
-	read := func(context.Context) (string, error) { return checkToken("HOLDFAST_ACCESS_TOKEN", token) }
+	read := func(context.Context) (string, error) { return unary.CheckToken("HOLDFAST_ACCESS_TOKEN", token) }
 	switch {
 	case token != "" && path != "":
 		return nil, errors.New("invalid environment: set HOLDFAST_ACCESS_TOKEN or HOLDFAST_ACCESS_TOKEN_FILE, not both")
@@ -84,7 +86,7 @@ func tokenFromEnv() (func(context.Context) (string, error), error) {
 			if err != nil {
 				return "", err
 			}
-			return checkToken("token in HOLDFAST_ACCESS_TOKEN_FILE", string(content))
+			return unary.CheckToken("token in HOLDFAST_ACCESS_TOKEN_FILE", string(content))
 		}
 	}
 	// Reading the token once reports a bad setting now, not at the first call.
@@ -140,13 +142,14 @@ func (c *Config) addressFromEnv() error {
 
 // urlsOf splits a list of addresses, and adds the scheme to those of the form host:port.
 func urlsOf(list, scheme string) (urls []string) {
+	isListed := map[string]bool{}
 	for _, server := range strings.Split(list, ",") {
 		server = strings.TrimSpace(server)
 		if _, _, err := net.SplitHostPort(server); err == nil && !strings.Contains(server, "/") {
 			server = scheme + server
 		}
-		if server != "" && indexOf(server, urls) < 0 {
-			urls = append(urls, server)
+		if server != "" && !isListed[server] {
+			urls, isListed[server] = append(urls, server), true
 		}
 	}
 	return urls

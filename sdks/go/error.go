@@ -1,24 +1,24 @@
 package holdfast
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
+
+	"holdfast/internal/unary"
 )
 
 // Test for these errors with errors.Is.
 var (
 	// ErrHeld means that another client still held the lock when the wait ended, or at the context's deadline.
-	ErrHeld = errors.New("lock held")
+	ErrHeld = unary.ErrHeld
 	// ErrLost means that a lease ended before its release, so another client may hold the lock.
-	ErrLost = errors.New("lease lost")
+	ErrLost = unary.ErrLost
 	// ErrReleased means that a lease was released.
 	ErrReleased error = &Error{How: LossReleased, message: "lease released"}
 	// ErrUnavailable means that no server could serve a call in time. A later call may succeed.
-	ErrUnavailable = errors.New("server unavailable")
+	ErrUnavailable = unary.ErrUnavailable
 	// ErrRefused means that a call is invalid or not permitted. Repeating it does not help.
-	ErrRefused = errors.New("call refused")
+	ErrRefused = unary.ErrRefused
 	// ErrClosed means that the client was closed.
 	ErrClosed = errors.New("client closed")
 )
@@ -48,16 +48,11 @@ type Error struct {
 	// How says why a lease ended. It is empty unless the error matches ErrLost or ErrReleased.
 	How LossCause
 
-	kind       error
-	message    string
-	cause      error
-	retryAfter time.Duration
-	// status is that of the HTTP response, if there was one. A method that gRPC does not know counts as 404.
-	status int
+	kind    error
+	message string
+	cause   error
 	// refused is the lease whose token a guard has refused.
 	refused *Lease
-	// holder says whether the server knew who has a held lock: "known" or "unknown".
-	holder string
 }
 
 // refusalOf matches the error of a guard that has refused this lease, however that error is wrapped.
@@ -92,41 +87,22 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.cause }
 
-// because returns a copy of the error that also matches cause.
-func (e *Error) because(cause error) *Error {
-	return &Error{Reason: e.Reason, kind: e.kind, message: fmt.Sprintf("%v (%v)", cause, e), cause: cause}
-}
-
-// errorOf classifies an error response. Only Holdfast's own error details can mean held, lost or refused.
-func errorOf(server string, status int, body []byte) *Error {
-	var parsed struct {
-		Code, Message string
-		Details       []detail
+// errorFrom converts the failure of a call, which must not be nil.
+func errorFrom(failure *unary.Error) *Error {
+	err := &Error{Reason: failure.Reason, kind: failure.Kind, message: failure.Message, cause: failure.Cause}
+	if err.kind == ErrLost {
+		err.How = LossExpired
 	}
-	if json.Unmarshal(body, &parsed) != nil || parsed.Code == "" {
-		parsed.Message, parsed.Details = fmt.Sprintf("HTTP status %d, not from Holdfast", status), nil
-	}
-	reason, holder, retryAfter := readDetails(parsed.Details)
-	code := parsed.Code
-	isTransient := reason == "" || code == "unavailable" || code == "deadline_exceeded" ||
-		code == "resource_exhausted" || code == "internal"
-	err := classify(server, reason, parsed.Message, isTransient)
-	err.retryAfter, err.status, err.holder = retryAfter, status, holder
 	return err
 }
 
-func classify(server, reason, message string, isTransient bool) *Error {
-	var err *Error
-	switch {
-	case isTransient:
-		err = newError(ErrUnavailable, "%s: %s", server, message)
-	case reason == "HELD":
-		err = newError(ErrHeld, "%s", message)
-	case reason == "LEASE_LOST":
-		err = lost(LossExpired, "%s", message)
-	default:
-		err = newError(ErrRefused, "%s", message)
+// publicError converts an error if it is the failure of a call. A nil *unary.Error becomes nil.
+func publicError(err error) error {
+	failure, ok := err.(*unary.Error)
+	if !ok {
+		return err
+	} else if failure == nil {
+		return nil
 	}
-	err.Reason = reason
-	return err
+	return errorFrom(failure)
 }

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const granted = `{"token":"18446744073709551615","validMs":"60000"}`
@@ -34,8 +36,8 @@ func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
 	f := &fixture{acquired: make(chan string, 20_000), released: make(chan string, 20_000)}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body struct {
-			lockFields
-			Extensions, Releases []lockFields
+			unary.LockFields
+			Extensions, Releases []unary.LockFields
 		}
 		data, _ := io.ReadAll(r.Body)
 		json.Unmarshal(data, &body)
@@ -71,7 +73,7 @@ func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
 	if f.Client, err = New(Config{Servers: []string{server.URL}}); err != nil {
 		t.Fatal(err)
 	}
-	f.now = func() instant {
+	f.transport.Now = func() instant {
 		return instant{Monotonic: time.Duration(f.monotonic.Load()), Wall: time.Duration(f.wall.Load())}
 	}
 	t.Cleanup(f.Close)
@@ -91,7 +93,7 @@ func results(count int, response string) string {
 	return strings.TrimSuffix(strings.Repeat(`{"response":`+response+"},", count), ",")
 }
 
-func requestOf(r *http.Request) (request acquireRequest) {
+func requestOf(r *http.Request) (request unary.AcquireRequest) {
 	json.NewDecoder(r.Body).Decode(&request)
 	return request
 }

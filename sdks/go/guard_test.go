@@ -21,7 +21,7 @@ func TestOnlyABlockedGuardWarnsAndOnlyOnce(t *testing.T) {
 	defer func(usual time.Duration) { guardPatience = usual }(guardPatience)
 	guardPatience = 300 * time.Millisecond
 	f, lines := start(t, nil), make(guardLog, 10)
-	f.transport.log = log.New(lines, "", 0)
+	f.transport.Log = log.New(lines, "", 0)
 	lease := f.hold(t)
 	for _, isBlocked := range []bool{false, true} {
 		expect(t, lease.Guard(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {

@@ -3,6 +3,8 @@ package holdfast
 import (
 	"context"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 // Holder is one holder of a name.
@@ -28,9 +30,9 @@ func (c *Client) Holders(ctx context.Context, name string) ([]Holder, error) {
 	}
 	var response struct{ Holders []Holder }
 	request := func() any { return map[string]string{"namespace": c.namespace, "name": name} }
-	get := call{method: "GetHolders", request: request, response: &response}
-	if err := c.transport.repeat(ctx, get, func() time.Duration { return 0 }); err != nil {
-		return nil, err
+	get := unary.Call{Method: "GetHolders", Request: request, Response: &response}
+	if err := c.transport.Repeat(ctx, get, func() time.Duration { return 0 }); err != nil {
+		return nil, publicError(err)
 	}
 	return response.Holders, nil
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const (
@@ -13,12 +15,11 @@ const (
 )
 
 // keeper extends, ends and releases all leases of a client with one timer. It holds the secret keys that these
-// calls need, so that printing a Lease cannot reveal one. Two lanes (send queues, see lane.go) batch and retry the
-// calls.
+// calls need, so that printing a Lease cannot reveal one. Two lanes (send queues, see internal/unary) batch and retry
+// the calls.
 type keeper struct {
 	client               *Client
-	extensions, releases lane
-	overlaps             overlapBudget
+	extensions, releases *unary.Lane
 
 	mutex sync.Mutex
 	held  map[*Lease]*holding
@@ -39,19 +40,7 @@ type holding struct {
 
 func newKeeper(c *Client) *keeper {
 	k := &keeper{client: c, held: map[*Lease]*holding{}}
-	k.extensions = lane{Client: c, method: "Extend", field: "extensions", problem: func(a answer) string {
-		if a.ValidMs <= 0 {
-			return "no validity in the response"
-		}
-		return ""
-	}}
-	k.releases = lane{Client: c, method: "Release", field: "releases", problem: func(a answer) string {
-		if a.Outcome != "OUTCOME_RELEASED" {
-			return "the store did not confirm the release"
-		}
-		return ""
-	}}
-	k.extensions.minLoad, k.releases.minLoad = 1, releaseLoad
+	k.extensions, k.releases = unary.NewLanes(c.transport, c.closed)
 	return k
 }
 
@@ -87,8 +76,8 @@ func (k *keeper) endAll() {
 func (k *keeper) scheduleLocked(lease *Lease) {
 	if h := k.held[lease]; h != nil {
 		remaining := lease.Remaining()
-		h.due, h.isExtending = remaining-extensionDelay(remaining), false
-		k.tickWithinLocked(extensionDelay(remaining))
+		h.due, h.isExtending = remaining-unary.ExtensionDelay(remaining), false
+		k.tickWithinLocked(unary.ExtensionDelay(remaining))
 	}
 }
 
@@ -130,7 +119,7 @@ func (k *keeper) tick() {
 			next = shorter(next, slack)
 		}
 	}
-	var entries []*entry
+	var entries []*unary.Entry
 	if isAnyDue {
 		for _, lease := range nearlyDue {
 			k.held[lease].isExtending = true
@@ -141,15 +130,15 @@ func (k *keeper) tick() {
 		k.tickWithinLocked(next)
 	}
 	k.mutex.Unlock()
-	k.extensions.add(entries...)
+	k.extensions.Add(entries...)
 }
 
 // extension returns the lane's entry for one extension. Its rank sends the lease that ends first ahead of the others.
 // Its patience is how long a server may be silent before the next one is asked, and finish returns false for a retry.
-func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *entry {
+func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *unary.Entry {
 	remaining, _ := lease.checkAt(now)
-	e := &entry{request: request, rank: now.Monotonic + remaining}
-	e.patience = func() time.Duration {
+	e := &unary.Entry{Request: request, Rank: now.Monotonic + remaining}
+	e.Patience = func() time.Duration {
 		remaining, err := lease.check()
 		if err != nil {
 			return 0
@@ -157,25 +146,25 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 		if lease.isEnding() {
 			// The lease is revoked or near its maximum hold. A short timeout would only make a healthy server look
 			// slow.
-			return callTimeout
+			return unary.CallTimeout
 		}
-		if e.failures > 0 {
-			return extensionPatience(remaining, 0)
+		if e.Failures > 0 {
+			return unary.ExtensionPatience(remaining, 0)
 		}
-		return extensionPatience(remaining, k.extensions.answerTime)
+		return unary.ExtensionPatience(remaining, k.extensions.AnswerTime)
 	}
-	e.finish = func(sent instant, a answer, err *Error) bool {
+	e.Finish = func(sent instant, a unary.Answer, err *unary.Error) bool {
 		switch {
 		case err == nil:
 			lease.renew(sent, a)
 			k.mutex.Lock()
 			defer k.mutex.Unlock()
 			k.scheduleLocked(lease)
-		case err.kind == ErrLost:
-			lease.expire(err)
+		case err.Kind == ErrLost:
+			lease.expire(errorFrom(err))
 		default:
 			// Even a refusal may pass, for example while a token is rotated.
-			lease.noteFailure(err)
+			lease.noteFailure(errorFrom(err))
 			return false
 		}
 		return true
@@ -187,26 +176,27 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 //
 // Time alone does not end a lease, because the embedded store restores it for a whole TTL at a restart. So a release
 // is given up only after a server has granted another lease since its validity ended. That also bounds their number.
-func (k *keeper) release(lock lockFields, validity time.Duration, done func(error)) {
+func (k *keeper) release(lock unary.LockFields, validity time.Duration, done func(error)) {
 	c := k.client
 	request, _ := json.Marshal(lock)
 	started, mayBeHeld := c.now(), validity > 0
-	e := &entry{request: request, rank: started.Monotonic, patience: func() time.Duration { return releasePatience }}
-	e.finish = func(_ instant, _ answer, err *Error) bool {
+	e := &unary.Entry{Request: request, Rank: started.Monotonic}
+	e.Patience = func() time.Duration { return releasePatience }
+	e.Finish = func(_ instant, _ unary.Answer, err *unary.Error) bool {
 		if err == nil {
 			done(nil)
 			return true
 		}
-		if err.kind == ErrUnavailable && c.closed.Err() == nil && (mayBeHeld || e.failures < c.transport.minTries()) {
-			if e.failures == c.transport.minTries() {
-				c.transport.logf("%v; still trying", err)
+		if err.Kind == ErrUnavailable && c.closed.Err() == nil && (mayBeHeld || e.Failures < c.transport.MinTries()) {
+			if e.Failures == c.transport.MinTries() {
+				c.transport.Logf("%v; still trying", err)
 			}
 			// One more try follows, because this one may have failed before that grant.
 			mayBeHeld = mayBeHeld && k.grantedAt.Load().Since(started) < validity
 			return false
 		}
-		done(err)
+		done(errorFrom(err))
 		return true
 	}
-	k.releases.add(e)
+	k.releases.Add(e)
 }

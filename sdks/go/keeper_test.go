@@ -11,9 +11,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
-func batchOf(r *http.Request) (batch struct{ Extensions, Releases []lockFields }) {
+func batchOf(r *http.Request) (batch struct{ Extensions, Releases []unary.LockFields }) {
 	json.NewDecoder(r.Body).Decode(&batch)
 	return batch
 }
@@ -116,41 +118,10 @@ func TestABatchThatIsRefusedOnlyBrieflyStaysABatch(t *testing.T) {
 		}
 		fmt.Fprintf(w, `{"extensions":[%s],"releases":[%s]}`,
 			results(len(batch.Extensions), granted), results(len(batch.Releases), released))
-	}})
+	}, "Extend": func(http.ResponseWriter, *http.Request) { t.Error("a single call") }})
 	f.extendAll(t, f.holdMany(t, 10, "a"))
-	if !f.transport.current().takesBatches() || calls.Load() < 3 {
+	if calls.Load() < 3 {
 		t.Fatal(calls.Load())
-	}
-}
-
-func TestReleasesBehindTwoOpenCallsFormABatch(t *testing.T) {
-	proceed, sizes := make(chan struct{}), make(chan int, 6)
-	f := start(t, map[string]http.HandlerFunc{
-		"Release": func(w http.ResponseWriter, _ *http.Request) {
-			<-proceed
-			io.WriteString(w, released)
-		},
-		"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
-			size := len(batchOf(r).Releases)
-			sizes <- size
-			fmt.Fprintf(w, `{"releases":[%s]}`, results(size, released))
-		},
-	})
-	lane, done := &f.keeper.releases, make(chan struct{}, 6)
-	lane.answerTime = time.Minute
-	for i := 0; i < cap(done); i++ {
-		lane.add(&entry{
-			request:  []byte(`{"key":"k"}`),
-			patience: func() time.Duration { return time.Hour },
-			finish:   func(instant, answer, *Error) bool { done <- struct{}{}; return true },
-		})
-	}
-	close(proceed)
-	for i := 0; i < cap(done); i++ {
-		<-done
-	}
-	if len(sizes) != 1 || <-sizes != 4 {
-		t.Fatal("want two single calls and a batch of four")
 	}
 }
 
@@ -160,7 +131,7 @@ func TestAReleaseOutlastsAnOutageButNotAServerThatGrants(t *testing.T) {
 	lease.end(ErrReleased)
 	<-f.released
 	f.wall.Store(int64(time.Hour))
-	for tries := 0; tries < f.transport.minTries()+2; tries++ {
+	for tries := 0; tries < f.transport.MinTries()+2; tries++ {
 		select {
 		case <-f.released:
 		case <-lease.released:
@@ -187,7 +158,7 @@ func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
 	for _, lease := range leases[1:] {
 		go lease.Release()
 	}
-	eventually(t, "a full lane", func() bool { return started.Load() >= laneCapacity })
+	eventually(t, "a full lane", func() bool { return started.Load() >= unary.LaneCapacity })
 	f.extendAll(t, leases[:1])
 	expect(t, leases[0].Err(), nil)
 }
@@ -222,7 +193,7 @@ func TestTheCauseOfALossThatIsNoDeadline(t *testing.T) {
 		LossClosed:   func(f *fixture, _ *Lease) { f.Close() },
 		LossExpired:  func(f *fixture, _ *Lease) { f.wall.Store(int64(30 * time.Second)) },
 		LossRevoked: func(f *fixture, lease *Lease) {
-			lease.renew(instant{}, answer{ValidMs: 60_000, RevokeRequested: true})
+			lease.renew(instant{}, unary.Answer{ValidMs: 60_000, RevokeRequested: true})
 			f.wall.Store(int64(30 * time.Second))
 		},
 	} {
@@ -235,55 +206,45 @@ func TestTheCauseOfALossThatIsNoDeadline(t *testing.T) {
 	}
 }
 
-func TestAnExtensionThatWasOverdueTwiceIsSentInTwoCallsAtOnce(t *testing.T) {
-	var calls atomic.Int64
-	f := start(t, map[string]http.HandlerFunc{"Extend": func(w http.ResponseWriter, r *http.Request) {
-		if calls.Add(1) < 4 {
-			silence(w, r)
+func TestTheFirstTryOfAnExtensionGetsMoreTimeWhileAnswersAreSlow(t *testing.T) {
+	f := start(t, nil)
+	lease := f.hold(t)
+	e := f.keeper.extension(lease, nil, f.now())
+	for answerTime, want := range map[time.Duration]time.Duration{
+		0: unary.CallTimeout, 4 * time.Second: 8 * time.Second, time.Hour: lease.Remaining() / 2,
+	} {
+		if f.keeper.extensions.AnswerTime = answerTime; e.Patience() != want {
+			t.Error(answerTime, e.Patience())
 		}
-		io.WriteString(w, granted)
-	}})
-	var failures atomic.Int64
-	done := make(chan struct{})
-	e := &entry{request: []byte(`{"key":"k"}`)}
-	// Only two tries become overdue, so the fourth call must be sent beside the third.
-	e.patience = func() time.Duration { return time.Duration(1+failures.Load()/2*100) * time.Second }
-	e.finish = func(_ instant, _ answer, err *Error) bool {
-		if err != nil {
-			failures.Add(1)
-			return false
-		}
-		close(done)
-		return true
 	}
-	f.keeper.extensions.add(e)
-	if <-done; failures.Load() != 2 {
-		t.Fatal(failures.Load())
+	if e.Failures = 1; e.Patience() != unary.CallTimeout {
+		t.Error(e.Patience())
 	}
 }
 
-func TestSilentCallsFillALaneOnlyIfAnswersAreSlow(t *testing.T) {
-	checkSilentCalls(t, 0, maxFlights, 0)
-	checkSilentCalls(t, time.Minute, laneCapacity, laneCapacity)
-}
-
-func checkSilentCalls(t *testing.T, answerTime time.Duration, flights, load int) {
-	f := start(t, map[string]http.HandlerFunc{"Extend": silence})
-	defer f.Close()
-	f.transport.current().pauseBatches()
-	lane := &f.keeper.extensions
-	lane.answerTime = answerTime
-	for i := 0; i < 2*maxFlights; i++ {
-		lane.add(&entry{
-			request:  []byte(`{"key":"k"}`),
-			patience: func() time.Duration { return time.Hour },
-			finish:   func(instant, answer, *Error) bool { return true },
-		})
+func TestCallsThatAFullServerRefusesAreRepeated(t *testing.T) {
+	const retryIn300ms = `,{"type":"google.rpc.RetryInfo","value":"CgYQgMaGjwE"}]`
+	refusing := func(status int, body, then string) http.HandlerFunc {
+		var calls atomic.Int64
+		return func(w http.ResponseWriter, r *http.Request) {
+			if calls.Add(1) > 4 {
+				io.WriteString(w, then)
+			} else {
+				reply(status, strings.Replace(body, "]", retryIn300ms, 1))(w, r)
+			}
+		}
 	}
-	time.Sleep(2 * minLoadTime)
-	eventually(t, "the limit of flights", func() bool {
-		lane.mutex.Lock()
-		defer lane.mutex.Unlock()
-		return lane.flights == flights && lane.load == load
+	f := start(t, map[string]http.HandlerFunc{
+		"Acquire": refusing(429, failure("resource_exhausted", "LIMIT_REACHED", "holdfast"), granted),
+		"Begin":   refusing(503, failure("unavailable", "STORE_UNAVAILABLE", "holdfast"), `{"intent":{"state":"STATE_NEW"}}`),
 	})
+	started := time.Now()
+	lease := f.hold(t)
+	if time.Since(started) < 4*300*time.Millisecond {
+		t.Error(time.Since(started))
+	}
+	intents := records{client: f.Client, key: "a", retryFor: recordRetries}
+	if begun, err := intents.begin(context.Background(), lease, false); begun.State != stateNew {
+		t.Fatal(begun, err)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/driver"
+	"holdfast/internal/unary"
 )
 
 const releaseWait = 5 * time.Second
@@ -111,7 +112,7 @@ func (l *Lease) String() string { return "lease on " + l.names() }
 
 func (l *Lease) names() string { return strings.Join(l.target.names, ", ") }
 
-func (c *Client) newLease(parent context.Context, target Target, grant answer, sent instant) *Lease {
+func (c *Client) newLease(parent context.Context, target Target, grant unary.Answer, sent instant) *Lease {
 	l := &Lease{client: c, target: target, id: grant.LeaseID, token: grant.Token, slot: grant.Slot}
 	l.slots = grant.Slots.Indexes
 	l.revoked, l.released = make(chan struct{}), make(chan struct{})
@@ -177,7 +178,7 @@ func (l *Lease) ending() (isRevoked, isCapped bool) {
 }
 
 // renew applies an extension, unless it arrives after the lease has ended.
-func (l *Lease) renew(sent instant, extension answer) {
+func (l *Lease) renew(sent instant, extension unary.Answer) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if _, err := l.checkLocked(l.client.now()); err == nil {
@@ -185,8 +186,8 @@ func (l *Lease) renew(sent instant, extension answer) {
 	}
 }
 
-func (l *Lease) confirmLocked(sent instant, a answer) {
-	l.sent, l.validity, l.lastFailed = sent, a.validity(), nil
+func (l *Lease) confirmLocked(sent instant, a unary.Answer) {
+	l.sent, l.validity, l.lastFailed = sent, a.Validity(), nil
 	l.fullValidity = longer(l.fullValidity, l.validity)
 	if a.RevokeRequested {
 		l.revokeLocked()

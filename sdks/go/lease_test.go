@@ -3,7 +3,6 @@ package holdfast
 import (
 	"context"
 	"crypto/tls"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 func TestEitherClockEndsTheLeaseBeforeItsValidity(t *testing.T) {
@@ -74,7 +75,7 @@ func TestALateExtensionDoesNotReviveTheLease(t *testing.T) {
 	f := start(t, map[string]http.HandlerFunc{"Extend": silence})
 	lease := f.hold(t)
 	f.wall.Store(int64(61 * time.Second))
-	lease.renew(instant{Wall: 50 * time.Second}, answer{ValidMs: 60_000})
+	lease.renew(instant{Wall: 50 * time.Second}, unary.Answer{ValidMs: 60_000})
 	expect(t, lease.Err(), ErrLost)
 }
 
@@ -123,30 +124,6 @@ func TestForeignRepliesAreTransient(t *testing.T) {
 			}
 		}
 		expect(t, lease.Err(), nil)
-	}
-}
-
-func TestErrorDetailsAreReadFromTheirEncodedValues(t *testing.T) {
-	expect(t, errorOf("server", 409, []byte(failure("aborted", "HELD", "holdfast"))), ErrHeld)
-	if _, _, delay := readDetails([]detail{{"google.rpc.RetryInfo", "CggIARCAyrXuAQ=="}}); delay != 1500*time.Millisecond {
-		t.Fatal(delay)
-	}
-	for _, malformed := range []string{"!", "Cg", "CgVI", "Cv///////////wE", "Cw"} {
-		if reason, _, _ := readDetails([]detail{{"google.rpc.ErrorInfo", malformed}}); reason != "" {
-			t.Fatal(malformed, reason)
-		}
-	}
-}
-
-func TestWhetherAHolderWasSeenIsReadFromTheMetadata(t *testing.T) {
-	entry := func(key, value string) protobuf {
-		return protobuf{}.withBytes(1, []byte(key)).withBytes(2, []byte(value))
-	}
-	info := protobuf{}.withBytes(1, []byte("HELD")).withBytes(2, []byte("holdfast")).
-		withBytes(3, entry("holder", "unknown")).withBytes(3, entry("field", "names"))
-	details := []detail{{"google.rpc.ErrorInfo", base64.RawStdEncoding.EncodeToString(info)}}
-	if _, holder, _ := readDetails(details); holder != "unknown" {
-		t.Fatal(holder)
 	}
 }
 
@@ -267,12 +244,12 @@ func TestACrowdWaitsLocallyButEachWaiterGetsATry(t *testing.T) {
 		go wait(Semaphore("a", 1), Forever)
 	}
 	keys := map[string]bool{}
-	for len(keys) < waitersAtServer {
+	for len(keys) < unary.WaitersAtServer {
 		keys[<-f.acquired] = true
 	}
 	go wait(Semaphore("a", 1), 0)
 	go wait(Semaphore("b", 1), Forever)
-	for len(keys) < waitersAtServer+2 {
+	for len(keys) < unary.WaitersAtServer+2 {
 		keys[<-f.acquired] = true
 	}
 	cancel()
@@ -280,8 +257,8 @@ func TestACrowdWaitsLocallyButEachWaiterGetsATry(t *testing.T) {
 		expect(t, <-results, context.Canceled)
 	}
 	f.Close()
-	if len(f.released) == 102 || len(f.queues.byLock) != 0 {
-		t.Fatal(len(f.released), len(f.queues.byLock))
+	if len(f.released) == 102 {
+		t.Fatal(len(f.released))
 	}
 }
 
@@ -319,7 +296,7 @@ func TestSecretsStayPrivate(t *testing.T) {
 		t.Fatal(text)
 	}
 	f = start(t, nil)
-	f.transport.token = token
+	f.transport.Token = token
 	if _, err := f.Holders(context.Background(), "a"); err == nil || strings.Contains(err.Error(), "secret") {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func (c *Client) Close() {
 	timer := time.AfterFunc(releaseWait, c.abandon)
 	defer timer.Stop()
 	c.unreleased.Wait()
-	c.transport.close()
+	c.transport.Close()
 	c.abandon()
 }
 

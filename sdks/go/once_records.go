@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/internal/codec"
+	"holdfast/internal/unary"
 )
 
 // The calls for a record are repeated at least this long, which covers a restart or a failover. Tests shorten it.
@@ -106,9 +107,10 @@ func (r records) complete(ctx context.Context, lease *Lease, result []byte, prob
 	// The fields of the message IntentResult are json (1) and missing (2).
 	if problem != nil {
 		r.client.warn("result not recorded: retries of %s will get ErrResultMissing: %v", r.key, problem)
-		return r.write(ctx, "Complete", lease, protobuf{}.withBytes(2, storableText(problem.Error(), maxMissingBytes)))
+		missing := storableText(problem.Error(), maxMissingBytes)
+		return r.write(ctx, "Complete", lease, unary.Protobuf{}.WithBytes(2, missing))
 	}
-	return r.write(ctx, "Complete", lease, protobuf{}.withBytes(1, result))
+	return r.write(ctx, "Complete", lease, unary.Protobuf{}.WithBytes(1, result))
 }
 
 // fail records a final error. Without one, it deletes the record.
@@ -117,9 +119,9 @@ func (r records) fail(ctx context.Context, lease *Lease, final *FinalError) (boo
 		return r.write(ctx, "Fail", lease, nil)
 	}
 	// The fields of the message IntentFailure are message (1) and json (2).
-	failure := protobuf{}.withBytes(1, storableText(final.Message, maxMessageBytes))
+	failure := unary.Protobuf{}.WithBytes(1, storableText(final.Message, maxMessageBytes))
 	if data := final.Data; len(data) <= maxFailureBytes && json.Valid(data) && checkText(string(data)) == nil {
-		failure = failure.withBytes(2, data)
+		failure = failure.WithBytes(2, data)
 	} else if len(data) > 0 {
 		r.client.warn("error data not recorded: the data of %s is not JSON of at most %d bytes", r.key, maxFailureBytes)
 	}
@@ -128,22 +130,23 @@ func (r records) fail(ctx context.Context, lease *Lease, final *FinalError) (boo
 
 // write sends an outcome, and reports whether it was recorded. It uses protobuf, because a large result that is quoted
 // inside JSON would exceed the server's limit on a request.
-func (r records) write(ctx context.Context, method string, lease *Lease, outcome protobuf) (bool, error) {
+func (r records) write(ctx context.Context, method string, lease *Lease, outcome unary.Protobuf) (bool, error) {
 	// The request has the attempt (1) and the outcome (2). The response has the boolean recorded (1).
-	attempt := protobuf{}.withBytes(1, []byte(r.client.namespace)).withBytes(2, []byte(r.key))
-	request := protobuf{}.withBytes(1, attempt.withBytes(3, []byte(lease.id)).withNumber(4, lease.token))
+	attempt := unary.Protobuf{}.WithBytes(1, []byte(r.client.namespace)).WithBytes(2, []byte(r.key))
+	request := unary.Protobuf{}.WithBytes(1, attempt.WithBytes(3, []byte(lease.id)).WithNumber(4, lease.token))
 	if outcome != nil {
-		request = request.withBytes(2, outcome)
+		request = request.WithBytes(2, outcome)
 	}
-	var response protobuf
+	var response unary.Protobuf
 	r.writer = lease
 	err := r.call(ctx, method, request, &response)
-	return string(fieldsOf(response)[1]) == "\x01", err
+	return string(unary.FieldsOf(response)[1]) == "\x01", err
 }
 
 func (r records) call(ctx context.Context, method string, request, response any) error {
-	c := call{service: "IdempotencyService", method: method, request: func() any { return request }, response: response}
-	return r.client.transport.repeat(ctx, c, r.retryLimit)
+	c := unary.Call{Service: "IdempotencyService", Method: method, Response: response}
+	c.Request = func() any { return request }
+	return publicError(r.client.transport.Repeat(ctx, c, r.retryLimit))
 }
 
 func (r records) retryLimit() time.Duration {

@@ -20,7 +20,7 @@ func TestOnceWaitsThroughAnOutage(t *testing.T) {
 		}
 	}})
 	for wait, want := range map[time.Duration]error{0: ErrUnavailable, time.Hour: nil} {
-		failures.Store(int32(f.transport.minTries() + 1))
+		failures.Store(int32(f.transport.MinTries() + 1))
 		never := func(*Lease) (int, error) { panic("the work ran") }
 		_, err := Once(context.Background(), f.Client, Intent[int]{Key: "a"}, never, Wait(wait))
 		expect(t, err, want)

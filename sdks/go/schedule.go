@@ -5,11 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"runtime/debug"
 	"sort"
 	"strings"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const (
@@ -190,31 +191,24 @@ func (s *schedule) prepare(ctx context.Context) error {
 func (s *schedule) getTicks(ctx context.Context, now time.Time) ([]time.Time, error) {
 	var response struct{ TicksMs []json.Number }
 	request := map[string]string{"cron": s.Cron, "timeZone": s.TimeZone, "atMs": fmt.Sprint(now.UnixMilli())}
-	get := call{method: "GetTicks", request: func() any { return request }, response: &response, timeout: callTimeout}
-	to := s.transport.current().route()
-	err := s.transport.sendShort(ctx, to.server, get)
-	if err == nil {
-		ticks := make([]time.Time, len(response.TicksMs))
-		for i, number := range response.TicksMs {
-			ms, _ := number.Int64()
-			ticks[i] = time.UnixMilli(ms)
-		}
-		if len(ticks) > 1 && !ticks[0].After(now) && ticks[1].After(now) && ticks[len(ticks)/2].After(now) {
-			return ticks, nil
-		}
-		err = to.unavailable("the response has no ticks around the present")
-	}
-	if err.status == http.StatusNotFound {
-		err = newError(ErrRefused, "server too old: it cannot compute the ticks of a cron expression; "+
-			"upgrade it to 0.9.0 or later (%v)", err)
+	get := unary.Call{Method: "GetTicks", Request: func() any { return request }, Response: &response}
+	if failure := s.transport.TryOnce(ctx, get); failure != nil && failure.IsUnimplemented() {
+		err := newError(ErrRefused, "server too old: it cannot compute the ticks of a cron expression; "+
+			"upgrade it to 0.9.0 or later (%v)", failure)
 		err.Reason = "UNKNOWN_FRAME"
-	} else if err.cause == errGRPCPort && len(s.transport.servers) == 1 {
-		return nil, newError(ErrRefused, "%s: %v", to.url, errGRPCPort)
+		return nil, err
+	} else if failure != nil {
+		return nil, errorFrom(failure)
 	}
-	if !errors.Is(ctx.Err(), context.Canceled) && !isInvalid(err) && err.Reason != "LIMIT_REACHED" {
-		s.transport.avoid(to)
+	ticks := make([]time.Time, len(response.TicksMs))
+	for i, number := range response.TicksMs {
+		ms, _ := number.Int64()
+		ticks[i] = time.UnixMilli(ms)
 	}
-	return nil, err
+	if len(ticks) < 2 || ticks[0].After(now) || !ticks[1].After(now) || !ticks[len(ticks)/2].After(now) {
+		return nil, newError(ErrUnavailable, "the response has no ticks around the present")
+	}
+	return ticks, nil
 }
 
 // checkJob finds what will make the job fail when its tick is due.
@@ -280,7 +274,8 @@ func (s *schedule) explainDenial(err error) error {
 	line, name := "\n<identity> acquire "+namespace+"/", permissionEscaper.Replace(s.template.name)
 	lines := line + name + line + name + "/tick/*"
 	if s.CatchUp != nil {
-		lines += line + "intent:holdfast-job/" + permissionEscaper.Replace(jobNameEscaper.Replace(s.template.name)) + "@*"
+		keyName := permissionEscaper.Replace(jobNameEscaper.Replace(s.template.name))
+		lines += line + "intent:holdfast-job/" + keyName + "@*"
 	}
 	return fmt.Errorf("%w\nThe job needs these lines in the server's permissions file:%s", err, lines)
 }

@@ -63,7 +63,7 @@ func TestOnlyTheLatestTickRunsAndNoFailureEndsASchedule(t *testing.T) {
 			}
 			everyMinute(w, r)
 		}})
-		f.transport.log = log.New(io.Discard, "", 0)
+		f.transport.Log = log.New(io.Discard, "", 0)
 		ran, results := make(chan int64), make(chan func() error)
 		job.Tolerance, job.OnError = time.Hour, func(error, time.Time) { panic("in the handler") }
 		ended := make(chan error)

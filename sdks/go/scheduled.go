@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const (
@@ -291,8 +293,9 @@ func (t Tick) resolve(now time.Time) (Tick, error) {
 		t.Tolerance = defaultTolerance
 	}
 	switch {
-	case t.Tolerance < minTolerance || t.Tolerance > maxWait/3:
-		return t, newError(ErrRefused, "invalid tolerance %v: give %v to %v", t.Tolerance, minTolerance, maxWait/3)
+	case t.Tolerance < minTolerance || t.Tolerance > unary.MaxWait/3:
+		return t, newError(ErrRefused, "invalid tolerance %v: give %v to %v",
+			t.Tolerance, minTolerance, unary.MaxWait/3)
 	case t.At.IsZero() == (t.Every == 0):
 		return t, newError(ErrRefused, "invalid tick: set either At or Every")
 	case t.Every < 0 || t.Every%time.Millisecond != 0:

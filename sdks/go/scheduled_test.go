@@ -12,11 +12,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 func idle(*Lease, time.Time) error { return nil }
 
-func isCheck(request acquireRequest) bool { return strings.Contains(request.Names[0], "/tick/check-") }
+func isCheck(request unary.AcquireRequest) bool {
+	return strings.Contains(request.Names[0], "/tick/check-")
+}
 
 func TestATickIsClaimedAndThenRunUnderTheJobsLock(t *testing.T) {
 	const tickLock, run = "job/tick/60000 42000 42000 1000", "job 5000 0 0"
@@ -107,9 +111,9 @@ func TestATickKeepsEachKeyThroughAnOutage(t *testing.T) {
 		defer mutex.Unlock()
 		key := requestOf(r).Key
 		f.wall.Add(int64(tickLockWait))
-		if tries[key]++; tries[key] <= f.transport.minTries() {
+		if tries[key]++; tries[key] <= f.transport.MinTries() {
 			reply(502, "")(w, r)
-		} else if tries[key] == f.transport.minTries()+1 {
+		} else if tries[key] == f.transport.MinTries()+1 {
 			reply(409, noHolder)(w, r)
 		} else {
 			io.WriteString(w, granted)
@@ -159,7 +163,7 @@ func TestARefusedToleranceIsLoggedOnceBeforeTheTick(t *testing.T) {
 	refusal := strings.Replace(failure("invalid_argument", "FIELD_INVALID", "holdfast"), `"no"`, `"TTL too long"`, 1)
 	f := start(t, map[string]http.HandlerFunc{"Acquire": reply(400, refusal)})
 	var logged strings.Builder
-	f.transport.log = log.New(&logged, "", 0)
+	f.transport.Log = log.New(&logged, "", 0)
 	for i := 0; i < 3; i++ {
 		brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"holdfast/internal/driver"
 )
 
 // replicas answers calls without a network. The host "first" can freeze.
@@ -58,7 +60,7 @@ func TestAClientThatListsAFrozenAndAHealthyReplicaLosesNoLease(t *testing.T) {
 
 func holdThroughFreeze(t *testing.T, ttl time.Duration, count int, freezeAfter time.Duration) {
 	// Virtual time starts in 2000, and the client's clock counts from the start of the process.
-	time.Sleep(-now().Monotonic)
+	time.Sleep(-driver.Now().Monotonic)
 	servers := &replicas{ttl: ttl, answerTime: shorter(ttl/30, time.Second)}
 	client, err := New(Config{Servers: []string{"http://first", "http://second"}, Transport: servers})
 	expect(t, err, nil)

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 // afterWait answers as a server does when a wait ends without a grant.
@@ -45,7 +47,7 @@ func TestADeadlineTellsAHeldLockFromAnOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
 		defer cancel()
 		// Some of the waiters queue in the process.
-		for i := 0; i < 2*waitersAtServer; i++ {
+		for i := 0; i < 2*unary.WaitersAtServer; i++ {
 			all.Add(1)
 			go func() {
 				defer all.Done()
@@ -81,77 +83,6 @@ func TestAWaiterReportsItsAgeAndIsNotGrantedByAWaitingAnswer(t *testing.T) {
 	}
 }
 
-func TestWaitersBeyondTheConnectionLimitTakeTurnsAndBlockNothing(t *testing.T) {
-	const limit, count = 32, 64
-	var waiting, peak atomic.Int64
-	var haveWaited sync.Map
-	var distinct atomic.Int64
-	answer := make(chan struct{})
-	f := start(t, map[string]http.HandlerFunc{"Acquire": func(w http.ResponseWriter, r *http.Request) {
-		request := requestOf(r)
-		if request.Names[0] == "a" {
-			io.WriteString(w, granted)
-			return
-		}
-		if request.WaitMs == 0 {
-			held(w, r)
-			return
-		}
-		if _, isKnown := haveWaited.LoadOrStore(request.Key, true); !isKnown {
-			distinct.Add(1)
-		}
-		if now := waiting.Add(1); now > limit {
-			peak.Store(now)
-		}
-		<-answer
-		waiting.Add(-1)
-		io.WriteString(w, `{"waiting":{}}`)
-	}})
-	f.transport.waits.free = limit
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var once sync.Once
-	letAnswer := func() { once.Do(func() { close(answer) }) }
-	defer letAnswer()
-	for i := 0; i < count; i++ {
-		go f.Acquire(ctx, Exclusive(fmt.Sprint("busy", i)), Wait(Forever))
-	}
-	eventually(t, "all connections to be in use", func() bool { return waiting.Load() >= limit })
-	lease := f.hold(t)
-	f.extendAll(t, []*Lease{lease})
-	expect(t, lease.Release(), nil)
-	if peak.Load() > 0 {
-		t.Fatal(peak.Load())
-	}
-	f.monotonic.Add(int64(newWaitAge))
-	letAnswer()
-	eventually(t, "every waiter's turn", func() bool { return distinct.Load() == count })
-}
-
-func TestAFreeSlotGoesToTheNewestWaitAndThenToOldOnesInTurn(t *testing.T) {
-	var slots waitSlots
-	ctx, served := context.Background(), make(chan time.Duration)
-	for i, age := range []time.Duration{time.Minute, 9 * time.Second, time.Hour, 0} {
-		go func(age time.Duration) {
-			slots.take(ctx, age, Forever, false)
-			served <- age
-		}(age)
-		eventually(t, "a queued wait", func() bool {
-			slots.mutex.Lock()
-			defer slots.mutex.Unlock()
-			return len(slots.queue) == i+1
-		})
-	}
-	for i, want := range []time.Duration{0, 9 * time.Second, time.Minute, time.Hour} {
-		if slots.give(); <-served != want {
-			t.Fatal("not served:", want)
-		}
-		if i == 0 && !slots.take(ctx, 0, 0, true) {
-			t.Fatal("the newest wait lost its slot between two calls")
-		}
-	}
-}
-
 func TestTheTraceContextOfTheCallerIsSent(t *testing.T) {
 	type key struct{}
 	seen := make(chan string, 1)
@@ -159,7 +90,7 @@ func TestTheTraceContextOfTheCallerIsSent(t *testing.T) {
 		seen <- r.Header.Get("Traceparent")
 		io.WriteString(w, granted)
 	}})
-	f.transport.injectTrace = func(ctx context.Context, header http.Header) {
+	f.transport.InjectTrace = func(ctx context.Context, header http.Header) {
 		header.Set("Traceparent", fmt.Sprint(ctx.Value(key{})))
 	}
 	_, err := f.Acquire(context.WithValue(context.Background(), key{}, "span"), Exclusive("a"))

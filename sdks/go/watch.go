@@ -3,6 +3,8 @@ package holdfast
 import (
 	"context"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 const resyncTimeout = 30 * time.Second
@@ -11,7 +13,7 @@ const resyncTimeout = 30 * time.Second
 // free. An older leader never follows a newer one. Otherwise it behaves as Watch does.
 func (c *Client) Observe(ctx context.Context, name string, onChange func(*Holder) error) error {
 	var last *NameState
-	return c.watch(ctx, watchRequest{Name: &name, LockOnly: true}, name, func(state NameState) error {
+	return c.watch(ctx, unary.WatchRequest{Name: &name, LockOnly: true}, name, func(state NameState) error {
 		// The change may concern only other readers or permits.
 		if last != nil && isSameHolder(last.Holder, state.Holder) {
 			return nil
@@ -25,32 +27,35 @@ func (c *Client) Observe(ctx context.Context, name string, onChange func(*Holder
 // state. Watch returns the first error of onChange, or an error when ctx ends or the client is closed. It continues at
 // another server after an interruption, and fails with ErrUnavailable if its state has been out of date for 30 seconds.
 func (c *Client) Watch(ctx context.Context, name string, onChange func(NameState) error) error {
-	return c.watch(ctx, watchRequest{Name: &name}, name, onChange)
+	return c.watch(ctx, unary.WatchRequest{Name: &name}, name, onChange)
 }
 
 // WatchPrefix is like Watch for all names with a prefix. It begins with the names that are held.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, onChange func(NameState) error) error {
-	return c.watch(ctx, watchRequest{NamePrefix: &prefix}, prefix, onChange)
+	return c.watch(ctx, unary.WatchRequest{NamePrefix: &prefix}, prefix, onChange)
 }
 
-func (c *Client) watch(ctx context.Context, request watchRequest, text string, onChange func(NameState) error) error {
+func (c *Client) watch(
+	ctx context.Context, request unary.WatchRequest, text string, onChange func(NameState) error,
+) error {
 	if c.closing.Err() != nil {
 		return ErrClosed
 	}
 	if err := checkText(text); err != nil {
 		return err
 	}
-	if !c.transport.watches.take(ctx, 0) {
-		return newError(ErrRefused, "too many watches: a client has at most %d; watch a prefix instead", maxWatches)
+	if !c.transport.Watches.Take(ctx, 0) {
+		return newError(ErrRefused, "too many watches: a client has at most %d; watch a prefix instead",
+			unary.MaxWatches)
 	}
-	defer c.transport.watches.give()
+	defer c.transport.Watches.Give()
 	// Progress asks for regular responses even without changes, which reveals a frozen server.
 	request.Namespace, request.Progress = c.namespace, true
 	ctx, cancel := until(ctx, c.closing)
 	state := newWatchState()
 	if request.Name != nil {
 		// This empty update queues the name, so that onChange is called even if the name is free.
-		state.update(watchUpdate{Name: text}, place{})
+		state.update(unary.WatchUpdate{Name: text}, place{})
 	}
 	var failure error
 	go func() {
@@ -82,16 +87,16 @@ func (c *Client) watch(ctx context.Context, request watchRequest, text string, o
 }
 
 // follow keeps the state current across calls and servers.
-func (c *Client) follow(ctx context.Context, request watchRequest, state *watchState) error {
-	retry := c.transport.newRetry()
+func (c *Client) follow(ctx context.Context, request unary.WatchRequest, state *watchState) error {
+	retry := c.transport.NewRetry()
 	interrupted := c.now()
 	for ctx.Err() == nil {
 		state.begin()
-		err := c.transport.stream(ctx, retry.begin(), request, state.apply)
+		err := c.transport.Stream(ctx, retry.Begin(), request, state.apply)
 		// The state is current if this call got as far as delivering all holders.
 		wasCurrent := state.isCurrent()
 		if wasCurrent {
-			retry.reset()
+			retry.Reset()
 			interrupted = c.now()
 		}
 		if ctx.Err() != nil {
@@ -102,14 +107,14 @@ func (c *Client) follow(ctx context.Context, request watchRequest, state *watchS
 		}
 		if wasCurrent && err.Reason == "UNAUTHENTICATED" {
 			// The access token has expired during the call, and the next call gets a new one.
-			err.kind = ErrUnavailable
+			err.Kind = ErrUnavailable
 		}
-		if err := retry.pause(ctx, err, true); err != nil {
-			return err
+		if err := retry.Pause(ctx, err, true); err != nil {
+			return errorFrom(err)
 		}
 		if c.now().Since(interrupted) >= resyncTimeout {
 			return newError(ErrUnavailable, "watch out of date: discard its state and watch again (%v)", err)
 		}
 	}
-	return retry.interrupted(ctx)
+	return publicError(retry.Interrupted(ctx))
 }

@@ -3,6 +3,8 @@ package holdfast
 import (
 	"sort"
 	"sync"
+
+	"holdfast/internal/unary"
 )
 
 // The last tokens of free names are remembered while a watch knows no more than this many names.
@@ -15,21 +17,6 @@ type NameState struct {
 	Holder *Holder
 	// Readers is ordered by token, and Permits by slot.
 	Readers, Permits []Holder
-}
-
-// watchResponse reports locks in Names, and readers and permits in Parts. Complete marks the end of the initial state.
-type watchResponse struct {
-	Names, Parts       []watchUpdate
-	Complete           bool
-	ProgressIntervalMs int64
-}
-
-// watchUpdate is the state of a lock, or of one reader or permit.
-type watchUpdate struct {
-	Name   string
-	Holder *Holder
-	Token  uint64 `json:"token,string"`
-	Slot   *int
 }
 
 // place identifies the lock of a name (the zero value), a reader by its token, or a permit by its slot.
@@ -83,7 +70,7 @@ func (s *watchState) isCurrent() bool {
 	return s.isComplete
 }
 
-func (s *watchState) apply(response watchResponse) {
+func (s *watchState) apply(response unary.WatchResponse) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	for _, update := range response.Parts {
@@ -106,14 +93,14 @@ func (s *watchState) apply(response watchResponse) {
 	}
 }
 
-func (s *watchState) update(update watchUpdate, at place) {
+func (s *watchState) update(update unary.WatchUpdate, at place) {
 	name := s.names[update.Name]
 	if name == nil {
 		name = &watchedName{places: map[place]occupant{}, lastTokens: map[place]uint64{}}
 		s.names[update.Name] = name
 		s.queue(update.Name)
 	}
-	before, holder := name.places[at].holder, update.Holder
+	before, holder := name.places[at].holder, (*Holder)(update.Holder)
 	if holder != nil {
 		holder.Token, holder.Slot, holder.Shared = update.Token, update.Slot, at.isReader
 		if update.Token < name.lastTokens[at] {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 func TestAWatchMergesCallsAndNeverGoesBack(t *testing.T) {
@@ -33,7 +35,7 @@ func TestAWatchMergesCallsAndNeverGoesBack(t *testing.T) {
 			state.begin()
 			continue
 		}
-		var response watchResponse
+		var response unary.WatchResponse
 		expect(t, json.Unmarshal([]byte(step.response), &response), nil)
 		state.apply(response)
 		var changes []string
@@ -66,14 +68,17 @@ func TestAWatchEnds(t *testing.T) {
 		{current, func() error { return io.EOF }, io.EOF},
 		{current, func() error { f.Close(); return nil }, ErrClosed},
 		{func(w http.ResponseWriter, _ *http.Request) {
+			const endOfStream = 2
 			streamed(w, endOfStream, `{"error":`+failure("permission_denied", "NOT_PERMITTED", "holdfast")+"}")
 		}, nil, ErrRefused},
 		{func(w http.ResponseWriter, _ *http.Request) { f.wall.Add(int64(10 * time.Second)) }, nil, ErrUnavailable},
 	} {
 		f = start(t, map[string]http.HandlerFunc{"Watch": c.watch})
 		expect(t, f.Observe(context.Background(), "a", func(*Holder) error { return c.onChange() }), c.want)
-		if len(f.transport.watches.taken) != 0 {
-			t.Fatal("the connection is still counted")
+		for i := 0; i < unary.MaxWatches; i++ {
+			if !f.transport.Watches.Take(context.Background(), 0) {
+				t.Fatal("the connection is still counted")
+			}
 		}
 	}
 }

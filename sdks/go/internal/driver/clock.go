@@ -1,6 +1,9 @@
 package driver
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 const maxMargin = 500 * time.Millisecond
 
@@ -37,4 +40,25 @@ func AbortMargin(validity time.Duration) time.Duration {
 		return maxMargin
 	}
 	return validity / 20
+}
+
+// Shorter returns the minimum.
+func Shorter(a, b time.Duration) time.Duration {
+	if a < b {
+		return a
+	}
+	return b
+}
+
+// Longer returns the maximum.
+func Longer(a, b time.Duration) time.Duration { return -Shorter(-a, -b) }
+
+// Sleep returns early if the context ends.
+func Sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
 }

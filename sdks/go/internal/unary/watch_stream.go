@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const (
 	endOfStream = 2
 )
 
-type watchRequest struct {
+type WatchRequest struct {
 	Namespace  string  `json:"namespace,omitempty"`
 	Name       *string `json:"name,omitempty"`
 	NamePrefix *string `json:"namePrefix,omitempty"`
@@ -26,13 +26,37 @@ type watchRequest struct {
 	Progress   bool    `json:"progress"`
 }
 
-// stream makes one Watch call, passes on its responses, and returns why it has ended.
-func (t *transport) stream(ctx context.Context, to *server, request watchRequest, apply func(watchResponse)) *Error {
+// WatchResponse reports locks in Names, and readers and permits in Parts. Complete marks the end of the initial state.
+type WatchResponse struct {
+	Names, Parts       []WatchUpdate
+	Complete           bool
+	ProgressIntervalMs int64
+}
+
+// WatchUpdate is the state of a lock, or of one reader or permit.
+type WatchUpdate struct {
+	Name   string
+	Holder *Holder
+	Token  uint64 `json:"token,string"`
+	Slot   *int
+}
+
+// Holder has the fields of holdfast.Holder, to which it converts.
+type Holder struct {
+	ClientName, Value, LeaseID string
+	Token                      uint64 `json:"token,string"`
+	Shared                     bool
+	Slot                       *int
+	RemainingMs                int64
+}
+
+// Stream makes one Watch call, passes on its responses, and returns why it has ended.
+func (t *Transport) Stream(ctx context.Context, to *Server, request WatchRequest, apply func(WatchResponse)) *Error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	silence := time.AfterFunc(firstResponseTimeout, cancel)
 	defer silence.Stop()
-	err := t.watch(ctx, to, request, func(response watchResponse) {
+	err := t.watch(ctx, to, request, func(response WatchResponse) {
 		interval := time.Duration(response.ProgressIntervalMs) * time.Millisecond
 		silence.Reset(longer(firstResponseTimeout, silentIntervals*interval))
 		apply(response)
@@ -43,7 +67,7 @@ func (t *transport) stream(ctx context.Context, to *server, request watchRequest
 	return err
 }
 
-func (w *httpWire) watch(ctx context.Context, to *server, request watchRequest, receive func(watchResponse)) *Error {
+func (w *httpWire) watch(ctx context.Context, to *Server, request WatchRequest, receive func(WatchResponse)) *Error {
 	response, err := w.openStream(ctx, to, request)
 	if err != nil {
 		return connectionError(to, err)
@@ -51,7 +75,7 @@ func (w *httpWire) watch(ctx context.Context, to *server, request watchRequest, 
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
-		return errorOf(to.url, response.StatusCode, body)
+		return errorOf(to.URL, response.StatusCode, body)
 	}
 	foreign := to.unavailable("the response is not from Holdfast")
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "application/connect+json") {
@@ -72,22 +96,22 @@ func (w *httpWire) watch(ctx context.Context, to *server, request watchRequest, 
 			return connectionError(to, err)
 		}
 		var message struct {
-			watchResponse
+			WatchResponse
 			Error json.RawMessage
 		}
 		switch {
 		case json.Unmarshal(body, &message) != nil:
 			return foreign
 		case envelope[0]&endOfStream != 0 && message.Error != nil:
-			return errorOf(to.url, response.StatusCode, message.Error)
+			return errorOf(to.URL, response.StatusCode, message.Error)
 		case envelope[0]&endOfStream != 0:
 			return to.unavailable("the watch has ended")
 		}
-		receive(message.watchResponse)
+		receive(message.WatchResponse)
 	}
 }
 
-func (w *httpWire) openStream(ctx context.Context, to *server, request watchRequest) (*http.Response, error) {
+func (w *httpWire) openStream(ctx context.Context, to *Server, request WatchRequest) (*http.Response, error) {
 	header, err := w.header(ctx, "application/connect+json")
 	if err != nil {
 		return nil, err
@@ -97,5 +121,5 @@ func (w *httpWire) openStream(ctx context.Context, to *server, request watchRequ
 		return nil, err
 	}
 	envelope := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
-	return w.post(ctx, to, call{method: "Watch"}, header, append(envelope, message...))
+	return w.post(ctx, to, Call{Method: "Watch"}, header, append(envelope, message...))
 }

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -14,9 +14,9 @@ const fallbackDelay = 300 * time.Millisecond
 
 var errAddressLeft = errors.New("the client has moved to another address of this name")
 
-// host keeps the IP addresses of a name in the order in which to try them, because a resolver may change its order at
+// Host keeps the IP addresses of a name in the order in which to try them, because a resolver may change its order at
 // any time. A rotation moves a failed address to the end. Callers pass back the count of rotations that they saw.
-type host struct {
+type Host struct {
 	name, port string
 
 	mutex sync.Mutex
@@ -25,8 +25,8 @@ type host struct {
 	rotations int
 }
 
-func newHost(u *url.URL) *host {
-	return &host{name: u.Hostname(), port: portOf(u)}
+func NewHost(u *url.URL) *Host {
+	return &Host{name: u.Hostname(), port: portOf(u)}
 }
 
 func portOf(u *url.URL) string {
@@ -36,14 +36,14 @@ func portOf(u *url.URL) string {
 	return map[string]string{"http": "80", "https": "443"}[u.Scheme]
 }
 
-func (h *host) state() (addresses []string, rotations int) {
+func (h *Host) state() (addresses []string, rotations int) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	return h.addresses, h.rotations
 }
 
 // rotate moves the first address to the end, unless that has happened since the failed call began.
-func (h *host) rotate(rotations int) {
+func (h *Host) rotate(rotations int) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	if rotations == h.rotations && len(h.addresses) > 1 {
@@ -53,7 +53,7 @@ func (h *host) rotate(rotations int) {
 }
 
 // prefer makes an address the first, unless the addresses have rotated since it was dialled.
-func (h *host) prefer(address string, rotations int) {
+func (h *Host) prefer(address string, rotations int) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	if index := indexOf(address, h.addresses); index > 0 && rotations == h.rotations {
@@ -62,7 +62,7 @@ func (h *host) prefer(address string, rotations int) {
 }
 
 // resolve looks the name up. While that fails, the known addresses stay in use.
-func (h *host) resolve(ctx context.Context) (addresses []string, rotations int, _ error) {
+func (h *Host) resolve(ctx context.Context) (addresses []string, rotations int, _ error) {
 	ips, err := net.DefaultResolver.LookupIPAddr(ctx, h.name)
 	var found []string
 	for _, ip := range ips {
@@ -86,7 +86,7 @@ func (h *host) resolve(ctx context.Context) (addresses []string, rotations int, 
 }
 
 // dial connects to the address that accepts first. Each has a head start on the next.
-func (h *host) dial(ctx context.Context) (net.Conn, error) {
+func (h *Host) dial(ctx context.Context) (net.Conn, error) {
 	addresses, rotations, err := h.resolve(ctx)
 	if err != nil {
 		return nil, err
@@ -99,8 +99,8 @@ func (h *host) dial(ctx context.Context) (net.Conn, error) {
 	return &hostConn{Conn: connection, host: h, rotations: rotations}, nil
 }
 
-// dialAround connects for a driver, which tries the address last at the end, and itself decides when to leave.
-func (h *host) dialAround(ctx context.Context, last string) (net.Conn, error) {
+// DialAround connects for a driver, which tries the address last at the end, and itself decides when to leave.
+func (h *Host) DialAround(ctx context.Context, last string) (net.Conn, error) {
 	addresses, _, err := h.resolve(ctx)
 	if err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func (h *host) dialAround(ctx context.Context, last string) (net.Conn, error) {
 	return connection, err
 }
 
-func (h *host) race(ctx context.Context, addresses []string) (net.Conn, string, error) {
+func (h *Host) race(ctx context.Context, addresses []string) (net.Conn, string, error) {
 	type outcome struct {
 		connection net.Conn
 		address    string
@@ -151,7 +151,7 @@ func (h *host) race(ctx context.Context, addresses []string) (net.Conn, string, 
 // hostConn takes no further request after a rotation. net/http then sends the request over another connection.
 type hostConn struct {
 	net.Conn
-	host      *host
+	host      *Host
 	rotations int
 }
 

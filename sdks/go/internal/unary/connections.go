@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 const (
 	maxWaitingCalls = 512
 	maxShortCalls   = 32
-	maxWatches      = 50
+	MaxWatches      = 50
 )
 
 var errGRPCPort = errors.New("this is a gRPC port: give the URL of the server's --http-listen, such as port 7422, " +
@@ -24,8 +24,8 @@ type slots struct{ taken chan struct{} }
 
 func (s *slots) init(count int) { s.taken = make(chan struct{}, count) }
 
-// take waits up to limit for a slot, and reports whether the caller got one.
-func (s *slots) take(ctx context.Context, limit time.Duration) bool {
+// Take waits up to limit for a slot, and reports whether the caller got one.
+func (s *slots) Take(ctx context.Context, limit time.Duration) bool {
 	select {
 	case s.taken <- struct{}{}:
 		return true
@@ -45,23 +45,23 @@ func (s *slots) take(ctx context.Context, limit time.Duration) bool {
 	return false
 }
 
-func (s *slots) give() { <-s.taken }
+func (s *slots) Give() { <-s.taken }
 
 // sendShort makes one try of a call that does not wait at the server. It queues for a connection for as long as the
 // calls before it get answers.
-func (t *transport) sendShort(ctx context.Context, to *server, c call) *Error {
+func (t *Transport) sendShort(ctx context.Context, to *Server, c Call) *Error {
 	for {
 		answers := t.shortAnswers.Load()
-		if t.shortCalls.take(ctx, callTimeout) {
+		if t.shortCalls.Take(ctx, CallTimeout) {
 			break
 		}
 		if ctx.Err() != nil || t.shortAnswers.Load() == answers {
 			return to.unavailable("no answer to earlier calls")
 		}
 	}
-	defer t.shortCalls.give()
+	defer t.shortCalls.Give()
 	err := t.send(ctx, to, c)
-	if err == nil || err.kind != ErrUnavailable {
+	if err == nil || err.Kind != ErrUnavailable {
 		t.shortAnswers.Add(1)
 	}
 	return err
@@ -69,10 +69,10 @@ func (t *transport) sendShort(ctx context.Context, to *server, c call) *Error {
 
 // dial connects to a server or a proxy.
 func (w *httpWire) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	connect := func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) }
-	for _, s := range w.transport.servers {
+	for _, s := range w.transport.Servers {
 		if net.JoinHostPort(s.host.name, s.host.port) == address {
 			connect = s.host.dial
 		}
@@ -101,13 +101,13 @@ func (c *http1Conn) Read(buffer []byte) (int, error) {
 }
 
 // connectionError describes a call that got no response.
-func connectionError(to *server, err error) *Error {
+func connectionError(to *Server, err error) *Error {
 	// net/http does not wrap every error. With TLS, the gRPC port already refuses HTTP/1.1 in the handshake.
 	text := err.Error()
 	if !strings.Contains(text, errGRPCPort.Error()) && !strings.Contains(text, "tls: no application protocol") {
 		return to.unavailable(text)
 	}
 	failure := to.unavailable(errGRPCPort.Error())
-	failure.cause = errGRPCPort
+	failure.Cause = errGRPCPort
 	return failure
 }

@@ -1,11 +1,10 @@
-package holdfast
+package unary
 
 import (
 	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -19,64 +18,41 @@ import (
 
 // httpWire speaks HTTP/1.1, so each running call has a connection of its own.
 type httpWire struct {
-	transport *transport
+	transport *Transport
 	// upkeep has the connections for extensions and releases, which other calls can neither take nor close.
 	http, upkeep *http.Transport
 	// custom, if set, carries all calls instead. Its connections are the application's, so the client never closes them.
 	custom http.RoundTripper
 }
 
-func newHTTPWire(owner *transport, config Config) *httpWire {
-	w := &httpWire{transport: owner, custom: config.Transport}
-	secure := &tls.Config{}
-	if config.TLS != nil {
-		secure = config.TLS.Clone()
+// UseHTTP makes the transport send its calls over HTTP. secure and custom may be nil.
+func (t *Transport) UseHTTP(secure *tls.Config, custom http.RoundTripper) {
+	w := &httpWire{transport: t, custom: custom}
+	if secure = secure.Clone(); secure == nil {
+		secure = &tls.Config{}
 	}
 	secure.NextProtos = []string{"http/1.1"}
 	w.http = &http.Transport{
-		Proxy: func(request *http.Request) (*url.URL, error) { return proxyFor(request.URL, os.Getenv) },
+		Proxy: func(request *http.Request) (*url.URL, error) { return ProxyFor(request.URL, os.Getenv) },
 		// A custom dialer also turns HTTP/2 off.
 		DialContext:         w.dial,
 		TLSClientConfig:     secure,
-		TLSHandshakeTimeout: callTimeout,
+		TLSHandshakeTimeout: CallTimeout,
 		MaxIdleConnsPerHost: maxWaitingCalls + maxShortCalls,
 		IdleConnTimeout:     time.Minute,
 	}
 	w.upkeep = w.http.Clone()
-	return w
+	t.wire = w
 }
 
-func serversOf(config Config) (servers []*server, _ error) {
-	if len(config.Servers) == 0 {
-		return nil, errors.New("invalid servers: give at least one URL, such as http://localhost:7422")
-	}
-	for _, address := range config.Servers {
-		u, err := url.Parse(strings.TrimSpace(address))
-		switch {
-		case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-			return nil, errors.New("invalid servers: give URLs of --http-listen, such as http://localhost:7422")
-		case u.User != nil || u.RawQuery != "" || u.Fragment != "":
-			return nil, errors.New("invalid servers: a URL must have no credentials, query or fragment")
-		case u.Scheme == "http" && config.TLS != nil:
-			return nil, fmt.Errorf("invalid servers: TLS is set, but %s does not use https", u)
-		case u.Scheme == "http" && config.Token != nil && !config.PlaintextToken && !isLocal(u):
-			return nil, fmt.Errorf(
-				"token without TLS: use https for %s, or set PlaintextToken or, for FromEnv, HOLDFAST_TLS=false", u)
-		}
-		s := &server{index: int32(len(servers)), url: strings.TrimRight(u.String(), "/"), host: newHost(u)}
-		servers = append(servers, s)
-	}
-	return servers, nil
-}
-
-func (w *httpWire) poolOf(c call) *http.Transport {
+func (w *httpWire) poolOf(c Call) *http.Transport {
 	if c.isUpkeep {
 		return w.upkeep
 	}
 	return w.http
 }
 
-func (w *httpWire) send(ctx context.Context, to *server, c call) *Error {
+func (w *httpWire) send(ctx context.Context, to *Server, c Call) *Error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	response, body, err := w.exchange(ctx, to, c)
@@ -92,7 +68,7 @@ func (w *httpWire) send(ctx context.Context, to *server, c call) *Error {
 		w.poolOf(c).CloseIdleConnections()
 	}
 	if response.StatusCode != http.StatusOK {
-		return errorOf(to.url, response.StatusCode, body)
+		return errorOf(to.URL, response.StatusCode, body)
 	}
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), c.contentType()) || !c.decode(body) {
 		return to.unavailable("the response is not from Holdfast")
@@ -100,14 +76,14 @@ func (w *httpWire) send(ctx context.Context, to *server, c call) *Error {
 	return nil
 }
 
-func (c call) contentType() string {
-	if _, isBinary := c.response.(*protobuf); isBinary {
+func (c Call) contentType() string {
+	if _, isBinary := c.Response.(*Protobuf); isBinary {
 		return "application/proto"
 	}
 	return "application/json"
 }
 
-func (w *httpWire) exchange(ctx context.Context, to *server, c call) (*http.Response, []byte, error) {
+func (w *httpWire) exchange(ctx context.Context, to *Server, c Call) (*http.Response, []byte, error) {
 	header, err := w.header(ctx, c.contentType())
 	if err != nil {
 		return nil, nil, err
@@ -116,7 +92,7 @@ func (w *httpWire) exchange(ctx context.Context, to *server, c call) (*http.Resp
 		c.serverTimeout = c.timeout
 	}
 	header.Set("Connect-Timeout-Ms", strconv.FormatInt(driver.Milliseconds(c.serverTimeout), 10))
-	nonce, body, err := withNonce(c.request())
+	nonce, body, err := withNonce(c.Request())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -134,22 +110,22 @@ func (w *httpWire) exchange(ctx context.Context, to *server, c call) (*http.Resp
 }
 
 func (w *httpWire) header(ctx context.Context, contentType string) (http.Header, error) {
-	header, err := w.transport.callerHeader(ctx)
+	header, err := w.transport.CallerHeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	header.Set("Content-Type", contentType)
 	header.Set("Connect-Protocol-Version", "1")
-	header.Set("User-Agent", userAgent)
+	header.Set("User-Agent", UserAgent)
 	header.Set("Cache-Control", "no-store")
 	return header, nil
 }
 
 // post follows no redirects, which would pass the lock's key to another address.
 func (w *httpWire) post(
-	ctx context.Context, to *server, c call, header http.Header, body []byte,
+	ctx context.Context, to *Server, c Call, header http.Header, body []byte,
 ) (*http.Response, error) {
-	address := to.url + "/holdfast.v1." + c.serviceName() + "/" + c.method
+	address := to.URL + "/holdfast.v1." + c.serviceName() + "/" + c.Method
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -158,23 +134,23 @@ func (w *httpWire) post(
 	return w.roundTrip(request, c)
 }
 
-func (w *httpWire) roundTrip(request *http.Request, c call) (*http.Response, error) {
+func (w *httpWire) roundTrip(request *http.Request, c Call) (*http.Response, error) {
 	if w.custom != nil {
 		return w.custom.RoundTrip(request)
 	}
 	return w.poolOf(c).RoundTrip(request)
 }
 
-func (w *httpWire) isReady(ctx context.Context, s *server) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url+"/readyz", nil)
+func (w *httpWire) isReady(ctx context.Context, s *Server) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL+"/readyz", nil)
 	if err != nil {
 		return false
 	}
-	request.Header.Set("User-Agent", userAgent)
+	request.Header.Set("User-Agent", UserAgent)
 	request.Header.Set("Cache-Control", "no-store")
 	// The check may outlast the client, and must then leave no connection.
 	request.Close = true
-	response, err := w.roundTrip(request, call{})
+	response, err := w.roundTrip(request, Call{})
 	if err != nil {
 		return false
 	}

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"encoding/base64"
@@ -19,16 +19,16 @@ func readDetails(details []detail) (reason, holder string, retryAfter time.Durat
 		}
 		// The numbers are protobuf field numbers. ErrorInfo has reason (1), domain (2) and metadata (3), whose entries
 		// have key (1) and value (2). RetryInfo has a duration (1) of seconds (1) and nanoseconds (2).
-		fields := fieldsOf(message)
+		fields := FieldsOf(message)
 		if d.Type == "google.rpc.ErrorInfo" && string(fields[2]) == "holdfast" {
 			reason = string(fields[1])
 			eachField(message, func(field uint64, value []byte) {
-				if entry := fieldsOf(value); field == 3 && string(entry[1]) == "holder" {
+				if entry := FieldsOf(value); field == 3 && string(entry[1]) == "holder" {
 					holder = string(entry[2])
 				}
 			})
 		} else if d.Type == "google.rpc.RetryInfo" {
-			delay := fieldsOf(fields[1])
+			delay := FieldsOf(fields[1])
 			seconds, _ := binary.Uvarint(delay[1])
 			nanos, _ := binary.Uvarint(delay[2])
 			retryAfter = time.Duration(seconds)*time.Second + time.Duration(nanos)

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 
 // At most this many of a client's waiters for one lock wait at a server. Each of them keeps repeating its Acquire
 // call, so hundreds would cost the servers more than handing the lock over does.
-const waitersAtServer = 8
+const WaitersAtServer = 8
 
 // queues has a local queue per lock, in which the waiters beyond waitersAtServer wait in order of arrival.
 type queues struct {
@@ -32,13 +32,13 @@ type refusal struct {
 }
 
 // join returns the queue of a lock. The caller must call leave.
-func (qs *queues) join(lock lockFields) (q *queue, leave func()) {
+func (qs *queues) join(lock LockFields) (q *queue, leave func()) {
 	key := fmt.Sprintf("%q %q %#v", lock.Names, lock.SharedNames, lock.Permit)
 	qs.mutex.Lock()
 	defer qs.mutex.Unlock()
 	if q = qs.byLock[key]; q == nil {
 		q = &queue{}
-		q.turns.init(waitersAtServer)
+		q.turns.init(WaitersAtServer)
 		qs.byLock[key] = q
 	}
 	q.users++

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"errors"
@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// proxyFor returns the proxy that the environment names for a server, or nil. Unlike http.ProxyFromEnvironment, it
+// ProxyFor returns the proxy that the environment names for a server, or nil. Unlike http.ProxyFromEnvironment, it
 // reads no_proxy as the TypeScript and Python clients do.
-func proxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
+func ProxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
 	first := func(variables ...string) (variable, value string) {
 		for _, variable := range variables {
 			// In a CGI program, HTTP_PROXY holds a header of the request.
@@ -20,7 +20,7 @@ func proxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
 		return "", ""
 	}
 	variable, address := first(strings.ToUpper(server.Scheme)+"_PROXY", server.Scheme+"_proxy")
-	if _, direct := first("no_proxy", "NO_PROXY"); address == "" || isLocal(server) || isListed(server, direct) {
+	if _, direct := first("no_proxy", "NO_PROXY"); address == "" || IsLocal(server) || isListed(server, direct) {
 		return nil, nil
 	}
 	if !strings.Contains(address, "://") {

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"crypto/rand"
@@ -16,7 +16,7 @@ func withNonce(request any) (nonce string, body []byte, err error) {
 	if _, err := rand.Read(random[:]); err != nil {
 		return "", nil, err
 	}
-	if message, isBinary := request.(protobuf); isBinary {
+	if message, isBinary := request.(Protobuf); isBinary {
 		// Only the outcomes of Once are binary. A cache is harmless there: the lease id makes each body unique to its
 		// attempt, and a repetition has the same answer.
 		return hex.EncodeToString(random[:]), message, nil

@@ -1,25 +1,29 @@
-package holdfast
+package unary
 
-import "time"
+import (
+	"time"
 
-// lockFields identify a lock in every request. They include the secret key.
-type lockFields struct {
-	Namespace   string   `json:"namespace,omitempty"`
-	Key         string   `json:"key"`
-	Names       []string `json:"names,omitempty"`
-	SharedNames []string `json:"sharedNames,omitempty"`
-	Permit      *permit  `json:"permit,omitempty"`
+	"holdfast/internal/driver"
+)
+
+// LockFields identify a lock in every request. They include the secret key.
+type LockFields struct {
+	Namespace   string         `json:"namespace,omitempty"`
+	Key         string         `json:"key"`
+	Names       []string       `json:"names,omitempty"`
+	SharedNames []string       `json:"sharedNames,omitempty"`
+	Permit      *driver.Permit `json:"permit,omitempty"`
 }
 
-type extendRequest struct {
-	lockFields
+type ExtendRequest struct {
+	LockFields
 	TTLMs int64 `json:"ttlMs,omitempty,string"`
 }
 
-// acquireRequest is one call of a wait. ReportWaiting asks for a response with Waiting, instead of an error, while the
+// AcquireRequest is one call of a wait. ReportWaiting asks for a response with Waiting, instead of an error, while the
 // wait is not over. WaitedMs, the time since the first call, keeps the caller's place in the queue at any server.
-type acquireRequest struct {
-	extendRequest
+type AcquireRequest struct {
+	ExtendRequest
 	WaitMs        int64  `json:"waitMs,omitempty,string"`
 	MaxHoldMs     int64  `json:"maxHoldMs,omitempty,string"`
 	HoldLeastMs   int64  `json:"holdLeastMs,omitempty,string"`
@@ -29,8 +33,8 @@ type acquireRequest struct {
 	WaitedMs      int64  `json:"waitedMs,omitempty,string"`
 }
 
-// answer has the fields of the responses to Acquire, Extend and Release.
-type answer struct {
+// Answer has the fields of the responses to Acquire, Extend and Release.
+type Answer struct {
 	Token           uint64 `json:"token,string"`
 	ValidMs         int64  `json:"validMs,string"`
 	Slot            int
@@ -41,4 +45,4 @@ type answer struct {
 	Outcome         string
 }
 
-func (a answer) validity() time.Duration { return time.Duration(a.ValidMs) * time.Millisecond }
+func (a Answer) Validity() time.Duration { return time.Duration(a.ValidMs) * time.Millisecond }

@@ -1,22 +1,22 @@
-package holdfast
+package unary
 
 import "encoding/binary"
 
-// protobuf is an encoded message. The client speaks JSON except for error details and the outcomes of Once, which
+// Protobuf is an encoded message. The client speaks JSON except for error details and the outcomes of Once, which
 // these helpers handle without a protobuf library.
-type protobuf []byte
+type Protobuf []byte
 
-// withBytes appends a field that holds a string or a message.
-func (m protobuf) withBytes(field uint64, value []byte) protobuf {
+// WithBytes appends a field that holds a string or a message.
+func (m Protobuf) WithBytes(field uint64, value []byte) Protobuf {
 	return append(binary.AppendUvarint(binary.AppendUvarint(m, field<<3|2), uint64(len(value))), value...)
 }
 
-func (m protobuf) withNumber(field, value uint64) protobuf {
+func (m Protobuf) WithNumber(field, value uint64) Protobuf {
 	return binary.AppendUvarint(binary.AppendUvarint(m, field<<3), value)
 }
 
-// fieldsOf returns the bytes of each field of a protobuf message by field number, or nil if the message is malformed.
-func fieldsOf(message []byte) map[uint64][]byte {
+// FieldsOf returns the bytes of each field of a protobuf message by field number, or nil if the message is malformed.
+func FieldsOf(message []byte) map[uint64][]byte {
 	fields := map[uint64][]byte{}
 	if !eachField(message, func(field uint64, value []byte) { fields[field] = value }) {
 		return nil

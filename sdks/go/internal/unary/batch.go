@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -7,33 +7,33 @@ import (
 )
 
 type result struct {
-	answer answer
+	answer Answer
 	err    *Error
 }
 
 // send delivers a flight, a group of lease extensions or releases, to one server: as a single call if it has one entry,
 // and otherwise as BatchLocks. It returns a result for each entry, or the error of the whole call.
-func (l *lane) send(ctx context.Context, f *flight, to *server) (sent instant, results []result, err *Error) {
+func (l *Lane) send(ctx context.Context, f *flight, to *Server) (sent instant, results []result, err *Error) {
 	results = make([]result, len(f.entries))
 	send := func(method string, request, response any) *Error {
 		// The request function runs just before the call is sent. A lease's validity counts from that moment.
-		stamped := func() any { sent = l.now(); return request }
-		c := call{method: method, request: stamped, response: response, timeout: f.timeout, isUpkeep: true}
+		stamped := func() any { sent = l.transport.Now(); return request }
+		c := Call{Method: method, Request: stamped, Response: response, timeout: f.timeout, isUpkeep: true}
 		return l.transport.send(ctx, to, c)
 	}
 	if len(f.entries) == 1 {
-		err = send(l.method, f.entries[0].request, &results[0].answer)
+		err = send(l.method, f.entries[0].Request, &results[0].answer)
 		return sent, results, err
 	}
 	requests := make([]json.RawMessage, len(f.entries))
 	for i, e := range f.entries {
-		requests[i] = e.request
+		requests[i] = e.Request
 	}
 	var response struct{ Extensions, Releases []batchResult }
 	if err := send("BatchLocks", map[string]any{l.field: requests}, &response); err != nil {
-		if err.kind == ErrLost {
+		if err.Kind == ErrLost {
 			// An error of the whole batch must not end its leases: only the result for one lease says that it is lost.
-			err.kind, err.How = ErrUnavailable, ""
+			err.Kind = ErrUnavailable
 		}
 		return sent, nil, err
 	}
@@ -45,14 +45,14 @@ func (l *lane) send(ctx context.Context, f *flight, to *server) (sent instant, r
 	for i, a := range answers {
 		if results[i].answer = a.Response; a.Error != nil {
 			isFinal := a.Error.Reason == "LEASE_LOST" || a.Error.Reason == "FIELD_INVALID"
-			results[i].err = classify(to.url, a.Error.Reason, a.Error.Message, !isFinal)
+			results[i].err = classify(to.URL, a.Error.Reason, a.Error.Message, !isFinal)
 		}
 	}
 	return sent, results, nil
 }
 
 type batchResult struct {
-	Response answer
+	Response Answer
 	Error    *struct{ Reason, Message string }
 }
 

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 
 const (
 	// The server limits one wait to a day.
-	maxWait           = 24 * time.Hour
+	MaxWait           = 24 * time.Hour
 	maxAcquireTimeout = 10 * time.Second
 	// A waiting call ends at the server this long before its timeout, so that a busy server does not look silent.
 	answerAllowance = time.Second
@@ -23,15 +23,39 @@ const (
 	minPause = 250 * time.Millisecond
 )
 
+// Terms describes a lock and the wait for it. A zero field is not set.
+type Terms struct {
+	Lock                          LockFields
+	TTL, Wait, MaxHold, HoldLeast time.Duration
+	ClientName, Value             string
+	// DecideBy is the wall-clock time until which an outage does not end the request.
+	DecideBy time.Time
+}
+
+// Outcome is what a wait has left at the servers.
+type Outcome struct {
+	// Grant answers the call that was sent at Sent.
+	Grant Answer
+	Sent  driver.Instant
+	// NeedsRelease is set if a call may have left a grant or a place in a queue.
+	NeedsRelease bool
+}
+
+// Acquire waits for a lock. After an error, only the outcome's NeedsRelease has a meaning.
+func (t *Transport) Acquire(ctx context.Context, terms Terms) (Outcome, error) {
+	w := &waiter{transport: t, terms: terms}
+	err := w.wait(ctx)
+	return w.Outcome, err
+}
+
 // waiter repeats Acquire for one key (the secret id of a request) until the lock is granted or the wait is over. A call
 // may block at the server only with a turn in the lock's local queue and one of the client's slots for waiting calls.
 type waiter struct {
-	*Client
-	lock    lockFields
-	terms   terms
-	started instant
-	queue   *queue
-	retry   retry
+	transport *Transport
+	terms     Terms
+	started   instant
+	queue     *queue
+	retry     Retry
 
 	// verdictAt ends the wait at the server early, so that an answer arrives before the context's deadline. Only the
 	// end of a wait tells a held lock from a failing store. It is zero without a deadline, and after that answer.
@@ -40,40 +64,36 @@ type waiter struct {
 	// hasMissed is set once a server has answered without a grant.
 	hasMissed bool
 	position  int
-	// needsRelease is set if a call may have left a grant or a place in a queue.
-	needsRelease bool
-
-	grant answer
-	sent  instant
+	Outcome
 }
 
-func (w *waiter) left() time.Duration { return w.terms.wait - w.now().Since(w.started) }
+func (w *waiter) left() time.Duration { return w.terms.Wait - w.transport.Now().Since(w.started) }
 
 // window returns how long the next call may wait at the server.
 func (w *waiter) window() time.Duration {
 	if w.verdictAt.IsZero() {
-		return shorter(w.left(), maxWait)
+		return shorter(w.left(), MaxWait)
 	}
-	return shorter(shorter(w.left(), maxWait), time.Until(w.verdictAt))
+	return shorter(shorter(w.left(), MaxWait), time.Until(w.verdictAt))
 }
 
-// wait returns nil once grant and sent are set.
+// wait returns nil once Grant and Sent are set.
 func (w *waiter) wait(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	var leave func()
-	w.queue, leave = w.queues.join(w.lock)
+	w.queue, leave = w.transport.queues.join(w.terms.Lock)
 	defer func() {
 		w.giveWaitingSlot()
 		if leave(); w.hasTurn {
-			w.queue.turns.give()
+			w.queue.turns.Give()
 		}
 	}()
-	w.started, w.retry = w.now(), w.transport.newRetry()
+	w.started, w.retry = w.transport.Now(), w.transport.NewRetry()
 	// At the context's deadline, an answer that the lock is held counts only if it arrived after freshAfter.
 	var freshAfter time.Time
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < w.terms.wait+maxVerdictLead {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < w.terms.Wait+maxVerdictLead {
 		lead := shorter(time.Until(deadline)/2, maxVerdictLead)
 		w.verdictAt, freshAfter = deadline.Add(-lead), deadline.Add(-2*lead)
 	}
@@ -86,7 +106,7 @@ func (w *waiter) wait(ctx context.Context) error {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-		case err.kind == ErrHeld && w.left() <= 0:
+		case err.Kind == ErrHeld && w.left() <= 0:
 			// The wait may have run out before the store had decided. A name that only a minimum hold keeps taken gets
 			// the same answer.
 			if wasDoubted || err.holder != "unknown" || !w.mustDecide() {
@@ -95,44 +115,46 @@ func (w *waiter) wait(ctx context.Context) error {
 			// The next try does not wait, and so confirms the answer quickly. But if the answer came late, the server
 			// has paused and other requests may still be undecided, so the wait starts over.
 			if wasDoubted = true; w.left() < -minPause {
-				w.started = w.now()
+				w.started = w.transport.Now()
 			}
 		// The wait is not over. ASK_AGAIN is the server's way to end one call of a longer wait.
-		case err.kind == ErrHeld || err.Reason == "ASK_AGAIN" && w.left() > 0:
+		case err.Kind == ErrHeld || err.Reason == "ASK_AGAIN" && w.left() > 0:
 			w.noteMiss(err)
 			sleep(ctx, minCallInterval-time.Since(began))
 		default:
 			w.queue.held.Store(nil)
 			w.giveWaitingSlot()
 			mustDecide := w.mustDecide()
-			if err := w.retry.pause(ctx, err, mustDecide || w.left() > 0); err != nil {
+			if err := w.retry.Pause(ctx, err, mustDecide || w.left() > 0); err != nil {
 				return err
 			}
 			if mustDecide {
-				w.started = w.now()
+				w.started = w.transport.Now()
 			}
 		}
 	}
 	held := w.queue.held.Load()
 	if ctx.Err() != context.DeadlineExceeded || held == nil || held.at.Before(freshAfter) {
-		return w.retry.interrupted(ctx)
+		return w.retry.Interrupted(ctx)
 	}
-	err := held.err.because(ctx.Err())
+	err := held.err.Because(ctx.Err())
 	if w.position > 0 {
-		err.message += fmt.Sprintf("; last seen at position %d in the queue", w.position)
+		err.Message += fmt.Sprintf("; last seen at position %d in the queue", w.position)
 	}
 	return err
 }
 
 // mustDecide reports whether the caller, RunScheduled, still needs a definite answer: a grant or a known holder. After
 // any other end, the wait then starts over with the same key.
-func (w *waiter) mustDecide() bool { return w.wallTime().Before(w.terms.decideBy) }
+func (w *waiter) mustDecide() bool {
+	return time.Unix(0, int64(w.transport.Now().Wall)).Before(w.terms.DecideBy)
+}
 
 // noteMiss records an answer without a grant, and shares a refusal with the client's other waiters for the lock.
 func (w *waiter) noteMiss(err *Error) {
 	w.hasMissed = true
-	w.retry.reset()
-	if err.kind != ErrHeld {
+	w.retry.Reset()
+	if err.Kind != ErrHeld {
 		return
 	}
 	w.queue.held.Store(&refusal{err, time.Now()})
@@ -148,14 +170,14 @@ func (w *waiter) takeWaitingSlot(ctx context.Context) bool {
 		w.giveWaitingSlot()
 		return false
 	}
-	if w.hasTurn = w.hasTurn || w.queue.turns.take(ctx, w.window()); !w.hasTurn {
+	if w.hasTurn = w.hasTurn || w.queue.turns.Take(ctx, w.window()); !w.hasTurn {
 		return false
 	}
 	var limit time.Duration
 	if w.hasMissed {
 		limit = w.window()
 	}
-	w.hasSlot = w.transport.waits.take(ctx, w.now().Since(w.started), limit, w.hasSlot)
+	w.hasSlot = w.transport.waits.take(ctx, w.transport.Now().Since(w.started), limit, w.hasSlot)
 	return w.hasSlot
 }
 
@@ -169,7 +191,7 @@ func (w *waiter) giveWaitingSlot() {
 // ask makes one call.
 func (w *waiter) ask(ctx context.Context) *Error {
 	t := w.transport
-	acquire, send := call{method: "Acquire", response: &w.grant, timeout: callTimeout}, t.sendShort
+	acquire, send := Call{Method: "Acquire", Response: &w.Grant, timeout: CallTimeout}, t.sendShort
 	mayWait := w.takeWaitingSlot(ctx)
 	if mayWait {
 		send = t.send
@@ -178,55 +200,55 @@ func (w *waiter) ask(ctx context.Context) *Error {
 		} else {
 			if w.hasMissed {
 				// Short calls find a silent server quickly. Longer ones make a long wait cheap for the servers.
-				wanted := shorter(2*w.now().Since(w.started), w.window()+callTimeout)
-				acquire.timeout = longer(callTimeout, shorter(wanted, maxAcquireTimeout))
+				wanted := shorter(2*w.transport.Now().Since(w.started), w.window()+CallTimeout)
+				acquire.timeout = longer(CallTimeout, shorter(wanted, maxAcquireTimeout))
 			}
 			acquire.serverTimeout = acquire.timeout - answerAllowance
 		}
 	}
-	to := w.retry.begin()
+	to := w.retry.Begin()
 	if ctx.Err() != nil {
 		return to.unavailable("not asked")
 	}
 	wasSent := false
-	acquire.request = func() any {
-		w.grant, w.sent, wasSent = answer{}, w.now(), true
+	acquire.Request = func() any {
+		w.Grant, w.Sent, wasSent = Answer{}, w.transport.Now(), true
 		return w.request(mayWait)
 	}
 	err := send(ctx, to, acquire)
 	if err == nil {
 		err = w.checkGrant(to)
 	}
-	if wasSent && err != nil && err.kind == ErrUnavailable && err.cause != errGRPCPort {
-		w.needsRelease = true
+	if wasSent && err != nil && err.Kind == ErrUnavailable && err.Cause != errGRPCPort {
+		w.NeedsRelease = true
 	}
 	return err
 }
 
-func (w *waiter) request(mayWait bool) acquireRequest {
-	r := acquireRequest{extendRequest: extendRequest{w.lock, driver.Milliseconds(w.terms.ttl)}}
-	r.ClientName, r.Value = w.name, w.terms.value
-	r.MaxHoldMs, r.HoldLeastMs = driver.Milliseconds(w.terms.maxHold), driver.Milliseconds(w.terms.holdLeast)
+func (w *waiter) request(mayWait bool) AcquireRequest {
+	r := AcquireRequest{ExtendRequest: ExtendRequest{w.terms.Lock, driver.Milliseconds(w.terms.TTL)}}
+	r.ClientName, r.Value = w.terms.ClientName, w.terms.Value
+	r.MaxHoldMs, r.HoldLeastMs = driver.Milliseconds(w.terms.MaxHold), driver.Milliseconds(w.terms.HoldLeast)
 	if mayWait {
 		r.WaitMs = driver.Milliseconds(w.window())
 	}
-	if w.terms.wait > 0 {
-		r.ReportWaiting, r.WaitedMs = true, w.sent.Since(w.started).Milliseconds()
+	if w.terms.Wait > 0 {
+		r.ReportWaiting, r.WaitedMs = true, w.Sent.Since(w.started).Milliseconds()
 	}
 	return r
 }
 
-func (w *waiter) checkGrant(from *server) *Error {
-	if w.grant.Waiting != nil {
-		w.position = w.grant.Waiting.Position
-		return classify(from.url, "ASK_AGAIN", "the wait has not ended", true)
+func (w *waiter) checkGrant(from *Server) *Error {
+	if w.Grant.Waiting != nil {
+		w.position = w.Grant.Waiting.Position
+		return classify(from.URL, "ASK_AGAIN", "the wait has not ended", true)
 	}
-	if w.grant.Token == 0 || w.grant.ValidMs <= 0 {
+	if w.Grant.Token == 0 || w.Grant.ValidMs <= 0 {
 		return from.unavailable("no grant in the response")
 	}
 	// Repeating the call renews a grant that has too little of its validity left to be extended.
-	if w.now().Since(w.sent) >= w.grant.validity()/3*2 {
-		return classify(from.url, "ASK_AGAIN", "no grant with enough validity left", true)
+	if w.transport.Now().Since(w.Sent) >= w.Grant.Validity()/3*2 {
+		return classify(from.URL, "ASK_AGAIN", "no grant with enough validity left", true)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import "time"
 
@@ -11,12 +11,12 @@ const (
 	maxExtendPatience = 3 * time.Second
 )
 
-// extensionDelay returns the time until the next extension.
-func extensionDelay(remaining time.Duration) time.Duration { return remaining / 3 }
+// ExtensionDelay returns the time until the next extension.
+func ExtensionDelay(remaining time.Duration) time.Duration { return remaining / 3 }
 
-// extensionPatience returns how long a server may be silent before the next one is asked too. expected is how long
+// ExtensionPatience returns how long a server may be silent before the next one is asked too. expected is how long
 // answers take at present, so that servers that are all slow do not get each call twice.
-func extensionPatience(remaining, expected time.Duration) time.Duration {
+func ExtensionPatience(remaining, expected time.Duration) time.Duration {
 	usual := longer(minExtendPatience, shorter(remaining/4, maxExtendPatience))
 	return longer(usual, shorter(2*expected, remaining/2))
 }

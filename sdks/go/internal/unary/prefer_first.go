@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -9,17 +9,17 @@ import (
 const returnInterval = 5 * time.Second
 
 // isCheckDue reports true to one caller per interval.
-func (t *transport) isCheckDue() bool {
+func (t *Transport) isCheckDue() bool {
 	due, at := t.nextCheck.Load(), now().Monotonic
 	return int64(at) >= due && t.nextCheck.CompareAndSwap(due, int64(at+returnInterval))
 }
 
 // returnFrom sends later calls to the first server before index that is ready. It runs beside the calls, so that a
 // silent server delays none of them.
-func (t *transport) returnFrom(index int32) {
-	for _, earlier := range t.servers[:index] {
+func (t *Transport) returnFrom(index int32) {
+	for _, earlier := range t.Servers[:index] {
 		tried := earlier.route()
-		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), CallTimeout)
 		defer cancel()
 		if t.isReady(ctx, earlier) {
 			t.preferred.CompareAndSwap(index, earlier.index)

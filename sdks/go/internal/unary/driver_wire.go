@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"context"
@@ -11,22 +11,25 @@ import (
 // driverWire makes calls through a driver.
 type driverWire struct{ driver driver.Driver }
 
-func (w driverWire) send(ctx context.Context, to *server, c call) *Error {
+// UseDriver makes the transport send its calls through a driver.
+func (t *Transport) UseDriver(d driver.Driver) { t.wire = driverWire{d} }
+
+func (w driverWire) send(ctx context.Context, to *Server, c Call) *Error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	body, failure := w.driver.Call(ctx, c.forDriver(to))
 	if failure == nil && !c.decode(body) {
 		return to.unavailable("the response is not from Holdfast")
 	}
-	return driverError(failure)
+	return DriverError(failure)
 }
 
-func (w driverWire) watch(ctx context.Context, to *server, request watchRequest, receive func(watchResponse)) *Error {
+func (w driverWire) watch(ctx context.Context, to *Server, request WatchRequest, receive func(WatchResponse)) *Error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := call{method: "Watch", request: func() any { return request }}
-	return driverError(w.driver.Watch(ctx, c.forDriver(to), func(body []byte) {
-		var response watchResponse
+	c := Call{Method: "Watch", Request: func() any { return request }}
+	return DriverError(w.driver.Watch(ctx, c.forDriver(to), func(body []byte) {
+		var response WatchResponse
 		if json.Unmarshal(body, &response) != nil {
 			cancel()
 		} else if ctx.Err() == nil {
@@ -35,7 +38,7 @@ func (w driverWire) watch(ctx context.Context, to *server, request watchRequest,
 	}))
 }
 
-func (w driverWire) isReady(ctx context.Context, s *server) bool {
+func (w driverWire) isReady(ctx context.Context, s *Server) bool {
 	return w.driver.IsReady(ctx, int(s.index))
 }
 
@@ -44,20 +47,20 @@ func (driverWire) dropIdleUpkeep() {}
 
 func (w driverWire) close() { w.driver.Close() }
 
-func (c call) forDriver(to *server) driver.Call {
-	_, isBinary := c.response.(*protobuf)
+func (c Call) forDriver(to *Server) driver.Call {
+	_, isBinary := c.Response.(*Protobuf)
 	encode := func() ([]byte, error) {
 		if isBinary {
-			return c.request().(protobuf), nil
+			return c.Request().(Protobuf), nil
 		}
-		return json.Marshal(c.request())
+		return json.Marshal(c.Request())
 	}
 	return driver.Call{
-		Server: int(to.index), Service: c.serviceName(), Method: c.method, Request: encode, IsBinary: isBinary,
+		Server: int(to.index), Service: c.serviceName(), Method: c.Method, Request: encode, IsBinary: isBinary,
 	}
 }
 
-func driverError(failure *driver.Failure) *Error {
+func DriverError(failure *driver.Failure) *Error {
 	if failure == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package holdfast
+package unary
 
 import (
 	"container/heap"
@@ -10,11 +10,11 @@ import (
 
 const (
 	// A lane (a send queue) starts calls while its load is below laneCapacity. A single call has a load of 1.
-	laneCapacity = 32
+	LaneCapacity = 32
 	batchLoad    = 8
 	// Any call with releases has this load, unless a proxy refuses batches. A call costs the server far more than an
 	// entry does, and a busy client would otherwise send most of its releases one by one.
-	releaseLoad = laneCapacity / 2
+	releaseLoad = LaneCapacity / 2
 	// A call counts as load only for a multiple of the latest answer's time. Otherwise the calls at a frozen replica
 	// would fill the lane. A fixed time would send more calls to servers that are merely overloaded.
 	loadTimeFactor = 4
@@ -34,39 +34,62 @@ const (
 	maxBatchBytes = 60_000
 )
 
-// entry is one extension or release.
-type entry struct {
-	request json.RawMessage
-	// rank orders the queue of a lane, lowest first.
-	rank time.Duration
-	// patience returns how long a server may be silent before the next one is asked; 0 if the entry is obsolete.
+// Entry is one extension or release.
+type Entry struct {
+	Request json.RawMessage
+	// Rank orders the queue of a lane, lowest first.
+	Rank time.Duration
+	// Patience returns how long a server may be silent before the next one is asked; 0 if the entry is obsolete.
 	// It is called with the lane's mutex held.
-	patience func() time.Duration
-	// finish takes the result of a try, and returns false to have the entry sent again.
-	finish func(sent instant, a answer, err *Error) bool
+	Patience func() time.Duration
+	// Finish takes the result of a try, and returns false to have the entry sent again.
+	Finish func(sent instant, a Answer, err *Error) bool
 
-	failures, refusedBatches int
+	Failures, refusedBatches int
 	// overdueTries counts the tries in a row that have met silence.
 	overdueTries int
 	isFinished   bool
 }
 
-// lane is the queue through which a client sends either its lease extensions or its releases, with retries, over a
+// Lane is the queue through which a client sends either its lease extensions or its releases, with retries, over a
 // bounded number of connections. An entry is sent at once if the lane has room; entries that had to queue form a batch.
-type lane struct {
-	*Client
+type Lane struct {
+	transport *Transport
+	// closed ends all calls. overlaps is shared with the client's other lane.
+	closed   context.Context
+	overlaps *overlapBudget
 	// method serves one entry, and field lists the entries in BatchLocks.
 	method, field string
 	// minLoad is the least load of a call to a server that accepts batches.
 	minLoad int
 	// problem says what is wrong with a successful response, if anything.
-	problem func(answer) string
+	problem func(Answer) string
 
 	mutex                  sync.Mutex
 	queue                  entryHeap
 	load, flights, overdue int
-	// answerTime is how long the latest successful call took, unless another had overtaken it.
-	answerTime time.Duration
+	// AnswerTime is how long the latest successful call took, unless another had overtaken it.
+	AnswerTime time.Duration
+}
+
+// NewLanes returns the two lanes of a client.
+func NewLanes(t *Transport, closed context.Context) (extensions, releases *Lane) {
+	overlaps := &overlapBudget{}
+	extensions = &Lane{transport: t, closed: closed, overlaps: overlaps, method: "Extend", field: "extensions"}
+	extensions.minLoad, extensions.problem = 1, func(a Answer) string {
+		if a.ValidMs <= 0 {
+			return "no validity in the response"
+		}
+		return ""
+	}
+	releases = &Lane{transport: t, closed: closed, overlaps: overlaps, method: "Release", field: "releases"}
+	releases.minLoad, releases.problem = releaseLoad, func(a Answer) string {
+		if a.Outcome != "OUTCOME_RELEASED" {
+			return "the store did not confirm the release"
+		}
+		return ""
+	}
+	return extensions, releases
 }
 
 // flight is one try of some entries. Once every address, and at least two tries, have met silence, it makes two calls at
@@ -77,7 +100,7 @@ type lane struct {
 // still be open then, and a late answer still counts.
 type flight struct {
 	to      []route
-	entries []*entry
+	entries []*Entry
 	// load is what the flight still adds to the lane's load, and open counts its calls that have not ended.
 	load, open int
 	// patience is that of the most urgent entry, and timeout suits the least urgent one.
@@ -94,7 +117,7 @@ func (f *flight) isNeeded() bool {
 	return false
 }
 
-func (l *lane) add(entries ...*entry) {
+func (l *Lane) Add(entries ...*Entry) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	for _, e := range entries {
@@ -103,34 +126,34 @@ func (l *lane) add(entries ...*entry) {
 	l.dispatchLocked()
 }
 
-func (l *lane) dispatchLocked() {
-	for l.load < laneCapacity && l.flights < maxFlights && len(l.queue) > 0 {
+func (l *Lane) dispatchLocked() {
+	for l.load < LaneCapacity && l.flights < maxFlights && len(l.queue) > 0 {
 		if f := l.nextFlightLocked(); len(f.entries) > 0 {
 			l.load += f.load
 			l.flights++
-			go l.fly(f, longer(minLoadTime, loadTimeFactor*l.answerTime))
+			go l.fly(f, longer(minLoadTime, loadTimeFactor*l.AnswerTime))
 		}
 	}
 }
 
-func (l *lane) nextFlightLocked() *flight {
+func (l *Lane) nextFlightLocked() *flight {
 	first := l.transport.current()
-	f := &flight{to: []route{first.route()}, load: 1, patience: Forever}
+	f := &flight{to: []route{first.route()}, load: 1, patience: forever}
 	limit, size := 1, 0
 	if first.takesBatches() {
 		limit, f.load = maxBatchEntries, l.minLoad
 	}
 	for len(l.queue) > 0 && len(f.entries) < limit {
-		if len(f.entries) > 0 && size+len(l.queue[0].request) > maxBatchBytes {
+		if len(f.entries) > 0 && size+len(l.queue[0].Request) > maxBatchBytes {
 			break
 		}
-		e := heap.Pop(&l.queue).(*entry)
-		if patience := e.patience(); patience > 0 && !e.isFinished {
-			f.entries, size = append(f.entries, e), size+len(e.request)+len(",")
+		e := heap.Pop(&l.queue).(*Entry)
+		if patience := e.Patience(); patience > 0 && !e.isFinished {
+			f.entries, size = append(f.entries, e), size+len(e.Request)+len(",")
 			f.patience, f.timeout = shorter(f.patience, patience), longer(f.timeout, 4*patience)
 			// The second call needs a token from overlaps, the budget for calls beside an unanswered one.
-			needsTwo := e.overdueTries >= 2 && e.overdueTries >= len(l.transport.servers)
-			if needsTwo && len(f.to) == 1 && l.keeper.overlaps.take(l.now()) {
+			needsTwo := e.overdueTries >= 2 && e.overdueTries >= len(l.transport.Servers)
+			if needsTwo && len(f.to) == 1 && l.overlaps.take(l.transport.Now()) {
 				f.to = append(f.to, l.transport.after(first).route())
 			}
 		}
@@ -142,7 +165,7 @@ func (l *lane) nextFlightLocked() *flight {
 }
 
 // fly makes the calls of a flight. The flight stops counting as load after loadTime, and is overdue after its patience.
-func (l *lane) fly(f *flight, loadTime time.Duration) {
+func (l *Lane) fly(f *flight, loadTime time.Duration) {
 	ctx, cancel := context.WithCancel(l.closed)
 	defer cancel()
 	defer time.AfterFunc(loadTime, func() { l.onSlow(f) }).Stop()
@@ -152,7 +175,7 @@ func (l *lane) fly(f *flight, loadTime time.Duration) {
 		calls.Add(1)
 		go func(to route) {
 			defer calls.Done()
-			if sent, results, err := l.send(ctx, f, to.server); l.onEnd(f, to, sent, results, err) {
+			if sent, results, err := l.send(ctx, f, to.Server); l.onEnd(f, to, sent, results, err) {
 				cancel()
 			}
 		}(to)
@@ -161,7 +184,7 @@ func (l *lane) fly(f *flight, loadTime time.Duration) {
 }
 
 // onEnd applies the end of one call, and reports whether the flight needs no other answer.
-func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err *Error) bool {
+func (l *Lane) onEnd(f *flight, from route, sent instant, results []result, err *Error) bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if f.open--; f.open == 0 && f.isOverdue {
@@ -169,12 +192,12 @@ func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err 
 	}
 	wasNeeded := f.isNeeded()
 	if err == nil {
-		took := l.now().Since(sent)
+		took := l.transport.Now().Since(sent)
 		if wasNeeded {
-			l.answerTime = took
+			l.AnswerTime = took
 		}
 		if took <= f.patience {
-			l.keeper.overlaps.notePromptAnswer()
+			l.overlaps.notePromptAnswer()
 		}
 	}
 	if len(f.entries) > 1 && refusesBatches(err) {
@@ -187,7 +210,7 @@ func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err 
 		return false
 	}
 	// The entries of a settled flight are already queued again, so a late outage adds nothing.
-	if f.isSettled && err != nil && err.kind == ErrUnavailable {
+	if f.isSettled && err != nil && err.Kind == ErrUnavailable {
 		return false
 	}
 	var failure *Error
@@ -215,7 +238,7 @@ func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err 
 	// Later calls avoid the first server if the second has answered before it, and any server that is unavailable.
 	if failure == nil && from != f.to[0] {
 		l.transport.avoid(f.to[0])
-	} else if failure != nil && failure.kind == ErrUnavailable && failure.Reason != "LIMIT_REACHED" {
+	} else if failure != nil && failure.Kind == ErrUnavailable && failure.Reason != "LIMIT_REACHED" {
 		l.transport.avoid(from)
 	}
 	if failure == nil || f.open == 0 {
@@ -225,18 +248,18 @@ func (l *lane) onEnd(f *flight, from route, sent instant, results []result, err 
 }
 
 // apply passes a result to the entry's owner, and reports whether the entry is finished.
-func (e *entry) apply(sent instant, r result) bool {
+func (e *Entry) apply(sent instant, r result) bool {
 	if !e.isFinished {
 		if r.err != nil {
-			e.failures++
+			e.Failures++
 		}
-		e.isFinished = e.finish(sent, r.answer, r.err)
+		e.isFinished = e.Finish(sent, r.answer, r.err)
 	}
 	return e.isFinished
 }
 
 // onSlow makes room for further calls beside an unanswered one.
-func (l *lane) onSlow(f *flight) {
+func (l *Lane) onSlow(f *flight) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.load, f.load = l.load-f.load, 0
@@ -244,13 +267,13 @@ func (l *lane) onSlow(f *flight) {
 }
 
 // onOverdue sends the entries of an unanswered flight to the next server, once overlapBudget allows that.
-func (l *lane) onOverdue(f *flight, cancel context.CancelFunc) {
+func (l *Lane) onOverdue(f *flight, cancel context.CancelFunc) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	if f.isSettled {
 		return
 	}
-	if f.isNeeded() && !l.keeper.overlaps.take(l.now()) {
+	if f.isNeeded() && !l.overlaps.take(l.transport.Now()) {
 		time.AfterFunc(minExtendPatience, func() { l.onOverdue(f, cancel) })
 		return
 	}
@@ -270,14 +293,14 @@ func (l *lane) onOverdue(f *flight, cancel context.CancelFunc) {
 }
 
 // settleLocked frees the room of a flight, and queues its unfinished entries again after at most maxPause.
-func (l *lane) settleLocked(f *flight, maxPause time.Duration) {
+func (l *Lane) settleLocked(f *flight, maxPause time.Duration) {
 	if f.isSettled {
 		return
 	}
 	f.isSettled = true
 	l.load, f.load = l.load-f.load, 0
 	l.flights--
-	var unfinished []*entry
+	var unfinished []*Entry
 	for _, e := range f.entries {
 		if !e.isFinished {
 			// Only overdue tries in a row count.
@@ -288,17 +311,17 @@ func (l *lane) settleLocked(f *flight, maxPause time.Duration) {
 		}
 	}
 	if len(unfinished) > 0 {
-		time.AfterFunc(backoff(unfinished[0].failures, maxPause), func() { l.add(unfinished...) })
+		time.AfterFunc(backoff(unfinished[0].Failures, maxPause), func() { l.Add(unfinished...) })
 	}
 	l.dispatchLocked()
 }
 
-type entryHeap []*entry
+type entryHeap []*Entry
 
 func (h entryHeap) Len() int           { return len(h) }
-func (h entryHeap) Less(i, j int) bool { return h[i].rank < h[j].rank }
+func (h entryHeap) Less(i, j int) bool { return h[i].Rank < h[j].Rank }
 func (h entryHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *entryHeap) Push(e any)        { *h = append(*h, e.(*entry)) }
+func (h *entryHeap) Push(e any)        { *h = append(*h, e.(*Entry)) }
 
 func (h *entryHeap) Pop() any {
 	last := len(*h) - 1

@@ -1,0 +1,179 @@
+package unary
+
+import (
+	"context"
+	"fmt"
+	"math/rand"
+	"sync/atomic"
+	"time"
+)
+
+// An address that has refused batches gets one again after this time, because its proxy may have been reconfigured.
+const batchRetry = time.Minute
+
+// Server is one address, which may be that of a load balancer.
+type Server struct {
+	index int32
+	URL   string
+	host  *Host
+	// singleCallsUntil is set when a proxy refuses batches. It is a reading of the monotonic clock.
+	singleCallsUntil atomic.Int64
+}
+
+// NewServer returns the server at this index of Settings.Servers.
+func NewServer(index int, url string, host *Host) *Server {
+	return &Server{index: int32(index), URL: url, host: host}
+}
+
+func (s *Server) takesBatches() bool { return int64(now().Monotonic) >= s.singleCallsUntil.Load() }
+
+func (s *Server) pauseBatches() { s.singleCallsUntil.Store(int64(now().Monotonic + batchRetry)) }
+
+func (s *Server) unavailable(problem string) *Error {
+	return newError(ErrUnavailable, "%s: %s", s.URL, problem)
+}
+
+// route is a server, and how often its host had moved to the next IP address when a try began. With that count, tries
+// that fail together move the host on by one address, not by one each.
+type route struct {
+	*Server
+	rotations int
+}
+
+func (s *Server) route() route {
+	_, rotations := s.host.state()
+	return route{s, rotations}
+}
+
+// current returns the server that last worked.
+func (t *Transport) current() *Server {
+	index := t.preferred.Load()
+	if t.PreferFirst && index > 0 && t.isCheckDue() {
+		go t.returnFrom(index)
+	}
+	return t.Servers[index]
+}
+
+func (t *Transport) after(s *Server) *Server { return t.Servers[(int(s.index)+1)%len(t.Servers)] }
+
+// avoid sends later calls to the next server, and returns it. The failed server is next tried at its next address.
+func (t *Transport) avoid(failed route) *Server {
+	failed.host.rotate(failed.rotations)
+	next := t.after(failed.Server)
+	t.preferred.CompareAndSwap(failed.index, next.index)
+	return next
+}
+
+// MinTries is how often a call must fail before the servers count as unavailable: once per IP address, plus two.
+func (t *Transport) MinTries() int {
+	tries := len(t.Servers) + 2
+	for _, s := range t.Servers {
+		if addresses, _ := s.host.state(); len(addresses) > 1 {
+			tries += len(addresses) - 1
+		}
+	}
+	return tries
+}
+
+// Repeat makes a short call. It tries every server, and goes on for as long as retryFor says.
+func (t *Transport) Repeat(ctx context.Context, c Call, retryFor func() time.Duration) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.timeout = CallTimeout
+	retry, started := t.NewRetry(), time.Now()
+	for ctx.Err() == nil {
+		err := t.sendShort(ctx, retry.Begin(), c)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			if err := retry.Pause(ctx, err, time.Since(started) < retryFor()); err != nil {
+				return err
+			}
+		}
+	}
+	return retry.Interrupted(ctx)
+}
+
+// TryOnce makes one try of a short call. If the server fails or lacks the method, later calls go to the next one.
+func (t *Transport) TryOnce(ctx context.Context, c Call) *Error {
+	c.timeout = CallTimeout
+	to := t.current().route()
+	err := t.sendShort(ctx, to.Server, c)
+	switch {
+	case err == nil || ctx.Err() == context.Canceled || err.Reason == "LIMIT_REACHED":
+	case err.Cause == errGRPCPort && len(t.Servers) == 1:
+		return newError(ErrRefused, "%s: %v", to.URL, errGRPCPort)
+	case err.Kind == ErrUnavailable || err.IsUnimplemented():
+		t.avoid(to)
+	}
+	return err
+}
+
+// Retry is the failover state of one call: which server to try next, and how often the call has failed.
+type Retry struct {
+	transport *Transport
+	route
+	// last is the latest failure, unless a server has answered since.
+	last                 *Error
+	failures, wrongPorts int
+}
+
+func (t *Transport) NewRetry() Retry { return Retry{transport: t, route: t.current().route()} }
+
+// Begin returns the server for a try that starts now.
+func (r *Retry) Begin() *Server {
+	r.route = r.Server.route()
+	return r.Server
+}
+
+func (r *Retry) Reset() { r.last, r.failures, r.wrongPorts = nil, 0, 0 }
+
+// Pause prepares the next try after a failure, or returns the error that ends the call. With persist, the call goes on
+// after every server has had its tries.
+func (r *Retry) Pause(ctx context.Context, err *Error, persist bool) *Error {
+	t := r.transport
+	r.last = err
+	r.failures++
+	// If every try so far has met a gRPC port, once per server, the configuration is wrong and retries cannot help.
+	if err.Cause == errGRPCPort {
+		if r.wrongPorts++; r.wrongPorts == r.failures && r.wrongPorts == len(t.Servers) {
+			return newError(ErrRefused, "%s: %v", r.Server.URL, errGRPCPort)
+		}
+	}
+	if err.Kind != ErrUnavailable || r.failures >= t.MinTries() && !persist {
+		return err
+	}
+	if r.failures == t.MinTries() {
+		t.Logf("%v; still trying", err)
+	}
+	pause := backoff(r.failures, CallTimeout/4)
+	// A server that reports a limit, or a wait that is not over (ASK_AGAIN), is working, so the call stays with it.
+	if err.Reason == "LIMIT_REACHED" {
+		pause += shorter(err.retryAfter, CallTimeout)
+	} else if err.Reason != "ASK_AGAIN" {
+		r.Server = t.avoid(r.route)
+	}
+	sleep(ctx, pause)
+	return nil
+}
+
+// Interrupted returns the error of a call whose context has ended. At a deadline, it matches ErrUnavailable.
+func (r *Retry) Interrupted(ctx context.Context) error {
+	cause := ctx.Err()
+	switch {
+	case cause == context.DeadlineExceeded && r.last == nil:
+		return r.Server.unavailable("no answer").Because(cause)
+	case cause == context.DeadlineExceeded:
+		return r.last.Because(cause)
+	case r.last != nil:
+		return fmt.Errorf("%w (%v)", cause, r.last)
+	}
+	return cause
+}
+
+func backoff(failures int, limit time.Duration) time.Duration {
+	pause := shorter(time.Duration(failures)*50*time.Millisecond, limit)
+	return pause - time.Duration(rand.Int63n(int64(pause/2)+1))
+}
