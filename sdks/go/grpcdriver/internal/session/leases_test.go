@@ -171,5 +171,7 @@ func TestCloseReconnectsToWithdrawARequest(t *testing.T) {
 	w.answer(0, resumedAs(pb.ResumedLease_OUTCOME_RELEASED, h.id, nil))
 	equal(f, w.last().GetClose() != nil && !isClosed, true)
 	w.answer(0, &pb.Closed{})
+	equal(f, w.hasEnded, false)
+	w.Ended(Unavailable("", "the stream has ended"))
 	equal(f, isClosed, true)
 }

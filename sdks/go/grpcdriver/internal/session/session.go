@@ -90,6 +90,7 @@ func (s *Session) continueClose() {
 		s.Stop()
 	default:
 		s.current.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Close{Close: &pb.Close{}}})
+		// The session stops when the server ends the stream, because a cancellation would show as an error in traces.
 		// Everything is released, so a silent server need not delay the caller for long.
 		s.set(&s.closeTimer, overdueAfter, s.Stop)
 	}

@@ -156,8 +156,6 @@ func (st *Stream) dispatch(frame *pb.ServerFrame) {
 		}
 	case *pb.ServerFrame_Draining:
 		s.onDraining()
-	case *pb.ServerFrame_Closed:
-		s.Stop()
 	}
 }
 
