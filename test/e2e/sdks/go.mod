@@ -33,3 +33,11 @@ require (
 replace holdfast => ../../../sdks/go
 
 replace holdfast/grpcdriver => ../../../sdks/go/grpcdriver
+
+// scripts/generate-go-stubs runs these. In the driver's own module, they would become dependencies of its users.
+tool (
+	google.golang.org/grpc/cmd/protoc-gen-go-grpc
+	google.golang.org/protobuf/cmd/protoc-gen-go
+)
+
+require google.golang.org/grpc/cmd/protoc-gen-go-grpc v1.6.2 // indirect
