@@ -10,7 +10,6 @@ import holdfast
 EVERY = int(os.environ.get("EVERY_MS", "5000")) / 1000
 
 client = holdfast.Client.from_env()
-is_stopping = False
 
 
 def send_report(lease: holdfast.Lease, at: datetime) -> None:
@@ -20,20 +19,10 @@ def send_report(lease: holdfast.Lease, at: datetime) -> None:
 
 
 def shut_down(*_: object) -> None:
-    global is_stopping
-    is_stopping = True
     # `close` waits for the run, which this handler may have interrupted.
     threading.Thread(target=client.close, kwargs={"grace": 20}).start()
 
 
 signal.signal(signal.SIGTERM, shut_down)
 signal.signal(signal.SIGINT, shut_down)
-while not is_stopping:
-    try:
-        client.run_scheduled("report", send_report, every=EVERY)
-    except (holdfast.UnavailableError, holdfast.LeaseLostError) as error:
-        print(f"run skipped or interrupted: {error}", flush=True)
-    except holdfast.HoldfastError:
-        # Closing the client ends the wait for the next tick.
-        if not is_stopping:
-            raise
+client.schedule("report", send_report, every=EVERY)
