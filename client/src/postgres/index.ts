@@ -9,6 +9,7 @@
  */
 
 export type { Database } from '../sql/database.js';
+export { type PrismaDatabase, prismaAdapter } from '../sql/prisma-adapter.js';
 export type { Pool, PooledClient, TransactionOptions } from '../sql/transaction.js';
 export {
   type Fence,

@@ -14,6 +14,10 @@ const INSTALL_RETRIES = 5;
 
 /** Refuses a library's own object in place of an adapter. */
 export function checkDatabase(database: Database): void {
+  // The objects of Prisma 8 have a `query` method, but it takes no text.
+  if (typeof database === 'object' && database !== null && 'orm' in database && 'raw' in database) {
+    throw new TypeError('query adapter missing: for Prisma 8, pass prismaAdapter(db) or prismaAdapter(tx)');
+  }
   // The objects of Knex and postgres.js are functions, which would take a statement for the name of a table.
   const isValid =
     typeof database === 'function'

@@ -1,4 +1,4 @@
-import { cpSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
@@ -35,8 +35,10 @@ interface Connected {
 }
 
 const FOLDER = join(ROOT, 'build/orms');
-const TABLE = [...pageText('docs/guides/orms.md').matchAll(/^\| (\S+) \| `(\(.*)` \| `(.*)` \|$/gm)];
-const fileOf = (name: string): string => join(FOLDER, `with-${name}.ts`);
+const TABLE = [...pageText('docs/guides/orms.md').matchAll(/^\| (.+? \d.*?)(?:, \[.*)? \| `(.*)` \| `(.*)` \|$/gm)];
+const fileOf = (name: string): string => join(FOLDER, `with-${name.replace(/\W+/g, '-')}.ts`);
+const { dependencies } = JSON.parse(readFileSync(join(ROOT, 'test/e2e/examples/orms/package.json'), 'utf8'));
+const INSTALLED = Object.entries(LIBRARIES).filter(([, { onlyWith }]) => !onlyWith || onlyWith in dependencies);
 
 /** Each form must compile. An `any` would pass, but then the callback on `rows` would have an implicit `any` too. */
 const POOL_TYPES = `import type { Attempt } from '@holdfast/client';
@@ -70,7 +72,7 @@ async function install(): Promise<void> {
     cp package-lock.json node_modules/.installed-lock.json
     ${prisma} node_modules/.bin/prisma generate --no-hints`,
   );
-  for (const [name, { close, imports, mistakes, open, transaction }] of Object.entries(LIBRARIES)) {
+  for (const [name, { close, imports, mistakes, open, transaction }] of INSTALLED) {
     const [, , outside, inside] = TABLE.find((row) => row[1] === name) ?? [];
     writeFileSync(
       fileOf(name),
@@ -105,11 +107,11 @@ describe('the ORM guide', function () {
     await run(
       join(ROOT, 'node_modules/.bin/tsc'),
       ...flags.split(' '),
-      ...['pg', ...Object.keys(LIBRARIES)].map(fileOf),
+      ...['pg', ...INSTALLED.map(([name]) => name)].map(fileOf),
     );
   });
 
-  for (const [name, { mistakes }] of Object.entries(LIBRARIES)) {
+  for (const [name, { mistakes }] of INSTALLED) {
     describe(name, () => {
       let proxy: TcpProxy;
       let db: Connected;
@@ -227,7 +229,9 @@ describe('the ORM guide', function () {
       expect(await db.query('table counter')).to.deep.equal([{ n: 100 }]);
       const charge = () => ledger.client.once('card', { records: postgresRecords(db), ifUnknown: 'fail' }, () => 1);
       expect(String(await errorOf(ambient.runInTransaction(charge)))).to.include('once inside an open transaction');
-      expect(String(await errorOf(postgresOnce(db).once('card', {}, () => 1)))).to.include('pg pool required');
+      // A data source of TypeORM 0.3 has a `connect` method, so it is refused only when it is used.
+      const misuse = async () => await postgresOnce(db).once('card', {}, () => 1);
+      expect(String(await errorOf(misuse()))).to.match(/pg pool required|must be a pg pool/);
     } finally {
       await Promise.all([app.close(), db.destroy()]);
     }

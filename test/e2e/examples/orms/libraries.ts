@@ -1,5 +1,7 @@
 /** How an application uses a library, as source text that sees the database's `url`. */
 interface Library {
+  /** A package that needs a newer Node.js, so that only `scripts/test-newest-libraries` installs it. */
+  readonly onlyWith?: string;
   /** The value of `db`. */
   readonly open: string;
   /** A function that runs a callback in a transaction. */
@@ -18,9 +20,9 @@ const POOL = `new pg.Pool({ connectionString: url })
 /** Source text that passes the statement to a tagged template. */
 const tagged = (tag: string): string => `${tag}\`\${text}\``;
 
-/** The libraries of the table in the ORM guide. */
+/** The libraries of the table in the ORM guide, by the text of their first column. */
 export const LIBRARIES: Readonly<Record<string, Library>> = {
-  Prisma: {
+  'Prisma 6, 7': {
     imports:
       "import { PrismaPg } from '@prisma/adapter-pg'; import { PrismaClient } from '@prisma/client'; import pg from 'pg';",
     // With a pool of Prisma's own, `$disconnect` would wait forever for a connection that broke in a transaction.
@@ -34,7 +36,17 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
       [`(text) => ${tagged('db.$queryRaw')}`]: 'as a parameter',
     },
   },
-  Drizzle: {
+  'Prisma 8': {
+    onlyWith: '@prisma/orm-postgres',
+    imports: `import { prismaAdapter } from '@holdfast/client/postgres';
+      import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
+      import postgres from '@prisma/orm-postgres/runtime';`,
+    open: 'postgres({ url, contract: defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] }) })',
+    transaction: 'db.transaction',
+    close: 'db.close()',
+    mistakes: { db: 'prismaAdapter(db)' },
+  },
+  'Drizzle 0.45': {
     imports:
       "import { sql } from 'drizzle-orm'; import { drizzle } from 'drizzle-orm/node-postgres'; import pg from 'pg';",
     open: `drizzle(${POOL})`,
@@ -42,7 +54,7 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     close: 'db.$client.end()',
     mistakes: { db: 'adapter missing', [`(text) => db.execute(${tagged('sql')})`]: 'as a parameter' },
   },
-  Kysely: {
+  'Kysely 0.28': {
     imports: "import * as kysely from 'kysely'; import { sql } from 'kysely'; import pg from 'pg';",
     open: `new kysely.Kysely({
       dialect: new kysely.PostgresDialect({ pool: ${POOL} }),
@@ -52,28 +64,28 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     close: 'db.destroy()',
     mistakes: { db: 'adapter missing', '(text) => sql.raw(text)': 'must execute its statement' },
   },
-  Knex: {
+  'Knex 3': {
     imports: "import knex from 'knex';",
     open: "knex({ client: 'pg', connection: url, log: { warn: () => {} } })",
     transaction: 'db.transaction',
     close: 'db.destroy()',
     mistakes: { db: 'adapter missing', '(text) => { db.raw(text); }': 'returned nothing' },
   },
-  TypeORM: {
+  'TypeORM 0.3, 1': {
     imports: "import { DataSource } from 'typeorm';",
     open: "await new DataSource({ type: 'postgres', url }).initialize()",
     transaction: 'db.transaction',
     close: 'db.destroy()',
     mistakes: { "(text) => new DataSource({ type: 'postgres', url }).query(text)": 'Driver not Connected' },
   },
-  Sequelize: {
+  'Sequelize 6': {
     imports: "import { Sequelize } from 'sequelize';",
     open: 'new Sequelize(url, { logging: false })',
     transaction: 'db.transaction',
     close: 'db.close()',
     mistakes: { '(text) => db.query(text, { plain: true })': 'returned no rows' },
   },
-  'postgres.js': {
+  'postgres.js 4.4': {
     imports: "import postgres from 'postgres';",
     open: 'postgres(url, { onnotice: () => {} })',
     transaction: 'db.begin',
