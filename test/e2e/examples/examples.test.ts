@@ -53,7 +53,7 @@ describe('the examples', function () {
 
   it('finish a NestJS cron job on SIGTERM, and run the next on the other replica', async () => {
     const env = { SCHEDULE: '* * * * * *', TSX_TSCONFIG_PATH: 'examples/nestjs/tsconfig.json' };
-    start('nestjs/main.ts', 2, env, ['--import', 'tsx']);
+    start('nestjs/main.ts', 2, env, ['--import', 'tsx/esm']);
     const [pid] = numbers(await eventually(50_000, 'a run', () => lines.find((line) => line.includes('starts'))));
     const first = copies.find((copy) => copy.pid === pid) as ChildProcess;
     first.kill('SIGTERM');
