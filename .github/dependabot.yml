@@ -1,0 +1,47 @@
+# Each group arrives as one pull request a week. New major versions are taken by hand, because many need a newer
+# Node.js; `.ci/nightly newest-libraries` tests those that users bring themselves.
+version: 2
+updates:
+  - package-ecosystem: npm
+    directories: [/, /examples, /test/e2e/examples/orms, /test/e2e/examples/fencing/drivers]
+    schedule:
+      interval: weekly
+    groups:
+      patches:
+        update-types: [patch]
+      minor-versions:
+        update-types: [minor]
+    ignore:
+      - dependency-name: '*'
+        update-types: [version-update:semver-major]
+      - dependency-name: '@holdfast/*'
+      # Version 2.3 needs Node.js 22.
+      - dependency-name: '@connectrpc/*'
+        update-types: [version-update:semver-minor]
+      # The tests need the version that @nestjs/schedule pins.
+      - dependency-name: cron
+
+  - package-ecosystem: gomod
+    directories: [/sdks/go/grpcdriver, /examples/transfer, /test/bench/go, /test/e2e/sdks]
+    schedule:
+      interval: weekly
+    groups:
+      go:
+        patterns: ['*']
+    ignore:
+      - dependency-name: holdfast*
+
+  - package-ecosystem: pip
+    directory: /sdks/python
+    schedule:
+      interval: weekly
+    # The SDK's lower bounds are the versions of Debian 12, and must not rise with every release.
+    versioning-strategy: increase-if-necessary
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: weekly
+    groups:
+      actions:
+        patterns: ['*']
