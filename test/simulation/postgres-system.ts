@@ -157,13 +157,16 @@ class PostgresDeployment implements SimDeployment {
   #loseUndoing(random: SeededRandom): boolean {
     const { activeFaults, history, world } = this.parts;
     const what = 'replication is about to stop';
+    // Sessions get far more grants, and would otherwise always come first.
+    const target = random.pick(['client', 'caller']);
     let undone: { readonly resource: ResourceKey; readonly client: string; readonly atMs: number } | undefined;
     const observer: ModelDatabase['observer'] = (change, resource, { grantee: { clientName: client }, token }) => {
+      const isTarget = client.startsWith(target);
       if (change === 'ended') {
-        if (!history.wasGranted(keyParts(resource).name, token))
+        if (isTarget && !history.wasGranted(keyParts(resource).name, token))
           undone = { resource, client, atMs: world.nowMs - 0.01 };
       } else if (resource !== undone?.resource) {
-        if (random.chance(0.3)) this.#obstructDelivery(client, random);
+        if (isTarget) this.#obstructDelivery(client, random);
       } else if (client === undone.client) undone = undefined;
       else {
         const { atMs } = undone;
@@ -181,9 +184,8 @@ class PostgresDeployment implements SimDeployment {
   /** Breaks a session's stream while its grant is on the way, or delays the answer so that a unary call may end first. */
   #obstructDelivery(client: string, random: SeededRandom): void {
     const { network, world } = this.parts;
-    const isCaller = client.startsWith('caller');
-    if (!isCaller) world.after(0, () => network.interrupt(client, random.between(5, 100)));
-    if (isCaller || random.chance(0.2)) for (const server of this.servers) server.delayAnswer(random.between(0, 250));
+    if (client.startsWith('caller')) for (const server of this.servers) server.delayAnswer(random.between(50, 290));
+    else if (random.chance(0.3)) world.after(0, () => network.interrupt(client, random.between(5, 100)));
   }
 
   #failOver(random: SeededRandom, lagMs: number): boolean {
