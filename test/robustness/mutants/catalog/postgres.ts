@@ -207,6 +207,7 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     ],
     firstSeed: POSTGRES_SEEDS_FROM,
     tests: ['test/unit/server/core/acquire/undone-grants.test.ts'],
+    unseen: 'it takes hundreds of ordinary seeds; a run with only the aimed failovers finds it in a few',
   },
   {
     id: 'pause-adoption',
