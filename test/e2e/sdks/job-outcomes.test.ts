@@ -147,6 +147,12 @@ describe('every SDK follows the table of outcomes:', function () {
     'a cancellation': (job) => job.start().then(() => job.act('cancel')),
     'a revocation': (job) => job.startAndRevoke(false),
     'a lost lease': (job) => job.startAndRevoke(true),
+    'a lease lost to an outage': async (job) => {
+      const proxy = await job.startAndCut({ ttl: TTL });
+      await job.act('await-loss');
+      await client.using(job.name, { waitMs: PATIENCE_MS }, () => undefined);
+      proxy.heal();
+    },
     'the maximum hold': (job) => job.start({ maxHold: TTL }).then(() => job.act('await-loss')),
     "the server's maximum hold": async (job) => {
       await job.start({ ttl: TTL }, deployment.server(2));
@@ -241,7 +247,11 @@ describe('every SDK follows the table of outcomes:', function () {
     await awaitAll([deployment.stop(), paused.stop()]);
   });
 
-  for (const row of ROWS) {
+  // The rows for a lost lease run twice: after a revocation, and after an outage.
+  const lostToOutage = ROWS.filter((row) => row[1] === 'a lost lease').map(
+    ([ending, , ...rest]): Row => [ending, 'a lease lost to an outage', ...rest],
+  );
+  for (const row of [...lostToOutage, ...ROWS]) {
     const languages = LANGUAGES.filter((language) => isReachable(language, row));
     // In the other rows, the option changes nothing for the call.
     const modes = row[4] === 'in the same call' ? [true, false] : [true];

@@ -64,7 +64,11 @@ export interface TickStep {
 }
 
 /** A step that the worker does not wait for. */
-export type BackgroundStep = RunStep | { readonly step: 'act'; readonly name: string; readonly act: Act };
+export type BackgroundStep =
+  | RunStep
+  | ScheduleStep
+  | { readonly step: 'act'; readonly name: string; readonly act: Act }
+  | { readonly step: 'end'; readonly name: string };
 
 export interface RunStep {
   readonly step: 'run';
@@ -77,6 +81,24 @@ export interface RunStep {
   readonly maxHold?: number;
   readonly ifUnknown?: 'retry';
   readonly nestjs?: boolean;
+}
+
+export interface ScheduleStep {
+  readonly step: 'schedule';
+  readonly name: string;
+  readonly server?: string;
+  readonly cron?: string;
+  readonly timeZone?: string;
+  readonly every?: number;
+  readonly tolerance?: number;
+  readonly ttl?: number;
+  readonly maxHold?: number;
+  readonly within?: number;
+  readonly since?: number;
+  readonly ifUnknown?: 'retry';
+  readonly grace?: number;
+  readonly work?: 'fail' | 'acts';
+  readonly lasts?: number;
 }
 
 export type Act = 'return' | 'throw' | 'close' | 'cancel' | 'await-revocation' | 'await-loss' | 'await-stop';
@@ -108,6 +130,8 @@ export interface WorkerEvent {
     | 'owned'
     | 'freed'
     | 'acted'
+    | 'error'
+    | 'closed'
     | 'done'
     | 'ended';
   readonly name: string;
@@ -115,6 +139,7 @@ export interface WorkerEvent {
   readonly leaseId: string;
   readonly slots: readonly number[];
   readonly trustedAt: number;
+  readonly at: number;
   readonly holders: readonly unknown[];
   readonly partition: string;
   readonly outcome: Outcome;

@@ -17,9 +17,13 @@ export interface Endpoint {
   readonly httpUrl: string;
 }
 
+/** The host and port of a server that an SDK uses. */
+export const addressFor = (sdk: Sdk, server: Endpoint): string =>
+  usesHttp(sdk) ? new URL(server.httpUrl).host : server.address;
+
 /** A proxy for the port of a server that an SDK uses. */
 export async function proxyFor(sdk: Sdk, server: Endpoint): Promise<{ proxy: TcpProxy; endpoint: Endpoint }> {
-  const proxy = await TcpProxy.start(usesHttp(sdk) ? new URL(server.httpUrl).host : server.address);
+  const proxy = await TcpProxy.start(addressFor(sdk, server));
   return { proxy, endpoint: { address: proxy.address, httpUrl: `http://${proxy.address}` } };
 }
 
@@ -65,7 +69,7 @@ export class Worker {
     return `${this.sdk}: ${this.#output.slice(-4_000)}`;
   }
 
-  /** Resolves to the next event of this kind that no earlier call has returned. `job` is the name in a `run` step. */
+  /** Resolves to the next event of this kind that no earlier call has returned. `job` is the name of a background job. */
   next(kind: WorkerEvent['event'], job?: string): Promise<WorkerEvent> {
     return eventually(PATIENCE_MS, `${this.sdk} to report ${kind}`, () => {
       const index = this.#events.findIndex(({ event, name }) => event === kind && name === job);

@@ -1,15 +1,16 @@
-// The steps `run` and `act` for TypeScript and NestJS. docs/internals/conformance.md describes them.
+// The steps `run`, `schedule`, `act` and `end` for TypeScript and NestJS. docs/internals/conformance.md describes them.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client, connect, type JobOptions, type Lease } from '@holdfast/client';
+import { Client, connect, type JobOptions, type Lease, type ScheduleOptions } from '@holdfast/client';
 import { currentLease, HoldfastModule, Scheduled } from '@holdfast/client/nestjs';
 import { NestFactory } from '@nestjs/core';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
-import type { Act, Outcome, RunStep } from '#support/sdks/protocol.js';
+import type { Act, Outcome, RunStep, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 
 interface Reporter {
   readonly workError: Error;
-  emit(event: 'held' | 'acted'): void;
+  describe(error: unknown): Partial<WorkerEvent>;
+  emit(event: WorkerEvent['event'], fields?: Partial<WorkerEvent>): void;
   done(call: Promise<Outcome>): Promise<void>;
 }
 
@@ -17,9 +18,10 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await sleep(50);
 }
 
-/** One job with a client of its own. Its first run follows `acts`, and later runs return at once. */
+/** One job with a client of its own. Only its first run can follow `acts`. */
 export class JobRuns {
   readonly acts: Act[] = [];
+  end = async (): Promise<void> => undefined;
   readonly #cancel = new AbortController();
   #client: Client | undefined;
   #close: (() => unknown) | undefined;
@@ -41,8 +43,31 @@ export class JobRuns {
     await this.reporter.done(call.then((outcome) => (outcome.ran ? outcome.result : outcome.reason)));
   }
 
-  async #work(lease: Lease): Promise<Outcome> {
-    this.reporter.emit('held');
+  async schedule(step: ScheduleStep, client: Client): Promise<void> {
+    const { reporter } = this;
+    const { cron, grace = 60, ifUnknown, lasts = 0, since = 0, timeZone, within, work } = step;
+    const ms = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds * 1_000);
+    this.end = () => client.close({ finishWithinMs: grace * 1_000 }).then(() => reporter.emit('closed'));
+    this.#close = () => void client.close({ finishWithinMs: grace * 1_000 });
+    const options = {
+      ...{ cron, timeZone, everyMs: ms(step.every), toleranceMs: ms(step.tolerance) },
+      ...{ ttlMs: ms(step.ttl), maxHoldMs: ms(step.maxHold), signal: this.#cancel.signal },
+      ...(within && { catchUp: { withinMs: within * 1_000, since: new Date(since), ifUnknown } }),
+      onError: (error: unknown) => reporter.emit('error', reporter.describe(error)),
+    } as ScheduleOptions;
+    const call = client.schedule(step.name, options, async (lease, at) => {
+      const tick = { at: at.getTime(), token: String(lease.token) };
+      if (work === 'acts' && this.#runs === 0) return await this.#work(lease, tick);
+      reporter.emit('held', tick);
+      if (work === 'fail') throw reporter.workError;
+      await sleep(lasts * 1_000);
+      return reporter.emit('freed', tick);
+    });
+    await reporter.done(call.then(() => (this.#cancel.signal.aborted ? 'cancelled' : 'ok')));
+  }
+
+  async #work(lease: Lease, tick?: Partial<WorkerEvent>): Promise<Outcome> {
+    this.reporter.emit('held', tick);
     this.#runs += 1;
     for (const isFirst = this.#runs === 1; isFirst; this.reporter.emit('acted')) {
       await until(() => this.acts.length > 0);

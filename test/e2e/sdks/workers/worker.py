@@ -78,14 +78,14 @@ def taking(step):
         raise WorkError from error
 
 
-def connect(client_type):
+def connect(client_type, server=None):
     if job.get("fromEnv"):
         return client_type.from_env(name=job["name"])
     tls = holdfast.Tls(ca=job["ca"], cert=job.get("cert"), key=job.get("key")) if "ca" in job else None
     options = {"namespace": job.get("namespace", "default"), "tls": tls, "token": job.get("token")}
     if job.get("preferFirst"):
         options["prefer_first"] = True
-    return client_type(job["servers"], name=job["name"], **options)
+    return client_type(server or job["servers"], name=job["name"], **options)
 
 
 def lock(client):
@@ -131,7 +131,7 @@ def tick_options(step):
     def date(ms):
         return datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=ms)
 
-    options = {"at": date(step["at"])} if "at" in step else {"every": step["every"]}
+    options = {"at": date(step["at"])} if "at" in step else {"every": step.get("every")}
     if "within" in step:
         since, if_unknown = date(step.get("since", 0)), step.get("ifUnknown", "fail")
         options["catch_up"] = holdfast.CatchUp(within=step["within"], since=since, if_unknown=if_unknown)
@@ -140,13 +140,21 @@ def tick_options(step):
 
 def take_in_background(step):
     """Returns whether the step is one that the worker does not wait for."""
-    if step["step"] == "run":
-        if step["name"] not in job_runs:
-            job_runs[step["name"]] = JobRuns(step, job["sdk"] == "asyncio", emit, reporting, WorkError)
-        job_runs[step["name"]].run(tick_options(step))
-    elif step["step"] == "act":
-        job_runs[step["name"]].acts.append(step["act"])
-    return step["step"] in ("run", "act")
+    if step["step"] in ("run", "schedule") and step["name"] not in job_runs:
+        client = connect(holdfast.AsyncClient if job["sdk"] == "asyncio" else holdfast.Client, step.get("server"))
+        job_runs[step["name"]] = JobRuns(step, client, emit, reporting, WorkError)
+    match step["step"]:
+        case "run":
+            job_runs[step["name"]].run(tick_options(step))
+        case "schedule":
+            job_runs[step["name"]].schedule(tick_options(step))
+        case "act":
+            job_runs[step["name"]].acts.append(step["act"])
+        case "end":
+            job_runs[step["name"]].end()
+        case _:
+            return False
+    return True
 
 
 def tick_work(step):

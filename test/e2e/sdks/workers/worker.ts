@@ -11,6 +11,7 @@ import type {
   OnceStep,
   Outcome,
   RunStep,
+  ScheduleStep,
   Step,
   TickStep,
   WorkerEvent,
@@ -78,13 +79,12 @@ async function report(event: WorkerEvent['event'], call: Promise<Fields | undefi
   emit(event, { outcome: 'ok', ...(await call.catch(describe)) });
 }
 
-async function connect(): Promise<Client> {
+// The other clients also connect on first use, so that a slow start counts against the wait.
+async function connect(servers = job.servers, background = job.command === 'hold' && job.wait > 0): Promise<Client> {
   if (job.fromEnv) return await holdfast.connectFromEnv({ name: job.name });
   const read = (file: string | undefined): Buffer | undefined => (file === undefined ? file : readFileSync(file));
   const tls = job.ca === undefined ? undefined : { ca: read(job.ca), cert: read(job.cert), key: read(job.key) };
-  // The other clients also connect on first use, so that a slow start counts against the wait.
-  const background = job.command === 'hold' && job.wait > 0;
-  return await holdfast.connect(job.servers, {
+  return await holdfast.connect(servers, {
     name: job.name,
     namespace: job.namespace,
     tls,
@@ -142,17 +142,19 @@ async function runTick(client: Client, step: TickStep): Promise<Fields> {
   return { outcome: tick.ran ? 'ran' : tick.reason };
 }
 
-async function startRun(step: RunStep): Promise<void> {
+async function startJob(step: RunStep | ScheduleStep): Promise<void> {
   const { name } = step;
   const runs =
     jobRuns.get(name) ??
     new (await import('./job-runs.js')).JobRuns({
       workError,
-      emit: (event) => emit(event, { name }),
+      describe,
+      emit: (event, fields) => emit(event, { name, ...fields }),
       done: async (call) => emit('done', { name, ...(await call.then((outcome) => ({ outcome }), describe)) }),
     });
   jobRuns.set(name, runs);
-  void runs.run(step);
+  if (step.step === 'run') void runs.run(step);
+  else void runs.schedule(step, await connect(step.server === undefined ? job.servers : [step.server], true));
 }
 
 async function take(client: Client, step: Step, lease?: Lease): Promise<Fields | undefined> {
@@ -177,7 +179,8 @@ async function take(client: Client, step: Step, lease?: Lease): Promise<Fields |
 async function takeSteps(client: Client, lease?: Lease, goesOn = (): boolean => true): Promise<void> {
   while (goesOn() && steps[0] !== null) {
     const step = steps.shift();
-    if (step?.step === 'run') await startRun(step);
+    if (step?.step === 'run' || step?.step === 'schedule') await startJob(step);
+    else if (step?.step === 'end') void jobRuns.get(step.name)?.end();
     else if (step?.step === 'act') jobRuns.get(step.name)?.acts.push(step.act);
     else if (step?.escapes) await take(client, step, lease);
     else await (step ? report('done', take(client, step, lease)) : sleep(10));

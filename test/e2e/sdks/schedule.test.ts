@@ -1,0 +1,346 @@
+// Runs the six rules of `schedule` in docs/internals/jobs.md. Each job has its own client inside its language's worker.
+import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Client, connect } from '@holdfast/client';
+import { expect } from 'chai';
+import { awaitAll } from '#support/deadline.js';
+import { V0_7 } from '#support/releases.js';
+import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
+import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
+import { addressFor, type Endpoint, PATIENCE_MS, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { type ServerProcess, startServer } from '#support/server-process.js';
+import { makeToken } from '../../../server/src/access/tokens.js';
+
+type Options = Partial<ScheduleStep>;
+
+const HTTP = ['--http-listen', '127.0.0.1:0'];
+const EACH_SECOND = { cron: '* * * * * *', timeZone: 'UTC' };
+const YEARLY = { cron: '0 3 29 2 *', timeZone: 'UTC' };
+/** The window of a job that catches up, in seconds. It is far longer than the time between two ticks. */
+const CATCH_UP = { within: 3 * 3_600 };
+/** In seconds. Short enough to outlast in a test, long enough for a busy machine. */
+const TTL = 30;
+
+const latestSecond = (): number => Math.floor(Date.now() / 1_000) * 1_000;
+
+describe('every SDK follows the rules of schedule:', function () {
+  this.timeout(2 * PATIENCE_MS);
+  const { line, token } = makeToken('jobs');
+  const workers = new Map<Sdk, Worker>();
+  /** The servers and proxies of the current test, and those of the whole suite. */
+  const owned: { stop(): Promise<unknown> }[] = [];
+  const shared: typeof owned = [];
+  let folder: string;
+  let server: ServerProcess;
+  let client: Client;
+  let outage: Awaited<ReturnType<typeof beginOutage>>;
+  let jobCount = 0;
+
+  async function own(starting: Promise<ServerProcess>): Promise<ServerProcess> {
+    owned.push(await starting);
+    return await starting;
+  }
+
+  /** One call of `schedule`. */
+  class Job {
+    readonly worker: Worker;
+    readonly name: string;
+
+    constructor(
+      readonly sdk: Sdk,
+      options: Options,
+      { address, httpUrl }: Endpoint = server,
+    ) {
+      this.worker = workers.get(sdk) as Worker;
+      this.name = options.name ?? `${sdk}-${jobCount++}`;
+      this.worker.send({ step: 'schedule', name: this.name, server: usesHttp(sdk) ? httpUrl : address, ...options });
+    }
+
+    next(kind: WorkerEvent['event']): Promise<WorkerEvent> {
+      return this.worker.next(kind, this.name);
+    }
+
+    has(kind: WorkerEvent['event']): boolean {
+      return this.worker.has(kind, this.name);
+    }
+
+    /** Resolves to the tick of the next run that is later than `ms`. */
+    async runAfter(ms = 0): Promise<number> {
+      const { at } = await this.next('held');
+      return at > ms ? at : await this.runAfter(ms);
+    }
+
+    /** Resolves to the next error, apart from the ticks that a busy machine misses. */
+    async error(): Promise<WorkerEvent> {
+      const error = await this.next('error');
+      return error.outcome === 'unavailable' ? await this.error() : error;
+    }
+
+    async act(act: Act): Promise<void> {
+      this.worker.send({ step: 'act', name: this.name, act });
+      if (act !== 'return') await this.next('acted');
+    }
+
+    /** Closes the client. The call must have lasted until then, and must end without an error. */
+    async end(): Promise<void> {
+      expect(this.has('done'), this.worker.output).to.equal(false);
+      this.worker.send({ step: 'end', name: this.name });
+      expect((await this.next('done')).outcome, this.worker.output).to.equal('ok');
+      await this.next('closed');
+    }
+  }
+
+  async function behindProxy(sdk: Sdk, options: Options, first = server) {
+    const { endpoint, proxy } = await proxyFor(sdk, first);
+    owned.push(proxy);
+    const moveTo = (other: Endpoint): void => {
+      proxy.redirect(Number(addressFor(sdk, other).split(':')[1]));
+      proxy.cut();
+    };
+    return { job: new Job(sdk, options, endpoint), proxy, moveTo };
+  }
+
+  /** Runs a scenario for all SDKs at once, with and without records. */
+  const inBothModes = <Result>(scenario: (sdk: Sdk, options: Options) => Promise<Result>): Promise<Result[]> =>
+    awaitAll(SDKS.flatMap((sdk) => [{}, CATCH_UP].map((mode) => scenario(sdk, { ...EACH_SECOND, ...mode }))));
+
+  async function expectRefusals(...calls: readonly Options[]): Promise<void> {
+    await withEachSdk(async (sdk) => {
+      for (const options of calls) {
+        const job = new Job(sdk, options);
+        const { outcome } = await job.next('done');
+        expect([outcome, job.has('held')], `${sdk}: ${JSON.stringify(options)}`).to.deep.equal(['refused', false]);
+      }
+    });
+  }
+
+  /** Kills a server, and lets a run of each SDK end without it. */
+  async function beginOutage() {
+    const crashing = await own(startServer({ args: HTTP }));
+    const jobs = await withEachSdk(async (sdk) => {
+      const started = await behindProxy(sdk, { ...EACH_SECOND, ttl: TTL, work: 'acts' }, crashing);
+      await started.job.next('held');
+      return started;
+    });
+    await crashing.kill();
+    for (const { job } of jobs) await job.act('return');
+    return { jobs, dataDir: crashing.dataDir, startedMs: Date.now() };
+  }
+
+  before(async () => {
+    folder = mkdtempSync(join(tmpdir(), 'holdfast-schedule-'));
+    server = await own(startServer({ args: HTTP }));
+    client = await connect(server.address);
+    await withEachSdk(async (sdk) => {
+      workers.set(sdk, new Worker(sdk, [server], { command: 'steps', token }));
+      // The first job loads the worker's libraries.
+      const job = new Job(sdk, { every: 0.1 });
+      await job.next('held');
+      await job.end();
+    });
+    // The last test needs a long outage, which passes during the others.
+    outage = await beginOutage();
+    shared.push(...owned.splice(0));
+  });
+  afterEach(() => awaitAll(owned.splice(0).map((each) => each.stop())));
+  after(async () => {
+    await Worker.killAll();
+    await client.close();
+    await awaitAll([...owned, ...shared].map((each) => each.stop()));
+    rmSync(folder, { recursive: true });
+  });
+
+  it('1: it takes an interval, or a cron expression of five or six fields', async () => {
+    const periods = [
+      [{ every: 0.7 }, 700],
+      [{ cron: '*/2 * * * * *', timeZone: 'UTC' }, 2_000],
+      [{ cron: '*/5 * * * *', timeZone: 'Asia/Tokyo', ...CATCH_UP }, 300_000],
+    ] as const;
+    await withEachSdk((sdk) =>
+      awaitAll(
+        periods.map(async ([options, periodMs]) => {
+          const job = new Job(sdk, options);
+          const at = await job.runAfter();
+          expect([at % periodMs, at <= Date.now()], job.name).to.deep.equal([0, true]);
+          await job.end();
+        }),
+      ),
+    );
+  });
+
+  it('1: it refuses H, an expression that never fires, and a missing or unknown zone', () =>
+    expectRefusals(
+      { ...EACH_SECOND, cron: 'H 3 * * *' },
+      { ...EACH_SECOND, cron: '0 3 30 2 *' },
+      { ...EACH_SECOND, timeZone: 'Europe/Atlantis' },
+      { cron: EACH_SECOND.cron },
+      { ...EACH_SECOND, every: 1 },
+      {},
+    ));
+
+  it('2: it reports servers that cannot compute ticks, and keeps the ticks that it has asked for', async () => {
+    const old = await own(V0_7.startServer({ args: HTTP }));
+    await withEachSdk(async (sdk) => {
+      const { job, moveTo } = await behindProxy(sdk, EACH_SECOND, old);
+      expect((await job.next('error')).message, sdk).to.contain('server too old');
+      await sleep(1_500);
+      expect([job.has('error'), job.has('held')], sdk).to.deep.equal([false, false]);
+      moveTo(server);
+      await job.runAfter();
+      moveTo(old);
+      await job.runAfter(Date.now());
+      await job.end();
+    });
+  });
+
+  it('2: a short outage costs no tick', () =>
+    withEachSdk(async (sdk) => {
+      const [first, second] = [latestSecond(), latestSecond() + 3_000];
+      const cron = `${[first, second].map((ms) => new Date(ms).getUTCSeconds())} * * * * *`;
+      const { job, proxy } = await behindProxy(sdk, { ...EACH_SECOND, ...CATCH_UP, cron });
+      // A slow start leaves only the second tick.
+      const { at } = await job.next('freed');
+      proxy.cut(true);
+      await sleep(Math.max(0, second + 500 - Date.now()));
+      proxy.heal();
+      expect(at === second ? at : await job.runAfter(first), sdk).to.equal(second);
+      await job.end();
+    }));
+
+  it('3: a daily time in a zone is the same tick in every language, and for runScheduled', async () => {
+    const at = new Date(Math.floor(Date.now() / 60_000) * 60_000 - 3_600_000);
+    const inNepal = new Date(at.getTime() + (5 * 60 + 45) * 60_000);
+    const daily = { cron: `${inNepal.getUTCMinutes()} ${inNepal.getUTCHours()} * * *`, timeZone: 'Asia/Kathmandu' };
+    await withEachSdk(async (sdk) => {
+      const job = new Job(sdk, { ...daily, ...CATCH_UP });
+      expect(await job.runAfter(), sdk).to.equal(at.getTime());
+      await job.end();
+      const catchUp = { withinMs: CATCH_UP.within * 1_000, since: new Date(0) };
+      expect(await client.runScheduled(job.name, { at, catchUp }, () => 0)).to.include({ reason: 'claimed' });
+    });
+  });
+
+  it('4: after a long run, only the latest tick runs', () =>
+    inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, { ...options, work: 'acts' });
+      await job.runAfter();
+      await sleep(2_100);
+      const latest = latestSecond();
+      await job.act('return');
+      expect(await job.runAfter(), job.name).to.be.at.least(latest);
+      await job.end();
+    }));
+
+  it('4: after an outage, only the latest tick runs', () =>
+    inBothModes(async (sdk, options) => {
+      const { job, proxy } = await behindProxy(sdk, options);
+      await job.next('freed');
+      proxy.cut(true);
+      const cutMs = Date.now();
+      await sleep(2_500);
+      const latest = latestSecond();
+      proxy.heal();
+      expect(await job.runAfter(cutMs), job.name).to.be.at.least(latest);
+      await job.end();
+    }));
+
+  it("4: a tick that waits for another replica's run is owed only until the next is due", () =>
+    withEachSdk(async (sdk) => {
+      const name = `${sdk}-${jobCount++}`;
+      const otherRun = await client.acquire(name);
+      const job = new Job(sdk, { ...EACH_SECOND, ...CATCH_UP, name });
+      await sleep(2_500);
+      const latest = latestSecond();
+      await otherRun.release();
+      expect(await job.runAfter(), name).to.be.at.least(latest);
+      await job.end();
+    }));
+
+  it('5: a bad option fails the call at once, also if only the server knows the limit', () =>
+    expectRefusals(
+      { ...YEARLY, tolerance: 0.1 },
+      { ...YEARLY, within: 5 },
+      { ...YEARLY, ttl: 3_600 },
+      { ...YEARLY, ttl: 3_600, ...CATCH_UP },
+      { ...YEARLY, tolerance: 3_600 },
+      { ...YEARLY, within: 300 * 86_400 },
+      { every: 0.01 },
+    ));
+
+  it('5: errors go to the handler, and a failed tick is not repeated', () =>
+    inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, { ...options, work: 'fail' });
+      const first = await job.runAfter();
+      expect((await job.error()).outcome, job.name).to.equal('failed');
+      expect(await job.runAfter(), job.name).to.be.above(first);
+      await job.end();
+    }));
+
+  it('5: a denial names the permissions that cure it, once for each tick', async () => {
+    const [tokens, permissions] = [join(folder, 'tokens'), join(folder, 'permissions')];
+    writeFileSync(tokens, line);
+    writeFileSync(permissions, 'jobs acquire default/other\n');
+    const strict = await own(startServer({ args: [...HTTP, '--tokens', tokens, '--permissions', permissions] }));
+    await inBothModes(async (sdk, options) => {
+      const startedMs = latestSecond();
+      const job = new Job(sdk, { ...options, name: `${sdk} #${jobCount++} @100%*` }, strict);
+      const { message, outcome } = await job.error();
+      const lines = message.match(/^<identity> .*/gm) ?? [];
+      expect([outcome, lines.length], message).to.deep.equal(['refused', 'within' in options ? 3 : 2]);
+      appendFileSync(permissions, `${lines.join('\n').replaceAll('<identity>', 'jobs')}\n`);
+      await job.next('freed');
+      await job.end();
+      let errors = 0;
+      for (; job.has('error'); errors += 1) await job.next('error');
+      expect(errors, job.name).to.be.at.most(Math.ceil((Date.now() - startedMs) / 1_000));
+    });
+  });
+
+  it('6: a graceful close lets a run finish, and starts no other', () =>
+    inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, { ...options, work: 'acts' });
+      const at = new Date(await job.runAfter());
+      await job.act('close');
+      await sleep(1_100);
+      expect([job.has('done'), (await client.holders(job.name)).length], job.name).to.deep.equal([false, 1]);
+      while (job.has('error')) await job.next('error');
+      await job.act('return');
+      const { outcome } = await job.next('done');
+      expect([outcome, job.has('held'), job.has('error')], job.worker.output).to.deep.equal(['ok', false, false]);
+      if (!('within' in options)) return;
+      const catchUp = { withinMs: CATCH_UP.within * 1_000, since: new Date(0) };
+      expect(await client.runScheduled(job.name, { at, catchUp }, () => 0)).to.include({ reason: 'claimed' });
+    }));
+
+  it('6: a cancellation stops further ticks, and in Go returns while the run continues', () =>
+    // A blocking call of Python has no cancellation.
+    awaitAll(
+      SDKS.filter((sdk) => !sdk.startsWith('python')).map(async (sdk) => {
+        const job = new Job(sdk, { ...EACH_SECOND, work: 'acts' });
+        await job.runAfter();
+        await job.act('cancel');
+        const early = sdk.startsWith('go') ? await job.next('done') : undefined;
+        expect(await client.holders(job.name), sdk).to.have.lengthOf(1);
+        await job.act('return');
+        expect((early ?? (await job.next('done'))).outcome, sdk).to.equal('cancelled');
+        await sleep(1_500);
+        expect([job.has('held'), job.has('error')], job.worker.output).to.deep.equal([false, false]);
+      }),
+    ));
+
+  it('a run that ends during an outage does not block later ticks', async () => {
+    await sleep(Math.max(0, outage.startedMs + (TTL + 2) * 1_000 - Date.now()));
+    // The embedded store gives the leases that it finds at its start a whole TTL, unless their clients release them.
+    const restarted = await own(startServer({ args: HTTP, dataDir: outage.dataDir }));
+    const restartedMs = Date.now();
+    await awaitAll(
+      outage.jobs.map(async ({ job, moveTo }) => {
+        moveTo(restarted);
+        expect((await job.runAfter()) - restartedMs, job.name).to.be.below((TTL - 5) * 1_000);
+        await job.end();
+      }),
+    );
+  });
+});
