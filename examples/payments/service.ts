@@ -1,14 +1,15 @@
 /** A payments service that moves money once per idempotency key. Any number of replicas can share one database. */
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   type Attempt,
-  ClientClosedError,
   connectFromEnv,
   type HttpAnswer,
   idempotent,
   type Lease,
+  LeaseLostError,
 } from '@holdfast/client';
-import { guard, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
+import { fence, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
 import { eq, inArray, sql, sum } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import { boolean, integer, pgTable, text, timestamp } from 'drizzle-orm/pg-core';
@@ -37,14 +38,17 @@ const statements = pgTable('statements', {
   cents: integer().notNull(),
 });
 
-/** Stands for real migrations. */
+/** Stands for real migrations. Afterwards, the tables refuse every write that skips the guard. */
 const SCHEMA = `
   create table if not exists accounts (id text primary key, cents integer not null check (cents >= 0));
   create table if not exists payments (
     id integer primary key generated always as identity,
     payer text not null, payee text not null, cents integer not null, notified boolean not null default false);
   create table if not exists statements (at timestamptz not null, cents integer not null);
-  insert into accounts values ('ann', 10000), ('bob', 10000) on conflict do nothing`;
+  insert into accounts values ('ann', 10000), ('bob', 10000) on conflict do nothing;
+  select holdfast_guard.require_guard('accounts');
+  select holdfast_guard.require_guard('payments');
+  select holdfast_guard.require_guard('statements')`;
 
 const client = await connectFromEnv();
 const pool = new pg.Pool({ connectionString: DATABASE_URL });
@@ -68,24 +72,12 @@ function adapter(tx: Transaction): (statement: string) => PromiseLike<unknown> {
   return (statement) => tx.execute(sql.raw(statement));
 }
 
-/**
- * Runs a transaction that cannot commit once a later holder of the lease's names has written. If this process freezes,
- * `withinMs` makes PostgreSQL end the transaction, which would otherwise block that holder.
- */
-async function guarded<Result>(lease: Lease, work: (tx: Transaction) => Promise<Result>): Promise<Result> {
-  for (let tries = 1; ; tries += 1) {
-    try {
-      return await db.transaction(async (tx) => {
-        await guard(adapter(tx), lease, { withinMs: lease.remainingMs() });
-        return await work(tx);
-      });
-    } catch (error) {
-      // The wait for a frozen holder's transaction can time out. Drizzle wraps the error of pg.
-      const { cause } = error as Error;
-      const isTimeout = cause instanceof pg.DatabaseError && cause.code === '57014';
-      if (!isTimeout || tries === 3) throw error;
-    }
-  }
+/** Runs a transaction that cannot commit once a later holder of the lease's names has written. */
+function fenced<Result>(lease: Lease, work: (tx: Transaction) => Promise<Result>): Promise<Result> {
+  return db.transaction(async (tx) => {
+    await fence(adapter(tx), lease);
+    return await work(tx);
+  });
 }
 
 // An idempotent route with a guarded transfer.
@@ -115,7 +107,7 @@ async function pay(request: Request, attempt: Attempt): Promise<HttpAnswer> {
   // One lease covers both accounts, so opposite payments cannot deadlock. It is taken first, so it covers the commit.
   return await client.using([`accounts/${payer}`, `accounts/${payee}`], { under: attempt.lease }, (lease) =>
     // The response is recorded in the transaction that moves the money.
-    guarded(lease, async (tx) => attempt.complete(adapter(tx), await transfer(tx, payer, payee, cents))),
+    fenced(lease, async (tx) => attempt.complete(adapter(tx), await transfer(tx, payer, payee, cents))),
   );
 }
 
@@ -160,57 +152,45 @@ const server = app.listen(Number(PORT), '127.0.0.1', (error) => {
 // A scheduled job, which runs on one replica and catches up after an outage.
 
 function writeStatement(lease: Lease, at: Date): Promise<void> {
-  return guarded(lease, async (tx) => {
+  return fenced(lease, async (tx) => {
     const [total] = await tx.select({ cents: sum(accounts.cents) }).from(accounts);
     await tx.insert(statements).values({ at, cents: Number(total?.cents) });
   });
 }
 
-async function writeStatements(): Promise<void> {
-  // Move `since` past the rollout whenever the schedule changes or the records are restored.
-  const catchUp = { withinMs: 3_600_000, since: new Date('2026-01-01T00:00Z') };
-  const options = { everyMs: Number(STATEMENT_EVERY_MS), catchUp };
-  while (!client.closing.aborted) {
-    await client.runScheduled('statements', options, writeStatement).catch((error: unknown) => {
-      if (!(error instanceof ClientClosedError)) report('statement', error);
-    });
-  }
-}
+// Move `since` past the rollout whenever the schedule changes or the records are restored.
+const catchUp = { withinMs: 3_600_000, since: new Date('2026-01-01T00:00Z') };
+const onError = (error: unknown): void => report('statement', error);
+void client.schedule('statements', { everyMs: Number(STATEMENT_EVERY_MS), catchUp, onError }, writeStatement);
 
 // A leader, which notifies the payees. A crash before the commit repeats a notice, so each has its payment's id.
 
 function notifyPayees(term: Lease): Promise<void> {
-  return guarded(term, async (tx) => {
+  return fenced(term, async (tx) => {
     const due = await tx.update(payments).set({ notified: true }).where(eq(payments.notified, false)).returning();
     for (const { cents, id, payee } of due)
       process.stdout.write(`notice ${id}: ${payee} has received ${cents} cents\n`);
   });
 }
 
-async function lead(): Promise<void> {
-  for await (const term of client.campaign('notifier', { signal: client.closing })) {
-    try {
-      while (!term.signal.aborted) {
-        await notifyPayees(term);
-        await sleep(1_000, undefined, { signal: term.signal });
-      }
-    } catch (error) {
-      if (term.signal.aborted) continue;
-      // Resign, and rejoin the election after a pause.
+void client.campaign('notifier', async (term) => {
+  while (!term.signal.aborted) {
+    await notifyPayees(term).catch((error: unknown) => {
+      // A loss ends the term, and the client rejoins the election. Any other error would end the campaign.
+      if (error instanceof LeaseLostError) throw error;
       report('notifier', error);
-      await sleep(1_000);
-    }
+    });
+    await sleep(1_000, undefined, { signal: term.signal });
   }
-}
+});
 
-// The shutdown lets requests, a running job and the leader finish, and releases their leases.
+// The shutdown drains the requests first, because a closing client would refuse those that have no lease yet.
 
-for (const signal of ['SIGINT', 'SIGTERM']) {
-  process.on(signal, async () => {
-    server.close();
-    await client.close({ finishWithinMs: 20_000 });
-    process.exit();
-  });
-}
-
-await Promise.all([writeStatements(), lead()]);
+await new Promise((resolve) => process.on('SIGINT', resolve).on('SIGTERM', resolve));
+server.close();
+// A kept-alive connection would otherwise stay open after its response, and bring further requests.
+setInterval(() => server.closeIdleConnections(), 100);
+await Promise.race([once(server, 'close'), sleep(10_000)]);
+// This lets a running job and the leader finish, and releases their leases.
+await client.close({ finishWithinMs: 15_000 });
+process.exit();

@@ -1,12 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { request } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { startHoldfast } from '#support/holdfast-command.js';
+import { errorOf } from '#support/postgres/ledger.js';
 import { ROOT } from '#support/project-root.js';
 import { run } from '#support/snippets.js';
 
@@ -66,6 +69,31 @@ describe('three replicas of the payments example', function () {
     throw new Error(`payment ${number} got no answer`);
   }
 
+  /** Stops a replica while the body of a payment is still on its way there, and returns the payment's id. */
+  async function stopDuringPayment(index: number): Promise<number> {
+    const { url } = replicas[index] as (typeof replicas)[number];
+    const headers = {
+      authorization: 'Bearer ann-1',
+      'idempotency-key': 'late',
+      'content-type': 'application/json',
+      expect: '100-continue',
+    };
+    const payment = request(`${url}/payments`, { method: 'POST', headers });
+    await once(payment, 'continue');
+    const stopped = stop(index, 'SIGTERM');
+    const isRefused = (): Promise<true | undefined> =>
+      fetch(url).then(
+        () => undefined,
+        () => true,
+      );
+    await eventually(PATIENCE_MS, 'a closed port', isRefused);
+    const [response] = await once(payment.end(JSON.stringify({ to: 'bob', cents: 3 })), 'response');
+    const body = await text(response);
+    expect(response.statusCode, body).to.equal(201);
+    await stopped;
+    return JSON.parse(body).id;
+  }
+
   /** Freezes the leader after its guard has passed, and thaws it once its successor has notified a payee. */
   async function freezeLeader(): Promise<void> {
     // A table lock keeps the leader inside its transaction until it is frozen.
@@ -78,7 +106,8 @@ describe('three replicas of the payments example', function () {
     });
     const { child, url } = replicas[Number(index)] as (typeof replicas)[number];
     child.kill('SIGSTOP');
-    await rows('update payments set notified = false; commit');
+    await rows(`set local holdfast.guard = 'on'; select holdfast_guard.pass(array['test'], array[0]);
+      update payments set notified = false; commit`);
     await allNotified();
     child.kill('SIGCONT');
     expect((await fetch(`${url}/balance`, { headers: { authorization: 'Bearer ann-1' } })).status).to.equal(200);
@@ -135,7 +164,11 @@ describe('three replicas of the payments example', function () {
     await allNotified();
     await freezeLeader();
     for (const turn of [0, 1, 2]) ids.push(await pay(next + turn));
-    for (const index of [0, 1, 2]) await stop(index, 'SIGTERM');
+    ids.push(await stopDuringPayment(0));
+    for (const index of [1, 2]) await stop(index, 'SIGTERM');
+    for (const table of ['accounts', 'payments', 'statements']) {
+      expect(await errorOf(rows(`delete from ${table}`)), table).to.include({ code: 'HF004' });
+    }
 
     expect((await rows('select id from payments')).map(({ id }) => id)).to.have.members(ids);
     const net = await rows(`select sum(case payee when 'ann' then cents else -cents end)::int as cents from payments`);
