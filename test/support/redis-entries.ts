@@ -25,7 +25,7 @@ export function nextValue(hash = hashOf('a1')): LockValue {
 }
 
 export function nodeEntry(key: string, value: LockValue, more: Partial<NodeAcquireEntry> = {}): NodeAcquireEntry {
-  return { key, value, expiryMs: TTL_MS, earlierHashes: [], waitingSinceUs: 0, ...more };
+  return { key, value, expiryMs: TTL_MS, earlierHashes: [], waits: false, ...more };
 }
 
 export function passing(key: string, from: readonly LockValue[], value: LockValue): NodeHandOffEntry {

@@ -42,7 +42,7 @@ describe('Redis leftover checker', () => {
   });
 
   const asked = (): NodeAcquireEntry => {
-    const entry = { key: KEY, value: VALUE, expiryMs: 60_000, earlierHashes: [], waitingSinceUs: 0 };
+    const entry = { key: KEY, value: VALUE, expiryMs: 60_000, earlierHashes: [], waits: false };
     watch.asked([entry]);
     redis.keys.set(KEY, VALUE, 60_000);
     return entry;

@@ -44,12 +44,12 @@ describe('Redis node checker', () => {
 
   const acquire = (): NodeBatch<'acquire'> => ({
     operation: 'acquire',
-    entries: [{ key: KEY, value, expiryMs: 500, earlierHashes: [], waitingSinceUs: 0 }],
+    entries: [{ key: KEY, value, expiryMs: 500, earlierHashes: [], waits: false }],
   });
 
   const release = (...values: LockValue[]): NodeBatch<'release'> => ({
     operation: 'release',
-    entries: values.map((one) => ({ key: KEY, values: [one], tombstone: 0, waitingSinceUs: 0 })),
+    entries: values.map((one) => ({ key: KEY, values: [one], tombstone: 0 })),
   });
 
   const sets = (): void => redis.keys.set(KEY, value, 500);

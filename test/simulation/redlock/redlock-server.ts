@@ -229,11 +229,11 @@ export class RedlockServer implements SimServer {
       value: lockValue(hash as Hash, token),
       expiryMs: LATEST_COPY_MS,
       earlierHashes: [],
-      waitingSinceUs: 0,
+      waits: false,
     };
     this.#nodes[node]?.sendUnchecked({ operation: 'acquire', entries: [entry] }, (reply) => {
       if (reply.kind !== 'votes' || reply.votes[0]?.kind !== 'ok') return;
-      const taken = { key, values: [entry.value], tombstone: token, waitingSinceUs: 0 };
+      const taken = { key, values: [entry.value], tombstone: token };
       this.#nodes[node]?.sendUnchecked({ operation: 'release', entries: [taken] }, () => undefined);
     });
   }

@@ -54,69 +54,56 @@ for (const [name, start] of [
     after(() => node?.stop());
     beforeEach(() => node.clear());
 
-    const acquire = (server: Server, waitingSinceUs: number): Promise<{ kind: string; value?: string }> => {
+    const acquire = (server: Server, waits: boolean): Promise<{ kind: string }> => {
       const value = `${hashOf(server.slice(-1).repeat(2))}:${node.token()}` as LockValue;
-      return node.vote(server, 'acquire', nodeEntry(KEY, value, { waitingSinceUs }));
+      return node.vote(server, 'acquire', nodeEntry(KEY, value, { waits }));
     };
     const held = async (server: Server): Promise<LockValue> => {
       const value = `${hashOf('a0')}:${node.token()}` as LockValue;
       expect(await node.vote(server, 'acquire', nodeEntry(KEY, value))).to.deep.equal({ kind: 'ok' });
       return value;
     };
-    const release = (server: Server, value: LockValue, waitingSinceUs = 0): Promise<{ kind: string }> =>
-      node.vote(server, 'release', { key: KEY, values: [value], tombstone: tokenOf(value), waitingSinceUs });
+    const release = (server: Server, value: LockValue, waits = false): Promise<{ kind: string }> =>
+      node.vote(server, 'release', { key: KEY, values: [value], tombstone: tokenOf(value), waits });
 
     it('includes a server that found every semaphore slot taken', async () => {
       const key = `${KEY}\u0001`;
       const value = `${hashOf('a0')}:${node.token()}` as LockValue;
-      const free = async (server: Server, sinceUs: number): Promise<string> =>
-        (await node.vote(server, 'free_slots', { key, of: 2, waitingSinceUs: [sinceUs, sinceUs] })).free;
+      const free = async (): Promise<string> =>
+        (await node.vote('server-2', 'free_slots', { key, of: 2, waits: true })).free;
       for (const slot of [0, 1]) await node.vote('server-1', 'acquire', nodeEntry(`${key}${slot}`, value));
-      expect(await free('server-2', 100)).to.equal('00');
-      const entry = { key: `${key}1`, values: [value], tombstone: 0, waitingSinceUs: 0 };
+      expect(await free()).to.equal('00');
+      const entry = { key: `${key}1`, values: [value], tombstone: 0 };
       expect(await node.vote('server-1', 'release', entry)).to.deep.equal({ kind: 'released', wanted: true });
-      expect([await free('server-3', 200), await free('server-2', 100)]).to.deep.equal(['00', '01']);
+      expect(await free()).to.equal('01');
     });
 
-    it('favours the longest-waiting server, whichever asks first', async () => {
+    it('grants a released lock to the server that asks first, and keeps the markers of the others', async () => {
       const value = await held('server-1');
-      await acquire('server-2', 2_000);
-      await acquire('server-3', 1_000);
+      await acquire('server-2', true);
       expect(await release('server-1', value)).to.deep.equal({ kind: 'released', wanted: true });
-      expect(await acquire('server-2', 2_000)).to.include({ kind: 'held', value: '' });
-      expect(await acquire('server-1', 0)).to.include({ kind: 'held', value: '' });
-      expect(await acquire('server-3', 1_000)).to.deep.equal({ kind: 'ok' });
+      expect(await release('server-3', await held('server-3'))).to.deep.equal({ kind: 'released', wanted: true });
     });
 
-    it('serves all servers in order, including one that releases and keeps waiting', async () => {
-      const value = await held('server-1');
-      await acquire('server-2', 1_000);
-      await acquire('server-3', 2_000);
-      await release('server-1', value, 3_000);
-      const second = `${hashOf('b0')}:${node.token()}` as LockValue;
-      expect(await node.vote('server-2', 'acquire', nodeEntry(KEY, second, { waitingSinceUs: 1_000 }))).to.deep.equal({
-        kind: 'ok',
-      });
-      const handed = `${hashOf('b1')}:${node.token()}` as LockValue;
-      expect(await node.vote('server-2', 'hand_off', passing(KEY, [second], handed))).to.include({ wanted: true });
-      await release('server-2', handed, 4_000);
-      expect(await acquire('server-1', 3_000)).to.include({ kind: 'held', value: '' });
-      expect(await acquire('server-3', 2_000)).to.deep.equal({ kind: 'ok' });
+    it('keeps the marker of a server only if it still waits when it releases', async () => {
+      await release('server-1', await held('server-1'), true);
+      expect(await release('server-2', await held('server-2'))).to.include({ wanted: true });
+      await release('server-1', await held('server-1'));
+      expect(await release('server-2', await held('server-2'))).to.include({ wanted: false });
     });
 
-    it('ignores stale waiters recorded while the clock was ahead', async () => {
+    it('counts a waiter that registers after the clock was set back', async () => {
       node.step(AHEAD_MS);
       const value = await held('server-1');
-      await acquire('server-2', 1_000);
+      await acquire('server-2', true);
       node.step(-AHEAD_MS);
-      await acquire('server-3', 2_000);
+      await acquire('server-3', true);
       expect(await release('server-1', value)).to.deep.equal({ kind: 'released', wanted: true });
-      expect(await acquire('server-3', 2_000)).to.deep.equal({ kind: 'ok' });
     });
 
-    it('reserves no turn when the releasing server is the only waiter', async () => {
+    it('limits no turn when the releasing server is the only waiter', async () => {
       const value = await held('server-1');
-      await acquire('server-1', 1_000);
+      await acquire('server-1', true);
       expect(await node.vote('server-1', 'hand_off', passing(KEY, [value], nextValueOf(node)))).to.include({
         wanted: false,
       });

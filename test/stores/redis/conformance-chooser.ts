@@ -105,7 +105,7 @@ export class Chooser {
       const key = this.#key(entry);
       const values = this.#values(key, entry);
       const tombstone = [tokenOf(values[0] ?? ''), 0, this.#token(entry, server)][entry.token % 3] ?? 0;
-      return { key, values, tombstone: tombstone || 0, waitingSinceUs: this.#since(entry, server) };
+      return { key, values, tombstone: tombstone || 0, waits: entry.more % 6 > 1 };
     },
     extend: (entry) => {
       const key = this.#key(entry);
@@ -126,7 +126,7 @@ export class Chooser {
         notAfterUs: now + leftUs,
       };
     },
-    free_slots: (entry) => ({ key: `${this.#key(entry)}\u0001`, of: 2, waitingSinceUs: [] }),
+    free_slots: (entry) => ({ key: `${this.#key(entry)}\u0001`, of: 2, waits: false }),
     read: (entry) => ({ key: this.#key(entry) }),
     scan: (entry) => ({ key: this.#key(entry).slice(0, entry.more), cursor: '0' }),
     forget: (entry) => {
@@ -143,7 +143,7 @@ export class Chooser {
     const isBeside = entry.beside === 2 && !this.model.scene.sharedKeys;
     return {
       ...{ ...locks, value: isBeside ? sharedValue(value) : value, expiryMs: expiryMs(entry) },
-      ...{ earlierHashes, waitingSinceUs: this.#since(entry, server) },
+      ...{ earlierHashes, waits: entry.more % 6 > 1 },
     };
   }
 
@@ -286,10 +286,6 @@ export class Chooser {
     if (more % 4 === 1) values.push(this.#known(lock, (value + 2) % 8));
     if (more % 8 === 3) values.push(anyValueOf(HASHES[secret % HASHES.length] ?? hashOf('a1')));
     return values;
-  }
-
-  #since({ more }: EntryChoice, server: number): number {
-    return [0, 0, 1_000, 2_000, 3_000, nowUs(this.model.context(server))][more % 6] ?? 0;
   }
 }
 

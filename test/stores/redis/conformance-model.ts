@@ -5,7 +5,6 @@ import {
   BALLOT_PREFIX,
   BOOKKEEPING,
   METADATA_PREFIX,
-  PRECEDENCE_PREFIX,
   type ScriptContext,
   type ScriptRule,
   WANT_PREFIX,
@@ -31,7 +30,6 @@ const EPOCH_US = 1_790_000_000_000_000;
 const BEGINNINGS = [
   [BALLOT_PREFIX, 'b'],
   [WANT_PREFIX, 'w'],
-  [PRECEDENCE_PREFIX, 'p'],
 ] as const;
 
 /** Runs steps against the model of a node. */
@@ -137,8 +135,8 @@ function realValue(key: string, value: string): string {
   if (value === WRONG_TYPE || key === BOOKKEEPING.proposal || key === BOOKKEEPING.reachability) return NO_TEXT;
   if (key === BOOKKEEPING.mark) return value.replace(' ', '\u0000');
   if (!key.startsWith(WANT_PREFIX)) return value;
-  const wants = JSON.parse(value) as readonly { who: string; sinceUs: number; seenUs: number }[];
-  return wants.map(({ who, sinceUs, seenUs }) => `${who} ${sinceUs} ${seenUs}\n`).join('');
+  const wants = JSON.parse(value) as readonly { who: string; seenUs: number }[];
+  return wants.map(({ who, seenUs }) => `${who} ${Number.MAX_SAFE_INTEGER} ${seenUs}\n`).join('');
 }
 
 /** A call to a process whose scripts are gone does nothing. */

@@ -132,10 +132,7 @@ describe('acquiring at a Redis node', () => {
       await rig.vote('acquire', nodeEntry(KEY, value));
       const before = await redis.client.pttl(KEY);
       const earlierHashes = [hashOf('c3'), hashOf('a1')];
-      const vote = await rig.vote(
-        'acquire',
-        nodeEntry(KEY, nextValue(hashOf('b2')), { earlierHashes, waitingSinceUs: nextToken() }),
-      );
+      const vote = await rig.vote('acquire', nodeEntry(KEY, nextValue(hashOf('b2')), { earlierHashes, waits: true }));
       expect(vote).to.deep.equal({ kind: 'mine', hash: hashOf('a1'), token: tokenOf(value) });
       expect(await redis.client.get(KEY)).to.equal(value);
       expect(await redis.client.pttl(KEY)).to.be.at.most(before);

@@ -70,7 +70,6 @@ describe('the number of Redis commands per batch', () => {
       key,
       values: [valueAt(index)],
       tombstone: tokenOf(valueAt(index)),
-      waitingSinceUs: 0,
     }));
     expect(await costOf('release', 'released', releases)).to.deep.equal({
       ...PER_CALL,
@@ -105,7 +104,7 @@ describe('the number of Redis commands per batch', () => {
       const costs = [
         await costOf('acquire', 'ok', [nodeEntry(key, sharedValue(value))]),
         await costOf('extend', 'ok', [{ key, value, expiryMs: TTL_MS }]),
-        await costOf('release', 'released', [{ key, values: [value], tombstone: 0, waitingSinceUs: 0 }]),
+        await costOf('release', 'released', [{ key, values: [value], tombstone: 0 }]),
       ];
       // The node's own bookkeeping takes a SET now and then.
       return costs.map((cost) => ({ ...cost, set: 0 }));

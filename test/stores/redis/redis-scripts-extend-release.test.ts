@@ -92,7 +92,7 @@ describe('operations on an existing lock on a Redis node', () => {
       for (const values of [[nextValue()], [nextValue(hashOf('b2')), nextValue()]]) {
         const value = values.at(-1) ?? nextValue();
         await rig.vote('acquire', nodeEntry(KEY, value));
-        const vote = await rig.vote('release', { key: KEY, values, tombstone: tokenOf(value), waitingSinceUs: 0 });
+        const vote = await rig.vote('release', { key: KEY, values, tombstone: tokenOf(value) });
         expect(vote).to.deep.equal({ kind: 'released', wanted: false });
         expect(await redis.client.exists(KEY)).to.equal(0);
         expect(await redis.client.get(ballotKey(KEY))).to.equal(String(tokenOf(value)));
@@ -101,9 +101,9 @@ describe('operations on an existing lock on a Redis node', () => {
 
     it('deletes any value of a secret if the token is unknown', async () => {
       await redis.client.set(KEY, nextValue(hashOf('a1')));
-      const others = { key: KEY, values: [anyValueOf(hashOf('b2'))], tombstone: 0, waitingSinceUs: 0 };
+      const others = { key: KEY, values: [anyValueOf(hashOf('b2'))], tombstone: 0 };
       expect(await rig.vote('release', others)).to.deep.equal({ kind: 'gone' });
-      const own = { key: KEY, values: [anyValueOf(hashOf('a1'))], tombstone: 0, waitingSinceUs: 0 };
+      const own = { key: KEY, values: [anyValueOf(hashOf('a1'))], tombstone: 0 };
       expect(await rig.vote('release', own)).to.deep.equal({ kind: 'released', wanted: false });
     });
 
@@ -111,7 +111,7 @@ describe('operations on an existing lock on a Redis node', () => {
       const value = nextValue();
       await redis.client.set(KEY, value);
       const other = lockValue(hashOf('a1'), tokenOf(value) + 1);
-      expect(await rig.vote('release', { key: KEY, values: [other], tombstone: 0, waitingSinceUs: 0 })).to.deep.equal({
+      expect(await rig.vote('release', { key: KEY, values: [other], tombstone: 0 })).to.deep.equal({
         kind: 'gone',
       });
       expect(await redis.client.get(KEY)).to.equal(value);
@@ -119,7 +119,7 @@ describe('operations on an existing lock on a Redis node', () => {
 
     it('leaves a tombstone if no value matches, so that a late acquire is LOW', async () => {
       const value = nextValue();
-      const buried = { key: KEY, values: [value], tombstone: tokenOf(value), waitingSinceUs: 0 };
+      const buried = { key: KEY, values: [value], tombstone: tokenOf(value) };
       expect(await rig.vote('release', buried)).to.deep.equal({ kind: 'gone' });
       expect(await redis.client.pttl(ballotKey(KEY))).to.be.within(SETTINGS.ballotMs - 5_000, SETTINGS.ballotMs);
       const ballot = tokenOf(value) + 1;
@@ -133,14 +133,13 @@ describe('operations on an existing lock on a Redis node', () => {
         key: KEY,
         values: [nextValue()],
         tombstone: nextToken(600_000),
-        waitingSinceUs: 0,
       });
       const nowUs = reply.kind === 'votes' ? reply.status.nowUs : 0;
       expect(await redis.client.get(ballotKey(KEY))).to.equal(String(nowUs + SETTINGS.windowMs * 1_000));
     });
 
     it('leaves no ballot without a tombstone', async () => {
-      await rig.vote('release', { key: KEY, values: [nextValue()], tombstone: 0, waitingSinceUs: 0 });
+      await rig.vote('release', { key: KEY, values: [nextValue()], tombstone: 0 });
       expect(await redis.client.exists(ballotKey(KEY))).to.equal(0);
     });
   });

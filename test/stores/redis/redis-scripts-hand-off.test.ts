@@ -92,8 +92,9 @@ describe('hand-offs and waiters on a Redis node', () => {
       await rig.vote('acquire', nodeEntry(KEY, held));
       await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4'))));
       expect(await redis.client.exists(wantKey(KEY), bookkeeping('want'))).to.equal(0);
-      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() }));
-      expect(await redis.client.get(wantKey(KEY))).to.match(/^server-2 \d+ \d+\n$/);
+      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true }));
+      // With a lower second field, servers up to 0.8.0 would leave the lock to this one, and get too few grants.
+      expect(await redis.client.get(wantKey(KEY))).to.match(/^server-2 9007199254740991 \d+\n$/);
       expect(await redis.client.pttl(bookkeeping('want'))).to.be.at.least(await redis.client.pttl(wantKey(KEY)));
       const handed = await rig.vote('hand_off', passing(KEY, [held], next));
       expect(handed).to.deep.equal({ kind: 'ok', how: 'swapped', wanted: true });
@@ -105,8 +106,8 @@ describe('hand-offs and waiters on a Redis node', () => {
     it('cause a release to be published to all subscribers', async () => {
       const held = nextValue();
       await rig.vote('acquire', nodeEntry(KEY, held));
-      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() }));
-      const vote = await rig.vote('release', { key: KEY, values: [held], tombstone: tokenOf(held), waitingSinceUs: 0 });
+      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true }));
+      const vote = await rig.vote('release', { key: KEY, values: [held], tombstone: tokenOf(held) });
       expect(vote).to.deep.equal({ kind: 'released', wanted: true });
       for (const each of [rig, other])
         await each.waitForEvent((event) => event.kind === 'released' && event.key === KEY);
@@ -115,15 +116,15 @@ describe('hand-offs and waiters on a Redis node', () => {
     it('do not include the releasing server itself', async () => {
       const held = nextValue();
       await other.vote('acquire', nodeEntry(KEY, held));
-      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() }));
-      const vote = await other.vote('release', { key: KEY, values: [held], tombstone: 0, waitingSinceUs: 0 });
+      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true }));
+      const vote = await other.vote('release', { key: KEY, values: [held], tombstone: 0 });
       expect(vote).to.deep.equal({ kind: 'released', wanted: false });
       expect(await redis.client.exists(wantKey(KEY))).to.equal(0);
     });
 
     it('stay visible while refreshed, which also renews the any-waiters flag', async () => {
       await rig.vote('acquire', nodeEntry(KEY, nextValue()));
-      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() });
+      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true });
       await other.vote('acquire', wanting);
       await redis.client.pexpire(bookkeeping('want'), 500);
       await other.vote('acquire', wanting);
@@ -136,22 +137,22 @@ describe('hand-offs and waiters on a Redis node', () => {
       await redis.client.set(wantKey(KEY), `server-2 1 ${nextToken()}\n`);
       const next = nextValue(hashOf('b2'));
       expect(await rig.vote('hand_off', passing(KEY, [held], next))).to.deep.include({ wanted: false });
-      const vote = await rig.vote('release', { key: KEY, values: [next], tombstone: 0, waitingSinceUs: 0 });
+      const vote = await rig.vote('release', { key: KEY, values: [next], tombstone: 0 });
       expect(vote).to.deep.equal({ kind: 'released', wanted: false });
     });
 
     it('are stored separately for each server', async () => {
       const held = nextValue();
       await rig.vote('acquire', nodeEntry(KEY, held));
-      await rig.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() }));
-      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d5')), { waitingSinceUs: nextToken() }));
+      await rig.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true }));
+      await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d5')), { waits: true }));
       const handed = await rig.vote('hand_off', passing(KEY, [held], nextValue(hashOf('b2'))));
       expect(handed).to.deep.include({ wanted: true });
     });
 
     it('get the holder’s metadata with a refusal', async () => {
       await rig.vote('acquire', nodeEntry(KEY, nextValue(), { metadata: 'invoicer' }));
-      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waitingSinceUs: nextToken() });
+      const wanting = nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true });
       expect(await other.vote('acquire', wanting)).to.include({ kind: 'held', metadata: 'invoicer' });
     });
   });
@@ -192,7 +193,7 @@ describe('hand-offs and waiters on a Redis node', () => {
       }
       expect(await redis.client.exists('free')).to.equal(0);
       expect(await redis.client.pttl(KEY)).to.be.at.most(TTL_MS);
-      const release = { key: KEY, values: [value], tombstone: 0, waitingSinceUs: 0 };
+      const release = { key: KEY, values: [value], tombstone: 0 };
       expect((await rig.vote('release', release)).kind).to.equal('released');
     });
   });

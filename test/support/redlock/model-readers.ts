@@ -82,13 +82,10 @@ interface KeptShare {
 }
 
 /** Removes a reader, and frees the lock if it was the last. Returns `undefined` if no reader matches. */
-export function releaseReader(
-  ctx: ScriptContext,
-  { key, values, waitingSinceUs }: NodeReleaseEntry,
-): ReleaseVote | undefined {
+export function releaseReader(ctx: ScriptContext, { key, values, waits }: NodeReleaseEntry): ReleaseVote | undefined {
   const readers = sharersIn(ctx.keys.get(key), nowUs(ctx));
   const left = readers.filter((reader) => findReader([reader], values) === undefined);
   if (left.length === readers.length) return undefined;
   storeReaders(ctx, key, left);
-  return { kind: 'released', wanted: left.length === 0 && announce(ctx, key, waitingSinceUs) };
+  return { kind: 'released', wanted: left.length === 0 && announce(ctx, key, waits) };
 }

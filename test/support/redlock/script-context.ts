@@ -34,14 +34,12 @@ export const BOOKKEEPING = {
 
 export const BALLOT_PREFIX = '\u0000ballot ';
 export const WANT_PREFIX = '\u0000want ';
-export const PRECEDENCE_PREFIX = '\u0000precedence ';
 export const METADATA_PREFIX = '\u0000metadata ';
 
 export const metadataKey = (lock: string, value: string): string =>
   `${METADATA_PREFIX}${lock}\u0000m${value.replace(/^~/, '').slice(33)}`;
 export const ballotKey = (lock: string): string => `${BALLOT_PREFIX}${lock}`;
 export const wantKey = (lock: string): string => `${WANT_PREFIX}${lock}`;
-export const precedenceKey = (lock: string): string => `${PRECEDENCE_PREFIX}${lock}`;
 
 /** Marks a lock key that another program has set to a non-string type. */
 export const WRONG_TYPE = '\u0000wrong type';

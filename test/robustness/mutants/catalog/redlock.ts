@@ -462,17 +462,4 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     test: 'does not bootstrap if a node stops answering during the proposal',
     unseen: 'a node is rarely silent for exactly the round trips of a bootstrap',
   },
-  {
-    id: 'several-without-turn',
-    title: 'no free resource is reserved for a new multi-resource waiter',
-    edits: [
-      {
-        file: 'server/src/store/redlock/coordinator/wait-times.ts',
-        original: 'medianUs - sinceUs < LOW_PRIORITY_US',
-        replacement: 'false',
-      },
-    ],
-    test: 'reserves no free lock for a multi-resource request that has just begun to wait (L1)',
-    unseen: 'the checkers allow a free resource to be reserved for one turn',
-  },
 ];

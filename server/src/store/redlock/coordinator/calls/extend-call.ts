@@ -111,7 +111,7 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
     const entry: NodeExtendEntry & Partial<NodeAdoptEntry> = this.entry;
     const values = [entry.value, ...(entry.presented ?? [])];
     for (const key of keysOf(entry)) {
-      const release = { key, values, tombstone: this.params.token, waitingSinceUs: 0 };
+      const release = { key, values, tombstone: this.params.token };
       this.actions.cleanUp(node, release, this.calledAtMs + entry.expiryMs);
     }
   }

@@ -136,7 +136,7 @@ export class HandOffCall extends QuorumCall<'hand_off'> {
 
   /** Deletes values from one node. The node also refuses the token `tombstone`, in case its grant arrives later. */
   #delete(node: number, values: readonly LockValue[], tombstone: NodeToken): void {
-    const entry = { key: this.entry.key, values, tombstone, waitingSinceUs: 0 };
+    const entry = { key: this.entry.key, values, tombstone };
     this.actions.cleanUp(node, entry, this.params.leftoverUntilMs);
   }
 }

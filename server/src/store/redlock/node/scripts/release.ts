@@ -10,13 +10,13 @@ const GONE = Object.freeze({ kind: 'gone' } as const);
  * the lock if it has one of the `values`. Otherwise it votes `gone` and refuses fencing tokens up to `tombstone` from
  * then on, in case the acquire is still on its way. `wanted` means that another server waits for the lock.
  *
- * `waitingSinceUs` keeps this server's place among the waiters, or is 0. For a lock without a session, `retires` is the
- * id of the owner's proof of ownership, which the node then refuses for a while.
+ * `waits` keeps this server's wait marker. For a lock without a session, `retires` is the id of the owner's proof of
+ * ownership, which the node then refuses for a while.
  */
 export const release: BatchScript<'release'> = {
   name: 'release',
-  encode: ({ key, values, tombstone, waitingSinceUs, retires = '' }, into) =>
-    void into.push(key, packedValues(values), tombstone, waitingSinceUs, retires),
+  encode: ({ key, values, tombstone, waits, retires = '' }, into) =>
+    void into.push(key, packedValues(values), tombstone, waits ? 1 : 0, retires),
   decode(letter, details) {
     switch (letter) {
       case 'r':

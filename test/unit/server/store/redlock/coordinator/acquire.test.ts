@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { CoordinatorRig, type RigServer } from '#support/redlock/coordinator-rig.js';
-import { acquireEntry, claims, grantee, hashOf, TTL_MS } from '#support/stores/store-entries.js';
+import { acquireEntry, grantee, hashOf, TTL_MS } from '#support/stores/store-entries.js';
 import type { AcquireAnswer } from '../../../../../../server/src/core/ports/store.js';
 
 describe('an acquire on a quorum of nodes', () => {
@@ -41,49 +41,6 @@ describe('an acquire on a quorum of nodes', () => {
     const answer = await acquire('a', 'x');
     expect(answer.kind).to.equal('held');
     if (answer.kind === 'held') expect(answer.retryAfterMs).to.be.within(TTL_MS - 100, 1.01 * TTL_MS + 5);
-  });
-
-  /**
-   * Returns a third server's result for a just-released name and another one, after a second server has waited
-   * `waitedMs` for two names.
-   */
-  async function behindSeveral(waitedMs: number): Promise<string | undefined> {
-    await begin(3);
-    const [second, third] = [await rig.server('second'), await rig.server('third')];
-    const wait = async (at: RigServer, other: string): Promise<string | undefined> => {
-      const entry = { ...acquireEntry('a', grantee(other)), claims: claims('a', other), waits: true };
-      return (await rig.during(at.on.batch.acquire([entry])))[0]?.kind;
-    };
-    const token = await granted('a', 'h');
-    for (let ms = 0; ms <= waitedMs; ms += 100) {
-      expect(await wait(second, 'b')).to.equal('held');
-      await rig.pass(100);
-    }
-    await rig.during(server.on.releaseLease('a', 'h', token));
-    await rig.pass(10);
-    return wait(third, 'c');
-  }
-
-  it('reserves no free lock for a multi-resource request that has just begun to wait (L1)', async () => {
-    expect(await behindSeveral(0)).to.equal('granted');
-  });
-
-  it('gives a multi-resource request priority after 250 ms (L2)', async () => {
-    expect(await behindSeveral(300)).to.equal('held');
-  });
-
-  it('keeps a released lock for the oldest request, unless another is known to be next (L2)', async () => {
-    await begin(3);
-    const [second, third] = [await rig.server('second'), await rig.server('third')];
-    const wait = async (at: RigServer, secret: string, rank: number | 'next') =>
-      (await rig.during(at.on.batch.acquire([{ ...acquireEntry('a', grantee(secret)), waits: true, rank }])))[0];
-    const token = await granted('a', 'h');
-    await wait(third, 'young', 100);
-    await wait(second, 'old', 5_000);
-    await rig.during(server.on.releaseLease('a', 'h', token));
-    await rig.pass(10);
-    expect(await wait(third, 'young', 110)).to.include({ kind: 'held', isKept: true });
-    expect(await wait(third, 'young', 'next')).to.include({ kind: 'granted' });
   });
 
   it('needs a quorum of accepts: three of five, not two', async () => {

@@ -11,7 +11,7 @@ const ignore = (): void => undefined;
 
 describe('the hint that another server released a lock on Redis', () => {
   for (const [keyTemplate, endsYield, title] of [
-    ['holdfast:{ns}:lock:{name}', true, 'ends a yield, because the nodes order the waiting servers (L2)'],
+    ['holdfast:{ns}:lock:{name}', true, 'ends a yield, because every waiting server hears of it (L2)'],
     ['{name}', false, 'does not end a yield if other libraries share the keys'],
   ] as const) {
     it(title, async () => {

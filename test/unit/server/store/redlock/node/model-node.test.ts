@@ -76,7 +76,7 @@ class Rig {
   }
 
   acquire(value: LockValue, extra: Partial<BatchOperations['acquire']['entry']> = {}) {
-    return this.one('acquire', { key: KEY, value, expiryMs: 1_000, earlierHashes: [], waitingSinceUs: 0, ...extra });
+    return this.one('acquire', { key: KEY, value, expiryMs: 1_000, earlierHashes: [], waits: false, ...extra });
   }
 
   now(): number {
@@ -106,13 +106,13 @@ describe('the model of a Redis node', () => {
   it('keeps a late acquire out with a tombstone', async () => {
     const rig = await new Rig().admitted();
     const t = rig.now();
-    const gone = { key: KEY, values: [lockValue(ONE, t)], tombstone: t, waitingSinceUs: 0 };
+    const gone = { key: KEY, values: [lockValue(ONE, t)], tombstone: t };
     expect(await rig.one('release', gone)).to.deep.equal({ kind: 'gone' });
     expect(await rig.acquire(lockValue(ONE, t))).to.deep.equal({ kind: 'low', ballot: t + 1 });
     const held = lockValue(ONE, t + 2);
     await rig.acquire(held);
-    expect(await rig.acquire(lockValue(TWO, t + 3), { waitingSinceUs: t })).to.include({ kind: 'held' });
-    expect(await rig.one('release', { key: KEY, values: [held], tombstone: t + 2, waitingSinceUs: 0 })).to.deep.equal({
+    expect(await rig.acquire(lockValue(TWO, t + 3), { waits: true })).to.include({ kind: 'held' });
+    expect(await rig.one('release', { key: KEY, values: [held], tombstone: t + 2 })).to.deep.equal({
       kind: 'released',
       wanted: false,
     });
@@ -172,7 +172,7 @@ describe('the model of a Redis node', () => {
     expect(rig.redis.keys.get(KEY)).to.equal(lockValue(ONE, t));
     await rig.clock.advance(300);
     rig.node.cut('replies');
-    const given = { key: KEY, values: [lockValue(ONE, t)], tombstone: t, waitingSinceUs: 0 };
+    const given = { key: KEY, values: [lockValue(ONE, t)], tombstone: t };
     expect(await rig.one('release', given)).to.equal(undefined);
     expect(rig.redis.keys.has(KEY)).to.equal(false);
   });

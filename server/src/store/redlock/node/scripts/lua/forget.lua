@@ -34,7 +34,7 @@ local function forget(key, longerThanMs)
   if outlasts then
     local deleted = pcall('DEL', key)
     if type(deleted) == 'table' then return fault(deleted) end
-    announceRelease(key, 0)
+    announceRelease(key, false)
   end
   return report(outlasts and DELETED or KEPT, current, remainingMs)
 end

@@ -31,7 +31,7 @@ local function writeTombstone(key, token)
 end
 
 -- Removes a reader. The last reader frees the lock.
-local function releaseReader(key, current, values, tombstone, since)
+local function releaseReader(key, current, values, tombstone, waits)
   local reader = ensureIndex(key, current) and findReader(key, values)
   if not reader then return tombstone > 0 and writeTombstone(key, tombstone) or GONE end
   while reader do
@@ -40,18 +40,18 @@ local function releaseReader(key, current, values, tombstone, since)
     reader = findReader(key, values)
   end
   if settleReaders(key) then return RELEASED end
-  return announceRelease(key, since) and RELEASED_WITH_WAITERS or RELEASED
+  return announceRelease(key, waits) and RELEASED_WITH_WAITERS or RELEASED
 end
 
-local function release(key, values, tombstone, since)
+local function release(key, values, tombstone, waits)
   local current = readLock(key)
   if current then
     if type(current) == 'table' then return fault(current) end
-    if isShared(current) then return releaseReader(key, current, values, tombstone, since) end
+    if isShared(current) then return releaseReader(key, current, values, tombstone, waits) end
     if matchesAny(current, values) then
       local deleted = pcall('DEL', key, metadataKey(key, current))
       if type(deleted) == 'table' then return fault(deleted) end
-      return announceRelease(key, since) and RELEASED_WITH_WAITERS or RELEASED
+      return announceRelease(key, waits) and RELEASED_WITH_WAITERS or RELEASED
     end
   end
   if tombstone > 0 then return writeTombstone(key, tombstone) end

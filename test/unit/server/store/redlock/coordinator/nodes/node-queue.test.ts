@@ -62,7 +62,7 @@ describe('a node’s queue', () => {
     const repair = { key: 'repaired', value, token: 1, ballot: undefined, notAfterUs: 1 };
     call('first');
     call('second');
-    queue.cleanUp({ key: 'left', values: [value], tombstone: 1, waitingSinceUs: 0 }, 60_000);
+    queue.cleanUp({ key: 'left', values: [value], tombstone: 1 }, 60_000);
     queue.repair(repair, voterSet.stamps);
     sent[0]?.answer();
     expect(keys()).to.deep.equal(['first', 'second', 'left']);
