@@ -1,12 +1,14 @@
 import type { ControlReply } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { sharesKeys } from '../../../server/src/store/redlock/coordinator/settings.js';
 import type { Connection, Outcome } from '../../../server/src/store/redlock/node/connection.js';
-import { runControlCommand } from '../../../server/src/store/redlock/node/control-commands.js';
 import { lockPattern, nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
-import { configurationText } from '../../../server/src/store/redlock/node/record-text.js';
-import { payloadOf, readBatchReply } from '../../../server/src/store/redlock/node/script-codec.js';
-import { type ScriptName, scriptTexts } from '../../../server/src/store/redlock/node/scripts/all-scripts.js';
-import type { ScriptConstants } from '../../../server/src/store/redlock/node/scripts/prelude.js';
+import { payloadOf, readBatchReply } from '../../../server/src/store/redlock/node/scripts/batch-scripts.js';
+import {
+  configurationText,
+  runControlCommand,
+} from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
+import type { ScriptConstants } from '../../../server/src/store/redlock/node/scripts/script-texts.js';
+import { type ScriptName, scriptTexts } from '../../../server/src/store/redlock/node/scripts/script-texts.js';
 import { type ModelSide, realKey } from './conformance-model.js';
 import {
   type Answer,

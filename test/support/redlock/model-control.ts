@@ -17,7 +17,7 @@ import {
   readConfiguration,
   readRecord,
   recordText,
-} from '../../../server/src/store/redlock/node/record-text.js';
+} from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
 import { BALLOT_PREFIX, BOOKKEEPING, nowUs, type ScriptContext, stampOf, status } from './script-context.js';
 
 const EXAMPLES = 3;

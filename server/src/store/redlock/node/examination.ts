@@ -6,9 +6,9 @@ import type { NodeFacts, NodeFault, NodeReplyStatus } from '../coordinator/nodes
 import { Connection } from './connection.js';
 import { type IoredisNodeOptions, scriptConstants } from './ioredis-node.js';
 import { inspect } from './node-info.js';
-import { readRecord } from './record-text.js';
-import { readControlReply } from './script-codec.js';
-import { luaSource, scriptBeginning } from './scripts/prelude.js';
+import { readRecord } from './scripts/control-scripts.js';
+import { readControlReply } from './scripts/reply.js';
+import { luaSource, scriptBeginning } from './scripts/script-texts.js';
 
 const DEADLINE_MS = 3_000;
 const SLOW_MS = 100;

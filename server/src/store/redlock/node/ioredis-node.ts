@@ -17,15 +17,13 @@ import {
 } from '../coordinator/nodes/redis-node.js';
 import { type RedlockSettings, sharesKeys } from '../coordinator/settings.js';
 import { Connection, type Endpoint, type Outcome } from './connection.js';
-import { runControlCommand } from './control-commands.js';
 import { HintListener, MESSAGE } from './hints.js';
 import type { NodeAddress, NodeTls } from './node-address.js';
+import { type Inspection, inspect } from './node-info.js';
 import { lockPattern, nodeKeys } from './node-keys.js';
-import { configurationText } from './record-text.js';
-import { payloadOf, readBatchReply } from './script-codec.js';
-import type { ScriptName, ScriptShas } from './scripts/all-scripts.js';
-import type { ScriptConstants } from './scripts/prelude.js';
-import { loadScripts, verify } from './verification.js';
+import { payloadOf, readBatchReply } from './scripts/batch-scripts.js';
+import { configurationText, runControlCommand } from './scripts/control-scripts.js';
+import { type ScriptConstants, type ScriptName, type ScriptShas, scriptTexts } from './scripts/script-texts.js';
 
 /** How long connecting, and each verification, may take. */
 const VERIFY_DEADLINE_MS = 3_000;
@@ -308,4 +306,32 @@ function tryCodec<T>(act: () => T): CodecResult<T> {
 
 function flat<V extends BatchOperation>(read: CodecResult<BatchReply<V>>): BatchReply<V> {
   return read.kind === 'value' ? read.value : read;
+}
+
+/** Reads `INFO` and checks that the node is suitable. */
+async function verify(connection: Connection): Promise<Inspection> {
+  const outcome = await connection.ask('info');
+  if (outcome.kind === 'fault') return { kind: 'unfit', fault: outcome.fault };
+  return inspect(String(outcome.reply));
+}
+
+type Loaded =
+  | { readonly kind: 'loaded'; readonly shas: ScriptShas }
+  | { readonly kind: 'fault'; readonly fault: NodeFault };
+
+/**
+ * Loads all Lua scripts into the node. Their text includes the id of the verified Redis process, so any other process
+ * does not know their SHAs and runs nothing.
+ */
+async function loadScripts(connection: Connection, constants: ScriptConstants): Promise<Loaded> {
+  const loading = scriptTexts(constants).map(async ([name, text]) => {
+    const outcome = await connection.ask('script', 'load', text);
+    return { name, outcome };
+  });
+  const shas: Record<string, string> = {};
+  for (const { name, outcome } of await Promise.all(loading)) {
+    if (outcome.kind === 'fault') return outcome;
+    shas[name] = String(outcome.reply);
+  }
+  return { kind: 'loaded', shas: shas as ScriptShas };
 }

@@ -3,8 +3,11 @@ import { reconnectDelayMs } from '../../../../../../server/src/core/backoff.js';
 import { nodeFault } from '../../../../../../server/src/store/redlock/node/node-fault.js';
 import { inspect } from '../../../../../../server/src/store/redlock/node/node-info.js';
 import { lockPattern } from '../../../../../../server/src/store/redlock/node/node-keys.js';
-import { scriptTexts } from '../../../../../../server/src/store/redlock/node/scripts/all-scripts.js';
-import { luaString, scriptBeginning } from '../../../../../../server/src/store/redlock/node/scripts/prelude.js';
+import {
+  luaString,
+  scriptBeginning,
+  scriptTexts,
+} from '../../../../../../server/src/store/redlock/node/scripts/script-texts.js';
 
 describe('a Redis INFO reply', () => {
   const good = {

@@ -13,7 +13,7 @@ import type {
   BatchOperation,
   RedisNode,
 } from '../../../../../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import { payloadOf } from '../../../../../../../server/src/store/redlock/node/script-codec.js';
+import { payloadOf } from '../../../../../../../server/src/store/redlock/node/scripts/batch-scripts.js';
 
 describe('the dispatcher', () => {
   let rig: CoordinatorRig;

@@ -1,11 +1,30 @@
 import { RETIRED_MS } from '../../../../core/ports/store.js';
 import { tagEnd } from '../../coordinator/members/cluster-record.js';
+import type { BatchOperation, ControlCommand } from '../../coordinator/nodes/redis-node.js';
 import { REFUSED_IN_SCRIPT } from '../node-fault.js';
 import { nodeKeys } from '../node-keys.js';
+import { BATCH_SCRIPTS } from './batch-scripts.js';
+import { CONTROL_SCRIPTS, PAGED_SCRIPTS } from './control-scripts.js';
 import { LUA_SOURCES } from './gen/lua-sources.js';
 
+export type ScriptName = BatchOperation | ControlCommand['kind'];
+
+/** The SHA of each script at one node. */
+export type ScriptShas = Readonly<Record<ScriptName, string>>;
+
+/** The texts of all scripts for one node. */
+export function scriptTexts(constants: ScriptConstants): readonly (readonly [name: ScriptName, text: string])[] {
+  const scripts: readonly { readonly name: ScriptName }[] = [
+    ...Object.values(BATCH_SCRIPTS),
+    ...Object.values(PAGED_SCRIPTS),
+    ...Object.values(CONTROL_SCRIPTS),
+  ];
+  const beginning = scriptBeginning(constants);
+  return scripts.map(({ name }) => [name, `${beginning}\n${luaSource(name.replace('_', '-'))}`] as const);
+}
+
 /** Raised when stored data changes in a way that older servers cannot ignore. */
-export const WIRE_VERSION = 3;
+const WIRE_VERSION = 3;
 
 /**
  * Values written into the text of every script, so that its SHA covers them. None may be specific to one server,
