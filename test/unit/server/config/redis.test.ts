@@ -3,7 +3,7 @@ import { readCommandLine } from '../../../../server/src/config/command-line.js';
 import { effectiveSettings, problemReport } from '../../../../server/src/config/report.js';
 import { resolveSettings } from '../../../../server/src/config/resolve.js';
 import { serverConfig } from '../../../../server/src/config/server-config.js';
-import { canonicalSettings, settingsHash } from '../../../../server/src/store/redlock/cluster-configuration.js';
+import { canonicalSettings, settingsHash } from '../../../../server/src/store/redlock/open-redlock-store.js';
 
 type Texts = Parameters<typeof resolveSettings>[0];
 

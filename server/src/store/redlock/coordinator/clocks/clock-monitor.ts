@@ -6,9 +6,11 @@ import {
   movedLess,
   movedToo,
   movementsMatch,
+  NodeClock,
+  type OffsetInterval,
+  offsetInterval,
   shiftsMatch,
-} from './clock-movement.js';
-import { NodeClock, type OffsetInterval, offsetInterval } from './node-clock.js';
+} from './node-clock.js';
 
 /** A shift that exceeds the allowed drift by this much is a clock jump, not scheduling noise. */
 const FAULT_MS = 100;
