@@ -275,9 +275,9 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'this.actions.nowMs() >= this.params.grantUntilMs + (this.actions.nowMs() - this.calledAtMs)',
       },
       {
-        file: 'server/src/store/redlock/coordinator/granter.ts',
-        original: 'const calledAtMs = first?.calledAtMs ?? this.ctx.actions.nowMs();',
-        replacement: 'const calledAtMs = this.ctx.actions.nowMs();',
+        file: 'server/src/store/redlock/coordinator/coordinator.ts',
+        original: 'const calledAtMs = first?.calledAtMs ?? this.#actions.nowMs();',
+        replacement: 'const calledAtMs = this.#actions.nowMs();',
       },
     ],
     firstSeed: 31,

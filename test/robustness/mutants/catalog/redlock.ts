@@ -70,8 +70,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     title: 'an adoption is repeated until every node has confirmed it',
     edits: [
       {
-        file: 'server/src/store/redlock/coordinator/extender.ts',
-        original: 'const presented = this.ctx.partialAdoptions.olderThan(key, value);',
+        file: 'server/src/store/redlock/coordinator/coordinator.ts',
+        original: 'const presented = this.#partialAdoptions.olderThan(key, value);',
         replacement: 'const presented = undefined;',
       },
     ],
@@ -135,9 +135,9 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     title: 'the second round of an acquire also counts from the call',
     edits: [
       {
-        file: 'server/src/store/redlock/coordinator/granter.ts',
-        original: 'const calledAtMs = first?.calledAtMs ?? this.ctx.actions.nowMs();',
-        replacement: 'const calledAtMs = this.ctx.actions.nowMs();',
+        file: 'server/src/store/redlock/coordinator/coordinator.ts',
+        original: 'const calledAtMs = first?.calledAtMs ?? this.#actions.nowMs();',
+        replacement: 'const calledAtMs = this.#actions.nowMs();',
       },
     ],
     test: 'grants nothing on a retry, which also counts from the first call',
