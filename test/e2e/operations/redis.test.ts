@@ -5,12 +5,11 @@ import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
-import { redisFlags } from '#support/deployment.js';
+import { Deployment, redisFlags } from '#support/deployment.js';
 import { freePort } from '#support/free-port.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '#support/redis-server.js';
-import { RealCluster } from '#support/redlock/real-cluster.js';
 import { V0_2 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -88,28 +87,17 @@ describe('operating Redis nodes', function () {
     expect((await holdfast(server, 'ls')).stdout).to.include('worker-7');
   });
 
-  it('lists and respects the leases that a 0.2.0 server has left', async () => {
-    const cluster = await started(RealCluster.start(3));
-    const flags = nodesFlag(cluster.redises);
-    const first = await serve(flags);
-    await first.client.close();
-    await first.server.stop();
-    const previous = await started(V0_2.startServer({ args: [...STORE, ...flags] }));
-    const previousClient = await V0_2.client().connect(previous.address);
-    cleanUps.push(() => previousClient.close());
+  it('lists, respects and revokes a lease that a 0.2.0 server has left, which has no metadata', async () => {
+    const deployment = await started(new Deployment({ store: 'redis', cluster: 'default' }).start());
+    const previous = await deployment.addServer({ program: V0_2.program });
+    await using previousClient = await connect(previous.address);
     const { token } = await previousClient.acquire('old-lock', { ttlMs: 60_000, waitMs: WITHIN_MS });
     await previous.kill();
-    const { server, client } = await serve(flags);
-    await client.acquire('new-lock');
-    const store = cluster.open({ clusterId: 'default', windowMs: 1_000 });
-    await cluster.admitted(store, 3);
-    const listed = await store.inspection.list({ namespace: '', namePrefix: '', after: undefined, limit: 10 });
-    expect(listed).to.nested.include({ 'holders[0].details.clientName': 'worker-7', 'holders[1].token': token });
-    expect((await holdfast(server, 'ls')).stdout)
-      .to.include('old-lock')
-      .and.to.include('new-lock');
-    expect(await holdfast(server, 'run', 'old-lock', '--', 'true')).to.include({ code: 75 });
-    expect(await holdfast(server, 'revoke', 'old-lock', '--now')).to.include({ code: 0 });
+    const server = await deployment.addServer();
+    expect((await holdfast(server, 'ls')).stdout).to.include('old-lock');
+    await using client = await connect(server.address);
+    expect(await client.tryAcquire('old-lock')).to.equal(undefined);
+    expect(await holdfast(server, 'revoke', 'old-lock', '--now', '--yes')).to.include({ code: 0 });
     expect((await client.acquire('old-lock', { waitMs: WITHIN_MS })).token > token).to.equal(true);
   });
 
