@@ -101,20 +101,13 @@ func ExampleClient_Observe() {
 	log.Print("the watch has ended: ", err)
 }
 
-func ExampleClient_RunScheduled() {
-	report := func(lease *holdfast.Lease, at time.Time) error {
+func ExampleClient_Schedule() {
+	nightly := holdfast.Job{Cron: "0 3 * * *", TimeZone: "Europe/Berlin"}
+	err := client.Schedule(ctx, "report", nightly, func(lease *holdfast.Lease, at time.Time) error {
 		_, err := db.ExecContext(lease.Context(), "call make_report($1)", at)
 		return err
-	}
-	for ctx.Err() == nil {
-		outcome, err := client.RunScheduled(ctx, "report", holdfast.Tick{Every: time.Minute}, report)
-		if outcome == "" && !errors.Is(err, holdfast.ErrUnavailable) {
-			log.Print("the job has stopped: ", err)
-			return
-		} else if err != nil {
-			log.Print("the tick has failed: ", err)
-		}
-	}
+	})
+	log.Print("the schedule has ended: ", err)
 }
 
 func ExampleOnce() {

@@ -54,6 +54,7 @@ type tickKey struct{}
 // RunScheduled waits for a tick of a job, and calls run on at most one of the replicas that make this call. The run
 // holds the lock with the job's name, as in Do and with these options, so runs do not overlap. A skip is no error.
 // An outage delays the tick, and ends it with ErrUnavailable only if it outlasts the tolerance or CatchUp.Within.
+// To run every tick of a job, use Schedule.
 func (c *Client) RunScheduled(
 	ctx context.Context, name string, tick Tick, run func(lease *Lease, at time.Time) error, options ...Option,
 ) (TickOutcome, error) {

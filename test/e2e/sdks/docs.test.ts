@@ -44,7 +44,7 @@ ${words.includes('sqlalchemy') ? ORM : ''}
 ${text}`,
   go: (text: string, words: readonly string[]) => `package main
 import ("context"; "errors"; "log"; "os"; "time"; "holdfast"; "holdfast/grpcdriver")
-var _, _ = errors.Is, time.Second
+var _, scheduledAt = errors.Is, time.Now()
 func work(ctx context.Context, _ ...any) error {
   if ${words.includes('endless')} { os.Exit(0) }
   return ctx.Err()
@@ -57,24 +57,6 @@ func example(ctx context.Context, client *holdfast.Client) error {\n${text}}
 func main() {
   client, _ := grpcdriver.New(holdfast.Config{Servers: []string{"localhost:7420"}})
   if err := example(context.Background(), client); err != nil { log.Fatal(err) }
-}`,
-};
-
-const ZONES = ['Europe/Berlin', 'America/New_York', 'Australia/Lord_Howe'].map((zone) => `"${zone}"`).join();
-
-/** Makes a block that is tagged `scheduler` print how many ticks of 2027 its scheduler reaches within an hour. */
-const COUNT_TICKS = {
-  go: (text: string) => `${text.replace('func main', 'func unused')}
-func main() {
-  schedule, _ := cron.ParseStandard(hourly)
-  for _, name := range []string{${ZONES}} {
-    zone, _ := time.LoadLocation(name)
-    ticks := map[int64]bool{}
-    for now := time.Date(2027, 1, 1, 0, 0, 0, 0, zone); now.Year() == 2027; now = schedule.Next(now) {
-      if at := latestTick(now); now.Sub(at) <= time.Hour { ticks[at.Unix()] = true }
-    }
-    println(len(ticks))
-  }
 }`,
 };
 
@@ -111,15 +93,8 @@ describe('SDK examples in the documents', function () {
       async function commandFor(program: string): Promise<readonly [string, ...string[]]> {
         if (language === 'python') return [PYTHON, '-c', program];
         writeFileSync(join(folder, 'main.go'), program);
-        await shell(folder, 'go get github.com/robfig/cron/v3@v3.0.1; go build -race -o nightly .');
+        await shell(folder, 'go build -race -o nightly .');
         return [join(folder, 'nightly')];
-      }
-
-      if (language === 'go') {
-        it('has one tick for each date, also when the clocks change', async () => {
-          const command = await commandFor(COUNT_TICKS[language](text));
-          expect(await shell(folder, '"$@"', ...command)).to.equal('365\n365\n365\n');
-        });
       }
 
       it('catches up at its start', async () => {
