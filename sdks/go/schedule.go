@@ -175,9 +175,9 @@ func (s *schedule) prepare(ctx context.Context) error {
 	if s.hasStarted {
 		return nil
 	}
-	upcoming := s.template
-	_, upcoming.tick.At = s.around(now)
-	if err := upcoming.checkJob(ctx); errors.Is(err, ErrRefused) && !isInvalid(err) {
+	latest := s.template
+	latest.tick.At, _ = s.around(now)
+	if err := latest.checkJob(ctx); errors.Is(err, ErrRefused) && !isInvalid(err) {
 		// Permissions can be reloaded before the tick is due.
 		s.report(s.explainDenial(err), time.Time{})
 	} else if err != nil {
