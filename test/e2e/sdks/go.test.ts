@@ -165,7 +165,9 @@ describe('the Go SDK', function () {
 
   it('has the version of the packages in its User-Agent', () => {
     const { version } = JSON.parse(readFileSync(join(ROOT, 'client/package.json'), 'utf8'));
-    expect(readFileSync(join(ROOT, 'sdks/go/internal/unary/transport.go'), 'utf8')).to.contain(`"holdfast-go/${version}"`);
+    expect(readFileSync(join(ROOT, 'sdks/go/internal/unary/transport.go'), 'utf8')).to.contain(
+      `"holdfast-go/${version}"`,
+    );
   });
 
   it('continues a watch at the next server when one freezes', async () => {
