@@ -82,6 +82,10 @@ const OPTIONS: Readonly<Record<string, string>> = {
   'tls.serverName': '--tls-server-name',
   tls: '--tls',
   token: 'the access token',
+  cron: '--cron',
+  time_zone: '--time-zone',
+  toleranceMs: '--tolerance in ms',
+  'catchUp.withinMs': '--within in ms',
 };
 /** Maps duration fields to their flags. Their values are converted from milliseconds. */
 const DURATIONS: Readonly<Record<string, string>> = {
@@ -97,7 +101,7 @@ const DURATIONS: Readonly<Record<string, string>> = {
 /** What to add if a duration exceeds the server's limit. */
 const TOO_LONG: Readonly<Record<string, string>> = {
   '--ttl': ' (its --max-ttl), and extends a lease for as long as its command runs',
-  '--hold-at-least': ' (its --max-ttl); to run a scheduled command only once, use holdfast once',
+  '--hold-at-least': ' (its --max-ttl); to run a scheduled command only once, use holdfast tick',
 };
 
 /** Turns any error into the message and exit code of the CLI. Library option names in it become flag names. */

@@ -6,7 +6,7 @@ export const EXIT = {
   outputFailed: { code: 74, meaning: 'The output could not be written.' },
   notAcquired: {
     code: 75,
-    meaning: 'The resource was not acquired, or no leader was found, within `--wait`.',
+    meaning: 'The resource was not acquired, or no leader was found, within `--wait` or the window of a tick.',
   },
   leaseLost: { code: 76, meaning: 'The lease was lost or about to be. A command that ran under it was stopped.' },
   accessDenied: { code: 77, meaning: 'Authentication failed or permission was denied.' },
@@ -16,6 +16,8 @@ export const EXIT = {
   },
   outcomeUnknown: { code: 79, meaning: 'The outcome of the work is unknown: check it, then settle the key.' },
   jobOverdue: { code: 80, meaning: 'No run of the job has succeeded within `--expect-within`.' },
+  tickFailed: { code: 81, meaning: 'Another run of the tick has failed.' },
+  tickNotOwed: { code: 82, meaning: 'The tick has no record, and is past `--within` or not after `--since`.' },
   notExecutable: { code: 126, meaning: 'The command was found but could not be started.' },
   notFound: { code: 127, meaning: 'The command was not found.' },
 } as const;

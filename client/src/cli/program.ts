@@ -76,6 +76,10 @@ async function dispatch(line: CommandLine, environment: NodeJS.ProcessEnv, logge
       const { onceCommand } = await import('./once/once-command.js');
       return process.exit(await onceCommand(line.options, environment, logger));
     }
+    case 'tick': {
+      const { tickCommand } = await import('./tick/tick-command.js');
+      return process.exit(await tickCommand(line.options, environment, logger));
+    }
     case 'acquire':
       return (await import('./handle/handle-commands.js')).acquireCommand(line.options, line.json, logger);
     case 'extend':

@@ -33,6 +33,9 @@ const RECORD_CHECK_MS = 5_000;
 /** A call that was shorter than this, and met no obstacle, simply came too late. */
 const MIN_OUTAGE_MS = 1_000;
 
+/** Thrown by `holdfast tick` if its command could not start. The tick gets no record, and stays owed. @internal */
+export class NotStartedError extends Error {}
+
 /** Refuses a window in which a finished tick's record could expire, because that tick would run again. @internal */
 export function checkRetention(options: JobOptions, keepMs: number | undefined): void {
   const { catchUp, toleranceMs = DEFAULT_TOLERANCE_MS } = options;
@@ -246,6 +249,10 @@ export class OwedTick<T> {
     try {
       result = await host.runUnder(lease, (held) => this.#call(held));
     } catch (error) {
+      if (error instanceof NotStartedError) {
+        await records.fail(id, undefined).catch(() => false);
+        throw error;
+      }
       const message = error instanceof Error ? error.message : String(error);
       const isLost = error instanceof LeaseLostError && error.resource === this.name;
       if (isLost || lease.revoked || host.closing.aborted || this.options.signal?.aborted) {

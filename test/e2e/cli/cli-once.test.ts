@@ -3,10 +3,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { type CommandRun, localHoldfastCommand, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
-import { blocksOf, pageText } from '#support/markdown-blocks.js';
+import { type CommandRun, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
-import { run as runProgram } from '#support/snippets.js';
 
 describe('holdfast once', function () {
   this.timeout(60_000);
@@ -142,29 +140,10 @@ describe('holdfast once', function () {
     await working.ended;
   });
 
-  it("fails every retry of a failed night with the jobs guide's recipe, and runs the work once per key", async () => {
-    const page = 'docs/guides/scheduled-jobs.md';
-    const recipe = blocksOf(page, pageText(page)).find(({ text }) => text.startsWith('#!/bin/sh'))?.text ?? '';
-    const { program, args } = localHoldfastCommand();
-    const script = recipe
-      .replace('holdfast once', `"${program}" ${args.join(' ')} --server ${server.address} once`)
-      .replace('/opt/billing/run', `sh -c 'echo night >> ${log}; exit 3'`);
-    const pods = ['', 'billing-1', 'billing-1'].map((job) =>
-      runProgram('env', `JOB_NAME=${job}`, 'sh', '-c', script).catch(String),
-    );
-    for (const output of await Promise.all(pods)) expect(output).to.include('exited with 3');
-    expect(done('night')).to.equal(2);
-    expect((await holdfast('intents', 'billing/')).stdout).to.match(/^billing\/\d{4}-\d\d-\d\d .* 3$/m);
-  });
-
-  it('is the remedy for a --hold-at-least that is too long', async () => {
-    const flags = ['held', '--ttl', '30s', '--hold-at-least', '10m'];
-    for (const { stderr } of await Promise.all([
-      holdfast('run', ...flags, '--', 'true'),
-      holdfast('acquire', ...flags),
-    ])) {
-      expect(stderr).to.match(/--hold-at-least is 10m; .* to 1m .*--max-ttl.* use holdfast once/);
-    }
+  it('lists the exit code of a failed command, but keeps no record after a code in --again-on', async () => {
+    expect((await holdfast('once', 'night/kept', '--', 'sh', '-c', 'exit 3')).code).to.equal(3);
+    expect((await holdfast('once', 'night/again', '--again-on', '1-255', '--', 'sh', '-c', 'exit 3')).code).to.equal(3);
+    expect((await holdfast('intents', 'night/')).stdout).to.match(/^KEY .*\nnight\/kept .* 3\n$/);
   });
 
   it('stops a command at --max-hold, and keeps the digits of the result with which its key is settled', async () => {

@@ -9,6 +9,7 @@ import { addAcquire, addHandleCommands } from '../handle/handle-flags.js';
 import { addJobs } from '../jobs/jobs-flags.js';
 import { addIntents, addOnce, onceOptions } from '../once/once-flags.js';
 import { DEFAULT_WAIT, lockFlags, runFlags } from '../run/run-flags.js';
+import { addTick, tickOptions } from '../tick/tick-flags.js';
 import { addAccessFlags } from './access-flags.js';
 import type { CommandLine, Flags, RunOptions, ServerOptions } from './command-options.js';
 import { completionScript } from './completion.js';
@@ -24,7 +25,11 @@ const DAY = 24 * HOUR;
 const MAX_EXIT_CODE = 255;
 const DEFAULT_CONNECT_TIMEOUT = '3s';
 const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
-const FORMS = { run: 'holdfast run NAME -- COMMAND', once: 'holdfast once KEY -- COMMAND' } as const;
+const FORMS = {
+  run: 'holdfast run NAME -- COMMAND',
+  once: 'holdfast once KEY -- COMMAND',
+  tick: 'holdfast tick NAME --cron EXPRESSION --time-zone ZONE --within DURATION --since DATE -- COMMAND',
+} as const;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -48,7 +53,7 @@ export function readCommandLine(args: readonly string[], environment: Environmen
   const program = emptyProgram(version, (chunk) => {
     parsed.text += chunk;
   });
-  // The command that `run` or `once` is to start. It is set below, before `program.parse` calls any of the callbacks.
+  // The command that `run`, `once` or `tick` is to start. It is set below, before `program.parse` calls any callback.
   let command: readonly string[] | undefined;
   const under = enclosingLeaseIds(environment);
   addRun(program, (name, flags) => {
@@ -65,6 +70,12 @@ export function readCommandLine(args: readonly string[], environment: Environmen
     const run = { key, under, command: checkedCommand(command, 'once'), ...serverOptions(flags, environment) };
     const options = { ...run, ...runOptions(flags), ...onceOptions(flags) };
     parsed.line = { kind: 'once', json: flags.json === true, options };
+  });
+  addTick(program, (text, flags) => {
+    const name = readName('the job', text);
+    const run = { name, under, command: checkedCommand(command, 'tick'), ...serverOptions(flags, environment) };
+    const options = { ...run, ...runOptions(flags), ...tickOptions(name, flags) };
+    parsed.line = { kind: 'tick', json: flags.json === true, options };
   });
   addIntents(
     program,
@@ -130,6 +141,7 @@ export function wantsJson(args: readonly string[]): boolean {
   const program = emptyProgram('', () => undefined);
   addRun(program, () => undefined);
   addOnce(program, () => undefined);
+  addTick(program, () => undefined);
   return splitArguments(program, args).own.includes('--json');
 }
 

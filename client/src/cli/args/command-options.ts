@@ -1,3 +1,4 @@
+import type { CatchUp } from '../../jobs/schedule-options.js';
 import type { AccessOptions } from '../../settings/access-options.js';
 import type { AccessFlags } from '../../settings/environment.js';
 import type { AdminCommand } from '../../transport/admin-calls.js';
@@ -61,6 +62,21 @@ export interface OnceCommandOptions
   readonly againOnRanges: readonly (readonly [from: number, to: number])[];
   /** Whether exit code 0 after a stop signal also leaves the outcome unknown. */
   readonly unknownIfStopped?: boolean;
+}
+
+/** When the ticks of a job are due. */
+export type TickTimes =
+  | { readonly cron: string; readonly timeZone: string }
+  | { readonly everyMs: number }
+  | { readonly atMs: number };
+
+/** `holdfast tick`. */
+export interface TickCommandOptions
+  extends ResourceOptions,
+    Pick<RunOptions, 'command' | 'ttlMs' | 'maxHoldMs' | 'killAfterMs' | 'under' | 'clientName'> {
+  readonly times: TickTimes;
+  readonly toleranceMs: number;
+  readonly catchUp: CatchUp;
 }
 
 /** `holdfast acquire`. */
@@ -151,6 +167,7 @@ export type CommandLine =
   | { readonly kind: 'run'; readonly json: boolean; readonly options: RunOptions }
   | { readonly kind: 'runWithHandle'; readonly json: boolean; readonly options: HandleRunOptions }
   | { readonly kind: 'once'; readonly json: boolean; readonly options: OnceCommandOptions }
+  | { readonly kind: 'tick'; readonly json: boolean; readonly options: TickCommandOptions }
   | { readonly kind: 'acquire'; readonly json: boolean; readonly options: AcquireCommandOptions }
   | { readonly kind: 'extend' | 'release'; readonly json: boolean; readonly options: HandleOptions }
   | { readonly kind: 'intents'; readonly json: boolean; readonly options: IntentsOptions }
@@ -205,6 +222,12 @@ export interface Flags extends AccessFlags {
   readonly ifUnknown?: string;
   readonly againOn?: string;
   readonly unknownIfStopped?: boolean;
+  readonly cron?: string;
+  readonly timeZone?: string;
+  readonly at?: string;
+  readonly within?: string;
+  readonly since?: string;
+  readonly tolerance?: string;
   readonly unfinished?: boolean;
   readonly done?: string;
   readonly notDone?: boolean;

@@ -6,10 +6,10 @@ export interface Arguments {
   readonly command: readonly string[] | undefined;
 }
 
-const RUNNERS: readonly string[] = ['run', 'once'];
+const RUNNERS: readonly string[] = ['run', 'once', 'tick'];
 
 /**
- * Separates the arguments of `holdfast run` or `holdfast once` from the command to run. The command starts after `--`,
+ * Separates the arguments of `holdfast run`, `once` or `tick` from the command to run. The command starts after `--`,
  * or else at the first word after the resource name. Everything from there belongs to the command, even flags that
  * `holdfast` knows.
  */
@@ -28,7 +28,7 @@ export function splitArguments(program: Command, args: readonly string[]): Argum
     : { own: args.slice(0, start), command: args.slice(start) };
 }
 
-/** Returns the index of the second word after `run` or `once`, unless it is missing or follows an unknown flag. */
+/** Returns the index of the second word after one of `RUNNERS`, unless it is missing or follows an unknown flag. */
 function commandStart(program: Command, args: readonly string[]): number | undefined {
   const options = [...program.options];
   let words = 0;

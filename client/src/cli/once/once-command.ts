@@ -3,24 +3,16 @@ import { compactJson } from '../../once/exact-json.js';
 import { ON_REPLAY } from '../../once/intent.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import type { OnceCommandOptions } from '../args/command-options.js';
-import { UsageError } from '../args/usage-error.js';
-import { InterruptedError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
 import { escaped } from '../output/escape.js';
 import type { Logger } from '../output/logger.js';
 import { shellWord } from '../output/shell-word.js';
-import { exitCodeOf } from '../run/command-process.js';
-import { HeldCommand, type HeldEnd, STOP_SIGNALS } from '../run/held-command.js';
+import { exitCodeOf, KILLED_STEP } from '../run/command-process.js';
+import { HeldCommand, type HeldEnd, isUnstarted, STOP_SIGNALS } from '../run/held-command.js';
+import { Interruption } from '../run/interruption.js';
 import { connectInterruptibly, trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
 import { bytesOf, OutputRecorder, type RecordedStream } from './output-recorder.js';
-
-/** How long to keep waiting for the server after a signal that arrives while no command is running. */
-const INTERRUPT_GRACE_MS = 2_000;
-/** The longer wait after a first signal before the command starts: the server may have to undo the key's record. */
-const CANCEL_GRACE_MS = 8_000;
-/** How a shell or a container reports that SIGKILL ended one of its steps, for example for lack of memory. */
-const KILLED_STEP = 137;
 
 /** The recorded result of a command that exited normally. */
 interface CommandResult {
@@ -50,15 +42,7 @@ export async function onceCommand(
   const signals = trapSignals(logger);
   const { client, waitMs } = await connectInterruptibly(options, signals, logger);
   const run = new LocalRun(client, options, environment, signals, logger);
-  const abort = new AbortController();
-  const interrupted = new Promise<never>((_, reject) => {
-    signals.onTerminating = (signal) => {
-      const error = new InterruptedError(signal);
-      const graceMs = run.hasStarted || abort.signal.aborted ? INTERRUPT_GRACE_MS : CANCEL_GRACE_MS;
-      abort.abort(error);
-      new SystemClock().after(graceMs, () => reject(error));
-    };
-  });
+  const interruption = new Interruption(signals, () => run.hasStarted);
   const { key, fingerprint, ifUnknown, maxHoldMs, ttlMs, under } = options;
   // The internal option `ON_REPLAY` delivers a replayed result as JSON text, in which large numbers keep their digits.
   let json: string | undefined;
@@ -72,17 +56,17 @@ export async function onceCommand(
     ttlMs,
     waitMs,
     under,
-    signal: abort.signal,
+    signal: interruption.abort.signal,
     [ON_REPLAY]: onReplay,
   };
   try {
     const once = client.once<unknown>(key, settings, (attempt) => run.under(attempt));
-    const { replayed } = await Promise.race([once, interrupted]);
+    const { replayed } = await interruption.race(once);
     return replayed ? await replay(key, json, logger) : await run.exitCode(undefined);
   } catch (error) {
     return await run.exitCode(error);
   } finally {
-    await Promise.race([client.close(), interrupted.catch(() => undefined)]);
+    await interruption.race(client.close()).catch(() => undefined);
   }
 }
 
@@ -116,9 +100,7 @@ class LocalRun {
     }
     this.#running = new HeldCommand(lease, this.options, this.signals, this.logger).run(environment, output);
     const end = await this.#running.catch((error: unknown) => {
-      // The flags may not suit the server's default TTL, or the system may refuse to spawn the command.
-      const isUnstarted = error instanceof UsageError || (error as NodeJS.ErrnoException).syscall === 'spawn';
-      throw isUnstarted ? new NothingDoneError(String(error)) : error;
+      throw isUnstarted(error) ? new NothingDoneError(String(error)) : error;
     });
     this.signals.onTerminating = onTerminating;
     if (end.kind === 'notStarted') throw new NothingDoneError(end.problem);

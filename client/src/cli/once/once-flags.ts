@@ -12,6 +12,11 @@ import { UsageError } from '../args/usage-error.js';
 import { MAX_HOLD, runFlags } from '../run/run-flags.js';
 
 const MAX_EXIT_CODE = 255;
+export const IF_UNKNOWN = [
+  '--if-unknown <what>',
+  'If an earlier run recorded no outcome: fail, or retry if the command is safe to repeat.',
+  'fail',
+] as const;
 
 export function addOnce(program: Command, onParsed: (key: string, flags: Flags) => void): void {
   const once = program
@@ -24,17 +29,13 @@ export function addOnce(program: Command, onParsed: (key: string, flags: Flags) 
   runFlags(once)
     .option(...MAX_HOLD)
     .option('--fingerprint <text>', 'Identifies the request. Reusing the key with another fingerprint fails.')
-    .option(
-      '--if-unknown <what>',
-      'If an earlier run recorded no outcome: fail, or retry if the command is safe to repeat.',
-      'fail',
-    )
+    .option(...IF_UNKNOWN)
     .option(
       '--again-on <codes>',
       'Exit codes or ranges, such as 3,75 or 1-255, after which the next call runs the command again.',
     )
     .option('--unknown-if-stopped', 'After SIGINT, SIGQUIT or SIGTERM, treat even exit code 0 as an unknown outcome.')
-    .addHelpText('after', '\nExample: holdfast once "report-$(date -u +%F)" --wait 10m -- ./report.sh')
+    .addHelpText('after', '\nExample: holdfast once import-2026-12 --wait 10m -- ./import.sh')
     .action((key: string, _own: unknown, command: Command) => onParsed(key, command.optsWithGlobals<Flags>()));
 }
 
@@ -42,10 +43,7 @@ export function addOnce(program: Command, onParsed: (key: string, flags: Flags) 
 export function onceOptions(
   flags: Flags,
 ): Pick<OnceCommandOptions, 'fingerprint' | 'ifUnknown' | 'againOn' | 'againOnRanges' | 'unknownIfStopped'> {
-  const { fingerprint, ifUnknown = 'fail', againOn, unknownIfStopped = false } = flags;
-  if (ifUnknown !== 'fail' && ifUnknown !== 'retry') {
-    throw new UsageError(`--if-unknown is ${JSON.stringify(ifUnknown)}; it must be fail or retry`);
-  }
+  const { fingerprint, againOn, unknownIfStopped = false } = flags;
   const codes: number[] = [];
   const againOnRanges: [from: number, to: number][] = [];
   for (const item of againOn?.split(',') ?? []) {
@@ -58,7 +56,12 @@ export function onceOptions(
       throw new UsageError(`--again-on is ${JSON.stringify(againOn)}; it must be ${allowed}`);
     }
   }
-  return { fingerprint, ifUnknown, againOn: codes, againOnRanges, unknownIfStopped };
+  return { fingerprint, ifUnknown: readIfUnknown(flags), againOn: codes, againOnRanges, unknownIfStopped };
+}
+
+export function readIfUnknown({ ifUnknown = 'fail' }: Flags): 'fail' | 'retry' {
+  if (ifUnknown === 'fail' || ifUnknown === 'retry') return ifUnknown;
+  throw new UsageError(`--if-unknown is ${JSON.stringify(ifUnknown)}; it must be fail or retry`);
 }
 
 function isExitCode(code: number, least: number): boolean {

@@ -21,11 +21,13 @@ export interface CommandOutput {
   readonly stderr: (stream: Readable) => void;
 }
 
+/** How a shell or a container reports that SIGKILL ended one of its steps, for example for lack of memory. */
+export const KILLED_STEP = 137;
 /** How long to wait for output after the command exits. Its descendants may keep the streams open. */
 const OUTPUT_DRAIN_MS = 1_000;
 
 /**
- * The command that `holdfast run` or `holdfast once` starts: a child process that can be signalled together with its
+ * The command that `holdfast run`, `once` or `tick` starts: a child process that can be signalled together with its
  * descendants. Until `disown`, they are all killed if this process ends, by a `Watchdog` shell if it dies abruptly.
  */
 export class CommandProcess {

@@ -4,6 +4,7 @@ import { randomId } from '../../runtime/system-random.js';
 import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../timeline.js';
 import { checkKillAfter } from '../args/command-line.js';
 import type { RunOptions } from '../args/command-options.js';
+import { UsageError } from '../args/usage-error.js';
 import { durationText, roughDuration } from '../duration.js';
 import type { Logger } from '../output/logger.js';
 import { type CommandEnd, type CommandOutput, CommandProcess } from './command-process.js';
@@ -23,7 +24,7 @@ export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boo
 export type CommandLease = SupervisedLease & Pick<Lease, 'id' | 'name' | 'slot' | 'slots' | 'token' | 'ttlMs'>;
 
 /**
- * Runs the command of `holdfast run` or `holdfast once` under a lease that the caller has acquired and will release.
+ * Runs the command of `holdfast run`, `once` or `tick` under a lease that the caller has acquired and will release.
  * Passes the fencing token in the environment, forwards signals, and stops the command before the lease expires.
  */
 export class HeldCommand {
@@ -155,6 +156,11 @@ export class HeldCommand {
   #pause(ms: number): Promise<void> {
     return new Promise((resolve) => this.#clock.after(ms, resolve));
   }
+}
+
+/** Whether `run` rejected before its command began: the flags do not suit the server's default TTL, or spawn failed. */
+export function isUnstarted(error: unknown): boolean {
+  return error instanceof UsageError || (error as NodeJS.ErrnoException).syscall === 'spawn';
 }
 
 /** Whether a command ended because of a signal that this process received. */

@@ -8,12 +8,16 @@ export const MAX_HOLD = [
 
 /** Adds the flags that `run` and `once` share. */
 export function runFlags(command: Command): Command {
+  return leaseFlags(command).option('--wait <duration>', 'How long to wait for the lease.', DEFAULT_WAIT);
+}
+
+/** Adds those of them that `tick` has too. */
+export function leaseFlags(command: Command): Command {
   return command
     .option(
       '--ttl <duration>',
       "Time to live of the lease, which is extended as long as the command runs. Default: the server's.",
     )
-    .option('--wait <duration>', 'How long to wait for the lease.', DEFAULT_WAIT)
     .option(
       '--kill-after <duration>',
       'When the lease cannot be kept: SIGTERM this long before SIGKILL, at most a third of the TTL. ' +
@@ -32,7 +36,7 @@ export function lockFlags(command: Command): Command {
     )
     .option(
       '--hold-at-least <duration>',
-      'Minimum hold time, even if the command exits sooner. For scheduled jobs, use holdfast once.',
+      'Minimum hold time, even if the command exits sooner. For scheduled jobs, use holdfast tick.',
     )
     .option(...MAX_HOLD)
     .option('--shared', 'Take a read lock, which other --shared commands can hold too.')

@@ -115,13 +115,13 @@ describe('holdfast completion', () => {
   };
 
   it('completes commands and options in bash, and nothing of the command that is run', () => {
-    const tries = ['holdfast exp', '--json admin node re', 'run --kil', 'run x -- exp'];
+    const tries = ['holdfast exp', '--json admin node re', 'run --kil', 'tick x --time', 'run x -- exp'];
     const calls = tries.map((words) => {
       const all = words.startsWith('holdfast') ? words : `holdfast ${words}`;
       return `COMP_WORDS=(${all}); COMP_CWORD=$((\${#COMP_WORDS[@]}-1)); _holdfast; echo "\${COMPREPLY[*]}"`;
     });
     const { stdout } = spawnSync('bash', ['-c', `${script('bash')}\n${calls.join('\n')}`], { encoding: 'utf8' });
-    expect(stdout.split('\n')).to.deep.equal(['explain', 'reset', '--kill-after', '', '']);
+    expect(stdout.split('\n')).to.deep.equal(['explain', 'reset', '--kill-after', '--time-zone', '', '']);
   });
 
   it('knows every command in the other shells, too', () => {

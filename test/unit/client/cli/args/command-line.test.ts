@@ -66,6 +66,16 @@ describe('the command line', () => {
     expect(() => read('run x --shared --hold-at-least 5s -- y')).to.throw(UsageError, '--hold-at-least');
   });
 
+  it("reads a tick's times with their offsets, and passes later flags to its command", () => {
+    const line = 'tick x --at 2026-01-01T03:00+01:00 --within 1h --since 2026-01-01 y --json';
+    expect(read(line)).to.deep.nested.include({
+      'options.times': { atMs: Date.UTC(2026, 0, 1, 2) },
+      'options.catchUp': { withinMs: 3_600_000, since: new Date(Date.UTC(2026, 0, 1)), ifUnknown: 'fail' },
+      'options.command': ['y', '--json'],
+    });
+    expect(wantsJson(line.split(' '))).to.equal(false);
+  });
+
   it('takes a zero without a unit', () => {
     expect(read('run x --wait 0 -- y')).to.deep.nested.include({ 'options.waitMs': 0 });
   });
@@ -98,6 +108,19 @@ describe('the command line', () => {
       `once x --again-on=${codes} -- y`,
       `--again-on is "${codes}"; it must be exit codes such as 75, or 3,75, or ranges within 1-255`,
     ]),
+    ...['', '--cron=c', '--every 1m --time-zone UTC', '--cron=c --time-zone=', '--every 1m --at 2026-01-01'].map(
+      (times): [string, string] => [
+        `tick x ${times} --within 1h --since 2026-01-01 -- y`,
+        'schedule required: pass either --cron with --time-zone, or --every, or --at',
+      ],
+    ),
+    ...['now', '2026-02-30', '2026-13-01', '2026-01-01T03:00', '1969-12-31'].map((since): [string, string] => [
+      `tick x --every 1m --within 1h --since ${since} -- y`,
+      `--since is "${since}"; it must be a date in UTC, or a time with its offset: ` +
+        '2026-01-01, 2026-01-01T03:00Z or 2026-01-01T03:00+01:00',
+    ]),
+    ['tick x --every 1m --within 1h -- y', "required option '--since <time>' not specified; see holdfast --help"],
+    ['tick x --every 1m --within 5s --since 2026-01-01 -- y', '--within is "5s"; it must be 20s to 8784h'],
     ['run x --wait 25h -- y', '--wait is "25h"; it must be 0ms to 24h'],
     ['run x --ttl 30s --kill-after 11s -- y', '--kill-after is 11s; it must be at most 10s, a third of the TTL'],
     ['run x --ttll 1s -- y', "unknown option '--ttll' (Did you mean --ttl?)"],
@@ -201,7 +224,7 @@ describe('docs/reference/cli.md', () => {
   });
 
   it('has every option', () => {
-    for (const command of ['', 'run ', 'ls ', 'admin init ', 'admin node reset ', 'forget ']) {
+    for (const command of ['', 'run ', 'tick ', 'ls ', 'admin init ', 'admin node reset ', 'forget ']) {
       const help = read(`${command}--help`);
       const text = 'text' in help ? help.text : '';
       const flags = [...text.matchAll(/^ {2}(?:-h, )?(--[a-z-]+(?: <[^>]+>)?)/gm)].map(([, flag]) => flag ?? '');

@@ -1,0 +1,177 @@
+import { type Client, HoldfastError, type Lease, OutcomeUnknownError } from '../../index.js';
+import { NotStartedError } from '../../jobs/owed-tick.js';
+import { tickKey } from '../../jobs/tick-key.js';
+import { OutageWait } from '../../once/outage-wait.js';
+import { SystemClock } from '../../runtime/system-clock.js';
+import type { ServerIntent } from '../../transport/intent-calls.js';
+import type { TickCommandOptions, TickTimes } from '../args/command-options.js';
+import { roughDuration } from '../duration.js';
+import { explain } from '../errors.js';
+import { EXIT } from '../exit-codes.js';
+import type { Logger } from '../output/logger.js';
+import { exitCodeOf, KILLED_STEP } from '../run/command-process.js';
+import { HeldCommand, isUnstarted } from '../run/held-command.js';
+import { Interruption } from '../run/interruption.js';
+import { connectInterruptibly, trapSignals } from '../run/run-command.js';
+import type { SignalTrap } from '../run/signal-trap.js';
+
+const POLL_MS = 500;
+const REPORT_EVERY_MS = 60_000;
+/** A start this long after its tick is no mere delay of the scheduler. Time zones differ by 15 minutes or more. */
+const SUSPICIOUS_DELAY_MS = 300_000;
+
+const clock = new SystemClock();
+
+/** A tick, and the time at which the next one is due. */
+type Ticks = readonly [atMs: number, nextMs: number];
+
+/** Runs `holdfast tick`: handles the latest tick of a job as a replica with `catchUp` does. Returns the exit code. */
+export async function tickCommand(
+  options: TickCommandOptions,
+  environment: NodeJS.ProcessEnv,
+  logger: Logger,
+): Promise<number> {
+  const { catchUp, times, toleranceMs } = options;
+  const signals = trapSignals(logger);
+  const startMs = clock.wallMs();
+  // Only a server knows the ticks of a cron expression. Until one answers, assume the tick that is owed the longest.
+  const [atMs, nextMs] = 'cron' in times ? [startMs + toleranceMs, Infinity] : localTicks(times, startMs + toleranceMs);
+  const untilMs = Math.min(atMs + catchUp.withinMs, nextMs);
+  const { client } = await connectInterruptibly({ ...options, waitMs: untilMs - startMs }, signals, logger);
+  const call = new TickCall(client, options, environment, signals, logger);
+  try {
+    return await call.interruption.race(call.run(startMs, untilMs));
+  } finally {
+    await call.interruption.race(client.close()).catch(() => undefined);
+  }
+}
+
+function localTicks(times: Exclude<TickTimes, { cron: string }>, upToMs: number): Ticks {
+  if ('atMs' in times) return [times.atMs, Infinity];
+  const atMs = upToMs - (upToMs % times.everyMs);
+  return [atMs, atMs + times.everyMs];
+}
+
+/** Runs the command for one tick, at most once, or else waits for that tick's record. */
+class TickCall {
+  readonly interruption: Interruption;
+  /** The exit code of this process, from the start of its command. */
+  #ran: Promise<number> | undefined;
+
+  constructor(
+    private readonly client: Client,
+    private readonly options: TickCommandOptions,
+    private readonly environment: NodeJS.ProcessEnv,
+    private readonly signals: SignalTrap,
+    private readonly logger: Logger,
+  ) {
+    this.interruption = new Interruption(signals, () => this.#ran !== undefined);
+  }
+
+  async run(startMs: number, untilMs: number): Promise<number> {
+    const { catchUp, maxHoldMs, name, toleranceMs, ttlMs } = this.options;
+    const [atMs, nextMs] = await this.#findTicks(untilMs);
+    if (startMs - atMs > Math.min(SUSPICIOUS_DELAY_MS, catchUp.withinMs)) {
+      const remedy = "if this repeats, make the scheduler's times and zone agree with the flags";
+      this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${remedy}`);
+    }
+    const terms = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal: this.interruption.abort.signal };
+    const outcome = await this.client
+      .runTick(name, atMs, nextMs, terms, (lease) => this.#work(lease, atMs))
+      .catch(async (error: unknown) => {
+        // After a loss, the library does not wait until the command's processes are gone.
+        if (!(await this.#ran)) throw error;
+      });
+    if (outcome?.ran !== false) return (await this.#ran) ?? EXIT.defect.code;
+    return this.#report(atMs, outcome.reason, await this.#awaitRecord(atMs));
+  }
+
+  /** Finds the latest tick up to now plus the tolerance. In a rolling upgrade, a later server may know the method. */
+  async #findTicks(untilMs: number): Promise<Ticks> {
+    const { times, toleranceMs } = this.options;
+    if (!('cron' in times)) return localTicks(times, clock.wallMs() + toleranceMs);
+    let reportAtMs = clock.nowMs();
+    const isTransient = (error: unknown): boolean => {
+      if (!(error instanceof HoldfastError && (error.retryable || error.code === 'REFUSED'))) return false;
+      if (clock.nowMs() < reportAtMs) return true;
+      reportAtMs = clock.nowMs() + REPORT_EVERY_MS;
+      this.logger.log('waiting', `${error.message}; trying for another ${roughDuration(untilMs - clock.wallMs())}`);
+      return true;
+    };
+    const ask = () => this.client.ticksAround(times.cron, times.timeZone, clock.wallMs() + toleranceMs);
+    return (await this.#waitUntil(untilMs).retry(ask, isTransient)) as Ticks;
+  }
+
+  #waitUntil(untilMs: number): OutageWait {
+    return new OutageWait(clock, untilMs - clock.wallMs(), this.interruption.abort.signal);
+  }
+
+  /** The job's function. Its error is recorded as a failure, unless the call was cancelled or nothing was started. */
+  async #work(lease: Lease, atMs: number): Promise<void> {
+    const { options, signals } = this;
+    // A signal may have arrived together with the grant.
+    this.interruption.abort.signal.throwIfAborted();
+    if (atMs <= options.catchUp.since.getTime())
+      this.#log('unrecorded', atMs, 'gets no record: it is not after --since');
+    const { onTerminating } = signals;
+    const environment = { ...this.environment, HOLDFAST_TICK: new Date(atMs).toISOString() };
+    const running = new HeldCommand(lease, options, signals, this.logger).run(environment);
+    this.#ran = running.then((end) => {
+      signals.onTerminating = onTerminating;
+      const code = end.kind === 'lost' ? EXIT.leaseLost.code : exitCodeOf(end);
+      const isComplete = end.kind === 'exited' && code !== KILLED_STEP && signals.first === undefined;
+      if (isComplete || end.kind === 'notStarted') return code;
+      // A cancelled call leaves the outcome unknown, and does not repeat the run itself.
+      this.interruption.abort.abort();
+      this.#reportUnknown(atMs, 'was stopped');
+      return code || EXIT.outcomeUnknown.code;
+    });
+    const code = await this.#ran.catch((error: unknown) => {
+      throw isUnstarted(error) ? new NotStartedError() : error;
+    });
+    if ((await running).kind === 'notStarted') throw new NotStartedError();
+    if (code !== 0) throw new Error(`the command exited with ${code}`);
+  }
+
+  /** Waits for the end of a run elsewhere, which can outlast the tick's window. */
+  async #awaitRecord(atMs: number): Promise<ServerIntent | undefined> {
+    const { catchUp, name, namespace = 'default' } = this.options;
+    for (let polls = 0; ; polls += 1) {
+      const wait = this.#waitUntil(clock.wallMs() + catchUp.withinMs);
+      const record = (await this.client.serverRecords?.lookUp({ namespace, key: tickKey(name, atMs) }, wait))?.intent;
+      if (record?.state !== 'in_progress') return record;
+      if (polls === 0) this.#log('waiting', atMs, `is running at ${record.clientName}; waiting for its record`);
+      await wait.pause(POLL_MS);
+    }
+  }
+
+  /** Explains a tick that this process did not run, and returns the exit code. */
+  #report(atMs: number, reason: 'claimed' | 'overlap' | 'late', record: ServerIntent | undefined): number {
+    const report = (event: string, text: string, code: number): number => {
+      this.#log(event, atMs, text);
+      return code;
+    };
+    if (record?.state === 'done') return report('replayed', `was done by ${record.clientName}`, 0);
+    if (record?.state === 'failed')
+      return report('tick_failed', `failed at ${record.clientName}: ${record.failure?.message}`, EXIT.tickFailed.code);
+    if (record !== undefined) return this.#reportUnknown(atMs, 'was begun, but recorded no outcome');
+    if (reason === 'overlap') return report('overlap', "was skipped: the job's lock is held", EXIT.notAcquired.code);
+    const why = atMs > this.options.catchUp.since.getTime() ? 'its window has passed' : 'it is not after --since';
+    return report('not_owed', `has no record and is not owed: ${why}`, EXIT.tickNotOwed.code);
+  }
+
+  #reportUnknown(atMs: number, what: string): number {
+    const { catchUp, name } = this.options;
+    const text = `outcome unknown: the tick of ${name} at ${new Date(atMs).toISOString()} ${what}`;
+    const key = tickKey(name, atMs);
+    const { message, exitCode } = explain(new OutcomeUnknownError(text, undefined, { resource: key }));
+    this.logger.log('unknown', atMs > catchUp.since.getTime() ? message : text, { key });
+    return exitCode;
+  }
+
+  #log(event: string, atMs: number, text: string): void {
+    const { name } = this.options;
+    const at = new Date(atMs).toISOString();
+    this.logger.log(event, `the tick of ${name} at ${at} ${text}`, { resource: name, at });
+  }
+}
