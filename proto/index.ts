@@ -8,4 +8,5 @@ export * from './gen/holdfast/v1/error_reason.js';
 export * from './gen/holdfast/v1/idempotency_service.js';
 export * from './gen/holdfast/v1/lease_service.js';
 export * from './gen/holdfast/v1/lock_service.js';
+export * from './gen/holdfast/v1/schedule_service.js';
 export * from './gen/holdfast/v1/server_frame.js';

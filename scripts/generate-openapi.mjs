@@ -8,7 +8,7 @@ import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '..');
 const GENERATOR = 'github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.34.0';
-const FILES = ['lock', 'idempotency', 'admin'].map((name) => `holdfast/v1/${name}_service`);
+const FILES = ['lock', 'idempotency', 'admin', 'schedule'].map((name) => `holdfast/v1/${name}_service`);
 
 /** The error of the Connect protocol, which no proto file describes. */
 const ERROR = {

@@ -191,7 +191,8 @@ func (s *schedule) prepare(ctx context.Context) error {
 func (s *schedule) getTicks(ctx context.Context, now time.Time) ([]time.Time, error) {
 	var response struct{ TicksMs []json.Number }
 	request := map[string]string{"cron": s.Cron, "timeZone": s.TimeZone, "atMs": fmt.Sprint(now.UnixMilli())}
-	get := unary.Call{Method: "GetTicks", Request: func() any { return request }, Response: &response}
+	get := unary.Call{Service: "ScheduleService", Method: "GetTicks", Response: &response}
+	get.Request = func() any { return request }
 	if failure := s.transport.TryOnce(ctx, get); failure != nil && failure.IsUnimplemented() {
 		err := newError(ErrRefused, "server too old: it cannot compute the ticks of a cron expression; "+
 			"upgrade it to 0.9.0 or later (%v)", failure)

@@ -10,6 +10,7 @@ import {
   ReleaseRequest,
   type ReleaseResponse,
   ReleaseResponse_Outcome,
+  ScheduleServiceService,
 } from '@holdfast/protocol';
 import { UnavailableError } from '../errors.js';
 import { errorFromEnd, errorFromUnaryFailure } from '../session/failures.js';
@@ -72,7 +73,12 @@ export class GrpcLockServer implements LockServer {
   }
 
   getTicks(request: GetTicksRequest, timeoutMs: number): Promise<GetTicksResponse> {
-    return this.#call({ signal: undefined, timeoutMs }, (client, ...rest) => client.getTicks(request, ...rest));
+    const { path, requestSerialize, responseDeserialize } = ScheduleServiceService.getTicks;
+    return this.#call({ signal: undefined, timeoutMs }, (client, metadata, options, done) =>
+      client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, metadata, options, (error, ticks) =>
+        done(error, ticks as GetTicksResponse),
+      ),
+    );
   }
 
   async #call<Response>({ signal, timeoutMs }: CallLimits, begin: Begin<Response>): Promise<Response> {

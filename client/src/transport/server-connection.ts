@@ -6,6 +6,7 @@ import {
   type GetTicksResponse,
   IdempotencyServiceClient,
   LockServiceClient,
+  ScheduleServiceClient,
   type WatchRequest,
   type WatchResponse,
 } from '@holdfast/protocol';
@@ -24,7 +25,7 @@ export type ServerCall<Response> = (
 ) => unknown;
 
 /**
- * Makes the RPCs that do not travel on the session's stream: idempotency calls and the reads of `LockService`. They
+ * Makes the RPCs that do not travel on the session's stream: idempotency calls, reads of locks, and ticks. They
  * share the stream's connection, so that they reach the server that has the session's leases.
  */
 export class ServerConnection {
@@ -59,10 +60,11 @@ export class ServerConnection {
     });
   }
 
-  /** Like `call`, for `LockService.GetTicks`. */
+  /** Like `call`, for `ScheduleService.GetTicks`. */
   getTicks(deadline: number, request: GetTicksRequest): Promise<GetTicksResponse> {
+    const client = new ScheduleServiceClient(this.target, this.auth.credentials, { channelOverride: this.channel });
     return new Promise((resolve, reject) => {
-      this.#lockService().getTicks(request, this.auth.metadata, { deadline }, (error, response) => {
+      client.getTicks(request, this.auth.metadata, { deadline }, (error, response) => {
         if (error === null) resolve(response);
         else reject(this.#errorFrom(error, 'cannot compute the ticks of a cron expression', ' to 0.9.0 or later'));
       });

@@ -22,8 +22,8 @@ import { uuidV7 } from '../core/uuid.js';
 import { Authorizer } from '../handlers/authorizer.js';
 import { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import { type IntentParts, runBatch } from '../handlers/intents/intent-handlers.js';
-import { listTicks } from '../handlers/locks/cron-ticks.js';
 import { getHolders } from '../handlers/locks/get-holders.js';
+import { listTicks } from '../handlers/schedule/cron-ticks.js';
 import { checkSelector, selectorOf } from '../handlers/watch/watch-messages.js';
 import { WatchStream } from '../handlers/watch/watch-stream.js';
 import { grpcStatus, wireStatus } from '../rpc/failure-status.js';
@@ -150,7 +150,7 @@ export class InProcessServer {
     return GetHoldersResponse.encode(answered.response).finish();
   }
 
-  /** Answers `LockService.GetTicks`. The parser is not loaded lazily here, because the test's clock would not wait. */
+  /** Answers `ScheduleService.GetTicks`. The parser is not loaded lazily here, because the test's clock would not wait. */
   async getTicks(request: Uint8Array): Promise<Uint8Array> {
     const answered = listTicks(GetTicksRequest.decode(request), this.#ports.clock.wallMs());
     if ('failure' in answered) throw grpcStatus(answered.failure);

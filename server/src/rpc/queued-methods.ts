@@ -2,7 +2,12 @@
 // not named here, such as extensions and releases, start at once. The core queues `Acquire` itself, because only the
 // core knows whether a call repeats a request that already holds or awaits the lock. An intent is the record of an
 // idempotency key.
-import type { AdminServiceService, BatchRequest, IdempotencyServiceService } from '@holdfast/protocol';
+import type {
+  AdminServiceService,
+  BatchRequest,
+  IdempotencyServiceService,
+  ScheduleServiceService,
+} from '@holdfast/protocol';
 import type { Clock } from '../core/ports/index.js';
 import type { ServerCoreApi } from '../core/session-api.js';
 import type { Handlers } from '../handlers/handler.js';
@@ -11,6 +16,7 @@ import { queued } from '../handlers/queued-handler.js';
 
 type AdminHandlers = Handlers<typeof AdminServiceService>;
 type IntentHandlers = Handlers<typeof IdempotencyServiceService>;
+type ScheduleHandlers = Handlers<typeof ScheduleServiceService>;
 
 interface Parts {
   readonly core: Pick<ServerCoreApi, 'admission'>;
@@ -18,8 +24,11 @@ interface Parts {
 }
 
 export function queueLockCalls({ clock, core }: Parts, handlers: LockHandlers): LockHandlers {
-  const read = { clock, queue: core.admission.queues.read };
-  return { ...handlers, getHolders: queued(read, handlers.getHolders), getTicks: queued(read, handlers.getTicks) };
+  return { ...handlers, getHolders: queued({ clock, queue: core.admission.queues.read }, handlers.getHolders) };
+}
+
+export function queueScheduleCalls({ clock, core }: Parts, { getTicks }: ScheduleHandlers): ScheduleHandlers {
+  return { getTicks: queued({ clock, queue: core.admission.queues.read }, getTicks) };
 }
 
 export function queueAdminCalls({ clock, core }: Parts, handlers: AdminHandlers): AdminHandlers {

@@ -1,5 +1,10 @@
 import type { ServiceDefinition } from '@grpc/grpc-js';
-import { AdminServiceService, IdempotencyServiceService, LockServiceService } from '@holdfast/protocol';
+import {
+  AdminServiceService,
+  IdempotencyServiceService,
+  LockServiceService,
+  ScheduleServiceService,
+} from '@holdfast/protocol';
 import type { Permissions } from '../access/permissions.js';
 import { grantProblem } from '../core/grant-problem.js';
 import type { Quotas } from '../core/model/quotas.js';
@@ -15,11 +20,12 @@ import { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import { intentHandlers } from '../handlers/intents/intent-handlers.js';
 import { lockHandlers } from '../handlers/locks/lock-handlers.js';
 import { callerName } from '../handlers/queued-handler.js';
+import { getTicks } from '../handlers/schedule/get-ticks.js';
 import { WatchCalls, type WatchParts } from '../handlers/watch/watch-calls.js';
 import type { Intent } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
 import { wireStatus } from './failure-status.js';
-import { queueAdminCalls, queueIntentCalls, queueLockCalls } from './queued-methods.js';
+import { queueAdminCalls, queueIntentCalls, queueLockCalls, queueScheduleCalls } from './queued-methods.js';
 import type { ReportInternalError, RpcSettings } from './rpc-settings.js';
 
 export interface ServiceOptions {
@@ -89,6 +95,7 @@ export function unaryServices(
   const outage = (): string | undefined => (nodes === undefined ? options.pauseReason?.() : grantProblem(nodes));
   const { serviceSettings = () => ({}) } = options;
   const admin = adminHandlers({ ...common, nodes, replicas, diagnose, serviceSettings, isDraining, outage });
+  const schedule = { getTicks: getTicks(clock, authorizer) };
   // The `queue…Calls` wrappers make new work wait in admission queues while the server is busy.
   const services = [
     service(AdminServiceService, queueAdminCalls(common, admin)),
@@ -97,6 +104,7 @@ export function unaryServices(
       watch: watchers.serve,
     }),
     service(IdempotencyServiceService, notingRejections(core, queueIntentCalls(common, intents))),
+    service(ScheduleServiceService, notingRejections(core, queueScheduleCalls(common, schedule))),
   ];
   return { services, replicas, watchers };
 }

@@ -1,13 +1,20 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { AdminServiceService, IdempotencyServiceService, LockServiceService } from '@holdfast/protocol';
+import {
+  AdminServiceService,
+  IdempotencyServiceService,
+  LockServiceService,
+  ScheduleServiceService,
+} from '@holdfast/protocol';
 import { startServer } from '@holdfast/server';
 import { expect } from 'chai';
 import { pageText } from '#support/markdown-blocks.js';
 
 const PAGE = 'docs/reference/http-methods.md';
-const METHODS = [LockServiceService, IdempotencyServiceService, AdminServiceService].flatMap(Object.values);
+const METHODS = [LockServiceService, IdempotencyServiceService, AdminServiceService, ScheduleServiceService].flatMap(
+  Object.values,
+);
 
 /** Returns the part of an answer that the example shows. Durations, which vary, are taken from the example. */
 function shownPart(actual: unknown, shown: unknown, name = ''): unknown {

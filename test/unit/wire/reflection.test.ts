@@ -24,6 +24,7 @@ const SERVICES = [
   'holdfast.v1.IdempotencyService',
   'holdfast.v1.LeaseService',
   'holdfast.v1.LockService',
+  'holdfast.v1.ScheduleService',
 ];
 
 for (const version of ['v1', 'v1alpha']) {

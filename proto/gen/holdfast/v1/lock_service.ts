@@ -406,28 +406,6 @@ export enum HeldLease_SessionState {
   UNRECOGNIZED = -1,
 }
 
-/** Asks for the ticks of a schedule. */
-export interface GetTicksRequest {
-  /**
-   * A cron expression of five fields, or of six with the seconds first; at most 256 bytes. `H` is refused because it is
-   * random, and so is an expression that never fires.
-   */
-  cron: string;
-  /** The IANA name of the zone whose clocks the expression follows, such as `Europe/Berlin` or `UTC`. Required. */
-  timeZone: string;
-  /** The time to look around, in milliseconds since 1970, up to 9,999,999,999,999; 0 means the server's clock. */
-  atMs: bigint;
-}
-
-/** Consecutive ticks of a schedule. Servers with equal time zone data agree on them, whatever the time of the request. */
-export interface GetTicksResponse {
-  /**
-   * In milliseconds since 1970, ascending: the latest tick up to `at_ms`, then 2 to 100 later ones. Within those
-   * bounds, the list ends with the first tick that is at least a day after `at_ms`.
-   */
-  ticksMs: bigint[];
-}
-
 function createBaseAcquireRequest(): AcquireRequest {
   return {
     names: [],
@@ -2753,160 +2731,6 @@ export const HeldLease: MessageFns<HeldLease> = {
   },
 };
 
-function createBaseGetTicksRequest(): GetTicksRequest {
-  return { cron: "", timeZone: "", atMs: 0n };
-}
-
-export const GetTicksRequest: MessageFns<GetTicksRequest> = {
-  encode(message: GetTicksRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.cron !== "") {
-      writer.uint32(10).string(message.cron);
-    }
-    if (message.timeZone !== "") {
-      writer.uint32(18).string(message.timeZone);
-    }
-    if (message.atMs !== 0n) {
-      if (BigInt.asIntN(64, message.atMs) !== message.atMs) {
-        throw new globalThis.Error("value provided for field message.atMs of type int64 too large");
-      }
-      writer.uint32(24).int64(message.atMs);
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): GetTicksRequest {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseGetTicksRequest();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag !== 10) {
-              break;
-            }
-
-            message.cron = reader.string();
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.timeZone = reader.string();
-            continue;
-          }
-          case 3: {
-            if (tag !== 24) {
-              break;
-            }
-
-            message.atMs = reader.int64() as bigint;
-            continue;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<GetTicksRequest>): GetTicksRequest {
-    return GetTicksRequest.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTicksRequest>): GetTicksRequest {
-    const message = createBaseGetTicksRequest();
-    message.cron = object.cron ?? "";
-    message.timeZone = object.timeZone ?? "";
-    message.atMs = (object.atMs !== undefined && object.atMs !== null) ? BigInt(object.atMs) : 0n;
-    return message;
-  },
-};
-
-function createBaseGetTicksResponse(): GetTicksResponse {
-  return { ticksMs: [] };
-}
-
-export const GetTicksResponse: MessageFns<GetTicksResponse> = {
-  encode(message: GetTicksResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
-    if (message.ticksMs.length !== 0) {
-      writer.uint32(10).fork();
-      for (const v of message.ticksMs) {
-        if (BigInt.asIntN(64, v) !== v) {
-          throw new globalThis.Error("a value provided in array field ticksMs of type int64 is too large");
-        }
-        writer.int64(v);
-      }
-      writer.join();
-    }
-    return writer;
-  },
-
-  decode(input: BinaryReader | Uint8Array, length?: number): GetTicksResponse {
-    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
-    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
-    if (previousRecursionDepth >= 100) {
-      throw new globalThis.Error("protobuf decode recursion limit exceeded");
-    }
-    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
-    try {
-      const end = length === undefined ? reader.len : reader.pos + length;
-      const message = createBaseGetTicksResponse();
-      while (reader.pos < end) {
-        const tag = reader.uint32();
-        switch (tag >>> 3) {
-          case 1: {
-            if (tag === 8) {
-              message.ticksMs.push(reader.int64() as bigint);
-
-              continue;
-            }
-
-            if (tag === 10) {
-              const end2 = reader.uint32() + reader.pos;
-              while (reader.pos < end2) {
-                message.ticksMs.push(reader.int64() as bigint);
-              }
-
-              continue;
-            }
-
-            break;
-          }
-        }
-        if ((tag & 7) === 4 || tag === 0) {
-          break;
-        }
-        reader.skip(tag & 7);
-      }
-      return message;
-    } finally {
-      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
-    }
-  },
-
-  create(base?: DeepPartial<GetTicksResponse>): GetTicksResponse {
-    return GetTicksResponse.fromPartial(base ?? {});
-  },
-  fromPartial(object: DeepPartial<GetTicksResponse>): GetTicksResponse {
-    const message = createBaseGetTicksResponse();
-    message.ticksMs = object.ticksMs?.map((e) => BigInt(e)) || [];
-    return message;
-  },
-};
-
 /**
  * Locks by unary calls, for programs that use only generated stubs. Programs that hold many locks, or need to be
  * notified of a loss, use `LeaseService`.
@@ -3006,19 +2830,6 @@ export const LockServiceService = {
     responseSerialize: (value: WatchResponse): Buffer => Buffer.from(WatchResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WatchResponse => WatchResponse.decode(value),
   },
-  /**
-   * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-   */
-  getTicks: {
-    path: "/holdfast.v1.LockService/GetTicks" as const,
-    requestStream: false as const,
-    responseStream: false as const,
-    requestSerialize: (value: GetTicksRequest): Buffer => Buffer.from(GetTicksRequest.encode(value).finish()),
-    requestDeserialize: (value: Buffer): GetTicksRequest => GetTicksRequest.decode(value),
-    responseSerialize: (value: GetTicksResponse): Buffer => Buffer.from(GetTicksResponse.encode(value).finish()),
-    responseDeserialize: (value: Buffer): GetTicksResponse => GetTicksResponse.decode(value),
-  },
 } as const;
 
 export interface LockServiceServer extends UntypedServiceImplementation {
@@ -3058,11 +2869,6 @@ export interface LockServiceServer extends UntypedServiceImplementation {
    * read the store; call again to resynchronise. Needs the `inspect` permission.
    */
   watch: handleServerStreamingCall<WatchRequest, WatchResponse>;
-  /**
-   * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-   */
-  getTicks: handleUnaryCall<GetTicksRequest, GetTicksResponse>;
 }
 
 export interface LockServiceClient extends Client {
@@ -3177,25 +2983,6 @@ export interface LockServiceClient extends Client {
     metadata?: Metadata,
     options?: Partial<CallOptions>,
   ): ClientReadableStream<WatchResponse>;
-  /**
-   * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-   */
-  getTicks(
-    request: GetTicksRequest,
-    callback: (error: ServiceError | null, response: GetTicksResponse) => void,
-  ): ClientUnaryCall;
-  getTicks(
-    request: GetTicksRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: GetTicksResponse) => void,
-  ): ClientUnaryCall;
-  getTicks(
-    request: GetTicksRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: GetTicksResponse) => void,
-  ): ClientUnaryCall;
 }
 
 export const LockServiceClient = makeGenericClientConstructor(

@@ -1977,118 +1977,6 @@ func (x *HeldLease) GetPermitsOf() uint32 {
 	return 0
 }
 
-// Asks for the ticks of a schedule.
-type GetTicksRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// A cron expression of five fields, or of six with the seconds first; at most 256 bytes. `H` is refused because it is
-	// random, and so is an expression that never fires.
-	Cron string `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
-	// The IANA name of the zone whose clocks the expression follows, such as `Europe/Berlin` or `UTC`. Required.
-	TimeZone string `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
-	// The time to look around, in milliseconds since 1970, up to 9,999,999,999,999; 0 means the server's clock.
-	AtMs          int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetTicksRequest) Reset() {
-	*x = GetTicksRequest{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[24]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetTicksRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetTicksRequest) ProtoMessage() {}
-
-func (x *GetTicksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[24]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetTicksRequest.ProtoReflect.Descriptor instead.
-func (*GetTicksRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{24}
-}
-
-func (x *GetTicksRequest) GetCron() string {
-	if x != nil {
-		return x.Cron
-	}
-	return ""
-}
-
-func (x *GetTicksRequest) GetTimeZone() string {
-	if x != nil {
-		return x.TimeZone
-	}
-	return ""
-}
-
-func (x *GetTicksRequest) GetAtMs() int64 {
-	if x != nil {
-		return x.AtMs
-	}
-	return 0
-}
-
-// Consecutive ticks of a schedule. Servers with equal time zone data agree on them, whatever the time of the request.
-type GetTicksResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// In milliseconds since 1970, ascending: the latest tick up to `at_ms`, then 2 to 100 later ones. Within those
-	// bounds, the list ends with the first tick that is at least a day after `at_ms`.
-	TicksMs       []int64 `protobuf:"varint,1,rep,packed,name=ticks_ms,json=ticksMs,proto3" json:"ticks_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetTicksResponse) Reset() {
-	*x = GetTicksResponse{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[25]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetTicksResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetTicksResponse) ProtoMessage() {}
-
-func (x *GetTicksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[25]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetTicksResponse.ProtoReflect.Descriptor instead.
-func (*GetTicksResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{25}
-}
-
-func (x *GetTicksResponse) GetTicksMs() []int64 {
-	if x != nil {
-		return x.TicksMs
-	}
-	return nil
-}
-
 var File_holdfast_v1_lock_service_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_lock_service_proto_rawDesc = "" +
@@ -2239,13 +2127,7 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"\x16SESSION_STATE_ATTACHED\x10\x01\x12\x1a\n" +
 	"\x16SESSION_STATE_DETACHED\x10\x02\x12\x1b\n" +
 	"\x17SESSION_STATE_UNCLAIMED\x10\x03\x12\x16\n" +
-	"\x12SESSION_STATE_KEPT\x10\x04\"W\n" +
-	"\x0fGetTicksRequest\x12\x12\n" +
-	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"-\n" +
-	"\x10GetTicksResponse\x12\x19\n" +
-	"\bticks_ms\x18\x01 \x03(\x03R\aticksMs2\x85\x04\n" +
+	"\x12SESSION_STATE_KEPT\x10\x042\xbc\x03\n" +
 	"\vLockService\x12D\n" +
 	"\aAcquire\x12\x1b.holdfast.v1.AcquireRequest\x1a\x1c.holdfast.v1.AcquireResponse\x12A\n" +
 	"\x06Extend\x12\x1a.holdfast.v1.ExtendRequest\x1a\x1b.holdfast.v1.ExtendResponse\x12D\n" +
@@ -2254,8 +2136,7 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"BatchLocks\x12\x1e.holdfast.v1.BatchLocksRequest\x1a\x1f.holdfast.v1.BatchLocksResponse\x12M\n" +
 	"\n" +
 	"GetHolders\x12\x1e.holdfast.v1.GetHoldersRequest\x1a\x1f.holdfast.v1.GetHoldersResponse\x12@\n" +
-	"\x05Watch\x12\x19.holdfast.v1.WatchRequest\x1a\x1a.holdfast.v1.WatchResponse0\x01\x12G\n" +
-	"\bGetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponseBC\n" +
+	"\x05Watch\x12\x19.holdfast.v1.WatchRequest\x1a\x1a.holdfast.v1.WatchResponse0\x01BC\n" +
 	"\vholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\vHoldfast.V1\xca\x02\vHoldfast\\V1b\x06proto3"
 
 var (
@@ -2271,7 +2152,7 @@ func file_holdfast_v1_lock_service_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_lock_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_holdfast_v1_lock_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_holdfast_v1_lock_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_holdfast_v1_lock_service_proto_goTypes = []any{
 	(ReleaseResponse_Outcome)(0), // 0: holdfast.v1.ReleaseResponse.Outcome
 	(HeldLease_SessionState)(0),  // 1: holdfast.v1.HeldLease.SessionState
@@ -2299,8 +2180,6 @@ var file_holdfast_v1_lock_service_proto_goTypes = []any{
 	(*WatchedName)(nil),          // 23: holdfast.v1.WatchedName
 	(*NameHolder)(nil),           // 24: holdfast.v1.NameHolder
 	(*HeldLease)(nil),            // 25: holdfast.v1.HeldLease
-	(*GetTicksRequest)(nil),      // 26: holdfast.v1.GetTicksRequest
-	(*GetTicksResponse)(nil),     // 27: holdfast.v1.GetTicksResponse
 }
 var file_holdfast_v1_lock_service_proto_depIdxs = []int32{
 	3,  // 0: holdfast.v1.AcquireRequest.permit:type_name -> holdfast.v1.NamedPermit
@@ -2331,16 +2210,14 @@ var file_holdfast_v1_lock_service_proto_depIdxs = []int32{
 	11, // 25: holdfast.v1.LockService.BatchLocks:input_type -> holdfast.v1.BatchLocksRequest
 	16, // 26: holdfast.v1.LockService.GetHolders:input_type -> holdfast.v1.GetHoldersRequest
 	19, // 27: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	26, // 28: holdfast.v1.LockService.GetTicks:input_type -> holdfast.v1.GetTicksRequest
-	4,  // 29: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	8,  // 30: holdfast.v1.LockService.Extend:output_type -> holdfast.v1.ExtendResponse
-	10, // 31: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	12, // 32: holdfast.v1.LockService.BatchLocks:output_type -> holdfast.v1.BatchLocksResponse
-	17, // 33: holdfast.v1.LockService.GetHolders:output_type -> holdfast.v1.GetHoldersResponse
-	21, // 34: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	27, // 35: holdfast.v1.LockService.GetTicks:output_type -> holdfast.v1.GetTicksResponse
-	29, // [29:36] is the sub-list for method output_type
-	22, // [22:29] is the sub-list for method input_type
+	4,  // 28: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	8,  // 29: holdfast.v1.LockService.Extend:output_type -> holdfast.v1.ExtendResponse
+	10, // 30: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	12, // 31: holdfast.v1.LockService.BatchLocks:output_type -> holdfast.v1.BatchLocksResponse
+	17, // 32: holdfast.v1.LockService.GetHolders:output_type -> holdfast.v1.GetHoldersResponse
+	21, // 33: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
 	22, // [22:22] is the sub-list for extension type_name
 	22, // [22:22] is the sub-list for extension extendee
 	0,  // [0:22] is the sub-list for field type_name
@@ -2368,7 +2245,7 @@ func file_holdfast_v1_lock_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_lock_service_proto_rawDesc), len(file_holdfast_v1_lock_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

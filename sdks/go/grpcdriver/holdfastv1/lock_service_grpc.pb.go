@@ -25,7 +25,6 @@ const (
 	LockService_BatchLocks_FullMethodName = "/holdfast.v1.LockService/BatchLocks"
 	LockService_GetHolders_FullMethodName = "/holdfast.v1.LockService/GetHolders"
 	LockService_Watch_FullMethodName      = "/holdfast.v1.LockService/Watch"
-	LockService_GetTicks_FullMethodName   = "/holdfast.v1.LockService/GetTicks"
 )
 
 // LockServiceClient is the client API for LockService service.
@@ -68,9 +67,6 @@ type LockServiceClient interface {
 	// every change. Rapid changes may be merged into the last one. Ends with UNAVAILABLE when the server stops or cannot
 	// read the store; call again to resynchronise. Needs the `inspect` permission.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-	// store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-	GetTicks(ctx context.Context, in *GetTicksRequest, opts ...grpc.CallOption) (*GetTicksResponse, error)
 }
 
 type lockServiceClient struct {
@@ -150,16 +146,6 @@ func (c *lockServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ..
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LockService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
-func (c *lockServiceClient) GetTicks(ctx context.Context, in *GetTicksRequest, opts ...grpc.CallOption) (*GetTicksResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(GetTicksResponse)
-	err := c.cc.Invoke(ctx, LockService_GetTicks_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // LockServiceServer is the server API for LockService service.
 // All implementations must embed UnimplementedLockServiceServer
 // for forward compatibility.
@@ -200,9 +186,6 @@ type LockServiceServer interface {
 	// every change. Rapid changes may be merged into the last one. Ends with UNAVAILABLE when the server stops or cannot
 	// read the store; call again to resynchronise. Needs the `inspect` permission.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-	// store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-	GetTicks(context.Context, *GetTicksRequest) (*GetTicksResponse, error)
 	mustEmbedUnimplementedLockServiceServer()
 }
 
@@ -230,9 +213,6 @@ func (UnimplementedLockServiceServer) GetHolders(context.Context, *GetHoldersReq
 }
 func (UnimplementedLockServiceServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
-}
-func (UnimplementedLockServiceServer) GetTicks(context.Context, *GetTicksRequest) (*GetTicksResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method GetTicks not implemented")
 }
 func (UnimplementedLockServiceServer) mustEmbedUnimplementedLockServiceServer() {}
 func (UnimplementedLockServiceServer) testEmbeddedByValue()                     {}
@@ -356,24 +336,6 @@ func _LockService_Watch_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type LockService_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
-func _LockService_GetTicks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(GetTicksRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(LockServiceServer).GetTicks(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: LockService_GetTicks_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(LockServiceServer).GetTicks(ctx, req.(*GetTicksRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // LockService_ServiceDesc is the grpc.ServiceDesc for LockService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -400,10 +362,6 @@ var LockService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetHolders",
 			Handler:    _LockService_GetHolders_Handler,
-		},
-		{
-			MethodName: "GetTicks",
-			Handler:    _LockService_GetTicks_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

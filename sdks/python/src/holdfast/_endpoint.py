@@ -15,7 +15,7 @@ from ._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
 from ._future import Future
 from ._host import Host
 from .rpc.error_details_pb2 import ErrorInfo, RetryInfo
-from .v1 import idempotency_service_pb2, lock_service_pb2
+from .v1 import idempotency_service_pb2, lock_service_pb2, schedule_service_pb2
 
 USER_AGENT = f"holdfast-python/{__version__}"
 TRANSIENT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED", "INTERNAL"}
@@ -25,7 +25,7 @@ METHODS: dict[type[Any], tuple[str, Any]] = {
         f"/{service.full_name}/{method.name}",
         getattr(module, method.output_type.name),
     )
-    for module in (lock_service_pb2, idempotency_service_pb2)
+    for module in (lock_service_pb2, idempotency_service_pb2, schedule_service_pb2)
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
 }

@@ -16,7 +16,7 @@ from ._clock import Duration, Stopwatch, milliseconds
 from ._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
 from ._loop import log, warn
 from ._schedule import CLOCK_CHECK_INTERVAL, EPOCH, MILLISECOND, Job, Schedule, Tick, explaining_tolerance
-from .v1.lock_service_pb2 import GetTicksRequest
+from .v1.schedule_service_pb2 import GetTicksRequest
 
 ErrorHandler: TypeAlias = Callable[[Exception, datetime | None], object]
 

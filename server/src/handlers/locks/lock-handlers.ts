@@ -23,7 +23,6 @@ import { callerNamed } from '../caller.js';
 import type { Answer, CallContext, Handlers, UnaryHandler } from '../handler.js';
 import { readPermitSize } from '../wire-permit.js';
 import { getHolders } from './get-holders.js';
-import { getTicks } from './get-ticks.js';
 import { checkKey, lockOf } from './lock-key.js';
 import { WaitingCalls } from './waiting-calls.js';
 
@@ -83,7 +82,6 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
     release,
     batchLocks: batch(extend, release),
     getHolders: getHolders(core, authorizer),
-    getTicks: getTicks(clock, authorizer),
 
     async acquire(request, context) {
       const receivedAtMs = clock.nowMs();

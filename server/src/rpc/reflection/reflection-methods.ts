@@ -20,6 +20,7 @@ const SERVICES = [
   'holdfast.v1.LockService',
   'holdfast.v1.AdminService',
   'holdfast.v1.IdempotencyService',
+  'holdfast.v1.ScheduleService',
   'grpc.health.v1.Health',
   'grpc.reflection.v1.ServerReflection',
 ];

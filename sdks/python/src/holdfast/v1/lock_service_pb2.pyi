@@ -144,22 +144,6 @@ class GetHoldersResponse(_message.Message):
     holders: _containers.RepeatedCompositeFieldContainer[CurrentHolder]
     def __init__(self, holders: _Optional[_Iterable[_Union[CurrentHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ...) -> None: ...
 
-class GetTicksRequest(_message.Message):
-    __slots__ = ["at_ms", "cron", "time_zone"]
-    AT_MS_FIELD_NUMBER: _ClassVar[int]
-    CRON_FIELD_NUMBER: _ClassVar[int]
-    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
-    at_ms: int
-    cron: str
-    time_zone: str
-    def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
-
-class GetTicksResponse(_message.Message):
-    __slots__ = ["ticks_ms"]
-    TICKS_MS_FIELD_NUMBER: _ClassVar[int]
-    ticks_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ticks_ms: _Optional[_Iterable[int]] = ...) -> None: ...
-
 class GrantedSlots(_message.Message):
     __slots__ = ["indexes"]
     INDEXES_FIELD_NUMBER: _ClassVar[int]

@@ -55,11 +55,6 @@ class LockServiceStub(object):
                 request_serializer=holdfast_dot_v1_dot_lock__service__pb2.WatchRequest.SerializeToString,
                 response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.WatchResponse.FromString,
                 )
-        self.GetTicks = channel.unary_unary(
-                '/holdfast.v1.LockService/GetTicks',
-                request_serializer=holdfast_dot_v1_dot_lock__service__pb2.GetTicksRequest.SerializeToString,
-                response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.GetTicksResponse.FromString,
-                )
 
 
 class LockServiceServicer(object):
@@ -130,14 +125,6 @@ class LockServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def GetTicks(self, request, context):
-        """Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-        store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
 
 def add_LockServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -170,11 +157,6 @@ def add_LockServiceServicer_to_server(servicer, server):
                     servicer.Watch,
                     request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.WatchRequest.FromString,
                     response_serializer=holdfast_dot_v1_dot_lock__service__pb2.WatchResponse.SerializeToString,
-            ),
-            'GetTicks': grpc.unary_unary_rpc_method_handler(
-                    servicer.GetTicks,
-                    request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.GetTicksRequest.FromString,
-                    response_serializer=holdfast_dot_v1_dot_lock__service__pb2.GetTicksResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -296,22 +278,5 @@ class LockService(object):
         return grpc.experimental.unary_stream(request, target, '/holdfast.v1.LockService/Watch',
             holdfast_dot_v1_dot_lock__service__pb2.WatchRequest.SerializeToString,
             holdfast_dot_v1_dot_lock__service__pb2.WatchResponse.FromString,
-            options, channel_credentials,
-            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
-
-    @staticmethod
-    def GetTicks(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(request, target, '/holdfast.v1.LockService/GetTicks',
-            holdfast_dot_v1_dot_lock__service__pb2.GetTicksRequest.SerializeToString,
-            holdfast_dot_v1_dot_lock__service__pb2.GetTicksResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

@@ -1,7 +1,12 @@
 import { createFileRegistry, type DescField, fromBinary, fromJsonString, toBinary, toJson } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { ServiceDefinition } from '@grpc/grpc-js';
-import { AdminServiceService, IdempotencyServiceService, LockServiceService } from '@holdfast/protocol';
+import {
+  AdminServiceService,
+  IdempotencyServiceService,
+  LockServiceService,
+  ScheduleServiceService,
+} from '@holdfast/protocol';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { flatJsonReader, flatJsonWriter } from '../../../../../server/src/rpc/http/flat-json.js';
@@ -48,7 +53,12 @@ describe('The direct JSON conversion', () => {
 
   before(async () => {
     const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, await readDescriptorSet()));
-    const services: ServiceDefinition[] = [LockServiceService, IdempotencyServiceService, AdminServiceService];
+    const services: ServiceDefinition[] = [
+      LockServiceService,
+      IdempotencyServiceService,
+      AdminServiceService,
+      ScheduleServiceService,
+    ];
     for (const definition of services.flatMap(Object.values)) {
       const [, service, name] = definition.path.split('/');
       const method = registry.getService(service)?.methods.find((each) => each.name === name);
