@@ -1,6 +1,6 @@
 /** A scheduled job that runs on one of several replicas. Start any number of copies. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClientClosedError, connectFromEnv } from '@holdfast/client';
+import { connectFromEnv } from '@holdfast/client';
 
 const { EVERY_MS = '5000' } = process.env;
 const everyMs = Number(EVERY_MS);
@@ -18,8 +18,4 @@ async function sendReport(lease, at) {
   await sleep(everyMs / 5, undefined, { signal: lease.signal });
 }
 
-while (!client.closing.aborted) {
-  await client.runScheduled('report', { everyMs }, sendReport).catch((error) => {
-    if (!(error instanceof ClientClosedError)) process.stderr.write(`report failed: ${error.message}\n`);
-  });
-}
+await client.schedule('report', { everyMs }, sendReport);

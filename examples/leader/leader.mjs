@@ -19,9 +19,4 @@ async function lead(term) {
   }
 }
 
-const options = { ttlMs: Number(TTL_MS), value: `process ${process.pid}`, signal: client.closing };
-for await (const term of client.campaign('scheduler', options)) {
-  await lead(term).catch((error) => {
-    if (!term.signal.aborted) throw error;
-  });
-}
+await client.campaign('scheduler', { ttlMs: Number(TTL_MS), value: `process ${process.pid}` }, lead);

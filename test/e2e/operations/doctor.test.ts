@@ -89,7 +89,9 @@ describe('holdfast doctor at several servers', function () {
 
   it('names a setting that differs, and a caller over HTTP whose requests stay invalid', async () => {
     const deployment = await deploy(0);
-    await deployment.addServers([{ args: ['--max-ttl', '6m'] }, { args: ['--http-listen', '127.0.0.1:0'] }]);
+    const oldZones = "Object.defineProperty(process.versions,'tz',{value:'1999a'})";
+    const env = { NODE_OPTIONS: `--import=data:text/javascript,${oldZones}` };
+    await deployment.addServers([{ args: ['--max-ttl', '6m'], env }, { args: ['--http-listen', '127.0.0.1:0'] }]);
     await metric(deployment.server(), 'holdfast_servers_known 2');
     for (let count = 0; count < 3; count += 1) {
       await fetch(`${deployment.server(2).httpUrl}/holdfast.v1.LockService/Acquire`, {
@@ -100,6 +102,7 @@ describe('holdfast doctor at several servers', function () {
     }
     const { code, stdout } = await doctor(deployment.server().address);
     expect(stdout).to.match(/--max-ttl: differs between servers.*: 1m on \S+; 6m on \S+\n/);
+    expect(stdout).to.match(/time zone data of Node.js: differs between servers.*: 1999a on \S+; 20\d\d[a-z] on /);
     expect(stdout).to.match(/client "cron": sent 3 invalid requests.*--max-ttl/);
     expect(stdout).to.include('for 6 minutes, and a failover or restore can pause all grants for as long');
     expect(stdout).to.not.include('more than --max-ttl needs');

@@ -1,7 +1,6 @@
 import { mock } from 'node:test';
 import { expect } from 'chai';
 import { CronJob } from 'cron';
-import { CronExpressionParser } from 'cron-parser';
 import fc from 'fast-check';
 import nodeCron from 'node-cron';
 import { latestTime, untimedTime } from '../../../client/src/nestjs/cron-times.js';
@@ -104,20 +103,6 @@ for (const [zone, changes] of Object.entries(CHANGES)) {
         const job = jobOf(`45 ${lastHour},${(lastHour + 1) % 24} * * *`);
         expect(nestTicks(job, eveningMs, morningMs, 20_000)).to.have.length(2);
       });
-
-      // The guide says that cron-parser throws in this zone.
-      if (zone !== 'Australia/Lord_Howe') {
-        it("the guide's loop over cron-parser has one tick, whenever a replica starts", () => {
-          forAll((schedule, startMs) => {
-            const [early, late] = [eveningMs, startMs].map((currentDate) => {
-              const times = CronExpressionParser.parse(schedule, { tz: zone, currentDate });
-              return [times.prev(), times.next(), times.next()].map((at) => at.getTime()).filter(isThatNight);
-            });
-            expect(early).to.have.length(1);
-            expect(late).to.deep.equal(early);
-          });
-        });
-      }
 
       it('a daily task of node-cron has at most one tick, whenever a replica starts', () => {
         mock.timers.enable({ apis: ['Date'] });
