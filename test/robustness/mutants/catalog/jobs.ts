@@ -30,6 +30,18 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     test: 'does not run again for a request that arrives after the first tick lock has ended',
   },
   {
+    id: 'tick-superseded',
+    title: 'a tick of a schedule does not start once the next is due',
+    edits: [{ file: TICK, original: ' || this.host.clock.wallMs() >= this.nextMs', replacement: '' }],
+    test: 'does not start a tick without a record once the next one is due',
+  },
+  {
+    id: 'cron-repeated-time',
+    title: 'a daily time that the clocks repeat is one tick',
+    edits: [{ file: 'server/src/handlers/locks/cron-ticks.ts', original: ' + Math.max(0, -shiftMs)', replacement: '' }],
+    test: 'a daily time is one tick: the first of a repeated time, or when a skipped one would have come',
+  },
+  {
     id: 'tick-until-decided',
     title: 'a request for a tick is not abandoned before it is decided',
     edits: [{ file: TICK, original: 'Math.max(0, Math.ceil(this.#leftMs()))', replacement: 'undefined' }],
