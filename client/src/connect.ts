@@ -88,10 +88,11 @@ export async function connect(targets: string | readonly string[], options?: Con
   const addresses = checkTargets(targets);
   const settings = checkOptions('connect', options, CONNECT_OPTIONS);
   const keepAlive = new KeepAlive();
+  const clock = new SystemClock();
   return connectThrough(settings, () => ({
-    clock: new SystemClock(),
+    clock,
     random: new SystemRandom(),
-    transport: new GrpcTransport(addresses, checkAccess(addresses, settings)),
+    transport: new GrpcTransport(addresses, checkAccess(addresses, settings), clock),
     engaged: (engaged: boolean) => keepAlive.set(engaged),
   }));
 }

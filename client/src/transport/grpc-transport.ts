@@ -1,6 +1,6 @@
 import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
 import { HoldfastError, InvalidArgumentError } from '../errors.js';
-import type { Stream, StreamHandler, Transport } from '../session/ports.js';
+import type { Clock, Stream, StreamHandler, Transport } from '../session/ports.js';
 import type { Access } from './access.js';
 import { AddressRotation } from './address-rotation.js';
 import { GrpcLockServer } from './grpc-lock-server.js';
@@ -18,9 +18,10 @@ export class GrpcTransport implements Transport {
   constructor(
     targets: readonly string[],
     private readonly access: Access,
+    private readonly clock: Pick<Clock, 'wallMs'>,
   ) {
     this.#targets = targets.map((target) => new AddressRotation(target));
-    this.#others = targets.map((target) => new GrpcLockServer({ target, access }, { wallMs: Date.now }));
+    this.#others = targets.map((target) => new GrpcLockServer({ target, access }, clock));
   }
 
   get targetCount(): number {
@@ -47,7 +48,7 @@ export class GrpcTransport implements Transport {
     const { connection } = this;
     if (connection === undefined) throw notConnected();
     try {
-      return await connection.getTicks(Date.now() + timeoutMs, request);
+      return await connection.getTicks(this.clock.wallMs() + timeoutMs, request);
     } catch (error) {
       if (!(error instanceof HoldfastError && error.code === 'REFUSED')) throw error;
       const other = this.#others.shift() as GrpcLockServer;
