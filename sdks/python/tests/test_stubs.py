@@ -3,7 +3,7 @@ from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
 from holdfast.rpc import error_details_pb2, status_pb2
-from holdfast.v1 import idempotency_service_pb2, lock_service_pb2
+from holdfast.v1 import idempotency_service_pb2, lock_service_pb2, schedule_service_pb2
 
 DESCRIPTORS = Path(__file__).parents[3] / "proto/gen/holdfast.binpb"
 
@@ -18,7 +18,7 @@ def schema(file):
 class Stubs(unittest.TestCase):
     def test_match_the_proto_files(self):
         current = {file.name: file for file in FileDescriptorSet.FromString(DESCRIPTORS.read_bytes()).file}
-        for module in (lock_service_pb2, idempotency_service_pb2, status_pb2, error_details_pb2):
+        for module in (lock_service_pb2, idempotency_service_pb2, schedule_service_pb2, status_pb2, error_details_pb2):
             generated = FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
             self.assertEqual(
                 schema(generated),
