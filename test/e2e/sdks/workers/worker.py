@@ -140,7 +140,7 @@ def tick_options(step):
 
 def take_in_background(step):
     """Returns whether the step is one that the worker does not wait for."""
-    if step["step"] in ("run", "schedule") and step["name"] not in job_runs:
+    if step["step"] == "schedule" or (step["step"] == "run" and step["name"] not in job_runs):
         client = connect(holdfast.AsyncClient if job["sdk"] == "asyncio" else holdfast.Client, step.get("server"))
         job_runs[step["name"]] = JobRuns(step, client, emit, reporting, WorkError)
     match step["step"]:
