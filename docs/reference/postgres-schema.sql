@@ -571,6 +571,7 @@ declare
     from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
     order by b.place);
 begin
+  perform set_config('synchronous_commit', 'on', true);
   return query select * from holdfast.adopt_leases('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
     hashes, lease_ids, session_ids, client_names, ttls, covers);
 end
@@ -656,6 +657,7 @@ declare
     from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
     order by b.place);
 begin
+  perform set_config('synchronous_commit', 'on', true);
   return query select * from holdfast.adopt_shares('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
     hashes, lease_ids, session_ids, client_names, ttls, covers);
 end

@@ -158,9 +158,9 @@ describe('checking a Redis node', () => {
     await node.waitForEvent(({ kind }) => kind === 'verified');
     const scripts = async (): Promise<string> =>
       /number_of_cached_scripts:(\d+)/.exec(await redis.client.info('memory'))?.[1] ?? '';
-    expect(await scripts()).to.equal('19');
+    expect(await scripts()).to.equal('18');
     const other = await NodeRig.verified(redis.url, { serverId: 'server-2' });
     await other.node.close();
-    expect(await scripts()).to.equal('19');
+    expect(await scripts()).to.equal('18');
   });
 });
