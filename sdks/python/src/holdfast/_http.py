@@ -38,7 +38,6 @@ class HttpEndpoint:
         self.url = url.rstrip("/")
         parts = urlsplit(url)
         self.host = Host(parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80))
-        # Runs from the last time that this address refused `NEW_FIELDS`.
         self._loop = loop
         self._idle: dict[Connection, None] = {}
         # Counts the calls of `reconnect`. A connection from an earlier generation is normally not reused.
