@@ -6,12 +6,19 @@ interface EventContext {
   readonly execution?: { readonly startedAt?: Date };
 }
 
+/** Has the timers of the runs that wait for their random delay: one in node-cron 4.6.0, and a set in 4.6.2. */
+interface Runner {
+  readonly runCoordinator?: unknown;
+  readonly jitterTimeout?: unknown;
+  readonly jitterTimeouts?: ReadonlySet<unknown>;
+}
+
 /** A task of node-cron 4.6. The optional fields are private there; without them, nothing is known to be abandoned. */
 interface CronTask {
   readonly name?: string;
   readonly forkProcess?: ChildProcess;
   readonly runCoordinator?: unknown;
-  readonly runner?: { readonly runCoordinator?: unknown; readonly jitterTimeout?: unknown };
+  readonly runner?: Runner;
   on(event: string, listener: (context?: EventContext) => void): void;
   off(event: string, listener: (context?: EventContext) => void): void;
 }
@@ -47,11 +54,11 @@ export class AbandonedRuns {
   watch(coordinator: unknown, name: string, at: Date, abandoned: () => void): () => void {
     const task = this.#find(coordinator, name);
     if (task === undefined) return () => undefined;
-    const { forkProcess: child, runner } = task;
+    const { forkProcess: child, runner = {} } = task;
     const isThisTick = (context?: EventContext): boolean => context?.date?.getTime() === at.getTime();
     let execution: EventContext['execution'];
     const checkDelayedRun = (): void => {
-      const hasNoTimer = runner !== undefined && 'jitterTimeout' in runner && runner.jitterTimeout === undefined;
+      const hasNoTimer = 'jitterTimeout' in runner ? !runner.jitterTimeout : runner.jitterTimeouts?.size === 0;
       if (hasNoTimer && execution !== undefined && execution.startedAt === undefined) abandoned();
     };
     const listeners = Object.entries<(context?: EventContext) => void>({
