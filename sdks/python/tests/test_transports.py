@@ -233,6 +233,18 @@ class Http(unittest.TestCase):
         until(lambda: all(state.released.done() for state in states))
         self.assertEqual([len(request["releases"]) for request in self.requests("BatchLocks")], [4])
 
+    def test_a_batch_that_one_server_behind_a_balancer_refuses_is_repeated_as_a_batch(self):
+        def batch(request):
+            answers = [{"response": {"validMs": "900000"}} for _ in request.get("extensions", [])]
+            releases = [{"response": {"outcome": "OUTCOME_RELEASED"}} for _ in request.get("releases", [])]
+            return 404 if len(self.requests("BatchLocks")) < 4 else {"extensions": answers, "releases": releases}
+
+        client = self.scripted(Acquire=lambda _: GRANT, BatchLocks=batch, Extend=lambda _: {"validMs": "900000"})
+        leases = self.hold(client, map(str, range(20)))
+        with clocks(wall=300):
+            until(lambda: all(lease.remaining > 600 for lease in leases))
+        self.assertLess(len(self.requests("Extend")), 10)
+
     def test_an_extension_that_was_overdue_twice_is_sent_in_two_calls_at_once(self):
         over, pair = threading.Event(), threading.Barrier(2)
         self.addCleanup(over.set)

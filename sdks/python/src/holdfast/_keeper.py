@@ -34,6 +34,10 @@ MAX_BATCH_ENTRIES = 500
 MAX_BATCH_BYTES = 60_000
 # The most that an entry takes in JSON beside its names and its namespace.
 ENTRY_BYTES = 150
+# A proxy may have no route for `BatchLocks`. Single calls cost far more, so they start only after this many refusals in
+# a row, and last for a limited time.
+MAX_BATCH_REFUSALS = 10
+SINGLE_CALLS_TIMEOUT = 60.0
 # How many releases may stay unconfirmed beyond their TTL. Requests without a grant get less room, because an outage
 # keeps adding them, and only the first can have reached a server.
 MAX_LATE_RELEASES = 10_000
@@ -49,7 +53,7 @@ class Entry:
         self.acquisition = acquisition
         self.size = ENTRY_BYTES + len(json.dumps([self.state.namespace, self.state.names]))
         self.request: Any = pb.ExtendRequest(**acquisition.identity(), ttl_ms=acquisition.request.ttl_ms)
-        self.failures = 0
+        self.failures = self.batch_refusals = 0
         # How many tries in a row were overdue.
         self.overdue_tries = 0
         # Identifies the latest try. Only its failure leads to another.
@@ -79,6 +83,8 @@ class Keeper:
         self._answer_time = 0.0
         self._budget = OverlapBudget()
         self._will_flush = False
+        # For each address, the time since it was found to lack `BatchLocks`.
+        self._refused_batch: dict[str, Stopwatch] = {}
         self._is_closed = False
 
     def add(self, acquisition: Acquisition) -> None:
@@ -106,7 +112,7 @@ class Keeper:
 
     def _schedule(self, entry: Entry) -> None:
         """Plans the next extension. Rounding its time puts many locks into one batch."""
-        entry.failures, entry.tried, entry.overdue_tries = 0, None, 0
+        entry.failures, entry.tried, entry.overdue_tries, entry.batch_refusals = 0, None, 0, 0
         self._extensions.pop(entry, None)
         if (remaining := entry.state.remaining()) > 0:
             # The resolution is a power of two, so that locks with similar TTLs round to the same times.
@@ -173,14 +179,17 @@ class Keeper:
         while (self._extensions or self._releases) and not self._is_closed:
             if self._recent_calls >= MAX_RECENT_CALLS or self._open_calls >= MAX_OPEN_CALLS:
                 break
-            if not self._extensions and self._recent_release_calls >= MAX_RECENT_RELEASE_CALLS:
+            route = self._transport.route
+            refused = self._refused_batch.get(self._transport.address_of(route))
+            limit = 1 if refused and refused.elapsed < SINGLE_CALLS_TIMEOUT else MAX_BATCH_ENTRIES
+            if not self._extensions and limit > 1 and self._recent_release_calls >= MAX_RECENT_RELEASE_CALLS:
                 break
             due = self._extensions or self._releases
             batch = [due.popitem(last=False)[0]]
             size = batch[0].size
-            while due and len(batch) < MAX_BATCH_ENTRIES and (size := size + next(iter(due)).size) < MAX_BATCH_BYTES:
+            while due and len(batch) < limit and (size := size + next(iter(due)).size) < MAX_BATCH_BYTES:
                 batch.append(due.popitem(last=False)[0])
-            self._send(self._transport.route, batch)
+            self._send(route, batch)
 
     def _send(self, route: int, batch: list[Entry]) -> None:
         """Makes one try, with two calls once every address, and at least two tries, have been overdue.
@@ -250,6 +259,15 @@ class Keeper:
             if sent.elapsed <= min(patience):
                 self._budget.note_prompt_answer()
         except HoldfastError as error:
+            if len(batch) > 1 and error._code == "UNIMPLEMENTED":
+                for entry in batch:
+                    if entry.tried is sent:
+                        entry.batch_refusals += 1
+                        if entry.batch_refusals >= MAX_BATCH_REFUSALS:
+                            self._refused_batch[self._transport.address_of(route)] = Stopwatch()
+                        entry.tried = None
+                        self._enqueue(entry)
+                return
             results = [error] * len(batch)
         except Exception as error:
             results = [UnavailableError(f"client failure: {error!r}")] * len(batch)
