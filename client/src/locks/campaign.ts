@@ -56,7 +56,11 @@ export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): As
   });
 }
 
-/** Implements `client.campaign` with a function. Waits for `lead` after a loss too, so that no two calls overlap. */
+/**
+ * Implements `client.campaign` with a function. Waits for `lead` after a loss too, so that no two calls overlap.
+ *
+ * @internal
+ */
 export async function leadTerms<T>(
   acquire: AcquireTerm,
   lead: Lead<T> | undefined,
