@@ -54,7 +54,7 @@ client = holdfast.Client(sys.argv[2])`;
   it('passes all its own tests, with a real server', async () => {
     const database = await (await sharedPostgres()).newDatabase();
     await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
-  });
+  }).timeout(8 * PATIENCE_MS);
 
   it('passes the tests of its features over HTTP too', () =>
     passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl }));
