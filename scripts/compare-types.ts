@@ -9,6 +9,8 @@ import { join } from 'node:path';
 const PRIVATE = /^ +(?:#private|private (?!constructor).*);\n/gm;
 const CHOICES = /^(export type (\w+) =)((?:\s*\|?\s*'[^']*')+);/gm;
 const CLASSES = /^export declare (?:abstract )?class (\w+) [^\n]*\{\n(.*?)^\}/gms;
+const METHODS = /^ {4}(\w+)(\(.*);$/gm;
+const SQL_CONSTANTS = /^(export declare const \w+_SCHEMA) = ".*";$/gm;
 
 /** Finds what a type has lost: a value, a key, or an alternative of a union, known by its keys and literal fields. */
 const KEPT = `type Differs<Old, New, Key = keyof Old> = Key extends keyof Old & keyof New
@@ -89,7 +91,8 @@ function current(kind: string, name: string, file: string): string | undefined {
 
 /**
  * Applies the additions that break no program to the earlier types. A union of strings may gain members, such as a new
- * error code. A class with private members may gain any, because a program gets its instances only from the library.
+ * error code. A class with private members may gain any, and overloads, because a program gets its instances only from
+ * the library. The text of a schema may change.
  */
 function widen(text: string, file: string): string {
   const additions = [...text.matchAll(CLASSES)].flatMap(([, name = '', body = '']) => {
@@ -103,7 +106,20 @@ function widen(text: string, file: string): string {
     const heir = current('type', name, file);
     return heir === undefined ? whole : `${start}${members} | Extract<${heir}, string>;`;
   });
-  return widened + additions.join('');
+  const overloaded = widened.replace(CLASSES, (whole, name: string) => withOverloads(whole, name, file));
+  return overloaded.replace(SQL_CONSTANTS, '$1: string;') + additions.join('');
+}
+
+/** Adds the current signatures to each method of a class that has become overloaded. Its earlier signature stays. */
+function withOverloads(text: string, name: string, file: string): string {
+  const heir = text.match(PRIVATE) && current('declare (?:abstract )?class', name, file);
+  const [, , bodyNow = ''] = [...(now.get(file) ?? '').matchAll(CLASSES)].find(([, each]) => each === name) ?? [];
+  const count = (body: string, method: string): number => body.split(new RegExp(`^ {4}${method}[<(]`, 'm')).length - 1;
+  return text.replace(METHODS, (whole, method: string, signature: string) =>
+    heir && count(text, method) === 1 && count(bodyNow, method) > 1
+      ? `    ${method}: { ${signature} } & ${heir}['${method}'];`
+      : whole,
+  );
 }
 
 // Private members make a class nominally typed, so its two versions would never match.
