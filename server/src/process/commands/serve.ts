@@ -20,9 +20,12 @@ export async function serve(config: ServerConfig, environment: NodeJS.ProcessEnv
   for (const { remedy, subject } of unverifiedDatabases(config)) {
     logger.log('database_unverified', { flag: subject, remedy });
   }
+  // The first failure decides the exit code. After a failed write, lmdb can reject more commits while the process exits.
+  let firstCode: ExitCode | undefined;
   const endNow = (code: ExitCode): never => {
+    firstCode ??= code;
     logger.flush();
-    process.exit(code);
+    process.exit(firstCode);
   };
   const end = async (code: ExitCode): Promise<never> => {
     await settledWithin(systemClock, LOG_FLUSH_MS, logger.close());
