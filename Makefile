@@ -87,7 +87,7 @@ test-quick: build ## run the unit tests that need only Node.js
 	@scripts/test quick
 
 test-stores: tools build ## run each store's own tests, beyond the contract
-	@scripts/test stores
+	@scripts/build-releases && scripts/test stores
 
 test-simulation: build ## run the simulator and the fuzzers with fixed seeds
 	@scripts/test simulation
