@@ -157,7 +157,7 @@ public final class Locks {
 
     void run(Work work) throws Exception {
       if (leftMs() <= 0) throw new LostException(names.get(0), null);
-      // Two threads, so that a renewal that hangs cannot delay the interrupt.
+      // Two threads, so that an extension that hangs cannot delay the interrupt.
       repeat(() -> Math.max(leftMs() / 3, RETRY_MS), this::renew);
       repeat(() -> 20, this::interruptIfExpired);
       try {
@@ -208,7 +208,7 @@ public final class Locks {
       worker.interrupt();
     }
 
-    /** Ends the renewals. After a loss, clears the interrupt, which would otherwise hit the thread's next task. */
+    /** Ends the extensions. After a loss, clears the interrupt, which would otherwise hit the thread's next task. */
     private synchronized void finish(Exception failure) throws LostException {
       interruptIfExpired();
       isFinished = true;

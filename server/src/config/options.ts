@@ -187,12 +187,12 @@ export const OPTIONS = {
   intentsUrl: option(
     postgresUrl(),
     'none',
-    'PostgreSQL database for intents (idempotency records) with the redlock store. Must be the same on all servers.',
+    'PostgreSQL database for idempotency records with the redlock store. Must be the same on all servers.',
   ),
   intentsKeep: option(
     duration(SECOND, 10_000 * HOUR),
     '168h',
-    'Retention period for finished intents. Unfinished intents never expire.',
+    'Retention period for finished idempotency records. Unfinished records never expire.',
   ),
 
   minTtl: option(duration(100, 24 * HOUR), '1s', 'Minimum time to live (TTL) that a client may request.'),
@@ -292,7 +292,7 @@ export const OPTION_GROUPS: readonly { readonly heading: string; readonly first:
   { heading: 'Store', first: 'store' },
   { heading: 'Redis', first: 'redisNodes' },
   { heading: 'PostgreSQL', first: 'postgresUrl' },
-  { heading: 'Intents', first: 'intentsUrl' },
+  { heading: 'Idempotency records', first: 'intentsUrl' },
   { heading: 'Time', first: 'minTtl' },
   { heading: 'Limits', first: 'maxConnections' },
   { heading: 'Log', first: 'logLevel' },

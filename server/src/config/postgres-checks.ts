@@ -13,7 +13,7 @@ export const POSTGRES_CHECKS: readonly Check[] = [
       store === 'redlock' || intentsUrl === undefined
         ? undefined
         : {
-            message: `has no effect with ${flagOf('store')} ${store}, which stores intents itself`,
+            message: `has no effect with ${flagOf('store')} ${store}, which stores idempotency records itself`,
             bound: `none; or ${flagOf('store')} redlock`,
           },
   },

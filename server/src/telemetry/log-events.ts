@@ -190,7 +190,7 @@ export const LOG_EVENTS = {
   intents_up: event('info', 'the database of --intents-url answers again'),
   intents_apart: event(
     'error',
-    'intent databases differ between servers on these Redis nodes: work may run twice; use the same --intents-url',
+    'record databases differ between servers on these Redis nodes: work may run twice; use the same --intents-url',
     'server',
   ),
   node_evicts: event(

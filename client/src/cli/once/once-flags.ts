@@ -76,9 +76,9 @@ export function addIntents(
 ): void {
   const intents = program
     .command('intents')
-    .description('List the idempotency records (intents) on the server.')
+    .description('List the idempotency records on the server.')
     .argument('[prefix]', 'Only keys that begin with this.', '')
-    .option('--all-namespaces', 'Intents of every namespace.')
+    .option('--all-namespaces', 'Records of every namespace.')
     .option('--unfinished', 'Only records that are in progress or have an unknown outcome.')
     .action((prefix: string, _own: unknown, command: Command) => {
       const flags = command.optsWithGlobals<Flags>();
