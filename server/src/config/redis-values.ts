@@ -102,10 +102,13 @@ function readNode(entry: string): ParseResult<RedisNodeSetting> {
 function readServerName({ hash, protocol, search }: URL): ParseResult<{ readonly serverName?: string }> {
   if (search === '' && hash === '') return { value: {} };
   const serverName = /^\?server-name=([a-z0-9.-]{1,253})$/i.exec(search)?.[1];
-  if (serverName === undefined || hash !== '' || protocol !== 'rediss:') {
-    return { problem: 'has unexpected text after the database; percent-encode ? and # in a password' };
-  }
-  return { value: { serverName } };
+  if (serverName !== undefined && hash === '' && protocol === 'rediss:') return { value: { serverName } };
+  // The text is never repeated, because it can be the rest of a password.
+  const remedy =
+    hash !== '' || search.includes('@')
+      ? 'percent-encode ? and # in a password'
+      : 'the only option is ?server-name= for rediss://, whose certificate is always verified (see --redis-ca)';
+  return { problem: `has unexpected text after the database; ${remedy}` };
 }
 
 function decoded(text: string): string | undefined {

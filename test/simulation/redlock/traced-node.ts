@@ -57,6 +57,10 @@ export class TracedNode implements RedisNode {
     this.node.reconnect();
   }
 
+  reconnectIfMoved(): void {
+    this.node.reconnectIfMoved();
+  }
+
   close(): Promise<void> {
     return this.node.close();
   }

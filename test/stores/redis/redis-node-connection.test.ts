@@ -8,6 +8,7 @@ import { makeCertificates, type TestCertificates } from '#support/redis-certific
 import { nextValue, nodeEntry } from '#support/redis-entries.js';
 import { listeners, NodeRig, type RigOptions } from '#support/redis-node-rig.js';
 import { type RedisOptions, type RedisServer, startRedis, startRedisServers } from '#support/redis-server.js';
+import { TcpProxy } from '#support/tcp-proxy.js';
 
 const PASSWORD = 'sesame/open:it@once';
 const HINT_MS = 5_000;
@@ -198,6 +199,34 @@ describe('the connection to a Redis node', () => {
     expect(new Set(identities).size).to.equal(2);
   });
 
+  it('follows its address to another Redis on request, and keeps a connection that is still right', async () => {
+    const [before, after] = await Promise.all([redisWith(), redisWith()]);
+    const proxy = await TcpProxy.start(`127.0.0.1:${before.port}`);
+    try {
+      const rig = rigAt(`redis://${proxy.address}`);
+      await expectToWork(rig);
+      await listeners(before, 1);
+      const connections = async (): Promise<number> =>
+        Number(/total_connections_received:(\d+)/.exec(await before.client.info('stats'))?.[1]);
+      const known = await connections();
+      // A second check begins only when the first has ended.
+      await eventually(HINT_MS, 'two checks of the address', async () => {
+        rig.node.reconnectIfMoved();
+        return (await connections()) >= known + 2 ? true : undefined;
+      });
+      expect(rig.events.filter(({ kind }) => kind === 'down')).to.deep.equal([]);
+      proxy.redirect(after.port);
+      const fault = await eventually(HINT_MS, 'the move', () => {
+        rig.node.reconnectIfMoved();
+        return rig.events.find((event) => event.kind === 'down')?.fault;
+      });
+      expect(fault.message).to.equal('has moved: its address now leads to another Redis');
+      await listeners(after, 1);
+    } finally {
+      await proxy.stop();
+    }
+  });
+
   describe('with TLS', () => {
     let certificates: TestCertificates;
     before(() => {
@@ -236,7 +265,18 @@ describe('the connection to a Redis node', () => {
       expect(fault.message).to.contain('certificate');
       const unknown = rigAt(url, { tls: { ca: certificates.ca } });
       expect((await unknown.down()).kind).to.equal('unreachable');
+      expect((await unknown.down()).message).to.match(/requires a client certificate.* --redis-cert/);
       for (const rig of [trusting, unknown]) expectNoPassword(rig);
+    });
+
+    it('names the right scheme for a port with or without TLS', async () => {
+      const [plain, encrypted] = await Promise.all([redisWith(), redisWith({ tls: certificates })]);
+      const { events } = rigAt(`rediss://localhost:${plain.port}`);
+      expect((await rigAt(`redis://localhost:${encrypted.port}`).down()).message).to.equal(
+        'closed the connection before its first reply; if the port uses TLS, write rediss://',
+      );
+      const { fault } = await eventually(3 * HINT_MS, 'a fault', () => events.find((event) => event.kind === 'down'));
+      expect(fault.message).to.match(/the port does not use TLS[,;] write redis:\/\/$/);
     });
   });
 });

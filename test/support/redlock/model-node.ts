@@ -19,6 +19,9 @@ import type { ScriptContext } from './script-context.js';
 /** The reconnect delay. */
 const RETRY_MS = 100;
 
+/** The scripts that write nothing, which a Redis still runs while it cannot persist. */
+const READS: ReadonlySet<BatchOperation | ControlCommand['kind']> = new Set(['pulse', 'census', 'read', 'scan']);
+
 /** Delivers input immediately, or later if the server's process is stalled. */
 export type Inbox = (take: () => void) => void;
 
@@ -93,18 +96,26 @@ export class ModelNode implements RedisNode, ModelConnection {
 
   batch<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
     const { witness } = this.redis;
-    this.#call<BatchReply<V>>((ctx) => {
-      const run = (): BatchReply<V> => runBatch(ctx, batch);
-      return witness === undefined ? run() : witness.batch(batch, run);
-    }, answered);
+    this.#call<BatchReply<V>>(
+      (ctx) => {
+        const run = (): BatchReply<V> => runBatch(ctx, batch);
+        return witness === undefined ? run() : witness.batch(batch, run);
+      },
+      answered,
+      READS.has(batch.operation),
+    );
   }
 
   command(command: ControlCommand, answered: (reply: ControlReply) => void): void {
     const { witness } = this.redis;
-    this.#call<ControlReply>((ctx) => {
-      const run = (): ControlReply => runControlCommand(ctx, command);
-      return witness === undefined ? run() : witness.command(command, run);
-    }, answered);
+    this.#call<ControlReply>(
+      (ctx) => {
+        const run = (): ControlReply => runControlCommand(ctx, command);
+        return witness === undefined ? run() : witness.command(command, run);
+      },
+      answered,
+      READS.has(command.kind),
+    );
   }
 
   /** Silently drops messages in one or both directions, and blocks new connections. */
@@ -119,6 +130,12 @@ export class ModelNode implements RedisNode, ModelConnection {
 
   reconnect(): void {
     this.#end({ kind: 'unreachable', message: 'gave no answer, so the connection was closed' });
+  }
+
+  reconnectIfMoved(): void {
+    const connection = this.#connection;
+    if (connection === undefined || connection.identity === this.redis.facts.identity) return;
+    this.#end({ kind: 'unreachable', message: 'has moved' });
   }
 
   close(): Promise<void> {
@@ -156,7 +173,7 @@ export class ModelNode implements RedisNode, ModelConnection {
     });
   }
 
-  #call<Reply>(run: (ctx: ScriptContext) => Reply, answered: (reply: Reply | Faulted) => void): void {
+  #call<Reply>(run: (ctx: ScriptContext) => Reply, answered: (reply: Reply | Faulted) => void, isRead: boolean): void {
     this.callsMade += 1;
     const connection = this.#connection;
     if (connection === undefined) {
@@ -172,7 +189,7 @@ export class ModelNode implements RedisNode, ModelConnection {
     // A script is bound to the identity that was verified when it was sent.
     const { identity } = connection;
     this.#request(connection, () => {
-      const { failing } = this.redis;
+      const failing = isRead && this.redis.failing?.kind === 'cannot_persist' ? undefined : this.redis.failing;
       const reply = failing === undefined ? run(this.#context(identity)) : ({ kind: 'fault', fault: failing } as const);
       this.#reply(connection, () => {
         if (connection.unanswered.delete(call)) answered(reply);

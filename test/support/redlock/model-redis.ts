@@ -51,7 +51,7 @@ export class ModelRedis {
   readonly keys: Keyspace;
   readonly without: ReadonlySet<ScriptRule>;
   readonly address: string;
-  /** If set, every call fails with this fault and has no effect. */
+  /** If set, every call fails with this fault and has no effect. With `cannot_persist`, only writes do. */
   failing: NodeFault | undefined;
   /** Writes that need memory are refused. */
   outOfMemory = false;

@@ -102,6 +102,10 @@ export class ObservedNode implements RedisNode {
     this.node.reconnect();
   }
 
+  reconnectIfMoved(): void {
+    this.node.reconnectIfMoved();
+  }
+
   close(): Promise<void> {
     return this.node.close();
   }

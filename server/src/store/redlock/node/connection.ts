@@ -2,7 +2,7 @@ import { isIP } from 'node:net';
 import { Command, Redis, type RedisOptions } from 'ioredis';
 import type { NodeFault } from '../coordinator/nodes/redis-node.js';
 import type { NodeAddress, NodeTls } from './node-address.js';
-import { CLOSED, FULL, nodeFault } from './node-fault.js';
+import { CLOSED, FULL, nodeFault, withTlsHint } from './node-fault.js';
 import { isSentinel, SENTINEL } from './node-info.js';
 
 // ioredis subclasses String, which makes V8 switch String.prototype to slow dictionary mode for the whole process. That
@@ -38,13 +38,18 @@ export class Connection {
   readonly #address: NodeAddress;
   readonly #unanswered = new Set<(outcome: Outcome) => void>();
   #over = false;
+  #isOpen = false;
+  #hasAnswered = false;
   #fault: NodeFault | undefined;
 
   constructor({ address, tls }: Endpoint, events: ConnectionEvents) {
     this.#events = events;
     this.#address = address;
     this.#redis = new Redis(optionsFor(address, tls));
-    this.#redis.on('ready', () => void (this.#over || events.opened()));
+    this.#redis.on('ready', () => {
+      this.#isOpen = true;
+      if (!this.#over) events.opened();
+    });
     this.#redis.on('error', (error: unknown) => {
       this.#fault ??= nodeFault(error);
     });
@@ -59,8 +64,15 @@ export class Connection {
     return this.#unanswered.size;
   }
 
+  /** Follows the message of a timeout. A Redis without TLS takes the handshake for an unfinished command, and waits. */
+  get timeoutHint(): string {
+    const isInHandshake = this.#address.endpoint.encrypted && !this.#isOpen && this.#redis.stream?.connecting === false;
+    return isInHandshake ? ': the TLS handshake got no reply; if the port does not use TLS, write redis://' : '';
+  }
+
   send(name: string, args: readonly (string | Buffer)[], settle: (outcome: Outcome) => void): void {
     const once = (outcome: Outcome): void => {
+      if (outcome.kind === 'reply' || outcome.fault.kind !== 'unreachable') this.#hasAnswered = true;
       if (this.#unanswered.delete(once)) settle(outcome);
     };
     this.#unanswered.add(once);
@@ -108,13 +120,17 @@ export class Connection {
     const fault = nodeFault(error);
     // `FULL` (too many clients) is the reply to one command, but also the cause of the disconnect that follows.
     if (fault === FULL) this.#fault = fault;
-    return fault === CLOSED ? (this.#fault ?? fault) : fault;
+    return this.#explained(fault === CLOSED ? (this.#fault ?? fault) : fault);
+  }
+
+  #explained(fault: NodeFault): NodeFault {
+    return this.#hasAnswered ? fault : withTlsHint(fault, this.#address.endpoint.encrypted);
   }
 
   #ended(): void {
     if (this.#over) return;
     this.#over = true;
-    const fault = this.#fault ?? CLOSED;
+    const fault = this.#explained(this.#fault ?? CLOSED);
     this.#settleAll(fault);
     this.#events.closed(fault);
   }

@@ -54,7 +54,7 @@ export async function examineNode(options: IoredisNodeOptions): Promise<NodeExam
       timer.cancel();
       connection.drop(late);
     };
-    const timer = clock.after(DEADLINE_MS, () => finish(late.message));
+    const timer = clock.after(DEADLINE_MS, () => finish(`${late.message}${connection.timeoutHint}`));
     const connection: Connection = new Connection(options, {
       opened: () => void examine(connection, options, report).then(finish, () => finish('sent a malformed reply')),
       closed: ({ message }) => finish(message),

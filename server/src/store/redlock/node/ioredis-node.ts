@@ -33,6 +33,8 @@ const RECHECK_EVERY_MS = 1_000;
 /** Messages between servers are dropped while this many commands are unanswered, because extensions queue behind them. */
 const MAX_MESSAGE_BACKLOG = 4_096;
 
+const MOVED: NodeFault = { kind: 'unreachable', message: 'has moved: its address now leads to another Redis' };
+
 export interface IoredisNodeOptions {
   readonly id: NodeId;
   readonly address: NodeAddress;
@@ -74,6 +76,8 @@ export class IoredisNode implements RedisNode {
   #failures = 0;
   /** The single timer for the next deadline, check or reconnect. */
   #timer: Timer | undefined;
+  /** Set while `reconnectIfMoved` has a connection open, and closes it. */
+  #endAddressCheck: (() => void) | undefined;
 
   constructor(options: IoredisNodeOptions) {
     this.id = options.id;
@@ -131,6 +135,25 @@ export class IoredisNode implements RedisNode {
   reconnect(): void {
     const connection = this.#connection;
     if (connection !== undefined) this.#lost({ kind: 'timed_out', message: 'did not answer; reconnecting' });
+  }
+
+  reconnectIfMoved(): void {
+    const verified = this.#verified;
+    if (verified === undefined || this.#endAddressCheck !== undefined) return;
+    const end = (): void => {
+      if (this.#endAddressCheck === end) this.#endAddressCheck = undefined;
+      deadline.cancel();
+      second.drop(MOVED);
+    };
+    const compare = async (): Promise<void> => {
+      const found = (await second.introduce()) === undefined ? await verify(second) : undefined;
+      end();
+      const hasMoved = found?.kind === 'fit' && found.facts.identity !== verified.identity;
+      if (hasMoved && this.#verified === verified) this.#lost(MOVED);
+    };
+    const deadline = replyTimeout(this.#options.clock, VERIFY_DEADLINE_MS, end);
+    const second = new Connection(this.#endpoint, { opened: () => void compare(), closed: end });
+    this.#endAddressCheck = end;
   }
 
   async close(): Promise<void> {
@@ -207,8 +230,7 @@ export class IoredisNode implements RedisNode {
   #passed(facts: NodeFacts): void {
     this.#next(CHECK_EVERY_MS, () => this.#check());
     const unwanted = this.#listener?.verified(facts);
-    // Reconnect later, when the address may lead to a different Redis.
-    if (unwanted !== undefined) this.#lost(unwanted);
+    if (unwanted !== undefined) this.#unfit(unwanted);
     else this.#reportedFault = undefined;
   }
 
@@ -233,7 +255,7 @@ export class IoredisNode implements RedisNode {
     this.#down(fault);
   }
 
-  /** Closes both connections, and fails pending calls with `fault`. */
+  /** Closes all connections, and fails pending calls with `fault`. */
   #end(fault: NodeFault): void {
     this.#timer?.cancel();
     this.#verified = undefined;
@@ -241,6 +263,7 @@ export class IoredisNode implements RedisNode {
     const connection = this.#connection;
     this.#connection = undefined;
     this.#hints?.stop();
+    this.#endAddressCheck?.();
     connection?.drop(fault);
   }
 
@@ -259,7 +282,7 @@ export class IoredisNode implements RedisNode {
     const message = `${what} within ${VERIFY_DEADLINE_MS} ms`;
     this.#timer?.cancel();
     this.#timer = replyTimeout(this.#options.clock, VERIFY_DEADLINE_MS, () =>
-      this.#lost({ kind: 'timed_out', message }),
+      this.#lost({ kind: 'timed_out', message: `${message}${this.#connection?.timeoutHint ?? ''}` }),
     );
   }
 

@@ -35,11 +35,13 @@ const BY_TEXT: readonly (readonly [part: string, fault: NodeFault])[] = [
 /** Substrings of an ACL error inside a script: the first in Redis 7.0, the second in later versions and Valkey. */
 export const REFUSED_IN_SCRIPT = ['user executing the script', 'ACL failure in script'] as const;
 
+const RESET = 'reset the connection';
+
 /** Messages by Node.js socket error code. */
 const BY_SOCKET: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'refused the connection',
-  ECONNRESET: 'reset the connection',
-  EPIPE: 'reset the connection',
+  ECONNRESET: RESET,
+  EPIPE: RESET,
   ETIMEDOUT: 'cannot be reached',
   EHOSTUNREACH: 'cannot be reached',
   ENETUNREACH: 'cannot be reached',
@@ -61,10 +63,36 @@ const BY_TLS: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
-  ERR_SSL_WRONG_VERSION_NUMBER: 'the port does not use TLS',
+  ERR_SSL_WRONG_VERSION_NUMBER: 'the port does not use TLS; write redis://',
+};
+
+const PASS_CERTIFICATE = 'pass one with --redis-cert and --redis-key';
+const REJECTED = 'it rejects the client certificate of --redis-cert';
+
+/** Messages by the TLS alert that the node sent. The rest of the error code depends on the version of OpenSSL. */
+const BY_ALERT: Readonly<Record<string, string>> = {
+  CERTIFICATE_REQUIRED: `it requires a client certificate; ${PASS_CERTIFICATE}`,
+  // TLS 1.2 has no alert of its own for a missing certificate.
+  HANDSHAKE_FAILURE: `it refused the TLS handshake; if it requires a client certificate, ${PASS_CERTIFICATE}`,
+  UNKNOWN_CA: `${REJECTED}, whose CA it does not trust`,
+  CERTIFICATE_EXPIRED: `${REJECTED}, which has expired`,
+  BAD_CERTIFICATE: REJECTED,
+  UNSUPPORTED_CERTIFICATE: REJECTED,
 };
 
 export const CLOSED: NodeFault = { kind: 'unreachable', message: 'closed the connection' };
+
+/**
+ * Adds the likely mistake to the fault of a connection that ended before its first reply. Redis hangs up on plain text
+ * at its TLS port, and its reset can overtake the alert about a client certificate.
+ */
+export function withTlsHint(fault: NodeFault, isEncrypted: boolean): NodeFault {
+  if (fault !== CLOSED && fault.message !== RESET) return fault;
+  const hint = isEncrypted
+    ? 'if it requires a client certificate, check --redis-cert and --redis-key'
+    : 'if the port uses TLS, write rediss://';
+  return { kind: 'unreachable', message: `closed the connection before its first reply; ${hint}` };
+}
 
 /** Command names that are safe to repeat from a Redis error, which may also quote arguments. */
 const COMMANDS: ReadonlySet<string> = new Set([
@@ -83,7 +111,8 @@ export function nodeFault(error: unknown): NodeFault {
   const bySocket = BY_SOCKET[socketCode];
   if (bySocket !== undefined) return { kind: 'unreachable', message: bySocket };
   if (socketCode !== '') {
-    const why = BY_TLS[socketCode] ?? socketCode.replace(/[^\w]/g, '');
+    const why =
+      BY_TLS[socketCode] ?? BY_ALERT[socketCode.split('_ALERT_')[1] ?? ''] ?? socketCode.replace(/[^\w]/g, '');
     return { kind: 'unreachable', message: `could not be connected to: ${why}` };
   }
   if (message === 'Connection is closed.' || message.startsWith("Stream isn't writeable")) return CLOSED;
@@ -111,11 +140,14 @@ function faultOfText(text: string): NodeFault {
   return { kind: 'unsuitable', message: `does not know ${command ?? 'a command'}, which Holdfast requires` };
 }
 
+const KEYS = 'the keys of Holdfast';
+const CHANNEL = 'the channel of Holdfast';
+
 function noPermission(text: string): NodeFault {
   const command = commandIn(text);
-  const what = command ?? (/\bkeys?\b/.test(text) ? 'its keys' : text.includes('channel') ? 'its channel' : undefined);
-  const message = `denies this user a required permission${what === undefined ? '' : `: use ${what}`}`;
-  return { kind: 'no_permission', message };
+  const what = command ?? (/\bkeys?\b/.test(text) ? KEYS : text.includes('channel') ? CHANNEL : undefined);
+  const message = 'denies this user a required permission';
+  return { kind: 'no_permission', message: what === undefined ? message : `${message}: the ACL must allow ${what}` };
 }
 
 /** Returns the first known command that the error quotes. */

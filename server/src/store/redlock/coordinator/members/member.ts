@@ -64,6 +64,9 @@ interface QueuedCommand {
  * | responding | yes | yes | `verified`, or any reply (`seen`) while faulty |
  * | faulty | yes | no | a control command that times out, or a failed pulse or poll |
  *
+ * A node that has failed a poll or another write stays faulty until such a write succeeds. A Redis that cannot save its
+ * snapshot still answers every ping and read, so those replies prove nothing.
+ *
  * A connected node `votes` if the cluster record admits it and its clock is not under suspicion. A faulty node keeps
  * that vote, because it may answer the next call. `canVoteNow` requires both: the node votes and is responding.
  */
@@ -78,6 +81,8 @@ export class Member {
   #fault: NodeFault | undefined;
   /** Why the node does not respond. Stays set while a silent connection is being replaced. */
   #activeFault: NodeFault | undefined;
+  /** Whether the last poll, or other write that this class sent by itself, has failed. */
+  #refusesWrites = false;
   readonly #commands: QueuedCommand[] = [];
   #askedMs = Number.NEGATIVE_INFINITY;
   #answeredMs = Number.NEGATIVE_INFINITY;
@@ -142,6 +147,7 @@ export class Member {
     if (!this.#connected || before === undefined || !isSameProcess(before, facts)) this.tracker.begin(facts);
     if (this.#connected) return false;
     this.#connected = true;
+    this.#refusesWrites = false;
     this.#activeFault = undefined;
     this.#fault = undefined;
     this.#answeredMs = this.ports.clock.nowMs();
@@ -167,13 +173,13 @@ export class Member {
   /** Records the status in any reply from the node. */
   seen(status: NodeReplyStatus, receivedMs: number): void {
     this.#answeredMs = Math.max(this.#answeredMs, receivedMs);
-    if (this.#activeFault !== undefined) {
+    if (this.#activeFault !== undefined && !this.#refusesWrites) {
       this.#activeFault = undefined;
       this.ports.events.event({ kind: 'node_up', node: this.node.id, version: this.#facts?.version ?? '' });
     }
     // A changed tag or record makes a poll due.
     if (this.tracker.seen(status, receivedMs)) this.pump(Number.POSITIVE_INFINITY);
-    this.#reportState();
+    if (!this.#refusesWrites) this.#reportState();
   }
 
   /** Postpones the next ping, because every call's reply carries the node's status. */
@@ -280,6 +286,7 @@ export class Member {
     this.asked(nowMs);
     const take = (reply: ControlReply, sentMs: number, receivedMs: number): void => {
       // A failed ping or poll marks the node as faulty. The failure of a queued command only goes to its caller.
+      if (onReply === undefined && command.kind !== 'pulse') this.#refusesWrites = reply.kind === 'fault';
       if (reply.kind === 'done') this.#onReply(reply, sentMs, receivedMs);
       else if (onReply === undefined) this.#markFaulty(reply.fault);
       onReply?.(reply);
@@ -302,8 +309,10 @@ export class Member {
   }
 
   #markFaulty(fault: NodeFault): void {
-    if (!this.#connected || this.#activeFault !== undefined) return;
+    if (!this.#connected) return;
+    const wasFaulty = this.#activeFault !== undefined;
     this.#activeFault = fault;
+    if (wasFaulty) return;
     this.#reportedState = undefined;
     this.ports.events.event({ kind: 'node_down', node: this.node.id, fault });
   }

@@ -97,17 +97,33 @@ describe('an error of a Redis node', () => {
   // The error texts of Redis 7.0, and of Redis 7.2 or later and Valkey.
   for (const [text, what] of [
     ["ERR The user executing the script can't run this command or subcommand", ''],
-    ["ERR The user executing the script can't access at least one of the keys mentioned", ': use its keys'],
-    ["ERR ACL failure in script: User u has no permissions to run the 'publish' command", ': use the command publish'],
-    ['ERR ACL failure in script: No permissions to access a key script: 88c9, on @user_script:1.', ': use its keys'],
-    ['ERR ACL failure in script: No permissions to access a channel', ': use its channel'],
-    ["NOPERM User u has no permissions to run the 'script|load' command", ': use the command script load'],
+    ["ERR The user executing the script can't access at least one of the keys mentioned", 'the keys of Holdfast'],
+    ["ERR ACL failure in script: User u has no permissions to run the 'publish' command", 'the command publish'],
+    [
+      'ERR ACL failure in script: No permissions to access a key script: 88c9, on @user_script:1.',
+      'the keys of Holdfast',
+    ],
+    ['ERR ACL failure in script: No permissions to access a channel', 'the channel of Holdfast'],
+    ["NOPERM User u has no permissions to run the 'script|load' command", 'the command script load'],
   ] as const) {
-    it(`names the missing permission${what}`, () => {
-      const message = `denies this user a required permission${what}`;
+    it(`names the missing permission ${what}`, () => {
+      const message = `denies this user a required permission${what && `: the ACL must allow ${what}`}`;
       expect(nodeFault(new Error(text))).to.deep.equal({ kind: 'no_permission', message });
     });
   }
+
+  it('names --redis-cert for a TLS alert about the client certificate', () => {
+    for (const alert of [
+      'TLSV13_ALERT_CERTIFICATE_REQUIRED',
+      'SSLV3_ALERT_HANDSHAKE_FAILURE',
+      'SSL/TLS_ALERT_HANDSHAKE_FAILURE',
+      'TLSV1_ALERT_UNKNOWN_CA',
+      'SSLV3_ALERT_CERTIFICATE_EXPIRED',
+    ]) {
+      const { message } = nodeFault(Object.assign(new Error('alert'), { code: `ERR_SSL_${alert}` }));
+      expect(message).to.contain('--redis-cert').and.not.contain('ERR_SSL');
+    }
+  });
 
   it('gets a readable message for a socket error code', () => {
     const refused = Object.assign(new Error('connect ECONNREFUSED 127.0.0.1:1'), { code: 'ECONNREFUSED' });

@@ -59,6 +59,26 @@ describe('the membership', () => {
     await rig.until(() => server.votes()[2] === true, 2_000);
   });
 
+  it('reconnects the older connection of a duplicate too, once its own address leads elsewhere', async () => {
+    const rig = new MembershipRig(3);
+    const server = await rig.ready();
+    const [first, , third] = server.nodes;
+    if (first === undefined || third === undefined) throw new Error('there is no node');
+    await rig.world.advance(20_000);
+    // The first node connects while its name still leads to the Redis of the third.
+    for (const node of [first, third]) node.dropped({ kind: 'unreachable', message: 'closed the connection' });
+    first.redis = rig.redis(2);
+    await rig.until(() => server.membership.report()[2]?.detail.includes('the same Redis') === true, 1_000);
+    let asked = 0;
+    first.reconnectIfMoved = () => {
+      asked += 1;
+      first.redis = rig.redis(0);
+      first.reconnect();
+    };
+    await rig.until(() => server.votes().every(Boolean), 2 * rig.waitMs);
+    expect(asked).to.equal(1);
+  });
+
   it('names the missing nodes, and tolerates a minority of them', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
@@ -80,12 +100,18 @@ describe('the membership', () => {
     ]);
   });
 
-  it('counts a node as down while all its replies are faults (C13)', async () => {
+  it('counts a node that refuses writes as down until a write succeeds, although it answers pings (C13)', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
     const failing = [0, 1, 2].map((index) => rig.redis(index));
     for (const redis of failing) redis.failing = { kind: 'cannot_persist', message: 'takes no writes' };
-    await rig.until(() => server.membership.blockingReason() !== undefined, 1_500);
+    await rig.until(() => server.membership.blockingReason() !== undefined, 2_500);
+    const admissions = server.count('node_admitted');
+    server.holdLeases();
+    await rig.world.advance(5_000);
+    expect(server.count('node_up')).to.equal(0);
+    expect(server.count('node_admitted')).to.equal(admissions);
+    expect(server.membership.canExtend()).to.equal(false);
     expect(server.membership.blockingReason()).to.equal(
       '3 of 5 nodes unreachable: redis-1 takes no writes, redis-2 takes no writes, redis-3 takes no writes',
     );
@@ -98,7 +124,8 @@ describe('the membership', () => {
     ]);
     expect(server.count('node_down')).to.equal(3);
     for (const redis of failing) redis.failing = undefined;
-    await rig.until(() => server.membership.blockingReason() === undefined, 1_500);
+    await rig.world.advance(250);
+    expect(server.membership.blockingReason()).to.equal(undefined);
     expect(server.count('node_up')).to.equal(3);
   });
 
