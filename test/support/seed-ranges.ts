@@ -8,3 +8,6 @@ export const SHARING_SEEDS_FROM = 200_000_000;
 
 /** The first seed for the embedded store with `--defer-flush`. */
 export const DEFERRING_SEEDS_FROM = 300_000_000;
+
+/** The first seed for Redis with Sentinel. */
+export const SENTINEL_SEEDS_FROM = 400_000_000;

@@ -89,6 +89,49 @@ describe('the control scripts of a Redis node', () => {
     expect(last.kind === 'poll' && last.longestLeaseMs, 'theirs may stand for so long').to.be.greaterThan(90_000);
   });
 
+  describe('for a group', () => {
+    const SENTINELS = 's1,s2,s3';
+    const tagIn = (term: string, nonce: string) => nodeTag(nonce, { ...facts, primary: { host: 'a', port: 1, term } });
+    const pollIn = (term: string, nonce: string, maxTtlMs = 60_000, sentinels = SENTINELS) =>
+      poll(nonce, { tag: tagIn(term, nonce), maxTtlMs, sentinels });
+    const install = (tag: ReturnType<typeof tagIn>) => {
+      const { terms, ...record } = recordOf({ 'redis-1': { tag, at: '' } });
+      const ofGroup = { ...record, terms: { ...terms, sentinels: SENTINELS } };
+      return done({ kind: 'install', record: ofGroup, earlier: CONFIGURATION });
+    };
+
+    it('retag a primary in another term, unless its record has other Sentinels', async () => {
+      await pollIn('1-a', 'one');
+      await install(tagIn('1-a', 'one'));
+      expect(tagOf((await pollIn('1-a', 'two')).status.stamp)).to.equal(tagIn('1-a', 'one'));
+      expect(tagOf((await pollIn('0-a', 'stray', 90_000, 's1,s2')).status.stamp)).to.equal(tagIn('1-a', 'one'));
+      const { status, outcome } = await pollIn('3-a', 'three');
+      expect(status.stamp).to.equal(` ${tagIn('3-a', 'three')}`);
+      expect(outcome).to.include({ record: undefined, greatestTtlMs: 60_000 });
+    });
+
+    it('keep the greatest TTL through a new tag, and forget an old one only while they have a record', async () => {
+      const greatest = async (term: string) => (await pollIn(term, 'two')).outcome;
+      await pollIn('1-a', 'one');
+      await install(tagIn('1-a', 'one'));
+      await pollIn('1-a', 'one', 90_000);
+      expect(await greatest('1-a')).to.include({ greatestTtlMs: 90_000 });
+      await redis.client.hset(bookkeeping('ttls'), '90000', '1');
+      expect(await greatest('2-b')).to.include({ greatestTtlMs: 90_000 });
+      await install(tagIn('2-b', 'two'));
+      expect(await greatest('2-b')).to.include({ greatestTtlMs: 60_000 });
+    });
+
+    it('refuse a batch that arrives after its deadline', async () => {
+      const { status } = await pollIn('1-a', 'one');
+      const batch = { operation: 'extend', entries: [], expectedStamps: { [rig.node.id]: status.stamp } } as const;
+      const kindBy = (notAfterUs: number) =>
+        new Promise((resolve) => rig.node.batch({ ...batch, notAfterUs }, ({ kind }) => resolve(kind)));
+      expect(await kindBy(status.clockUs + 60e6)).to.equal('votes');
+      expect(await kindBy(status.clockUs - 1)).to.equal('not_member');
+    });
+  });
+
   it('find the same cluster in another database of the process', async () => {
     await redis.client.select(3);
     await redis.client.set(bookkeeping('members'), 'x');

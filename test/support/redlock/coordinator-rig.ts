@@ -146,6 +146,10 @@ class RigVoters implements Voters {
     return this.currentVoterSet();
   }
 
+  get leaseVoterSet(): VoterSet {
+    return this.voterSet;
+  }
+
   open(onReconnect: (node: number) => void): void {
     this.nodes.forEach((node, index) => {
       node.open({

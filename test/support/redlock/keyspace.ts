@@ -62,6 +62,12 @@ export class Keyspace {
     this.#kept.clear();
   }
 
+  /** Replaces all keys by those of a primary. Expiries are replicated as times, not as durations. */
+  copyFrom(primary: Keyspace): void {
+    this.#kept.clear();
+    for (const [key, kept] of primary.#kept) this.#kept.set(key, kept);
+  }
+
   /** Visible keys, oldest first. */
   keys(): readonly string[] {
     return [...this.#kept.keys()].filter((key) => this.has(key));

@@ -5,6 +5,7 @@ import {
   tagEnd,
   tagOf,
   tagsOf,
+  termOf,
 } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type { PollResult } from '../../../server/src/store/redlock/coordinator/nodes/control-command.js';
 import type {
@@ -93,7 +94,10 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   const isVoter = admission === command.v1Identity;
   let there = currentTag(ctx);
   const promotion = promotionOf(command.tag);
-  if (there === undefined || (promotion !== '' && promotionOf(there) !== promotion)) {
+  if (there !== undefined && promotion !== '' && promotionOf(there) !== promotion) there = undefined;
+  const stored = there && readRecord(keys.get(BOOKKEEPING.record) ?? '');
+  const isOwnGroup = command.sentinels !== undefined && (!stored || stored.terms.sentinels === command.sentinels);
+  if (there === undefined || (isOwnGroup && termOf(there) !== termOf(command.tag))) {
     there = command.tag;
     for (const name of ['record', 'proposal', 'reachability'] as const) keys.delete(BOOKKEEPING[name]);
     if (!isVoter) keys.delete(BOOKKEEPING.greatestTtlMs);
@@ -105,6 +109,7 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
     greatestTtlMs = command.maxTtlMs;
     keys.set(BOOKKEEPING.greatestTtlMs, String(greatestTtlMs));
   }
+  if (isOwnGroup) greatestTtlMs = greatestTtlOfGroup(ctx, command.maxTtlMs, record !== undefined);
   const earlierUs = nowUs(ctx) + greatestTtlMs * 1_100 + 10_000_000;
   if (admission !== undefined && earlierUs > latestExpiryUs(ctx)) keys.set(BOOKKEEPING.latestExpiry, String(earlierUs));
   return {
@@ -119,6 +124,16 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
     seenByOthers: reachabilityOfOthers(ctx, command),
     otherDatabase: undefined,
   };
+}
+
+/** Records a server's maximum TTL, and returns the greatest one that the group has not forgotten. */
+function greatestTtlOfGroup({ clockUs, keys, settings }: ScriptContext, maxTtlMs: number, mayForget: boolean): number {
+  const polls: Record<string, number> = { ...JSON.parse(keys.get(BOOKKEEPING.groupTtls) ?? '{}'), [maxTtlMs]: clockUs };
+  const kept = Object.entries(polls).filter(
+    ([ttlMs, polledUs]) => !mayForget || (clockUs - polledUs) / 1_000 <= 2 * Number(ttlMs) + settings.stampTtlMs,
+  );
+  keys.set(BOOKKEEPING.groupTtls, JSON.stringify(Object.fromEntries(kept)));
+  return Math.max(...kept.map(([ttlMs]) => Number(ttlMs)));
 }
 
 /** Returns the latest expiry of any accepted lease. */

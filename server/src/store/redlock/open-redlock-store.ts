@@ -1,12 +1,16 @@
 import { createHash } from 'node:crypto';
 import type { Clock, Random } from '../../core/ports/index.js';
 import { assessCluster, type ClusterExamination } from './cluster-examination.js';
+import { GroupNode } from './coordinator/group/group-node.js';
 import type { MembershipEvents } from './coordinator/members/membership-events.js';
+import { type HostPort, hostPortText } from './coordinator/nodes/node-state.js';
+import type { RedisNode } from './coordinator/nodes/redis-node.js';
 import { nodeCountProblem } from './coordinator/quorum.js';
 import { RedlockStore } from './coordinator/redlock-store.js';
-import type { RedlockSettings } from './coordinator/settings.js';
+import { type RedlockSettings, sharesKeys } from './coordinator/settings.js';
 import { examineNode } from './node/examination.js';
 import { IoredisNode, type IoredisNodeOptions } from './node/ioredis-node.js';
+import { IoredisSentinel } from './node/ioredis-sentinel.js';
 import type { NodeAddress, NodeTls } from './node/node-address.js';
 import { type NodeCounts, ObservedNode } from './observed-node.js';
 
@@ -21,9 +25,26 @@ const BALLOT_MS = 10 * 60_000;
 const STAMP_TTL_MS = 5 * 60_000;
 /** The generation of a cluster that was never reconfigured. */
 const FIRST_GENERATION = 1;
+/** How long a Sentinel's answer counts. */
+export const CONFIRMED_MS = 3_000;
+/** How far a new primary's clock may be behind the old one's. */
+export const CLOCK_LAG_MS = 1_000;
+const MIN_SENTINELS = 3;
+
+/** A primary with replicas, which Sentinels fail over. */
+export interface GroupOptions {
+  /** The name under which the Sentinels monitor it. */
+  readonly name: string;
+  /** All servers must list the same ids. Addresses may differ between servers. */
+  readonly sentinels: readonly { readonly id: string; readonly address: NodeAddress }[];
+  /** Applies to the Sentinels' `rediss://` addresses. */
+  readonly tls: NodeTls;
+}
 
 export interface RedlockOptions {
   readonly nodes: readonly { readonly id: string; readonly address: NodeAddress }[];
+  /** Makes the only node a group. Its address gives the login, database and TLS, and the Sentinels the host and port. */
+  readonly group?: GroupOptions | undefined;
   /** Applies to `rediss://` addresses. */
   readonly tls: NodeTls;
   readonly clusterId: string;
@@ -57,9 +78,9 @@ export interface OpenRedlockStoreOptions extends RedlockOptions {
  */
 export function openRedlockStore(options: OpenRedlockStoreOptions): RedlockStore {
   const { clock, random, counts, events } = options;
-  const problem = nodeCountProblem(options.nodes.length);
+  const problem = nodeCountProblem(options.nodes.length) ?? groupProblem(options);
   if (problem !== undefined) throw new RangeError(`the store ${problem}`);
-  const nodes = nodeOptions(options).map((node) => new ObservedNode(new IoredisNode(node), counts));
+  const nodes = nodeOptions(options).map((node) => new ObservedNode(newNode(node, options), counts));
   const addressOf = (node: number): string => options.nodes[node]?.address.shown ?? '';
   const store = new RedlockStore(redlockSettings(options), nodes, { clock, random, events, addressOf });
   store.open();
@@ -69,6 +90,30 @@ export function openRedlockStore(options: OpenRedlockStoreOptions): RedlockStore
 /** Examines every node, and whether a server could grant on them. Never rejects. */
 export async function examineNodes(options: RedlockOptions): Promise<ClusterExamination> {
   return assessCluster(await Promise.all(nodeOptions(options).map(examineNode)), redlockSettings(options));
+}
+
+function groupProblem({ group, nodes, keyTemplate }: RedlockOptions): string | undefined {
+  if (group === undefined) return undefined;
+  if (nodes.length > 1) return 'cannot have a group beside other nodes';
+  if (group.sentinels.length < MIN_SENTINELS) return `needs at least ${MIN_SENTINELS} Sentinels`;
+  return sharesKeys({ keyTemplate }) ? 'cannot share the keys of a group with another library' : undefined;
+}
+
+function newNode(node: IoredisNodeOptions, { group, clock, clockRateDrift }: RedlockOptions): RedisNode {
+  if (group === undefined) return new IoredisNode(node);
+  const { name, tls } = group;
+  return new GroupNode(node.id, {
+    clock,
+    clockRateDrift,
+    confirmedMs: CONFIRMED_MS,
+    sentinels: group.sentinels.map(({ id, address }) => new IoredisSentinel(id, name, { address, tls })),
+    nodeAt: (primary) => new IoredisNode({ ...node, address: addressAt(node.address, primary) }),
+  });
+}
+
+/** Returns the address of one Redis of a group. */
+export function addressAt(address: NodeAddress, { host, port }: HostPort): NodeAddress {
+  return { ...address, endpoint: { ...address.endpoint, host, port }, shown: hostPortText({ host, port }) };
 }
 
 function nodeOptions(options: RedlockOptions): readonly IoredisNodeOptions[] {
@@ -81,7 +126,9 @@ function redlockSettings(options: RedlockOptions): RedlockSettings {
   const { windowMs, clockRateDrift, clockMarginMs, nodeDeadlineMs, keyTemplate, clusterId } = options;
   const nodeIds = options.nodes.map(({ id }) => id);
   const terms: ClusterSettings = { clusterId, nodeIds, windowMs, clockRateDrift, keyTemplate };
+  const sentinelIds = options.group?.sentinels.map(({ id }) => id).sort();
   return {
+    group: sentinelIds && { sentinels: sentinelIds.join(','), confirmedMs: CONFIRMED_MS, clockLagMs: CLOCK_LAG_MS },
     clockRateDrift,
     clockMarginMs,
     windowMs,

@@ -19,6 +19,17 @@ export interface RedlockSettings {
   readonly keyTemplate: string;
   /** Identifies the cluster to servers of release 0.1.0. */
   readonly configuration: ClusterConfiguration;
+  /** Set if the only node is a group: a primary with replicas, which Sentinels fail over. */
+  readonly group?: GroupSettings | undefined;
+}
+
+export interface GroupSettings {
+  /** The ids of the Sentinels, sorted and joined by commas. */
+  readonly sentinels: string;
+  /** How long a Sentinel's answer counts (T). */
+  readonly confirmedMs: number;
+  /** How far a new primary's clock may be behind the old one's. At most the second that every quarantine adds. */
+  readonly clockLagMs: number;
 }
 
 /**
@@ -34,7 +45,12 @@ export function sharesKeys(settings: Pick<RedlockSettings, 'keyTemplate'>): bool
  * were lost. It outlasts the longest possible lease and twice `windowMs`, on any clock.
  */
 export function quarantineMs(settings: RedlockSettings, greatestTtlMs: number): number {
-  return longerThan(settings, Math.max(greatestTtlMs, settings.maxTtlMs));
+  return overlapMs(settings) + longerThan(settings, Math.max(greatestTtlMs, settings.maxTtlMs));
+}
+
+/** Returns how long other servers may still use a group's old primary after this server has seen the new one. */
+export function overlapMs({ group, clockRateDrift }: RedlockSettings): number {
+  return (group?.confirmedMs ?? 0) * (1 + 2 * clockRateDrift);
 }
 
 /**

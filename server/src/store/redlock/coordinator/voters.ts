@@ -15,6 +15,8 @@ export interface VoterSet {
   readonly inCluster: readonly boolean[];
   /** What each voting node must report for its vote to count: the ids of the record and of the node's data. */
   readonly stamps: ExpectedStamps;
+  /** Set during a group's pause, when its primary only keeps the leases that survived a failover. */
+  readonly isPaused?: true;
 }
 
 /** The view of the membership that quorum calls use. */
@@ -23,12 +25,14 @@ export interface Voters {
   readonly size: number;
   /** The voters for new rounds. */
   readonly voterSet: VoterSet;
+  /** The voters for extending, adopting and reading leases. They differ from `voterSet` only in a group's pause. */
+  readonly leaseVoterSet: VoterSet;
   nodeName(node: number): string;
   /** Whether a call to this node would be sent. */
   reachable(node: number): boolean;
   /** Whether the node's grants count: it is a connected voting member with a trusted clock. */
   mayVote(node: number): boolean;
-  /** Whether the node has the data that the record lists as voting, so that its answers about leases count. */
+  /** Whether the node has the data that `leaseVoterSet` expects, so that its answers about leases count. */
   isMember(node: number): boolean;
   /** Why nothing can be granted now; `undefined` when it can. */
   blockingReason(): string | undefined;
@@ -36,7 +40,7 @@ export interface Voters {
   pausing(): boolean;
   /** Whether a new cluster record is still spreading to a quorum. */
   settling(): boolean;
-  /** Whether a cluster record is known and matches this server's configuration. */
+  /** Whether a cluster record is known and matches this server's configuration, or a group has none in its pause. */
   confirmed(): boolean;
   /** The median of the nodes' clocks now, in microseconds since 1970; `undefined` while no clock is known. */
   medianUs(): number | undefined;

@@ -91,18 +91,23 @@ export class Connection {
   }
 
   /** Authenticates with the current credentials and selects the database. */
-  async introduce(): Promise<NodeFault | undefined> {
+  async logIn(): Promise<NodeFault | undefined> {
     const { database, rereadLogin } = this.#address;
     const { username, password } = rereadLogin?.() ?? this.#address;
     const steps: string[][] = [];
     if (password !== undefined) steps.push(['auth', ...(username === undefined ? [] : [username]), password]);
     if (database !== 0) steps.push(['select', String(database)]);
     const outcomes = await Promise.all(steps.map(([name = '', ...args]) => this.ask(name, ...args)));
-    const failed = outcomes.find((outcome) => outcome.kind === 'fault');
-    if (failed === undefined) return undefined;
+    return outcomes.find((outcome) => outcome.kind === 'fault')?.fault;
+  }
+
+  /** Logs in to a node, which must not be a Sentinel. */
+  async introduce(): Promise<NodeFault | undefined> {
+    const fault = await this.logIn();
+    if (fault === undefined) return undefined;
     // A Sentinel has no SELECT and often no password, and those errors would hide the real mistake.
     const info = await this.ask('info', 'server');
-    return info.kind === 'reply' && isSentinel(String(info.reply)) ? SENTINEL : failed.fault;
+    return info.kind === 'reply' && isSentinel(String(info.reply)) ? SENTINEL : fault;
   }
 
   /** Closes the connection immediately and fails pending commands with `fault`. */

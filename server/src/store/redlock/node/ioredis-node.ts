@@ -107,6 +107,7 @@ export class IoredisNode implements RedisNode {
     const { entries, longestMs } = payload.value;
     // The stamp names the membership and data that the node needs to vote. `longestMs` is the longest expiry.
     const args = [entries, this.#options.serverId, batch.expectedStamps?.[this.id] ?? '', longestMs];
+    if (batch.notAfterUs !== undefined) args.push(String(batch.notAfterUs));
     this.#run(batch.operation, args, (outcome) => {
       answered(outcome.kind === 'fault' ? outcome : flat(tryCodec(() => readBatchReply(batch, outcome.reply))));
     });

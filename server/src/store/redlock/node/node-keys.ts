@@ -24,6 +24,8 @@ export interface NodeKeys {
   readonly lastGrant: string;
   /** The greatest maximum TTL of the servers that polled the node before it had a cluster record. */
   readonly maxTtl: string;
+  /** For a group, when a server last polled with each maximum TTL. Unlike `maxTtl`, it outlives a new tag. */
+  readonly groupTtls: string;
   /** Exists while any lock has a waiter. */
   readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
@@ -44,6 +46,7 @@ export function nodeKeys(clusterId: string): NodeKeys {
     v1Configuration: key('cfg'),
     lastGrant: key('now'),
     maxTtl: key('ttl'),
+    groupTtls: key('ttls'),
     anyWaiters: key('want'),
     hints: key('hints'),
   };

@@ -34,6 +34,8 @@ export interface ExtensionParams {
   readonly isShared: boolean;
   /** Whether to restore missing copies. False if other lock libraries share the keys. */
   readonly repairs: boolean;
+  /** As in `AdoptEntry`. */
+  readonly delivers?: boolean | undefined;
 }
 
 export interface ExtensionPorts {
@@ -100,6 +102,11 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
 
   protected onQuorum(): boolean {
     if (this.#isRetired) return this.#answerRetired();
+    // The pause may have begun while the call was queued.
+    if (this.params.delivers === true && this.voterSet.isPaused) {
+      this.ports.answered({ kind: 'lost' });
+      return false;
+    }
     for (const missing of this.#missing) this.#repair(missing);
     this.ports.answered({ kind: 'renewed' });
     if (this.#hasLost) this.#complete();

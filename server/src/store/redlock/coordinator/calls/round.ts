@@ -32,7 +32,7 @@ export function startVoteRound<V extends BatchOperation>(
   patienceMs = deadlineMs,
 ): void {
   const { clock, voters, queues } = ports;
-  const { voterSet } = voters;
+  const voterSet = operation === 'extend' || operation === 'adopt' ? voters.leaseVoterSet : voters.voterSet;
   const batch: NodeBatch<V> = { operation, entries: calls.map((call) => call.entry), expectedStamps: voterSet.stamps };
   for (const call of calls) call.begin(voterSet);
   const members = queues.filter(({ index }) => voterSet.inCluster[index] === true);

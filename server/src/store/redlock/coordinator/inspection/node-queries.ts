@@ -31,7 +31,7 @@ export class NodeQueries {
     query: (ask: AskNode) => Promise<T | string>,
   ): Promise<QuorumResults<T> | UnknownHolders> {
     const { queues, voters } = this.ports;
-    const { voterSet } = voters;
+    const voterSet = voters.leaseVoterSet;
     const members = queues.filter(({ index }) => voterSet.inCluster[index] === true);
     const outcomes = await Promise.all(members.map((lane) => query(this.#askerOf(lane, voterSet))));
     const results = outcomes.filter((outcome) => typeof outcome !== 'string');

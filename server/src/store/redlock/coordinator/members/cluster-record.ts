@@ -17,9 +17,16 @@ export function tagEnd(identity: string): string {
   return `/${identity.slice(0, PROCESS_CHARACTERS)}`;
 }
 
-/** Formats a tag as `nonce/promotion/process`. Tags contain no spaces. */
-export function nodeTag(nonce: string, { identity, promotion }: Pick<NodeFacts, 'identity' | 'promotion'>): NodeTag {
-  return `${nonce}/${promotion.slice(0, PROMOTION_CHARACTERS)}${tagEnd(identity)}` as NodeTag;
+/** Formats a tag as `nonce/promotion/process`, with `@term` after the nonce for a group. Tags contain no spaces. */
+export function nodeTag(nonce: string, facts: Pick<NodeFacts, 'identity' | 'promotion' | 'primary'>): NodeTag {
+  const { identity, primary, promotion } = facts;
+  const term = primary === undefined ? '' : `@${primary.term}`;
+  return `${nonce}${term}/${promotion.slice(0, PROMOTION_CHARACTERS)}${tagEnd(identity)}` as NodeTag;
+}
+
+/** Returns the term (epoch and address) of the group's primary that got this tag. */
+export function termOf(tag: NodeTag): string | undefined {
+  return /@([^/]*)/.exec(tag)?.[1];
 }
 
 /**
@@ -67,6 +74,8 @@ export interface SharedSettings {
   readonly clockDriftPpm: number;
   /** The pattern of a lock's Redis key, such as `holdfast:{ns}:lock:{name}`. */
   readonly keyTemplate: string;
+  /** For a group, the ids of its Sentinels. */
+  readonly sentinels?: string;
 }
 
 /**

@@ -12,6 +12,9 @@ import {
   type SharedSettings,
 } from './cluster-record.js';
 
+/** Follows the key template in a group's record. Servers up to 0.8.0 then report a conflict, and grant nothing. */
+const GROUP_MARK = ' (on Redis with Sentinel)';
+
 /**
  * Holds the newest cluster record that this server knows, and derives the voters from it. The record is the membership
  * that the Redis nodes have agreed on: the shared settings, and for each voting node the tag (random id) of its data.
@@ -23,9 +26,11 @@ export class ClusterView {
   #record: ClusterRecord | undefined;
   #voterSet: VoterSet;
   #conflict: string | undefined;
+  #foreignConflict: string | undefined;
 
-  constructor({ windowMs, clockRateDrift, keyTemplate }: RedlockSettings, ids: readonly NodeId[]) {
-    this.terms = { windowMs, clockDriftPpm: Math.round(clockRateDrift * 1e6), keyTemplate };
+  constructor({ windowMs, clockRateDrift, keyTemplate, group }: RedlockSettings, ids: readonly NodeId[]) {
+    const ofGroup = group && { keyTemplate: `${keyTemplate}${GROUP_MARK}`, sentinels: group.sentinels };
+    this.terms = { windowMs, clockDriftPpm: Math.round(clockRateDrift * 1e6), keyTemplate, ...ofGroup };
     this.#ids = ids;
     // No node votes until a record is known.
     const size = ids.length;
@@ -42,6 +47,18 @@ export class ClusterView {
 
   memberEntry(id: NodeId): MemberEntry | undefined {
     return this.#record?.seats[id];
+  }
+
+  /** Whether the group's primary has a foreign record: that of servers with other Sentinels, or with none. */
+  get isForeign(): boolean {
+    return this.#foreignConflict !== undefined;
+  }
+
+  /** Notes the record that a node stores, and returns it unless it is foreign. Such a record is never adopted. */
+  screen(record: ClusterRecord | undefined): ClusterRecord | undefined {
+    const isForeign = record !== undefined && ![record.terms.sentinels, undefined].includes(this.terms.sentinels);
+    this.#foreignConflict = isForeign ? sentinelsConflict(record.terms, this.terms) : undefined;
+    return isForeign ? undefined : record;
   }
 
   /** Adopts the record and returns true if it is newer than the current one. */
@@ -78,10 +95,11 @@ export class ClusterView {
 
   /** Returns how this server's configuration conflicts with the cluster's, if it does. */
   conflict(): string | undefined {
-    return this.#conflict;
+    return this.#foreignConflict ?? this.#conflict;
   }
 
   #conflictWith({ terms }: ClusterRecord): string | undefined {
+    if (terms.sentinels !== this.terms.sentinels) return sentinelsConflict(terms, this.terms);
     const unknown = this.unknownMembers();
     if (unknown.length > 0) return unknownAdvice(unknown);
     const differences = differing(terms, this.terms);
@@ -97,6 +115,12 @@ export function unknownAdvice(ids: readonly NodeId[]): string {
   const nodes = ids.length === 1 ? 'node' : 'nodes';
   const remedy = `add them, or run \`holdfast admin reconfigure --without ${ids.join(',')}\` at a server that has them`;
   return `the cluster has the ${nodes} ${ids.join(', ')}, which --redis-nodes does not name: ${remedy}`;
+}
+
+function sentinelsConflict(theirs: SharedSettings, mine: SharedSettings): string {
+  const [there, here] = [theirs, mine].map(({ sentinels }) => sentinels ?? 'none');
+  const change = mine.sentinels === undefined ? 'run `holdfast admin reconfigure` here' : 'wait for the pause to end';
+  return `the cluster has --redis-sentinels ${there}, not ${here}: start this server with the same list, or stop all servers that have it and ${change}`;
 }
 
 function differing(theirs: SharedSettings, mine: SharedSettings): string[] {

@@ -1,6 +1,7 @@
 import type { Clock, NodeReport, Random } from '../../../../core/ports/index.js';
 import type { ClockMonitor } from '../clocks/clock-monitor.js';
 import { ControlSender } from '../nodes/control-sender.js';
+import { hostPortText } from '../nodes/node-state.js';
 import {
   type ControlCommand,
   type ControlReply,
@@ -45,7 +46,7 @@ export interface MemberPorts {
  */
 export type VotingStatus =
   | { readonly votes: true }
-  | { readonly votes: false; readonly why: string; readonly leftMs: number | undefined };
+  | { readonly votes: false; readonly why: string; readonly leftMs: number | undefined; readonly isFailover?: boolean };
 
 interface QueuedCommand {
   readonly command: ControlCommand;
@@ -242,16 +243,21 @@ export class Member {
     const known = offsetMs !== undefined && medianOffsetMs !== undefined;
     return {
       id: this.node.id,
-      address,
+      address: (this.#connected ? this.#primaryAddress : undefined) ?? address,
       state: this.#state(),
       detail: this.problem() ?? (this.#facts?.isFull === true ? FULL : ''),
       quarantineLeftMs: this.reachable ? this.#leftMs : undefined,
       version: this.#facts?.version ?? '',
       clockOffsetMs: known ? offsetMs - medianOffsetMs : undefined,
       roundTripMs: this.ports.clockMonitor.clockOf(this.index).roundTripMs,
-      memory: this.tracker.tag?.split('/')[0],
+      memory: this.tracker.tag?.split(/[@/]/)[0],
       ...(this.reachable && this.#facts?.isFull === true && { isFull: true }),
     };
+  }
+
+  /** For a group, the address of its last known primary. */
+  get #primaryAddress(): string | undefined {
+    return this.#facts?.primary && hostPortText(this.#facts.primary);
   }
 
   get #leftMs(): number | undefined {
@@ -338,7 +344,9 @@ export class Member {
     if (state === this.#reportedState) return;
     this.#reportedState = state;
     const { events } = this.ports;
-    if (status.votes) events.event({ kind: 'node_admitted', node: this.node.id });
-    else events.event({ kind: 'node_quarantined', node: this.node.id, leftMs: status.leftMs ?? 0 });
+    const [node, leftMs] = [this.node.id, this.#leftMs ?? 0];
+    if (status.votes) events.event({ kind: 'node_admitted', node });
+    else if (!status.isFailover) events.event({ kind: 'node_quarantined', node, leftMs });
+    else events.event({ kind: 'redis_failover', node, primary: this.#primaryAddress ?? '', leftMs });
   }
 }

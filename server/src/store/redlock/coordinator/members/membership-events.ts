@@ -7,6 +7,8 @@ export type MembershipEvent =
   | { readonly kind: 'node_admitted'; readonly node: NodeId }
   /** The node may have lost data, and has no vote for another `leftMs`. `node_admitted` ends the quarantine. */
   | { readonly kind: 'node_quarantined'; readonly node: NodeId; readonly leftMs: number }
+  /** A group has a new primary, and grants nothing for another `leftMs`. `node_admitted` ends the pause. */
+  | { readonly kind: 'redis_failover'; readonly node: NodeId; readonly primary: string; readonly leftMs: number }
   /** The node has evicted keys, so it may have lost locks. */
   | { readonly kind: 'node_evicts'; readonly node: NodeId; readonly evictedKeys: number }
   | { readonly kind: 'clock_shifted'; readonly node: NodeId; readonly byMs: number }

@@ -1,9 +1,9 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
-import type { ControlCommand } from '../nodes/control-command.js';
-import { nodeQuarantineMs, type RedlockSettings } from '../settings.js';
+import type { ControlCommand, PollResult } from '../nodes/control-command.js';
+import { nodeQuarantineMs, overlapMs, type RedlockSettings } from '../settings.js';
 import type { VoterSet } from '../voters.js';
 import { SETTINGS_MATCH } from './bootstrap.js';
-import { type ClusterRecord, memberEntries, recordKeyOf, tagsOf } from './cluster-record.js';
+import { type ClusterRecord, memberEntries, recordKeyOf, tagsOf, termOf } from './cluster-record.js';
 import { ClusterView } from './cluster-view.js';
 import type { Member, VotingStatus } from './member.js';
 import { MemberRecovery } from './member-recovery.js';
@@ -23,6 +23,8 @@ export interface RecordSyncPorts {
 
 const VOTES: VotingStatus = { votes: true };
 const SERVER_BYTES = 8;
+/** A group's foreign record is discarded when none of its servers has been seen for this long. They poll every 2 s. */
+const ABANDONED_MS = 5_000;
 
 /**
  * Keeps this server and the nodes on one cluster record: the agreed list of nodes that may vote. With different lists,
@@ -42,6 +44,10 @@ export class RecordSync {
   #sees = '';
   /** Whether this server has warned that another database of a node has the same cluster. */
   #warned = false;
+  /** The greatest maximum TTL that a group has reported. Its next primary may not have received that value. */
+  #greatestTtlMs = 0;
+  /** Since when a group's foreign record has been without servers. */
+  #abandonedSinceMs: number | undefined;
 
   constructor(private readonly ports: RecordSyncPorts) {
     const { members, settings, random } = ports;
@@ -61,6 +67,22 @@ export class RecordSync {
 
   get voterSet(): VoterSet {
     return this.view.voterSet;
+  }
+
+  /**
+   * Returns the voters for the leases that survived a group's failover, if it is paused and they may be used.
+   *
+   * That is not yet so while another server may use the old primary, which can let a lease expire and grant it again.
+   * A lease that is still here afterwards had not expired there.
+   */
+  survivorVoterSet(): VoterSet | undefined {
+    const { clock, members, settings } = this.ports;
+    const [member] = members;
+    if (settings.group === undefined || member === undefined || this.view.conflict() !== undefined) return undefined;
+    const { stamp, sinceMs } = member.tracker;
+    if (stamp === undefined || recordKeyOf(stamp) !== '' || !member.connected) return undefined;
+    if (clock.nowMs() < sinceMs + overlapMs(settings) + settings.group.clockLagMs) return undefined;
+    return { ...this.voterSet, stamps: { [member.node.id]: stamp }, isPaused: true };
   }
 
   /** Returns the median offset of the members' clocks from this server's monotonic clock. */
@@ -87,7 +109,7 @@ export class RecordSync {
     if (sees !== this.#sees)
       for (const { tracker } of this.ports.members) tracker.polledSince(this.ports.clock.nowMs());
     this.#sees = sees;
-    this.recovery.reconcile();
+    if (!this.view.isForeign) this.recovery.reconcile();
   }
 
   /** Returns the cluster-wide reason why nothing can be granted, if any. */
@@ -123,7 +145,8 @@ export class RecordSync {
     const { record } = this.view;
     const { tag } = member.tracker;
     if (tag === undefined) return without('is being checked');
-    if (record === undefined) return this.#bootstrapStatus();
+    if (this.view.isForeign) return without('belongs to servers with another --redis-sentinels');
+    if (record === undefined) return this.#bootstrapStatus(member);
     const entry = record.seats[id];
     if (entry === undefined) return without('is not a member: `holdfast admin reconfigure` makes it one');
     if (entry.tag === tag) return without('is receiving the cluster record');
@@ -133,7 +156,7 @@ export class RecordSync {
         `is a different Redis from the cluster's ${id}: \`holdfast admin replace ${id}\` makes it the member`,
       );
     }
-    if (this.recovery.needsBootstrap()) return this.#bootstrapStatus();
+    if (this.recovery.needsBootstrap()) return this.#bootstrapStatus(member);
     const leftMs = this.recovery.leftMs(id);
     return leftMs === undefined ? without('may have lost its data') : quarantined(leftMs);
   }
@@ -148,14 +171,16 @@ export class RecordSync {
     // The pseudo node id `SETTINGS_MATCH` tells other servers that this server has the cluster's settings.
     const follows = this.view.record !== undefined && this.view.conflict() === undefined ? [SETTINGS_MATCH] : [];
     const ids = sees.map(({ node }) => node.id);
-    return { maxTtlMs: settings.maxTtlMs, server: this.#server, sees: [...ids, ...follows] };
+    // Only a new tag gets the remembered value, so that the group can forget the TTL of a server that is gone.
+    const maxTtlMs = Math.max(settings.maxTtlMs, ids.length === 0 ? this.#greatestTtlMs : 0);
+    return { maxTtlMs, server: this.#server, sees: [...ids, ...follows], sentinels: settings.group?.sentinels };
   }
 
   /** Returns an `install` command for a voting member that does not store the current record yet. */
   recordFor({ tracker }: Member): ControlCommand | undefined {
     const { record } = this.view;
     const { stamp, tag } = tracker;
-    if (record === undefined || stamp === undefined || tag === undefined) return undefined;
+    if (record === undefined || stamp === undefined || tag === undefined || this.view.isForeign) return undefined;
     if (recordKeyOf(stamp) === record.key || !tagsOf(record).includes(tag)) return undefined;
     // Servers of release 0.1.0 ignore records and compare only `earlier`. Any record after the first must stop them.
     const earlier =
@@ -166,7 +191,11 @@ export class RecordSync {
   onPolled(member: Member, receivedMs: number): void {
     const { lastPoll } = member.tracker;
     if (lastPoll === undefined) return;
-    if (lastPoll.record !== undefined) this.#learn(lastPoll.record);
+    const before = this.view.conflict();
+    const stored = this.view.screen(lastPoll.record);
+    this.#reportConflict(before);
+    if (stored !== undefined) this.#learn(stored);
+    if (this.ports.settings.group !== undefined) this.#onGroupPolled(member, lastPoll, receivedMs);
     const { record } = this.view;
     if (record === undefined) return;
     // A quarantine starts to count once a quorum of nodes is known to store the record.
@@ -176,25 +205,43 @@ export class RecordSync {
     this.ports.events.event({ kind: 'database_shared', node: member.node.id, database: lastPoll.otherDatabase });
   }
 
+  /** Remembers the group's greatest TTL. Takes the group over, with a full pause, if its other servers have stopped. */
+  #onGroupPolled(member: Member, { greatestTtlMs, seenByOthers }: PollResult, receivedMs: number): void {
+    const isIntact = this.view.holds(member.node.id, member.tracker.stamp);
+    this.#greatestTtlMs = isIntact ? greatestTtlMs : Math.max(this.#greatestTtlMs, greatestTtlMs);
+    const isAbandoned = this.view.isForeign && !seenByOthers.includes(SETTINGS_MATCH);
+    this.#abandonedSinceMs = isAbandoned ? (this.#abandonedSinceMs ?? receivedMs) : undefined;
+    if (receivedMs >= (this.#abandonedSinceMs ?? receivedMs) + ABANDONED_MS) member.distrust();
+  }
+
   #learn(record: ClusterRecord): void {
     const before = this.view.conflict();
     if (!this.view.learn(record)) return;
     const { events } = this.ports;
     const members = memberEntries(record).flatMap(([id, { tag }]) => (tag === undefined ? [] : [id]));
     events.event({ kind: 'members_changed', generation: record.generation, members });
-    const conflict = this.view.conflict();
-    if (conflict !== undefined && conflict !== before) {
-      events.event({ kind: 'configuration_conflict', message: conflict });
-    }
+    this.#reportConflict(before);
     this.ports.changed();
   }
 
+  #reportConflict(before: string | undefined): void {
+    const message = this.view.conflict();
+    if (message === undefined || message === before) return;
+    this.ports.events.event({ kind: 'configuration_conflict', message });
+  }
+
   /** Returns the status of a node that is waiting for the cluster to bootstrap. */
-  #bootstrapStatus(): VotingStatus {
+  #bootstrapStatus({ node, tracker }: Member): VotingStatus {
     const leftMs = this.recovery.bootstrapLeftMs();
     const problem = this.recovery.bootstrapProblem();
     if (problem !== undefined) return { votes: false, why: `waits: ${problem}`, leftMs: undefined };
-    return leftMs === undefined ? without('is being checked') : quarantined(leftMs);
+    if (leftMs === undefined) return without('is being checked');
+    if (this.ports.settings.group === undefined) return quarantined(leftMs);
+    const before = this.view.memberEntry(node.id)?.tag;
+    const isFailover = before !== undefined && tracker.tag !== undefined && termOf(before) !== termOf(tracker.tag);
+    const otherCause = before === undefined ? 'is new or has had a failover' : 'may have lost data';
+    const pause = `nothing is granted for another ${Math.ceil(leftMs / 1_000)} s`;
+    return { votes: false, why: `${isFailover ? 'has had a failover' : otherCause}: ${pause}`, leftMs, isFailover };
   }
 }
 

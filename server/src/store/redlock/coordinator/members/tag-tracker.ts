@@ -13,7 +13,10 @@ const NONCE_BYTES = 6;
 const MAX_KNOWN = 16;
 
 /** What a server reports in each poll: its longest TTL, its id, and the voting members that it reaches (`sees`). */
-export type PollReport = Pick<Extract<ControlCommand, { readonly kind: 'poll' }>, 'maxTtlMs' | 'server' | 'sees'>;
+export type PollReport = Pick<
+  Extract<ControlCommand, { readonly kind: 'poll' }>,
+  'maxTtlMs' | 'server' | 'sees' | 'sentinels'
+>;
 
 /**
  * Tracks whether the Redis at one node's address still has its data, and decides when to poll or retag it.

@@ -24,6 +24,8 @@ export type ControlCommand =
        * expired because no server polled it, or because its clock jumped and expired its locks too.
        */
       readonly skipIfExpired?: boolean;
+      /** Set for a group, as in `GroupSettings`. */
+      readonly sentinels?: string | undefined;
     }
   /** Assigns a new tag, because the node may have lost data. */
   | { readonly kind: 'retag'; readonly tag: NodeTag }
@@ -58,7 +60,10 @@ export interface PollResult {
   readonly record: ClusterRecord | undefined;
   /** The time until every lease that the node has accepted expires, on the node's clock. */
   readonly longestLeaseMs: number;
-  /** The greatest maximum TTL of the servers that polled the node under this tag before it had a record. */
+  /**
+   * The greatest maximum TTL of the servers that polled the node under this tag before it had a record. For a group,
+   * that of all servers that may have leases on any primary.
+   */
   readonly greatestTtlMs: number;
   /** State written by servers of wire version 1. */
   readonly earlier: V1State;

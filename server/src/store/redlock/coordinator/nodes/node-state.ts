@@ -40,6 +40,21 @@ export interface NodeFault {
   readonly message: string;
 }
 
+export interface HostPort {
+  readonly host: string;
+  readonly port: number;
+}
+
+export function hostPortText({ host, port }: HostPort): string {
+  return `${host.includes(':') ? `[${host}]` : host}:${port}`;
+}
+
+/** The primary that a majority of a group's Sentinels names. */
+export interface Primary extends HostPort {
+  /** Identifies the primary's epoch and address. Contains no space or slash, so that it can be part of a tag. */
+  readonly term: string;
+}
+
 /** Facts from `INFO`, read on connecting and then periodically. */
 export interface NodeFacts {
   /** The process's `run_id`, which changes on every restart. */
@@ -56,4 +71,6 @@ export interface NodeFacts {
   /** Whether the node has reached `maxmemory`. It then extends and releases leases, but accepts no new ones. */
   readonly isFull: boolean;
   readonly hasReplicas: boolean;
+  /** Set if the node is a group: the primary that its Sentinels confirm. */
+  readonly primary?: Primary;
 }

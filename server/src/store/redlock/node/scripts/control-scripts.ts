@@ -65,7 +65,7 @@ const pulse: ControlScript<'pulse'> = {
  */
 const poll: ControlScript<'poll'> = {
   name: 'poll',
-  args: ({ tag, v1Identity, maxTtlMs, server, sees, skipIfExpired }) => [
+  args: ({ tag, v1Identity, maxTtlMs, server, sees, skipIfExpired, sentinels }) => [
     // Used only if the node has no valid tag.
     tag,
     String(Math.ceil(maxTtlMs)),
@@ -76,6 +76,8 @@ const poll: ControlScript<'poll'> = {
     sees.join(' '),
     // If set, an expired stamp is not restored and the reply's values are empty: a clock jump may have expired it.
     skipIfExpired === true ? '1' : '0',
+    // For a group, the text by which the script recognises a record with this server's Sentinels.
+    sentinels === undefined ? '' : `"sentinels":${JSON.stringify(sentinels)}`,
   ],
   outcome(details) {
     return {

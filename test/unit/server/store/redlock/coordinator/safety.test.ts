@@ -130,6 +130,7 @@ describe('a vote', () => {
     const voters: Voters = {
       size: 3,
       voterSet: rig.voterSet,
+      leaseVoterSet: rig.voterSet,
       nodeName: (node) => `redis-${node + 1}`,
       reachable: () => true,
       mayVote: (node) => !suspects.has(node),

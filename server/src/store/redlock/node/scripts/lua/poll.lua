@@ -1,10 +1,11 @@
 -- The membership poll. Renews the node's stamp, tags data that is new, and returns the node's view of the cluster.
 --#include lib/membership
-local newTag, serverMaxTtl, v1Identity, server, reachableNodes, leaveExpired = unpack(ARGV)
+local newTag, serverMaxTtl, v1Identity, server, reachableNodes, leaveExpired, sentinels = unpack(ARGV)
 -- Servers report the nodes that they can reach every two seconds.
 local REACHABILITY_MS = 5000
 
 local function promotionOf(tag) return string.match(tag, '^[^/]*/([^/]*)/') end
+local function termOf(tag) return string.match(tag, '@([^/]*)') end
 
 -- Restore a stamp that expired because no server was running. If it expired early, the clock jumped: leave it lost.
 if membership == '' then
@@ -20,6 +21,10 @@ local v1Admission = call('GET', V1_ADMISSION_KEY)
 local isV1Voter = v1Admission == v1Identity
 local tag = ownTag()
 if tag and promotionOf(newTag) ~= '' and promotionOf(tag) ~= promotionOf(newTag) then tag = nil end
+-- A group's primary that is back in a later term has missed the other primary's leases. A server must not disturb a
+-- cluster that has other Sentinels, or none.
+local isOwnGroup = sentinels ~= '' and (not tag or find(call('GET', RECORD_KEY) or sentinels, sentinels, 1, true))
+if tag and isOwnGroup and termOf(tag) ~= termOf(newTag) then tag = nil end
 if not tag then
   tag = newTag
   call('DEL', RECORD_KEY, PROPOSAL_KEY, REACHABILITY_KEY)
@@ -32,6 +37,22 @@ local maxTtl = tonumber(call('GET', MAX_TTL_KEY)) or 0
 if not record and tonumber(serverMaxTtl) > maxTtl then
   maxTtl = tonumber(serverMaxTtl)
   call('SET', MAX_TTL_KEY, format('%.0f', maxTtl))
+end
+
+-- A server with a greater TTL may be cut off with the old primary. So a group forgets a TTL only while it has a record,
+-- which shows that the leases of earlier primaries have expired, and long after the last server with that TTL polled.
+if isOwnGroup then
+  call('HSET', GROUP_TTLS_KEY, serverMaxTtl, clockText)
+  local polls = call('HGETALL', GROUP_TTLS_KEY)
+  maxTtl = 0
+  for i = 1, #polls, 2 do
+    local ttl, ageMs = tonumber(polls[i]), (clock - tonumber(polls[i + 1])) / 1000
+    if record and ageMs > 2 * ttl + tonumber(MEMBERSHIP_PX) then
+      call('HDEL', GROUP_TTLS_KEY, polls[i])
+    else
+      maxTtl = math.max(maxTtl, ttl)
+    end
+  end
 end
 
 -- Servers of wire version 1 record no expiry bound. Assume their maximum TTL plus 10 % and 10 s.
