@@ -55,6 +55,21 @@ const EPILOGUES: Readonly<Record<string, string>> = {
 await Promise.all([1, 2, 3].map(() => cached('prices', async () => String(++computed))));
 if (computed !== 1) throw new Error('the entry was computed more than once');
 `,
+  overtaken: `import { deepStrictEqual, rejects } from 'node:assert';
+await pool.query("insert into orders values (77, 'paid')");
+const stalled = await client.using('orders/77', async (lease) => lease.tokens);
+const cancel = "update orders set state = 'cancelled' where id = 77";
+work = () => rejects(fencedTransaction(pool, stalled, (tx) => tx.query(cancel), { withinMs: 30_000 }), LeaseLostError);
+await ship(77);
+deepStrictEqual((await pool.query('select state from orders where id = 77')).rows, [{ state: 'shipped' }]);
+`,
+  throttled: `const startedMs = performance.now();
+const callsMs: number[] = [];
+work = async () => void callsMs.push(performance.now() - startedMs);
+await Promise.all(Array.from({ length: 21 }, callPartner));
+const isEarly = (ms: number, index: number): boolean => ms < Math.floor(index / 10) * 950;
+if (callsMs.length !== 21 || callsMs.some(isEarly)) throw new Error('the rate was not kept: ' + callsMs);
+`,
   redelivery: `const job = { id: crypto.randomUUID(), handle: (await locks.acquire('exports/43')).handOff() };
 let runs = 0;
 work = async () => void ++runs;

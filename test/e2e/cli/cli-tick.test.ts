@@ -226,9 +226,8 @@ describe('holdfast tick', function () {
   });
 
   describe('as the manual shows it', () => {
-    const blocks = ['docs/guides/scheduled-jobs.md', 'docs/reference/cli.md'].flatMap((page) =>
-      blocksOf(page, pageText(page)),
-    );
+    const pages = ['docs/guides/scheduled-jobs.md', 'docs/reference/schedulers.md', 'docs/reference/cli.md'];
+    const blocks = pages.flatMap((page) => blocksOf(page, pageText(page)));
     const block = (part: string): string =>
       blocks.find(({ text }) => text.includes(part))?.text ?? expect.fail(`no block with ${part}`);
 

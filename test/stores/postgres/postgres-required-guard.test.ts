@@ -16,12 +16,11 @@ import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/po
 import { RELEASES } from '#support/releases.js';
 import { startServer } from '#support/server-process.js';
 
-const PAGE = 'docs/guides/fencing.md';
+const BLOCKS = ['docs/guides/fencing.md', 'docs/reference/guard.md'].flatMap((page) => blocksOf(page, pageText(page)));
 const WRITE = 'update orders set count = count + 1';
 
 const leaseOf = (token: bigint) => ({ tokens: new Map([['a', token]]), ttlMs: 30_000 });
-const recipe = (words: string): string =>
-  blocksOf(PAGE, pageText(PAGE)).find(({ text }) => text.includes(words))?.text ?? expect.fail(words);
+const recipe = (words: string): string => BLOCKS.find(({ text }) => text.includes(words))?.text ?? expect.fail(words);
 
 async function expectRefusal(write: Promise<unknown>, what?: string): Promise<void> {
   expect(await errorOf(write), what).to.include({ code: 'HF004' });
