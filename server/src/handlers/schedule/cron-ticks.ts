@@ -8,6 +8,8 @@ const DAY_MS = 86_400_000;
 const LAST_MS = 9_999_999_999_999n;
 const MIN_TICKS = 3;
 const MAX_TICKS = 101;
+/** The rarest date that an expression can name, the fifth of a weekday in February, recurs within 40 years. */
+const MAX_GAP_DAYS = 41 * 366;
 
 /** A stretch of time, without its end, whose ticks are the expression's local times less one offset from UTC. */
 interface Span {
@@ -27,7 +29,7 @@ export function listTicks({ atMs, cron, timeZone }: GetTicksRequest, nowMs: numb
   if (/H/.test(cron.replace(/thu/gi, ''))) return invalid('cron', cron, 'without H, which picks a random time');
   const fromMs = Math.floor(Number(atMs) || nowMs);
   try {
-    const schedule = new CronSchedule(CronExpressionParser.parse(cron, { tz: 'UTC' }), zone);
+    const schedule = new CronSchedule(cron, zone);
     let tickMs = schedule.findNearest(fromMs + 1, -1);
     const ticksMs = [BigInt(tickMs)];
     while (ticksMs.length < MIN_TICKS || (ticksMs.length < MAX_TICKS && tickMs < fromMs + DAY_MS)) {
@@ -36,9 +38,9 @@ export function listTicks({ atMs, cron, timeZone }: GetTicksRequest, nowMs: numb
     }
     return { response: { ticksMs } };
   } catch (error) {
-    // cron-parser throws plain errors, both for bad syntax and when its bounded search finds no date.
+    // cron-parser throws plain errors, both for bad syntax and for a date that does not exist.
     const { message } = error as Error;
-    const isNever = /loop limit|explicit day of month/.test(message);
+    const isNever = /no such date|explicit day of month/.test(message);
     return invalid('cron', cron, isNever ? 'an expression that fires on some date' : `a cron expression (${message})`);
   }
 }
@@ -68,11 +70,19 @@ function zoneNamed(timeZone: string): Intl.DateTimeFormat | undefined {
  */
 class CronSchedule {
   readonly #spansByDay = new Map<number, readonly Span[]>();
+  readonly #expression: CronExpression;
+  /** The expression's times, on every day. */
+  readonly #daily: CronExpression;
+  /** Whether the expression fires on a kind of day; see `#firesOn`. */
+  readonly #firesByKind = new Map<string, boolean>();
 
   constructor(
-    private readonly expression: CronExpression,
+    cron: string,
     private readonly zone: Intl.DateTimeFormat,
-  ) {}
+  ) {
+    this.#expression = CronExpressionParser.parse(cron, { tz: 'UTC' });
+    this.#daily = CronExpressionParser.parse(`${cron.trim().split(/\s+/).slice(0, -3).join(' ')} * * *`, { tz: 'UTC' });
+  }
 
   /** Returns the first tick after a time, or with the direction -1 the last one before it. */
   findNearest(startMs: number, direction: 1 | -1): number {
@@ -88,9 +98,32 @@ class CronSchedule {
     }
   }
 
+  /** Steps through the days itself, because cron-parser's search for a rare date would stall the server. */
   #findLocal(localMs: number, direction: 1 | -1): number {
-    this.expression.reset(new Date(localMs));
-    return (direction === 1 ? this.expression.next() : this.expression.prev()).getTime();
+    const nearestMs = this.#findDaily(localMs, direction);
+    for (let days = 0; days <= MAX_GAP_DAYS; days += 1) {
+      const ms = nearestMs + days * DAY_MS * direction;
+      if (!this.#firesOn(new Date(ms))) continue;
+      const midnightMs = Math.floor(ms / DAY_MS) * DAY_MS;
+      return days === 0 ? ms : this.#findDaily(direction === 1 ? midnightMs - 1 : midnightMs + DAY_MS, direction);
+    }
+    throw new Error('no such date');
+  }
+
+  #findDaily(localMs: number, direction: 1 | -1): number {
+    this.#daily.reset(new Date(localMs));
+    return (direction === 1 ? this.#daily.next() : this.#daily.prev()).getTime();
+  }
+
+  /** `date` has one of the expression's times. Days with the same number, weekday and length of month are alike. */
+  #firesOn(date: Date): boolean {
+    const month = date.getUTCMonth() + 1;
+    if (!this.#expression.fields.month.values.some((value) => value === month)) return false;
+    const lastDay = new Date(Date.UTC(date.getUTCFullYear(), month, 0)).getUTCDate();
+    const kind = `${lastDay} ${date.getUTCDate()} ${date.getUTCDay()}`;
+    const fires = this.#firesByKind.get(kind) ?? this.#expression.includesDate(date);
+    this.#firesByKind.set(kind, fires);
+    return fires;
   }
 
   /** Returns the spans that hold for two days on either side of a time, in which clocks change at most once. */
@@ -110,7 +143,7 @@ class CronSchedule {
       if (this.#offsetAt(middleMs) === before) earlierMs = middleMs;
       else changeMs = middleMs;
     }
-    const shiftMs = this.expression.fields.hour.values.length === 24 ? 0 : after - before;
+    const shiftMs = this.#expression.fields.hour.values.length === 24 ? 0 : after - before;
     return [
       { fromMs: -Infinity, toMs: changeMs + Math.max(0, shiftMs), offsetMs: before },
       { fromMs: changeMs + Math.max(0, -shiftMs), toMs: Infinity, offsetMs: after },

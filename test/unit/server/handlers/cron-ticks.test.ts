@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { CronExpressionParser } from 'cron-parser';
+import { CronDate, CronExpressionParser } from 'cron-parser';
 import fc from 'fast-check';
 import { listTicks } from '../../../../server/src/handlers/schedule/cron-ticks.js';
 
@@ -30,6 +30,7 @@ const EXPRESSIONS = [
   '0 0 L * *',
   '0 6 * * 1#2',
   '0 0 29 2 *',
+  '10,50 5,20 L 2,3 5L',
 ];
 
 function ticksAround(cron: string, timeZone: string, atMs: number): number[] {
@@ -95,6 +96,22 @@ describe("the server's ticks of a cron expression", function () {
       expect(ticks).to.deep.equal([recipe.prev(), ...recipe.take(ticks.length - 1)].map((at) => at.getTime()));
     });
     fc.assert(equal, { numRuns: 50 });
+  });
+
+  it("of a rare date are found without cron-parser's slow walk through the years", () => {
+    const { applyDateOperation } = CronDate.prototype;
+    let steps = 0;
+    CronDate.prototype.applyDateOperation = function (...args) {
+      steps += 1;
+      applyDateOperation.apply(this, args);
+    };
+    try {
+      const ticks = ticksAround('0 0 * 2 1#5', 'UTC', Date.parse('2080-01-01T00:00Z'));
+      expect(ticks).to.deep.equal([2072, 2112, 2140].map((year) => Date.UTC(year, 1, 29)));
+    } finally {
+      CronDate.prototype.applyDateOperation = applyDateOperation;
+    }
+    expect(steps).to.be.below(200);
   });
 
   it('begin with a tick at the very time, and cover a day with 2 to 100 more', () => {
