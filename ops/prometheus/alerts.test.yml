@@ -195,6 +195,49 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastWaitsTooLong"}', value: 1 }
 
+  - name: groups that time out or wait long, beside healthy ones
+    interval: 1m
+    input_series:
+      - *up
+      # Neither server alone has more than three timeouts in five minutes.
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/billing",outcome="wait_expired"}'
+        values: '0+0.5x30'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="b",group="default/billing",outcome="wait_expired"}'
+        values: '0+0.5x30'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/billing",outcome="granted"}'
+        values: '0+5x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/reports/*",le="30.0"}'
+        values: '0+5x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/reports/*",le="+Inf"}'
+        values: '0+9x30'
+      # A busy group with a small share of timeouts, a standby leader, and the rest.
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/orders/*",outcome="wait_expired"}'
+        values: '0+10x30'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/orders/*",outcome="granted"}'
+        values: '0+1000x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/leader",le="30"}'
+        values: '0+0x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/leader",le="+Inf"}'
+        values: '0+0.2x30'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="other",outcome="wait_expired"}'
+        values: '0+10x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="other",le="30"}'
+        values: '0+0x30'
+      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="other",le="+Inf"}'
+        values: '0+10x30'
+    alert_rule_test:
+      - alertname: HoldfastGroupWaitsTooLong
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: holdfast, group: default/billing }
+            exp_annotations:
+              summary: Requests for default/billing wait too long or time out
+              runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
+          - exp_labels: { severity: warning, job: holdfast, group: default/reports/* }
+            exp_annotations:
+              summary: Requests for default/reports/* wait too long or time out
+              runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
+
   - name: a lease held for too long
     interval: 1m
     input_series:

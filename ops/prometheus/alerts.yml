@@ -138,6 +138,23 @@ groups:
           summary: "Clients of {{ $labels.instance }} wait too long or time out"
           runbook_url: docs/operations/runbook.md#holdfastwaitstoolong
 
+      - alert: HoldfastGroupWaitsTooLong
+        # The same limits for each pattern of --metric-groups, whose share of all requests may be tiny.
+        expr: |
+          (sum by (job, group) (increase(holdfast_group_acquires_total{group!="other",outcome="wait_expired"}[5m])) > 3)
+          / sum by (job, group) (increase(holdfast_group_acquires_total{outcome!="cancelled"}[5m])) > 0.05
+          or
+          (
+            sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{group!="other",le="+Inf"}[5m]))
+            - sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{le=~"30|30.0"}[5m])) > 3
+          )
+          / sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{le="+Inf"}[5m])) > 0.05
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests for {{ $labels.group }} wait too long or time out"
+          runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
+
       - alert: HoldfastOutcomeUnknown
         expr: holdfast_intents_blocked > 0
         for: 2m

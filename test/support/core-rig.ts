@@ -53,6 +53,7 @@ export class CountingRandom implements Random {
 }
 
 const ignore = (): undefined => undefined;
+const NO_GROUP = { acquireEnded: ignore, leaseEnded: ignore };
 
 /** Records the core's telemetry events. */
 export class RecordedTelemetry implements Telemetry {
@@ -207,6 +208,8 @@ export class CoreRig {
   readonly settings: CoreSettings;
   /** The authorization check. Default: allow everything. */
   mayAcquire: CorePorts['mayAcquire'];
+  /** Assigns requests to families of locks. Default: there are none. */
+  groupOf: CorePorts['groupOf'];
   /** Quotas by identity. Default: unlimited. */
   limitsOf: (identity: string) => IdentityLimits = () => ({});
   /** The quotas that were hit, with their identities. */
@@ -258,6 +261,7 @@ export class CoreRig {
       clock,
       telemetry,
       quotas: this.quotas,
+      groupOf: (keys) => this.groupOf?.(keys) ?? NO_GROUP,
       random: new CountingRandom(this.#number * 1_000_000),
       mayAcquire: (identity, resource) => this.mayAcquire?.(identity, resource) ?? true,
     });

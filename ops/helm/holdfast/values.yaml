@@ -116,6 +116,9 @@ monitoring:
   clientTlsSecretName: ""
   # Goes before the path of the runbook in each alert.
   manualUrl: ""
+  # Up to 50 families of locks that get their own metrics, as in [default/orders/*, default/billing]. Sets
+  # --metric-groups, also without the operator.
+  metricGroups: []
 
 # Leaves out podSecurityContext.fsGroup, because OpenShift assigns that group itself.
 openshift: false

@@ -1,4 +1,12 @@
 import type { IdentityLimits } from '../core/model/quotas.js';
+import {
+  EVERYTHING,
+  isInRange,
+  type NameRange,
+  parseNameRange,
+  percentDecode,
+  RuleSyntaxError,
+} from '../core/name-range.js';
 import { IDENTITY_FORM, isIdentity } from './identity.js';
 import { parseLimits } from './limits.js';
 import { decodeTextFile } from './text-file.js';
@@ -9,16 +17,11 @@ export const PERMISSIONS = ['acquire', 'inspect', 'admin'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
 
 /** A line of the permissions file that grants permissions on a range of names. */
-export interface Rule {
+export interface Rule extends NameRange {
   /** `undefined`: every identity. */
   readonly identity: string | undefined;
   /** The permissions that the rule grants. */
   readonly verbs: ReadonlySet<Permission>;
-  /** `undefined`: every namespace, and with it every name. */
-  readonly namespace: string | undefined;
-  /** A name or a name prefix. */
-  readonly name: string;
-  readonly isPrefix: boolean;
 }
 
 /** A line of the permissions file that sets limits for one identity or, without an identity, the defaults. */
@@ -76,15 +79,12 @@ const NO_RULES: readonly Rule[] = [];
 /** Runs for every acquire, so it avoids allocation. */
 function allowedBy(rules: readonly Rule[], permission: Permission, namespace: string, name: string): boolean {
   for (const rule of rules) {
-    if (rule.namespace !== undefined && rule.namespace !== namespace) continue;
-    if (!(rule.isPrefix ? name.startsWith(rule.name) : name === rule.name)) continue;
-    if (rule.verbs.has(permission)) return true;
+    if (isInRange(rule, namespace, name) && rule.verbs.has(permission)) return true;
   }
   return false;
 }
 
 export const RULE_FORM = 'write WHO VERBS WHERE, like: invoicer acquire default/orders/*';
-const EVERYTHING = '*';
 const LIMIT = 'limit';
 
 /** Reads a file of lines like `invoicer acquire,inspect default/orders/*`; `#` begins a comment. */
@@ -117,8 +117,6 @@ export function formatRule({ identity, verbs, namespace, name, isPrefix }: Rule)
       : `${percentEncode(namespace).replaceAll('/', '%2F')}/${percentEncode(name)}${isPrefix ? '*' : ''}`;
   return `${identity === undefined ? EVERYTHING : percentEncode(identity)} ${[...verbs].join(',')} ${where}`;
 }
-
-class RuleSyntaxError extends Error {}
 
 function parseLimitRule([who = '', , text, ...rest]: readonly string[]): LimitRule {
   const limits = rest.length > 0 ? undefined : parseLimits(text ?? '');
@@ -154,30 +152,6 @@ function parsePermissionList(text: string): readonly Permission[] {
     }
     return permission;
   });
-}
-
-function parseNameRange(text: string): Pick<Rule, 'namespace' | 'name' | 'isPrefix'> {
-  if (text === EVERYTHING) return { namespace: undefined, name: '', isPrefix: true };
-  const slash = text.indexOf('/');
-  if (slash < 1)
-    throw new RuleSyntaxError(`names no namespace: write default/orders/* for names there that begin with orders/`);
-  const isPrefix = text.endsWith('*');
-  const [namespace, name] = [text.slice(0, slash), text.slice(slash + 1, isPrefix ? -1 : undefined)];
-  if (`${namespace}${name}`.includes('*')) {
-    throw new RuleSyntaxError(
-      'has a * that is not at its end: it stands for the rest of a name; write %2A for the character',
-    );
-  }
-  if (name === '' && !isPrefix) throw new RuleSyntaxError('ends with /: write /* for every name of the namespace');
-  return { namespace: percentDecode(namespace), name: percentDecode(name), isPrefix };
-}
-
-function percentDecode(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw new RuleSyntaxError('has invalid percent-encoding: write %25');
-  }
 }
 
 /** Percent-encodes only the characters that are special in the file, so that names stay readable. */

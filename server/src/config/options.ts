@@ -1,4 +1,5 @@
 import { MAX_NAME_BYTES } from '../core/entry-limits.js';
+import { metricGroups } from './metric-groups.js';
 import { postgresUrl } from './postgres-values.js';
 import { clusterId, keyTemplate, redisNodes } from './redis-values.js';
 import {
@@ -80,6 +81,11 @@ export const OPTIONS = {
   jwtIdentity: option(textOrNone(), 'sub', 'JWT claim that identifies the caller.'),
   permissions: option(fileOrNone(), 'none', 'File of acquire, inspect and admin permissions. All else is denied.'),
   metricsListen: option(tcpAddressOrOff(), '127.0.0.1:7421', 'Address of the Prometheus endpoint /metrics.'),
+  metricGroups: option(
+    metricGroups(),
+    'none',
+    'Families of locks that get their own metrics, such as default/orders/*,default/billing. The first match wins.',
+  ),
   keepaliveInterval: option(duration(SECOND, 2 * HOUR), '10s', 'Interval between keepalive pings on a connection.'),
   keepaliveTimeout: option(
     duration(100, 10 * MINUTE),

@@ -90,6 +90,7 @@ export interface ServerConfig {
     readonly missing: ReturnType<typeof missingProtection>;
   };
   readonly metricsListen: Extract<ListenAddress, { kind: 'tcp' }> | undefined;
+  readonly metricGroups: OptionValues['metricGroups'];
   readonly http:
     | {
         readonly listen: ListenAddress;
@@ -147,6 +148,7 @@ export function serverConfig(values: OptionValues): ServerConfig {
       missing: missingProtection(values),
     },
     metricsListen: values.metricsListen,
+    metricGroups: values.metricGroups,
     http: httpConfig(values),
     rpc: {
       keepaliveIntervalMs: values.keepaliveInterval,

@@ -3,6 +3,7 @@ import type { CoreSettings } from './core-settings.js';
 import type { Failure } from './failure.js';
 import { invariant } from './invariant.js';
 import { LeaseHistory } from './lease-history.js';
+import { groupOutcome } from './lock-groups.js';
 import { Marks } from './marks.js';
 import type { LeaseRequest, Resource, ResourceTable, Session } from './model/lease-request.js';
 import { Quotas } from './model/quotas.js';
@@ -162,7 +163,10 @@ export class CoreContext {
     // A waiter whose client has moved to another server is counted there, so its timeout here counts as cancelled.
     const hasMoved = outcome === 'wait_expired' && request.owner.recipient === undefined && request.hasMoved;
     if (outcome === 'wait_expired' && !hasMoved) this.recent.timedOut(request);
-    this.telemetry.acquireEnded(hasMoved ? 'cancelled' : outcome, this.nowMs() - request.arrivedAtMs);
+    const counted = hasMoved ? 'cancelled' : outcome;
+    const nowMs = this.nowMs();
+    this.telemetry.acquireEnded(counted, nowMs - request.arrivedAtMs);
+    request.group?.acquireEnded(groupOutcome(request.resource.key, counted), nowMs - request.queuedSinceMs);
   }
 
   /** Answers frame `id` with a failure, and records the failure for the metrics and `holdfast doctor`. */

@@ -107,6 +107,11 @@ export function baseKey(key: ResourceKey): ResourceKey {
   return lock.endsWith(PERMITS) ? (lock.slice(0, -PERMITS.length) as ResourceKey) : lock;
 }
 
+/** Whether the key is the lock of one tick of a scheduled job; see docs/internals/jobs.md. */
+export function isTickLock(key: ResourceKey): boolean {
+  return /\/tick\/\d+$/.test(key);
+}
+
 /** Splits a key for display, dropping any slot or reader suffix. */
 export function resourceParts(key: ResourceKey): { readonly namespace: string; readonly name: string } {
   if (isBaseKey(key)) return keyParts(key);

@@ -11,12 +11,13 @@ import { firstLease, leaseFinder } from './leases/listing.js';
 import { namesakes } from './leases/namesakes.js';
 import { type OldestLeases, oldestLeases } from './leases/oldest-leases.js';
 import { Revocations } from './leases/revocations.js';
+import { groupSizes } from './lock-groups.js';
 import type { LeaseRequest } from './model/lease-request.js';
 import type { Quotas } from './model/quotas.js';
 import { isPending } from './model/request-state.js';
 import type { ResourceKey } from './names.js';
 import type { PeerChannel } from './peers/peer-channel.js';
-import type { CorePorts, CoreSizes, LeaseInspection } from './ports/index.js';
+import type { CorePorts, CoreSizes, GroupSizes, LeaseInspection, LockGroup } from './ports/index.js';
 import { type Explanation, explain } from './queues/explanation.js';
 import { listQueues, type QueuePage } from './queues/queue-listing.js';
 import { WaitQueues } from './queues/wait-queues.js';
@@ -171,8 +172,7 @@ export class ServerCore implements ServerCoreApi {
 
   permissionsChanged(): void {
     const { requests, scheduler } = this.#parts;
-    const ofSessions = [...this.#ctx.sessions.values()].flatMap((session) => session.requests.values());
-    for (const request of [...ofSessions, ...Array.from(this.unary.owners.values(), (owner) => owner.request)]) {
+    for (const request of [...this.#requests()]) {
       const keys = request.places.map(({ resource }) => resource.key);
       const failure = isPending(request) ? requests.checkPermission(request.owner, keys, request.value) : undefined;
       if (failure !== undefined) scheduler.forbid(request, failure);
@@ -193,6 +193,16 @@ export class ServerCore implements ServerCoreApi {
       resources: size,
       timers: this.#ctx.timers.size,
     };
+  }
+
+  /** Counts the holders and waiters of each family of locks. */
+  groupSizes(): ReadonlyMap<LockGroup, GroupSizes> {
+    return groupSizes(this.#requests());
+  }
+
+  *#requests(): Generator<LeaseRequest> {
+    for (const session of this.#ctx.sessions.values()) yield* session.requests.values();
+    for (const { request } of this.unary.owners.values()) yield request;
   }
 
   /** For tests of the scheduler; see `Scheduler.findMissingMarks`. */

@@ -9,6 +9,7 @@ import type { Intent } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
 import { createRpcServer, ListenError, type RpcServer } from '../rpc/index.js';
 import { admissionReadings, sizeReadings } from '../telemetry/core-metrics.js';
+import { GroupMetrics } from '../telemetry/group-metrics.js';
 import { IntentMetrics } from '../telemetry/intent-metrics.js';
 import { LimitMetrics } from '../telemetry/limit-metrics.js';
 import type { Logger } from '../telemetry/logger.js';
@@ -91,8 +92,9 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   const limitMetrics = new LimitMetrics();
   const quotas = identityQuotas(access, limitMetrics, logger);
   const settings = { ...config.core, serverId };
+  const groups = config.metricGroups && new GroupMetrics(config.metricGroups);
   const core = new ServerCore(settings, {
-    ...{ store, clock, random, telemetry: telemetry.port, quotas },
+    ...{ store, clock, random, telemetry: telemetry.port, quotas, groupOf: groups?.groupOf },
     mayAcquire: access.permissions && ((identity, resource, value) => access.mayAcquire(identity, resource, value)),
   });
   agreement?.start(core.peers);
@@ -121,6 +123,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   const sources = [
     telemetry.readings,
     () => sizeReadings(core.sizes(), core.openStreams(), settings.maxSessions),
+    () => groups?.readings(core.groupSizes()) ?? [],
     readings,
     () => messaging.readings(),
     intentMetrics.readings,

@@ -3,7 +3,7 @@ import type { AcquireOutcome, CoreSizes, LeaseEnd, StoreOperation } from '../cor
 import { CounterFamily, HistogramFamily } from './instruments.js';
 import type { Reading } from './metric-table.js';
 
-const OUTCOMES: readonly AcquireOutcome[] = ['granted', 'held', 'wait_expired', 'cancelled', 'failed'];
+export const OUTCOMES: readonly AcquireOutcome[] = ['granted', 'held', 'wait_expired', 'cancelled', 'failed'];
 /** `displaced`: the store no longer had the lease. `moved`: the lease continues at another server. */
 const ENDS: readonly LeaseEnd[] = ['released', 'expired', 'displaced', 'revoked', 'closed', 'moved'];
 const OPERATIONS: readonly StoreOperation[] = ['acquire', 'extend', 'hand_off', 'adopt', 'release'];
@@ -13,9 +13,11 @@ const ALERTED_FAILURES = ['DEADLOCK', 'LIMIT_REACHED', 'STORE_UNAVAILABLE'];
 const RESUMES = ['adopted', 'lost', 'unknown'] as const;
 
 /** From an uncontended grant (a disk commit) to a long wait. Seconds. */
-const WAIT_BOUNDS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
+export const WAIT_BOUNDS = [
+  0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300,
+];
 /** From a short critical section to a leader's term. Seconds. */
-const HOLD_BOUNDS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 1_800, 3_600, 14_400, 86_400];
+export const HOLD_BOUNDS = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 1_800, 3_600, 14_400, 86_400];
 /** The margin is the validity that a lease had left when it ended, so 0 for an expired lease. Seconds. */
 const MARGIN_BOUNDS = [0, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 20, 30, 60, 300];
 const CALL_BOUNDS = [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5];

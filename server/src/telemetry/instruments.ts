@@ -43,7 +43,8 @@ export class CounterFamily {
   }
 }
 
-class Buckets {
+/** One histogram. */
+export class Buckets {
   readonly #counts: Float64Array;
   #sum = 0;
   #count = 0;

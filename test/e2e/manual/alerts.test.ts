@@ -4,6 +4,7 @@ import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
 import { requireTools } from '#support/tools.js';
 import { CoreMetrics, sizeReadings } from '../../../server/src/telemetry/core-metrics.js';
+import { GroupMetrics } from '../../../server/src/telemetry/group-metrics.js';
 import { serveMetrics } from '../../../server/src/telemetry/metrics-endpoint.js';
 import { EventLoopMonitor, processReadings } from '../../../server/src/telemetry/process-metrics.js';
 
@@ -41,7 +42,9 @@ describe('Prometheus', function () {
   it('accepts the metrics format', async () => {
     const metrics = new CoreMetrics();
     const watch = new EventLoopMonitor(() => undefined);
+    const groups = new GroupMetrics(new Map([['a/"},x="\\', { namespace: 'a', name: 'b', isPrefix: false }]]));
     const sources = [
+      () => groups.readings(new Map()),
       () => metrics.readings(),
       () => sizeReadings(SIZES, 0, 1),
       processReadings,

@@ -42,6 +42,8 @@ describe('the Helm chart', function () {
     'store=embedded,replicas=1,database.urlSecret.name=db': 'not allowed with the embedded store',
     'store=redlock,database.losslessFailover=true': 'needs store=postgres',
     'database.losslessFailover=true,settings.HOLDFAST_POSTGRES_LOSSLESS_FAILOVER=false': 'the chart sets it',
+    'monitoring.metricGroups[0]=orders': '/monitoring/metricGroups/0',
+    'monitoring.metricGroups[0]=default/a,settings.HOLDFAST_METRIC_GROUPS=none': 'the chart sets it',
     'replicaCount=1': 'replicaCount',
     'permissionKey=permissions': 'permissionKey',
     'image.repository=registry.example/holdfast:1': 'invalid image',
@@ -64,6 +66,14 @@ describe('the Helm chart', function () {
         .that.includes(message);
     });
   }
+
+  it('joins the metric groups, and keeps Kubernetes from expanding them', async () => {
+    const { StatefulSet } = await render('monitoring.metricGroups={default/orders/*,default/"$(HOME)"}');
+    expect(StatefulSet.spec.template.spec.containers[0].env).to.deep.include({
+      name: 'HOLDFAST_METRIC_GROUPS',
+      value: 'default/orders/*,default/"$$(HOME)"',
+    });
+  });
 
   it('passes on every setting that it does not make itself, and the variables of other programs', async () => {
     const namesIn = ({ StatefulSet }): string[] =>

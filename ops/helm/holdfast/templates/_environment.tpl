@@ -33,6 +33,11 @@
 {{- $_ := set $own "HOLDFAST_POSTGRES_LOSSLESS_FAILOVER" "true" }}
 {{- end }}
 
+{{- with (.Values.monitoring).metricGroups }}
+{{- /* Kubernetes would expand $(NAME) in a pattern. It reads $$ as one dollar sign. */}}
+{{- $_ := set $own "HOLDFAST_METRIC_GROUPS" (join "," . | replace "$" "$$") }}
+{{- end }}
+
 {{- $known := .Files.Get "known-variables.txt" | trim | splitList "\n" | rest | join "|" }}
 {{- $names := keys (.Values.settings | default dict) }}
 {{- range .Values.extraEnv }}{{ $names = append $names .name }}{{ end }}

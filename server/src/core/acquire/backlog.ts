@@ -186,7 +186,11 @@ export class Backlog implements ReportedQueue {
 
   #deny(entry: Entry, denial: Denial): void {
     this.#remove(entry);
-    this.ctx.telemetry.acquireEnded(denial.reason, this.ctx.nowMs() - entry.arrivedAtMs);
+    const waitedMs = this.ctx.nowMs() - entry.arrivedAtMs;
+    this.ctx.telemetry.acquireEnded(denial.reason, waitedMs);
+    // Unlike in `groupOutcome`, a tick that times out here counts as a timeout: overload has caused it.
+    const group = this.ctx.ports.groupOf?.(this.requests.resourceKeys(entry.session, entry.frame.request));
+    group?.acquireEnded(denial.reason, waitedMs);
     entry.session.send({ kind: 'denied', id: entry.frame.id, ...denial });
   }
 

@@ -138,6 +138,7 @@ export class RequestFactory {
       this.#handlers.requestDue,
     );
     created.span = telemetry.acquireStarted(created.resource.key, request.trace);
+    created.group = ports.groupOf?.(keys);
     owner.quota.leases += 1;
     return created;
   }

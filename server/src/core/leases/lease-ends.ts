@@ -3,6 +3,7 @@ import type { CoreContext } from '../core-context.js';
 import type { LostReason, ReleasedOutcome } from '../frames.js';
 import { invariant } from '../invariant.js';
 import type { PastLease } from '../lease-history.js';
+import { reportGroupEnd } from '../lock-groups.js';
 import {
   type LeaseRequest,
   NO_LISTENERS,
@@ -192,6 +193,7 @@ export class LeaseEnds {
     const nowMs = this.ctx.nowMs();
     const heldMs = nowMs - lease.grantedAtMs;
     this.ctx.telemetry.leaseEnded(end, heldMs, Math.max(0, request.deadlines.clientMs - nowMs));
+    reportGroupEnd(request, end, heldMs);
     if (end !== 'moved') this.ctx.recent.ended(request);
     const { owner } = request;
     const past: PastLease = {

@@ -56,6 +56,19 @@ export interface Telemetry {
   event(event: CoreEvent): void;
 }
 
+/** Receives the metrics of one family of locks. */
+export interface LockGroup {
+  /** `waitedMs` includes the time that the request had waited at other servers. */
+  acquireEnded(outcome: AcquireOutcome, waitedMs: number): void;
+  leaseEnded(end: LeaseEnd, heldMs: number): void;
+}
+
+/** The requests of a group that now hold or wait at this server. */
+export interface GroupSizes {
+  readonly holders: number;
+  readonly waiters: number;
+}
+
 /** Identifies a lease in a log event. */
 export interface LoggedLease {
   readonly sessionId: SessionId;
@@ -140,6 +153,8 @@ export interface CorePorts {
   readonly telemetry: Telemetry;
   /** Whether an identity may acquire a resource. Does not affect existing leases. Default: always true. */
   readonly mayAcquire?: ((identity: string, resource: ResourceKey, value?: string) => boolean) | undefined;
+  /** Returns the group under which a request for these resources is counted. Default: there are no groups. */
+  readonly groupOf?: ((keys: readonly ResourceKey[]) => LockGroup) | undefined;
   /** Per-identity usage and limits. Default: no limits. */
   readonly quotas?: Quotas | undefined;
 }
