@@ -126,7 +126,7 @@ export async function connectThrough(settings: ConnectOptions, portsFor: () => C
   const ports = portsFor();
   const { clock, transport } = ports;
   const connected = (): ReturnType<Connected> => transport.connection;
-  const records = new ServerRecords(new IntentCalls(connected, clock), clock);
+  const records = new ServerRecords(new IntentCalls(connected, clock), clock, sessionOptions.clientName);
   const getTicks: GetTicks = (request, timeoutMs) => transport.getTicks(request, timeoutMs);
   const allPorts = { ...ports, readFailure, unobservedLoss: warnOfLoss, warn };
   const client = inOwnContext(() => new Client(allPorts, sessionOptions, records, connected, getTicks));

@@ -3,6 +3,7 @@ package holdfast
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -75,7 +76,19 @@ func (r records) waiting(wait time.Duration) records {
 }
 
 func (r records) find(ctx context.Context) (record, error) {
-	return r.read(ctx, "Get", map[string]string{"namespace": r.client.namespace, "key": r.key})
+	known, err := r.read(ctx, "Get", map[string]string{"namespace": r.client.namespace, "key": r.key})
+	if errors.Is(err, ErrKeyReused) {
+		r.reportReuse(ctx)
+	}
+	return known, err
+}
+
+// reportReuse lets holdfast doctor name this client, because a lookup carries no fingerprint. A failure is ignored.
+func (r records) reportReuse(ctx context.Context) {
+	request := map[string]string{"namespace": r.client.namespace, "key": r.key, "reusedBy": r.client.name}
+	c := unary.Call{Service: "IdempotencyService", Method: "Get", Response: &struct{}{}}
+	c.Request = func() any { return request }
+	_ = r.client.transport.TryOnce(ctx, c)
 }
 
 // begin records that an attempt starts. With takeOver, it replaces an attempt whose outcome is unknown.

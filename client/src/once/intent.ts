@@ -38,9 +38,15 @@ export class Intent {
   }
 
   async find(wait?: OutageWait): Promise<IntentRecord | undefined> {
-    const record = await this.records.find({ namespace: this.namespace, key: this.key }, wait);
-    if (record !== undefined) this.checkFingerprint(record);
-    return record;
+    const id = { namespace: this.namespace, key: this.key };
+    const record = await this.records.find(id, wait);
+    try {
+      if (record !== undefined) this.checkFingerprint(record);
+      return record;
+    } catch (error) {
+      await this.records.reportReuse?.(id);
+      throw error;
+    }
   }
 
   /** @throws KeyReusedError if the record belongs to another request. */

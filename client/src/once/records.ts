@@ -19,6 +19,9 @@ export interface IntentRecords {
    */
   find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined>;
 
+  /** Tells the store that the record from `find` has another fingerprint than the caller's. Never rejects. @internal */
+  reportReuse?(key: IntentKey): Promise<void>;
+
   /**
    * Records that an attempt is about to act, in one atomic step:
    *

@@ -38,12 +38,18 @@ export class ServerRecords implements IntentRecords {
   constructor(
     private readonly calls: IntentCalls,
     private readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>,
+    private readonly clientName = '',
   ) {}
 
   async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
     const { intent: found } = await this.lookUp(key, wait);
     // By its contract, `find` reports every unfinished record as in progress.
     return found && record(found.state === 'unknown' ? { ...found, state: 'in_progress' } : found);
+  }
+
+  /** A lookup carries no fingerprint, so only this call lets `holdfast doctor` name the client. It is tried once. */
+  async reportReuse(key: IntentKey): Promise<void> {
+    await this.calls.get({ ...key, reusedBy: this.clientName }).catch(() => undefined);
   }
 
   /** Reads a record as the server reports it, and how long the server keeps records. */

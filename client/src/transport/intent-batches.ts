@@ -77,7 +77,8 @@ function settle({ resolve, reject }: Entry, answer: BatchAnswer['answer']): void
 /** Returns an upper bound on the encoded size of a call. */
 function bytesOf({ $case, value }: Call): number {
   const length = (text: string | undefined): number => Buffer.byteLength(text ?? '');
-  if ($case === 'get') return CALL_OVERHEAD_BYTES + length(value.namespace) + length(value.key);
+  if ($case === 'get')
+    return CALL_OVERHEAD_BYTES + length(value.namespace) + length(value.key) + length(value.reusedBy);
   const bytes = CALL_OVERHEAD_BYTES + length(value.attempt?.namespace) + length(value.attempt?.key);
   switch ($case) {
     case 'begin':

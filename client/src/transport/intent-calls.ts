@@ -86,7 +86,7 @@ export class IntentCalls {
     return answer.$case === 'fail' && answer.value.recorded;
   }
 
-  async get(id: { readonly namespace: string; readonly key: string }): Promise<Lookup> {
+  async get(id: { readonly namespace: string; readonly key: string; readonly reusedBy?: string }): Promise<Lookup> {
     const answer = await this.#batches.enqueue({ $case: 'get', value: { ...id } });
     const { intent, keepMs } = answer.$case === 'get' ? answer.value : {};
     return { intent: serverIntent(intent), keepMs: keepMs === undefined ? undefined : Number(keepMs) };

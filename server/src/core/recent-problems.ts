@@ -1,6 +1,6 @@
 import type { Failure, FailureReason } from './failure.js';
 import type { LeaseRequest, Resource } from './model/lease-request.js';
-import { baseKey, type ResourceKey, resourceParts } from './names.js';
+import { baseKey, isTickLock, type ResourceKey } from './names.js';
 import type { Clock, CoreEvent } from './ports/index.js';
 
 /** How long a problem is reported after it last occurred. */
@@ -9,8 +9,6 @@ const MAX_ENTRIES = 100;
 const MINUTE_MS = 60_000;
 /** Longer waits are those of standby candidates in a leader election, whose timeouts are no problem. */
 const STANDBY_WAIT_MS = 23 * 3_600_000;
-/** At each tick of a scheduled job, all replicas but one wait in vain for this lock; see docs/internals/jobs.md. */
-const TICK_LOCK = /\/tick\/\d+$/;
 /** Failures that a correct client meets in normal operation, or that `doctor` reports by their cause. */
 const NO_REJECTIONS: ReadonlySet<FailureReason> = new Set([
   'ASK_AGAIN',
@@ -47,6 +45,21 @@ export interface ExhaustedHold {
   readonly maxHoldMs: number;
 }
 
+/** A lease that its holder lost, under one of its names. */
+export interface LostLock {
+  readonly resource: ResourceKey;
+  readonly clientName: string;
+  readonly reason: LeaseLost['reason'];
+  readonly heldMs: number;
+}
+
+/** An idempotency key that a client used with another fingerprint than its record has. */
+export interface ReusedKey {
+  readonly namespace: string;
+  readonly key: string;
+  readonly clientName: string;
+}
+
 /** The latest of several like occurrences. */
 export interface Recent<Problem> {
   readonly latest: Problem;
@@ -59,6 +72,8 @@ export interface Recent<Problem> {
  */
 export class RecentProblems {
   readonly #losses: Tally<LeaseLost>;
+  readonly #lostLocks: Tally<LostLock>;
+  readonly #reusedKeys: Tally<ReusedKey>;
   readonly #refusals: Tally<Failure>;
   /** One tally per reason, so that a flood of one kind cannot hide the others. */
   readonly #rejections = new Map<FailureReason, Tally<Rejection>>();
@@ -69,6 +84,8 @@ export class RecentProblems {
     this.#timeouts = new Tally(clock);
     this.#exhaustedHolds = new Tally(clock);
     this.#losses = new Tally(clock);
+    this.#lostLocks = new Tally(clock);
+    this.#reusedKeys = new Tally(clock);
     this.#refusals = new Tally(clock);
   }
 
@@ -77,6 +94,21 @@ export class RecentProblems {
    */
   lost(event: LeaseLost, heardAtMs: number): void {
     this.#losses.add(`${event.sessionId} ${heardAtMs} ${event.reason}`, event);
+  }
+
+  /** Records a lost lease under each of its names, unless an operator has revoked it. */
+  lostLock(request: LeaseRequest, reason: LostLock['reason']): void {
+    if (reason === 'revoked' || request.revokedUntilMs !== undefined) return;
+    const { grantedAtMs, leaseId } = request.heldLease();
+    const loss = { clientName: request.owner.clientName, reason, heldMs: this.clock.nowMs() - grantedAtMs };
+    for (const { resource } of request.places)
+      this.#lostLocks.add(`${leaseId} ${resource.key}`, { ...loss, resource: resource.key });
+  }
+
+  /** Counts by client, without the process id that ends a default name: each run of a command has another. */
+  reusedKey({ clientName: fullName, key, namespace }: ReusedKey): void {
+    const clientName = fullName.replace(/(?<=.)[:/]\d+$/, '');
+    this.#reusedKeys.add(clientName, { namespace, key, clientName });
   }
 
   /** Records a failure that a limit caused, and ignores any other. */
@@ -100,7 +132,8 @@ export class RecentProblems {
     const nowMs = this.clock.nowMs();
     const { resource } = places.find((place) => place.resource.describeHolder(nowMs) !== undefined) ?? request;
     const key = baseKey(resource.key);
-    if (TICK_LOCK.test(resourceParts(key).name)) return;
+    // At each tick of a scheduled job, all replicas but one wait in vain.
+    if (isTickLock(key)) return;
     const holder = resource.describeHolder(nowMs)?.clientName ?? '';
     this.#timeouts.add(key, {
       resource: key,
@@ -138,6 +171,14 @@ export class RecentProblems {
 
   losses(): readonly Recent<LeaseLost>[] {
     return this.#losses.recent();
+  }
+
+  lostLocks(): readonly Recent<LostLock>[] {
+    return this.#lostLocks.recent();
+  }
+
+  reusedKeys(): readonly Recent<ReusedKey>[] {
+    return this.#reusedKeys.recent();
   }
 
   refusals(): readonly Recent<Failure>[] {

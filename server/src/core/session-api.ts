@@ -64,10 +64,7 @@ export interface ServerCoreApi {
   oldestLeases(from: string, limit: number): OldestLeases;
   /** Returns the other namespaces in which a client of this server holds or waits for the same name. */
   namesakes(resource: ResourceKey): readonly string[];
-  readonly recent: Pick<
-    RecentProblems,
-    'exhaustedHolds' | 'losses' | 'refusals' | 'failed' | 'rejected' | 'rejections' | 'timeouts'
-  >;
+  readonly recent: Omit<RecentProblems, 'ended' | 'lost' | 'lostLock' | 'timedOut'>;
   /** Queues new single calls under load, so that they cannot delay extensions and releases. */
   readonly admission: Admission;
   /** Revokes leases for an operator. */

@@ -104,6 +104,7 @@ export class InProcessServer {
       // Without permissions, the authorizer allows everything.
       authorizer: new Authorizer(ignore),
       count: ignore,
+      recent: this.#core.recent,
       auditCommand: ignore,
       toStatus: wireStatus,
     };

@@ -90,6 +90,7 @@ export function unaryServices(
     store: options.intents ?? 'this server keeps no intents',
     leases: new AttemptLeases(core, options.inspection ?? core.inspection),
     count: options.onIntentEvent ?? (() => undefined),
+    recent: core.recent,
     toStatus: wireStatus,
   });
   const outage = (): string | undefined => (nodes === undefined ? options.pauseReason?.() : grantProblem(nodes));

@@ -216,6 +216,9 @@ export class ScriptedCore implements ServerCoreApi {
     rejections: () => [],
     failed: () => undefined,
     rejected: () => undefined,
+    reusedKey: () => undefined,
+    reusedKeys: () => [],
+    lostLocks: () => [],
   };
 
   readonly revocations = {

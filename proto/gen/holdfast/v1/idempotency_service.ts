@@ -171,6 +171,11 @@ export interface GetRequest {
   namespace: string;
   /** The key. */
   key: string;
+  /**
+   * Reports to `holdfast doctor` that the client with this name has just been refused the key, because its fingerprint
+   * differs from the record's. Ignore a failure of such a call: servers before 0.9.0 refuse this field in JSON.
+   */
+  reusedBy?: string | undefined;
 }
 
 /** The record. */
@@ -1189,7 +1194,7 @@ export const FailResponse: MessageFns<FailResponse> = {
 };
 
 function createBaseGetRequest(): GetRequest {
-  return { namespace: "", key: "" };
+  return { namespace: "", key: "", reusedBy: undefined };
 }
 
 export const GetRequest: MessageFns<GetRequest> = {
@@ -1199,6 +1204,9 @@ export const GetRequest: MessageFns<GetRequest> = {
     }
     if (message.key !== "") {
       writer.uint32(18).string(message.key);
+    }
+    if (message.reusedBy !== undefined) {
+      writer.uint32(26).string(message.reusedBy);
     }
     return writer;
   },
@@ -1232,6 +1240,14 @@ export const GetRequest: MessageFns<GetRequest> = {
             message.key = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.reusedBy = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1251,6 +1267,7 @@ export const GetRequest: MessageFns<GetRequest> = {
     const message = createBaseGetRequest();
     message.namespace = object.namespace ?? "";
     message.key = object.key ?? "";
+    message.reusedBy = object.reusedBy ?? undefined;
     return message;
   },
 };

@@ -838,7 +838,10 @@ type GetRequest struct {
 	// The namespace; empty means `default`.
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The key.
-	Key           string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// Reports to `holdfast doctor` that the client with this name has just been refused the key, because its fingerprint
+	// differs from the record's. Ignore a failure of such a call: servers before 0.9.0 refuse this field in JSON.
+	ReusedBy      string `protobuf:"bytes,3,opt,name=reused_by,json=reusedBy,proto3" json:"reused_by,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +886,13 @@ func (x *GetRequest) GetNamespace() string {
 func (x *GetRequest) GetKey() string {
 	if x != nil {
 		return x.Key
+	}
+	return ""
+}
+
+func (x *GetRequest) GetReusedBy() string {
+	if x != nil {
+		return x.ReusedBy
 	}
 	return ""
 }
@@ -1882,11 +1892,12 @@ const file_holdfast_v1_idempotency_service_proto_rawDesc = "" +
 	"\aattempt\x18\x01 \x01(\v2\x1a.holdfast.v1.IntentAttemptR\aattempt\x124\n" +
 	"\afailure\x18\x02 \x01(\v2\x1a.holdfast.v1.IntentFailureR\afailure\"*\n" +
 	"\fFailResponse\x12\x1a\n" +
-	"\brecorded\x18\x01 \x01(\bR\brecorded\"<\n" +
+	"\brecorded\x18\x01 \x01(\bR\brecorded\"Y\n" +
 	"\n" +
 	"GetRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\tR\x03key\"d\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1b\n" +
+	"\treused_by\x18\x03 \x01(\tR\breusedBy\"d\n" +
 	"\vGetResponse\x12+\n" +
 	"\x06intent\x18\x01 \x01(\v2\x13.holdfast.v1.IntentR\x06intent\x12\x1c\n" +
 	"\akeep_ms\x18\x02 \x01(\x04H\x00R\x06keepMs\x88\x01\x01B\n" +

@@ -72,7 +72,8 @@ class Host:
     namespace: str
     name: str
     # Starts a call, which outlasts a cancellation of its caller. The calls under one lease go in order.
-    send: Callable[[Any, LeaseState | None], Future[Any]]
+    # Takes the request, the lease or `None`, and optionally `retry_for` in seconds.
+    send: Callable[..., Future[Any]]
     result_of: Callable[[Future[Any]], Awaitable[Any]]
     invoke: Callable[[Callable[[Any], Any], Any], Awaitable[Any]]
 
@@ -107,6 +108,8 @@ class OnceCall:
         response = await self._host.result_of(lookup or self._send(self.get_request))
         if not response.HasField("intent"):
             return None
+        if response.intent.fingerprint != self._fingerprint:
+            await self._report_reuse()
         record = self._check(response.intent)
         return self._answer(record) if record.state in FINISHED else None
 
@@ -155,6 +158,12 @@ class OnceCall:
             with contextlib.suppress(HoldfastError):
                 self._send(pb.FailRequest(attempt=self._id))
             raise
+
+    async def _report_reuse(self) -> None:
+        """Lets `holdfast doctor` name this client, because a lookup carries no fingerprint. Tries only once."""
+        request = pb.GetRequest(namespace=self._host.namespace, key=self.key, reused_by=self._host.name)
+        with contextlib.suppress(HoldfastError):
+            await self._host.result_of(self._host.send(request, None, retry_for=0))
 
     def _send(self, request: Any) -> Future[Any]:
         return self._host.send(request, self._lease)

@@ -236,6 +236,7 @@ export class LeaseEnds {
       silentMs: this.ctx.nowMs() - heardAtMs,
     };
     this.ctx.recent.lost(event, owner.detachedAtMs ?? heardAtMs);
+    this.ctx.recent.lostLock(request, reason);
     this.ctx.telemetry.event(event);
   }
 }

@@ -1,3 +1,4 @@
+import type { RecentProblems } from '../../core/recent-problems.js';
 import type { Intent } from '../../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../../idempotency/intent-store.js';
 import type { Authorizer } from '../authorizer.js';
@@ -14,6 +15,8 @@ export interface IntentContext {
   readonly authorizer: Authorizer;
   /** Counts an event for the metrics. */
   readonly count: (event: IntentEvent, intent?: Intent) => void;
+  /** Remembers reused keys for `holdfast doctor`. */
+  readonly recent: Pick<RecentProblems, 'reusedKey'>;
   /** Writes an admin command, whose name is `order`, to the audit log. */
   readonly auditCommand: (entry: { identity: string; order: string; request: object; outcome: string }) => void;
 }

@@ -16,6 +16,7 @@ import {
 } from '@holdfast/protocol';
 import { intentName } from '../../access/intent-permissions.js';
 import type { Permission } from '../../access/permissions.js';
+import { MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
 import type { Failure } from '../../core/failure.js';
 import type { IntentId, IntentOutcome } from '../../idempotency/intent.js';
 import type { BeginState } from '../../idempotency/intent-store.js';
@@ -52,6 +53,7 @@ export async function begin(request: BeginRequest, context: IntentContext): Prom
   if (failure !== undefined) return { failure };
   const { state, intent } = await store.begin(attempt, { fingerprint, clientName, takeOver });
   count(state, intent);
+  if (intent.fingerprint !== fingerprint) context.recent.reusedKey({ ...attempt, clientName: clientName || identity });
   return {
     response: { intent: wireIntent(intent, state === 'finished' ? stateOf(intent, false) : BEGIN_STATES[state]) },
   };
@@ -83,13 +85,16 @@ async function finish(
 }
 
 /** Returns the record of one key. */
-export async function get({ namespace, key }: GetRequest, context: IntentContext): Promise<Answer<GetResponse>> {
+export async function get(request: GetRequest, context: IntentContext): Promise<Answer<GetResponse>> {
+  const { key, namespace, reusedBy = '' } = request;
   const { authorizer, identity, leases, store } = context;
   const id = { namespace: namespaceOf(namespace), key };
   const failure =
     authorizer.checkRateLimit(identity) ?? authorize(context, ['acquire', 'inspect'], id) ?? checkId('', id);
   if (failure !== undefined) return { failure };
   const intent = await store.find(id);
+  if (intent !== undefined && reusedBy !== '')
+    context.recent.reusedKey({ ...id, clientName: reusedBy.slice(0, MAX_LABEL_BYTES) });
   const found = intent && wireIntent(intent, stateOf(intent, await leases.isRunning(intent)));
   return { response: { intent: found, keepMs: BigInt(store.keepMs) } };
 }

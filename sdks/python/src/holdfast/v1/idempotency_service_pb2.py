@@ -15,7 +15,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from holdfast.rpc import status_pb2 as holdfast_dot_rpc_dot_status__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%holdfast/v1/idempotency_service.proto\x12\x0bholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19holdfast/rpc/status.proto\"P\n\rIntentAttempt\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x10\n\x08lease_id\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\x04\";\n\x0cIntentResult\x12\x0e\n\x04json\x18\x01 \x01(\tH\x00\x12\x11\n\x07missing\x18\x02 \x01(\tH\x00\x42\x08\n\x06result\"<\n\rIntentFailure\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x11\n\x04json\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x07\n\x05_json\"\xf5\x03\n\x06Intent\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12(\n\x05state\x18\x03 \x01(\x0e\x32\x19.holdfast.v1.Intent.State\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\x12,\n\x08\x62\x65gun_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08lease_id\x18\x06 \x01(\t\x12\r\n\x05token\x18\x07 \x01(\x04\x12\x13\n\x0b\x63lient_name\x18\x08 \x01(\t\x12/\n\x0b\x66inished_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x06result\x18\n \x01(\x0b\x32\x19.holdfast.v1.IntentResult\x12+\n\x07\x66\x61ilure\x18\x0b \x01(\x0b\x32\x1a.holdfast.v1.IntentFailure\x12\x16\n\texit_code\x18\x0c \x01(\rH\x00\x88\x01\x01\"y\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\r\n\tSTATE_NEW\x10\x01\x12\x15\n\x11STATE_IN_PROGRESS\x10\x02\x12\x11\n\rSTATE_UNKNOWN\x10\x03\x12\x0e\n\nSTATE_DONE\x10\x04\x12\x10\n\x0cSTATE_FAILED\x10\x05\x42\x0c\n\n_exit_code\"x\n\x0c\x42\x65ginRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\t\x12\x13\n\x0b\x63lient_name\x18\x03 \x01(\t\x12\x11\n\ttake_over\x18\x04 \x01(\x08\"4\n\rBeginResponse\x12#\n\x06intent\x18\x01 \x01(\x0b\x32\x13.holdfast.v1.Intent\"i\n\x0f\x43ompleteRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12)\n\x06result\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.IntentResult\"$\n\x10\x43ompleteResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08\"g\n\x0b\x46\x61ilRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12+\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32\x1a.holdfast.v1.IntentFailure\" \n\x0c\x46\x61ilResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08\",\n\nGetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\"T\n\x0bGetResponse\x12#\n\x06intent\x18\x01 \x01(\x0b\x32\x13.holdfast.v1.Intent\x12\x14\n\x07keep_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_keep_ms\"o\n\x0bListRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x12\n\nkey_prefix\x18\x02 \x01(\t\x12\x12\n\nunfinished\x18\x03 \x01(\x08\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\"M\n\x0cListResponse\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xb5\x01\n\rSettleRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12)\n\x04\x64one\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.IntentResultH\x00\x12,\n\x08not_done\x18\x03 \x01(\x0b\x32\x18.holdfast.v1.NothingDoneH\x00\x12\x13\n\x0b\x63lient_name\x18\x04 \x01(\tB\t\n\x07outcome\"\r\n\x0bNothingDone\"F\n\x0eSettleResponse\x12\x0f\n\x07settled\x18\x01 \x01(\x08\x12#\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x13.holdfast.v1.Intent\"#\n\rExportRequest\x12\x12\n\npage_token\x18\x01 \x01(\t\"O\n\x0e\x45xportResponse\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"5\n\rImportRequest\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\"\xc1\x01\n\x0eImportResponse\x12\x35\n\x08outcomes\x18\x01 \x03(\x0e\x32#.holdfast.v1.ImportResponse.Outcome\"x\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x14\n\x10OUTCOME_IMPORTED\x10\x01\x12\x13\n\x0fOUTCOME_PRESENT\x10\x02\x12\x14\n\x10OUTCOME_CONFLICT\x10\x03\x12\x13\n\x0fOUTCOME_EXPIRED\x10\x04\"5\n\x0c\x42\x61tchRequest\x12%\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x16.holdfast.v1.BatchCall\"\xc3\x01\n\tBatchCall\x12&\n\x03get\x18\x01 \x01(\x0b\x32\x17.holdfast.v1.GetRequestH\x00\x12*\n\x05\x62\x65gin\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.BeginRequestH\x00\x12\x30\n\x08\x63omplete\x18\x03 \x01(\x0b\x32\x1c.holdfast.v1.CompleteRequestH\x00\x12(\n\x04\x66\x61il\x18\x04 \x01(\x0b\x32\x18.holdfast.v1.FailRequestH\x00\x42\x06\n\x04\x63\x61ll\":\n\rBatchResponse\x12)\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x18.holdfast.v1.BatchAnswer\"\xf3\x01\n\x0b\x42\x61tchAnswer\x12\'\n\x03get\x18\x01 \x01(\x0b\x32\x18.holdfast.v1.GetResponseH\x00\x12+\n\x05\x62\x65gin\x18\x02 \x01(\x0b\x32\x1a.holdfast.v1.BeginResponseH\x00\x12\x31\n\x08\x63omplete\x18\x03 \x01(\x0b\x32\x1d.holdfast.v1.CompleteResponseH\x00\x12)\n\x04\x66\x61il\x18\x04 \x01(\x0b\x32\x19.holdfast.v1.FailResponseH\x00\x12&\n\x06\x66\x61iled\x18\x0f \x01(\x0b\x32\x14.holdfast.rpc.StatusH\x00\x42\x08\n\x06\x61nswer2\xda\x04\n\x12IdempotencyService\x12>\n\x05\x42\x65gin\x12\x19.holdfast.v1.BeginRequest\x1a\x1a.holdfast.v1.BeginResponse\x12G\n\x08\x43omplete\x12\x1c.holdfast.v1.CompleteRequest\x1a\x1d.holdfast.v1.CompleteResponse\x12;\n\x04\x46\x61il\x12\x18.holdfast.v1.FailRequest\x1a\x19.holdfast.v1.FailResponse\x12\x38\n\x03Get\x12\x17.holdfast.v1.GetRequest\x1a\x18.holdfast.v1.GetResponse\x12;\n\x04List\x12\x18.holdfast.v1.ListRequest\x1a\x19.holdfast.v1.ListResponse\x12\x41\n\x06Settle\x12\x1a.holdfast.v1.SettleRequest\x1a\x1b.holdfast.v1.SettleResponse\x12>\n\x05\x42\x61tch\x12\x19.holdfast.v1.BatchRequest\x1a\x1a.holdfast.v1.BatchResponse\x12\x41\n\x06\x45xport\x12\x1a.holdfast.v1.ExportRequest\x1a\x1b.holdfast.v1.ExportResponse\x12\x41\n\x06Import\x12\x1a.holdfast.v1.ImportRequest\x1a\x1b.holdfast.v1.ImportResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n%holdfast/v1/idempotency_service.proto\x12\x0bholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19holdfast/rpc/status.proto\"P\n\rIntentAttempt\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x10\n\x08lease_id\x18\x03 \x01(\t\x12\r\n\x05token\x18\x04 \x01(\x04\";\n\x0cIntentResult\x12\x0e\n\x04json\x18\x01 \x01(\tH\x00\x12\x11\n\x07missing\x18\x02 \x01(\tH\x00\x42\x08\n\x06result\"<\n\rIntentFailure\x12\x0f\n\x07message\x18\x01 \x01(\t\x12\x11\n\x04json\x18\x02 \x01(\tH\x00\x88\x01\x01\x42\x07\n\x05_json\"\xf5\x03\n\x06Intent\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12(\n\x05state\x18\x03 \x01(\x0e\x32\x19.holdfast.v1.Intent.State\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\x12,\n\x08\x62\x65gun_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x10\n\x08lease_id\x18\x06 \x01(\t\x12\r\n\x05token\x18\x07 \x01(\x04\x12\x13\n\x0b\x63lient_name\x18\x08 \x01(\t\x12/\n\x0b\x66inished_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12)\n\x06result\x18\n \x01(\x0b\x32\x19.holdfast.v1.IntentResult\x12+\n\x07\x66\x61ilure\x18\x0b \x01(\x0b\x32\x1a.holdfast.v1.IntentFailure\x12\x16\n\texit_code\x18\x0c \x01(\rH\x00\x88\x01\x01\"y\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\r\n\tSTATE_NEW\x10\x01\x12\x15\n\x11STATE_IN_PROGRESS\x10\x02\x12\x11\n\rSTATE_UNKNOWN\x10\x03\x12\x0e\n\nSTATE_DONE\x10\x04\x12\x10\n\x0cSTATE_FAILED\x10\x05\x42\x0c\n\n_exit_code\"x\n\x0c\x42\x65ginRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\t\x12\x13\n\x0b\x63lient_name\x18\x03 \x01(\t\x12\x11\n\ttake_over\x18\x04 \x01(\x08\"4\n\rBeginResponse\x12#\n\x06intent\x18\x01 \x01(\x0b\x32\x13.holdfast.v1.Intent\"i\n\x0f\x43ompleteRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12)\n\x06result\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.IntentResult\"$\n\x10\x43ompleteResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08\"g\n\x0b\x46\x61ilRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12+\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32\x1a.holdfast.v1.IntentFailure\" \n\x0c\x46\x61ilResponse\x12\x10\n\x08recorded\x18\x01 \x01(\x08\"?\n\nGetRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x11\n\treused_by\x18\x03 \x01(\t\"T\n\x0bGetResponse\x12#\n\x06intent\x18\x01 \x01(\x0b\x32\x13.holdfast.v1.Intent\x12\x14\n\x07keep_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_keep_ms\"o\n\x0bListRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x12\n\nkey_prefix\x18\x02 \x01(\t\x12\x12\n\nunfinished\x18\x03 \x01(\x08\x12\x11\n\tpage_size\x18\x04 \x01(\r\x12\x12\n\npage_token\x18\x05 \x01(\t\"M\n\x0cListResponse\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xb5\x01\n\rSettleRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12)\n\x04\x64one\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.IntentResultH\x00\x12,\n\x08not_done\x18\x03 \x01(\x0b\x32\x18.holdfast.v1.NothingDoneH\x00\x12\x13\n\x0b\x63lient_name\x18\x04 \x01(\tB\t\n\x07outcome\"\r\n\x0bNothingDone\"F\n\x0eSettleResponse\x12\x0f\n\x07settled\x18\x01 \x01(\x08\x12#\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x13.holdfast.v1.Intent\"#\n\rExportRequest\x12\x12\n\npage_token\x18\x01 \x01(\t\"O\n\x0e\x45xportResponse\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"5\n\rImportRequest\x12$\n\x07intents\x18\x01 \x03(\x0b\x32\x13.holdfast.v1.Intent\"\xc1\x01\n\x0eImportResponse\x12\x35\n\x08outcomes\x18\x01 \x03(\x0e\x32#.holdfast.v1.ImportResponse.Outcome\"x\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x14\n\x10OUTCOME_IMPORTED\x10\x01\x12\x13\n\x0fOUTCOME_PRESENT\x10\x02\x12\x14\n\x10OUTCOME_CONFLICT\x10\x03\x12\x13\n\x0fOUTCOME_EXPIRED\x10\x04\"5\n\x0c\x42\x61tchRequest\x12%\n\x05\x63\x61lls\x18\x01 \x03(\x0b\x32\x16.holdfast.v1.BatchCall\"\xc3\x01\n\tBatchCall\x12&\n\x03get\x18\x01 \x01(\x0b\x32\x17.holdfast.v1.GetRequestH\x00\x12*\n\x05\x62\x65gin\x18\x02 \x01(\x0b\x32\x19.holdfast.v1.BeginRequestH\x00\x12\x30\n\x08\x63omplete\x18\x03 \x01(\x0b\x32\x1c.holdfast.v1.CompleteRequestH\x00\x12(\n\x04\x66\x61il\x18\x04 \x01(\x0b\x32\x18.holdfast.v1.FailRequestH\x00\x42\x06\n\x04\x63\x61ll\":\n\rBatchResponse\x12)\n\x07\x61nswers\x18\x01 \x03(\x0b\x32\x18.holdfast.v1.BatchAnswer\"\xf3\x01\n\x0b\x42\x61tchAnswer\x12\'\n\x03get\x18\x01 \x01(\x0b\x32\x18.holdfast.v1.GetResponseH\x00\x12+\n\x05\x62\x65gin\x18\x02 \x01(\x0b\x32\x1a.holdfast.v1.BeginResponseH\x00\x12\x31\n\x08\x63omplete\x18\x03 \x01(\x0b\x32\x1d.holdfast.v1.CompleteResponseH\x00\x12)\n\x04\x66\x61il\x18\x04 \x01(\x0b\x32\x19.holdfast.v1.FailResponseH\x00\x12&\n\x06\x66\x61iled\x18\x0f \x01(\x0b\x32\x14.holdfast.rpc.StatusH\x00\x42\x08\n\x06\x61nswer2\xda\x04\n\x12IdempotencyService\x12>\n\x05\x42\x65gin\x12\x19.holdfast.v1.BeginRequest\x1a\x1a.holdfast.v1.BeginResponse\x12G\n\x08\x43omplete\x12\x1c.holdfast.v1.CompleteRequest\x1a\x1d.holdfast.v1.CompleteResponse\x12;\n\x04\x46\x61il\x12\x18.holdfast.v1.FailRequest\x1a\x19.holdfast.v1.FailResponse\x12\x38\n\x03Get\x12\x17.holdfast.v1.GetRequest\x1a\x18.holdfast.v1.GetResponse\x12;\n\x04List\x12\x18.holdfast.v1.ListRequest\x1a\x19.holdfast.v1.ListResponse\x12\x41\n\x06Settle\x12\x1a.holdfast.v1.SettleRequest\x1a\x1b.holdfast.v1.SettleResponse\x12>\n\x05\x42\x61tch\x12\x19.holdfast.v1.BatchRequest\x1a\x1a.holdfast.v1.BatchResponse\x12\x41\n\x06\x45xport\x12\x1a.holdfast.v1.ExportRequest\x1a\x1b.holdfast.v1.ExportResponse\x12\x41\n\x06Import\x12\x1a.holdfast.v1.ImportRequest\x1a\x1b.holdfast.v1.ImportResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.v1.idempotency_service_pb2', globals())
@@ -46,37 +46,37 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _FAILRESPONSE._serialized_start=1249
   _FAILRESPONSE._serialized_end=1281
   _GETREQUEST._serialized_start=1283
-  _GETREQUEST._serialized_end=1327
-  _GETRESPONSE._serialized_start=1329
-  _GETRESPONSE._serialized_end=1413
-  _LISTREQUEST._serialized_start=1415
-  _LISTREQUEST._serialized_end=1526
-  _LISTRESPONSE._serialized_start=1528
-  _LISTRESPONSE._serialized_end=1605
-  _SETTLEREQUEST._serialized_start=1608
-  _SETTLEREQUEST._serialized_end=1789
-  _NOTHINGDONE._serialized_start=1791
-  _NOTHINGDONE._serialized_end=1804
-  _SETTLERESPONSE._serialized_start=1806
-  _SETTLERESPONSE._serialized_end=1876
-  _EXPORTREQUEST._serialized_start=1878
-  _EXPORTREQUEST._serialized_end=1913
-  _EXPORTRESPONSE._serialized_start=1915
-  _EXPORTRESPONSE._serialized_end=1994
-  _IMPORTREQUEST._serialized_start=1996
-  _IMPORTREQUEST._serialized_end=2049
-  _IMPORTRESPONSE._serialized_start=2052
-  _IMPORTRESPONSE._serialized_end=2245
-  _IMPORTRESPONSE_OUTCOME._serialized_start=2125
-  _IMPORTRESPONSE_OUTCOME._serialized_end=2245
-  _BATCHREQUEST._serialized_start=2247
-  _BATCHREQUEST._serialized_end=2300
-  _BATCHCALL._serialized_start=2303
-  _BATCHCALL._serialized_end=2498
-  _BATCHRESPONSE._serialized_start=2500
-  _BATCHRESPONSE._serialized_end=2558
-  _BATCHANSWER._serialized_start=2561
-  _BATCHANSWER._serialized_end=2804
-  _IDEMPOTENCYSERVICE._serialized_start=2807
-  _IDEMPOTENCYSERVICE._serialized_end=3409
+  _GETREQUEST._serialized_end=1346
+  _GETRESPONSE._serialized_start=1348
+  _GETRESPONSE._serialized_end=1432
+  _LISTREQUEST._serialized_start=1434
+  _LISTREQUEST._serialized_end=1545
+  _LISTRESPONSE._serialized_start=1547
+  _LISTRESPONSE._serialized_end=1624
+  _SETTLEREQUEST._serialized_start=1627
+  _SETTLEREQUEST._serialized_end=1808
+  _NOTHINGDONE._serialized_start=1810
+  _NOTHINGDONE._serialized_end=1823
+  _SETTLERESPONSE._serialized_start=1825
+  _SETTLERESPONSE._serialized_end=1895
+  _EXPORTREQUEST._serialized_start=1897
+  _EXPORTREQUEST._serialized_end=1932
+  _EXPORTRESPONSE._serialized_start=1934
+  _EXPORTRESPONSE._serialized_end=2013
+  _IMPORTREQUEST._serialized_start=2015
+  _IMPORTREQUEST._serialized_end=2068
+  _IMPORTRESPONSE._serialized_start=2071
+  _IMPORTRESPONSE._serialized_end=2264
+  _IMPORTRESPONSE_OUTCOME._serialized_start=2144
+  _IMPORTRESPONSE_OUTCOME._serialized_end=2264
+  _BATCHREQUEST._serialized_start=2266
+  _BATCHREQUEST._serialized_end=2319
+  _BATCHCALL._serialized_start=2322
+  _BATCHCALL._serialized_end=2517
+  _BATCHRESPONSE._serialized_start=2519
+  _BATCHRESPONSE._serialized_end=2577
+  _BATCHANSWER._serialized_start=2580
+  _BATCHANSWER._serialized_end=2823
+  _IDEMPOTENCYSERVICE._serialized_start=2826
+  _IDEMPOTENCYSERVICE._serialized_end=3428
 # @@protoc_insertion_point(module_scope)

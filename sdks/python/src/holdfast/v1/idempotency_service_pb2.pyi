@@ -107,12 +107,14 @@ class FailResponse(_message.Message):
     def __init__(self, recorded: bool = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ["key", "namespace"]
+    __slots__ = ["key", "namespace", "reused_by"]
     KEY_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    REUSED_BY_FIELD_NUMBER: _ClassVar[int]
     key: str
     namespace: str
-    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
+    reused_by: str
+    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., reused_by: _Optional[str] = ...) -> None: ...
 
 class GetResponse(_message.Message):
     __slots__ = ["intent", "keep_ms"]

@@ -1,0 +1,148 @@
+import { DiagnoseRequest } from '@holdfast/protocol';
+import { printable } from '../../core/failure.js';
+import { resourceParts } from '../../core/names.js';
+import { arrayOf, isNumber, isString, objectOf } from '../../core/peers/shapes.js';
+import { RECENT_MS } from '../../core/recent-problems.js';
+import type { ServerCoreApi } from '../../core/session-api.js';
+import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
+import type { Symptom } from '../../core/symptom.js';
+import { jsonCodec } from './json-codec.js';
+import type { Gather, Replicas } from './replicas.js';
+
+const MAX_SYMPTOMS = 5;
+/** A crash loses a lock once, and a person may mistype a request twice. */
+const REPEATED = 3;
+/** Servers reply at slightly different moments, so their ages of one instant differ by up to about this much. */
+const REPLY_SKEW_MS = 200;
+const WINDOW = `${RECENT_MS / 60_000} min`;
+
+interface Row {
+  readonly namespace: string;
+  /** The name of a lock, or an idempotency key. */
+  readonly name: string;
+  readonly clientName: string;
+  readonly agoMs: number;
+}
+
+/** One lost lease. */
+interface Loss extends Row {
+  readonly reason: string;
+  readonly heldMs: number;
+}
+
+/** How often one client was refused a key at one server, and the latest of those keys. */
+interface Reuse extends Row {
+  readonly count: number;
+}
+
+interface Report {
+  readonly losses: readonly Loss[];
+  readonly reuses: readonly Reuse[];
+}
+
+const ROW = { namespace: isString, name: isString, clientName: isString, agoMs: isNumber };
+const REPORT = jsonCodec(
+  objectOf<Report>({
+    losses: arrayOf(objectOf<Loss>({ ...ROW, reason: isString, heldMs: isNumber })),
+    reuses: arrayOf(objectOf<Reuse>({ ...ROW, count: isNumber })),
+  }),
+  { losses: [], reuses: [] },
+);
+
+/**
+ * Tells `holdfast doctor` which locks keep being lost, and which clients keep reusing idempotency keys. A load balancer
+ * spreads such events over the servers, so they are added up before they are judged.
+ */
+export class RepeatedProblems {
+  readonly #gather: Gather<DiagnoseRequest, Report>;
+
+  constructor({ recent }: Pick<ServerCoreApi, 'recent'>, replicas: Replicas) {
+    const report = (): Report => ({
+      losses: recent.lostLocks().map(({ agoMs, latest: { resource, ...loss } }) => {
+        return { ...resourceParts(resource), ...loss, agoMs };
+      }),
+      reuses: recent.reusedKeys().map(({ agoMs, count, latest: { key, ...reuse } }) => {
+        return { ...reuse, name: key, count, agoMs };
+      }),
+    });
+    this.#gather = replicas.query('repeats', DiagnoseRequest, REPORT, report, '0.9.0');
+  }
+
+  async symptoms(): Promise<readonly Symptom[]> {
+    const { replies } = await this.#gather({});
+    const [losses, reuses] = [replies.flatMap((each) => each.losses), replies.flatMap((each) => each.reuses)];
+    return [
+      ...mostRepeated(losses, ({ name, namespace }) => `${namespace}\0${name}`, countOccasions).map(lostLock),
+      ...mostRepeated(reuses, ({ clientName }) => clientName, sumOfCounts).map(reusedKeys),
+    ];
+  }
+}
+
+interface Repeated<Each> {
+  readonly latest: Each;
+  readonly count: number;
+}
+
+/** Groups rows by their subject, and returns the subjects with the highest counts. `countOf` gets the oldest first. */
+function mostRepeated<Each extends Row>(
+  rows: readonly Each[],
+  subjectOf: (row: Each) => string,
+  countOf: (rows: readonly Each[]) => number,
+): readonly Repeated<Each>[] {
+  const bySubject = new Map<string, Each[]>();
+  for (const row of rows.toSorted((one, other) => other.agoMs - one.agoMs)) {
+    if (bySubject.get(subjectOf(row))?.push(row) === undefined) bySubject.set(subjectOf(row), [row]);
+  }
+  return [...bySubject.values()]
+    .map((alike) => ({ latest: alike.at(-1) as Each, count: countOf(alike) }))
+    .filter(({ count }) => count >= REPEATED)
+    .sort((one, other) => other.count - one.count)
+    .slice(0, MAX_SYMPTOMS);
+}
+
+/** Counts leases that were held at the same time once, because one outage takes all readers or permits of a name. */
+function countOccasions(losses: readonly Loss[]): number {
+  let [count, lastAgoMs] = [0, Number.POSITIVE_INFINITY];
+  for (const { agoMs, heldMs } of losses) {
+    if (agoMs + heldMs > lastAgoMs + REPLY_SKEW_MS) continue;
+    count += 1;
+    lastAgoMs = agoMs;
+  }
+  return count;
+}
+
+function sumOfCounts(reuses: readonly Reuse[]): number {
+  return reuses.reduce((sum, { count }) => sum + count, 0);
+}
+
+function lostLock({ count, latest }: Repeated<Loss>): Symptom {
+  return {
+    severity: 'warning',
+    subject: `lock ${nameOf(latest)}`,
+    finding:
+      `was lost by its holders ${count} times in ${WINDOW}, the last ${Math.round(latest.agoMs / 1_000)} s ago ` +
+      `by ${printable(latest.clientName)} (${latest.reason})`,
+    remedy:
+      latest.reason === 'displaced'
+        ? 'the store no longer had the lease: look for data loss, a clock jump or forget'
+        : 'look for work that crashes or stalls its holder, or outlasts its TTL or maximum hold; ' +
+          'holdfast explain lists the last holders',
+  };
+}
+
+function reusedKeys({ count, latest }: Repeated<Reuse>): Symptom {
+  return {
+    severity: 'warning',
+    subject: latest.clientName === '' ? 'clients without a name' : `client ${printable(latest.clientName)}`,
+    finding:
+      `reused idempotency keys with a changed fingerprint ${count} times in ${WINDOW}, ` +
+      `the last ${Math.round(latest.agoMs / 1_000)} s ago: ${nameOf(latest)}`,
+    remedy:
+      'give new work a new key, and keep values that change between retries, such as times, out of the fingerprint',
+  };
+}
+
+/** Quotes a name in full, so that the operator can pass it to a command. */
+function nameOf({ name, namespace }: Row): string {
+  return `${JSON.stringify(name)}${namespace === DEFAULT_NAMESPACE ? '' : ` in namespace ${JSON.stringify(namespace)}`}`;
+}

@@ -1,0 +1,72 @@
+import { expect } from 'chai';
+import { AdminRig } from '#support/admin-rig.js';
+import { CoreRig } from '#support/core-rig.js';
+
+type Three<T> = [T, T, T];
+const SHORT = { ttlMs: 2_000, waitMs: 10_000 };
+
+describe('the diagnosis of repeated problems on three replicas', () => {
+  let rigs: Three<CoreRig>;
+  let admins: Three<AdminRig>;
+  const pass = (ms: number): Promise<void> => rigs[0].clock.advance(ms);
+  const reuse = (rig: CoreRig, clientName: string, key = 'pay-1'): void =>
+    rig.core.recent.reusedKey({ namespace: 'shop', key, clientName });
+
+  async function findings(): Promise<string> {
+    const { symptoms } = await admins[0].call(admins[0].handlers.diagnose, {});
+    return symptoms.map(({ finding, subject }) => `${subject}: ${finding}`).join('\n');
+  }
+
+  beforeEach(async () => {
+    rigs = CoreRig.several(3) as Three<CoreRig>;
+    admins = rigs.map((rig) => new AdminRig(rig)) as Three<AdminRig>;
+    for (const [index, { replicas }] of admins.entries()) replicas.join({ name: `host-${index}`, version: '0.9.0' });
+    await pass(20_000);
+  });
+
+  it('names a lock that three holders lose in turn, although each loses other locks with it', async () => {
+    for (const [index, rig] of rigs.entries()) {
+      expect(await findings()).to.equal('');
+      const client = await rig.client(`worker-${index}`);
+      client.acquire('report', SHORT);
+      client.acquire(`part/${index}`, SHORT);
+      await pass(3_000);
+    }
+    expect(await findings()).to.match(
+      /^lock "report": was lost by its holders 3 times in 10 min, the last \d s ago by "worker-2" \(expired\)$/,
+    );
+    await pass(600_000);
+    expect(await findings()).to.equal('');
+  });
+
+  it('counts the readers that one outage takes at several servers once', async () => {
+    for (const [index, rig] of rigs.entries()) {
+      (await rig.client(`reader-${index}`)).acquire('catalog', { ...SHORT, isShared: true });
+      await pass(500);
+    }
+    await pass(3_000);
+    expect(rigs.flatMap(({ telemetry }) => telemetry.ends)).to.deep.equal(['expired', 'expired', 'expired']);
+    expect(await findings()).to.equal('');
+  });
+
+  it('adds up the reused keys of a client over the servers and its processes', async () => {
+    reuse(rigs[0], 'cron/101');
+    reuse(rigs[1], 'cron/102');
+    reuse(rigs[1], 'web');
+    expect(await findings()).to.equal('');
+    await pass(1_000);
+    reuse(rigs[2], 'cron/103', 'pay-"2"');
+    expect(await findings()).to.equal(
+      'client "cron": reused idempotency keys with a changed fingerprint 3 times in 10 min, ' +
+        'the last 0 s ago: "pay-\\"2\\"" in namespace "shop"',
+    );
+    await pass(660_000);
+    expect(await findings()).to.equal('');
+  });
+
+  it('remembers a bounded number of clients, and names the five worst', async () => {
+    for (let index = 0; index < 3_000; index += 1) reuse(rigs[1], `client-${Math.floor(index / 3)}`);
+    expect(rigs[1].core.recent.reusedKeys()).to.have.length(100);
+    expect((await findings()).split('\n')).to.have.length(5);
+  });
+});
