@@ -2,8 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { type Failure, printable } from '../failure.js';
 import type { CircularWait } from '../frames.js';
 import type { LeaseRequest, Session } from '../model/lease-request.js';
-import { type LeaseId, resourceParts, type SessionId } from '../names.js';
-import { SESSION_MOVED } from '../peers/topics.js';
+import { type LeaseId, resourceParts } from '../names.js';
 import { Deadline } from '../structures/timer-queue.js';
 import type { Link } from './cycle-search.js';
 import { DistributedDetector } from './distributed-detector.js';
@@ -66,7 +65,6 @@ export class Deadlocks {
     this.#refuse = refuse;
     this.#graph = new WaitGraph(ctx);
     this.suspicions = new Suspicions(ctx, this.#graph);
-    ctx.peers.on(SESSION_MOVED, ({ session }) => this.#onMoved(session));
     const createDetector = (edges: Edges): DistributedDetector =>
       new DistributedDetector(ctx, this.#graph, edges, {
         waiting: () => this.#longWaiters(),
@@ -124,13 +122,7 @@ export class Deadlocks {
     this.#tracked.delete(tracked.id);
   }
 
-  /** Announces a resumed session, whose previous server may not know that it left, and rechecks its requests. */
-  onResumed(session: Session): void {
-    this.#ctx.peers.send(SESSION_MOVED, { session: session.id });
-    this.recheckSession(session);
-  }
-
-  /** Rechecks a session that was silent. A cycle through its leases and requests may have closed in the meantime. */
+  /** Rechecks a session that was silent or away. A cycle through its leases and requests may have closed meanwhile. */
   recheckSession(session: Session): void {
     for (const request of session.requests.values()) this.recheckRequest(request);
   }
@@ -141,14 +133,6 @@ export class Deadlocks {
     else {
       for (const { leaseId } of this.#graph.requestsUnder(request, 'declared')) this.#checkSoon(leaseId);
     }
-  }
-
-  /** Records that another server has resumed the session, so that this server's view of it may be outdated. */
-  #onMoved(id: SessionId): void {
-    const session = this.#ctx.sessions.get(id);
-    if (session === undefined) return;
-    session.movedAtMs = this.#ctx.nowMs();
-    if (session.attachment !== undefined) session.attachment.seenElsewhereAtMs = session.movedAtMs;
   }
 
   /**

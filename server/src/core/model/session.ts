@@ -24,6 +24,8 @@ const REPEATED_ANNOUNCEMENTS = 3;
 export class Attachment {
   /** The leases that the client should believe it holds. Heartbeats are compared with this set. */
   readonly held = new HeldSet();
+  /** The id of the stream's `Open` frame. */
+  readonly openId: number;
   /** The newest frame received. The validity of the next grant or extension counts from when the client sent it. */
   anchor: Anchor;
   /** The requests listed so far by `Resume`; `undefined` once everything is listed. */
@@ -54,6 +56,7 @@ export class Attachment {
     intervalMs: number,
     unlisted: UnlistedLeases,
   ) {
+    this.openId = opened.frameId;
     this.anchor = opened;
     this.resuming = resume ? new Set() : undefined;
     this.announcementsLeft = resume ? REPEATED_ANNOUNCEMENTS : 0;

@@ -3,6 +3,11 @@ import type { Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
 import { SESSION_MOVED } from '../peers/topics.js';
 
+/** Tells the other servers that a session has resumed here, because its previous server may not know that it left. */
+export function announceMove(ctx: CoreContext, { id, secretHash }: Session, { openId }: Attachment): void {
+  ctx.peers.send(SESSION_MOVED, { session: id, openId, secretHash });
+}
+
 /**
  * Tells the other servers again that a session has moved here. Without that message, its previous server would log the
  * leases as lost. Runs at each heartbeat of a resumed session with leases. Clients often move during an outage of the
@@ -17,5 +22,5 @@ export function repeatMoveAnnouncement(ctx: CoreContext, session: Session, attac
   if (ctx.storeAnsweredAtMs > attachment.announcedAtMs) attachment.announcementsLeft -= 1;
   else if (session.unadopted.size === 0) return;
   attachment.announcedAtMs = ctx.nowMs();
-  ctx.peers.send(SESSION_MOVED, { session: session.id });
+  announceMove(ctx, session, attachment);
 }

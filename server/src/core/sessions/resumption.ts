@@ -8,6 +8,7 @@ import type { Revocations } from '../leases/revocations.js';
 import type { LeaseRequest, Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
 import type { Anchor } from '../model/validity.js';
+import { announceMove } from './move-announcements.js';
 import { MovedRequests } from './moved-requests.js';
 import { ResumeReply } from './resume-reply.js';
 
@@ -71,7 +72,8 @@ export class Resumption {
       // A resuming client's waiters were skipped, so the scheduler has to look at their queues again.
       if (request.state === 'waiting') this.#ctx.marks.addAll(request);
     }
-    this.#scheduler.deadlocks.onResumed(session);
+    announceMove(this.#ctx, session, attachment);
+    this.#scheduler.deadlocks.recheckSession(session);
   }
 
   /** Asks the store again for leases whose adoption it could not decide. */

@@ -9,11 +9,17 @@ import type { Session } from '../model/lease-request.js';
 import { Attachment, SessionState } from '../model/session.js';
 import { UnlistedLeases } from '../model/unlisted-leases.js';
 import type { SessionId } from '../names.js';
+import { SESSION_MOVED, type SessionMove } from '../peers/topics.js';
 import type { EarlierSession } from '../ports/index.js';
 import type { StreamPort } from '../ports/stream.js';
 import { draining, frameIdNotIncreasing, tooMany } from './stream-failures.js';
 
 export const DEFAULT_NAMESPACE = 'default';
+
+const SUPERSEDED: Failure = {
+  reason: 'SESSION_SUPERSEDED',
+  message: 'session superseded: a newer stream of the same session took over',
+};
 
 /**
  * Creates sessions, and attaches and detaches their streams. A session is the server's state for one client, and
@@ -24,7 +30,9 @@ export class Sessions {
     private readonly ctx: CoreContext,
     private readonly leaseEnds: LeaseEnds,
     private readonly scheduler: Scheduler,
-  ) {}
+  ) {
+    ctx.peers.on(SESSION_MOVED, (move) => this.#onMoved(move));
+  }
 
   /** Attaches a stream to a new or existing session, and ends that session's previous stream. */
   open(
@@ -47,10 +55,7 @@ export class Sessions {
     const session = known ?? this.#create(frame, namespace);
     session.clientName = frame.clientName;
     session.lastFrameId = frame.id;
-    if (session.attachment !== undefined) {
-      const message = 'session superseded: a newer stream of the same session took over';
-      session.endStream({ reason: 'SESSION_SUPERSEDED', message });
-    }
+    session.endStream(SUPERSEDED);
     ctx.timers.cancel(session.grace);
     const intervalMs = session.heartbeatIntervalMs(ctx.settings);
     // The validity of the next grant counts from this frame.
@@ -68,6 +73,23 @@ export class Sessions {
     // with neither a stream nor requests is removed.
     if (!frame.resume) this.leaseEnds.releaseUnlisted(session, attachment);
     return { session, attachment };
+  }
+
+  /**
+   * Records that another server has resumed a session, and ends an older stream here. A delayed frame on that stream
+   * would otherwise make outdated leases and waits count as current again, and could close a false deadlock (L5).
+   */
+  #onMoved({ session: id, openId = 0, secretHash }: SessionMove): void {
+    const session = this.ctx.sessions.get(id);
+    if (session === undefined) return;
+    session.movedAtMs = this.ctx.nowMs();
+    const { attachment } = session;
+    if (attachment === undefined) return;
+    attachment.seenElsewhereAtMs = session.movedAtMs;
+    // The message may itself be late, and the client back at this server.
+    if (openId <= attachment.openId || secretHash !== session.secretHash) return;
+    this.detach(session, attachment);
+    attachment.port.end(SUPERSEDED);
   }
 
   /** Handles the end of a stream. The session stays for the grace period, and its leases until they expire. */

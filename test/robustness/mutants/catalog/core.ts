@@ -746,4 +746,39 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     test: 'finds locks, readers and permits without any hint, by name and by prefix',
     unseen: 'simulated watchers change servers every few seconds, which reads the store again',
   },
+  {
+    id: 'move-ends-old-stream',
+    title: 'a delayed frame cannot make a session current at the server that it has left',
+    edits: [
+      {
+        file: 'server/src/core/sessions/sessions.ts',
+        original: 'openId <= attachment.openId ||',
+        replacement: 'openId >= 0 ||',
+      },
+    ],
+    test: 'ignore a client that has moved, even if a delayed frame reaches its previous server (L5)',
+    unseen: 'needs a delayed frame and an outdated cycle at once: one seed in thousands',
+  },
+  {
+    id: 'move-spares-newer-stream',
+    title: 'a late announcement of a move does not end a newer stream',
+    edits: [
+      { file: 'server/src/core/sessions/sessions.ts', original: 'openId <= attachment.openId ||', replacement: '' },
+    ],
+    test: 'keeps its stream if it is back before the message about its move arrives',
+    unseen: 'the client reconnects in time',
+  },
+  {
+    id: 'move-needs-session-secret',
+    title: "a client cannot end another's stream by resuming its session id elsewhere",
+    edits: [
+      {
+        file: 'server/src/core/sessions/sessions.ts',
+        original: ' || secretHash !== session.secretHash',
+        replacement: '',
+      },
+    ],
+    test: 'keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move',
+    unseen: 'simulated clients use only their own session ids',
+  },
 ];

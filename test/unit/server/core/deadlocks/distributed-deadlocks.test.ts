@@ -236,6 +236,27 @@ describe('distributed deadlocks', function () {
     expect(refusals(a.client, b.client)).to.deep.equal([]);
   });
 
+  it('ignore a client that has moved, even if a delayed frame reaches its previous server (L5)', async () => {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(0, 'two', 'b')];
+    const [{ id = 0, tokens: [token = 0n] = [] } = {}] = a.client.all('granted');
+    const waiting = waits(a.client, 'b', a.leaseId);
+    await passes(50);
+    const again = (name: string, secret: string) =>
+      request(name, { hash: hash(`${secret}, newer`), earlierHashes: [hash(secret)] });
+    const moved = new ManualClient(rigs[1] as CoreRig, 'one', a.client.sessionId);
+    // Without a stream, these only use up ids, as a client's `Open` leaves a gap for its old stream.
+    for (let count = 0; count < 10; count += 1) moved.heartbeat();
+    moved.moveTo(rigs[1] as CoreRig, [
+      { stage: 'held', requestId: id, leaseId: a.leaseId as never, token, request: again('a', `one ${id}`) },
+      { stage: 'given_up', requestId: waiting, request: again('b', `one ${waiting}`) },
+    ]);
+    await passes(50);
+    a.client.heartbeat();
+    waits(b.client, 'a', b.leaseId);
+    await passes(5_000);
+    expect(refusals(a.client, moved, b.client)).to.deep.equal([]);
+  });
+
   it('go undetected and fail no request when servers cannot communicate', async () => {
     const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
     servers().hints = false;

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
-import { resourceKey, type SessionId } from '../../../../../server/src/core/names.js';
+import { type Hash, resourceKey, type SessionId } from '../../../../../server/src/core/names.js';
 import { PeerChannel } from '../../../../../server/src/core/peers/peer-channel.js';
 import { isString } from '../../../../../server/src/core/peers/shapes.js';
 import { jsonTopic, type Topic } from '../../../../../server/src/core/peers/topic.js';
@@ -42,6 +42,11 @@ describe('the peer channel', () => {
     check(topics.PERMIT_ABANDONED, { sessionId, requestId: 3 }, `given-up-permit ${sessionId} 3`);
     check(topics.INTENTS_DATABASE, { place: '7/1' }, '{"kind":"intents","server":"a","place":"7/1"}');
     check(topics.SESSION_MOVED, { session: sessionId }, `{"kind":"moved","server":"a","session":"${sessionId}"}`);
+    check(
+      topics.SESSION_MOVED,
+      { session: sessionId, openId: 7, secretHash: 'ab' as Hash },
+      `{"kind":"moved","server":"a","session":"${sessionId}","openId":7,"secretHash":"ab"}`,
+    );
     check(topics.SEMAPHORE_LIMIT, { how: 'held', key, of: 2 }, 'permits ["held","a","n\\u0000r",2]');
     check(topics.RESOURCE_RESERVED, { key, waits: false, waitedMs: 0 }, 'reserved ["a","n\\u0000r",false,0]');
     check(

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js';
+import { CoreRig, hash, ManualClient, request } from '#support/core-rig.js';
 import { resource } from '#support/stores/store-entries.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import type { ResumeEntry } from '../../../../../server/src/core/frames.js';
@@ -92,7 +92,10 @@ describe('core: a session that moves between servers', () => {
     it(`B4b: keeps its lease against waiters at the previous server, ${how}, until it releases (L1)`, async () => {
       const move = await Move.begin();
       if (cut) move.holder.cut();
+      move.first.store.servers.hints = cut;
       move.holder.moveTo(move.second, [move.heldEntry()]);
+      await move.first.clock.advance(1);
+      move.first.store.servers.hints = true;
       await move.pass(3 * TTL_MS);
       expect(move.waiter.all('granted'), 'held all the while').to.have.length(0);
       expect(move.stored?.token).to.equal(move.token);
@@ -123,10 +126,13 @@ describe('core: a session that moves between servers', () => {
       const move = await Move.begin();
       const { first, second, holder, waiter } = move;
       const { clock } = first;
+      // The message about the move would end the old stream.
+      first.store.servers.hints = false;
       holder.moveTo(second, [move.heldEntry()]);
       await clock.advance(250);
       holder.release(move.lease);
       await clock.advance(250);
+      first.store.servers.hints = true;
       const [here, there] = [new UnaryLockCaller(first.core, clock), new UnaryLockCaller(second.core, clock)];
       const [token] = await Promise.all([there.acquire(['r', use], 'key'), clock.advance(50)]);
       const [extended] = await Promise.all([here.extend(['r', use], 'key'), clock.advance(50)]);
@@ -136,6 +142,38 @@ describe('core: a session that moves between servers', () => {
       expect(waiter.all('granted')).to.have.length(1);
     });
   }
+
+  it('has its old stream ended, which then blocks no waiter there (L1)', async () => {
+    const move = await Move.begin();
+    move.holder.moveTo(move.second, [move.heldEntry()]);
+    await move.first.clock.advance(250);
+    expect(move.holder.ended?.failure?.reason).to.equal('SESSION_SUPERSEDED');
+    expect(move.waiter.all('granted')).to.have.length(0);
+    move.holder.release(move.lease);
+    await move.first.clock.advance(250);
+    expect(move.waiter.all('granted')).to.have.length(1);
+  });
+
+  it('keeps its stream if it is back before the message about its move arrives', async () => {
+    const move = await Move.begin(false);
+    move.first.store.servers.messageMs = 100;
+    for (const server of [move.second, move.first]) {
+      move.holder.cut();
+      move.holder.moveTo(server, [move.heldEntry()]);
+      await move.first.clock.settle();
+    }
+    await move.pass(1_000);
+    expect(move.holder.ended).to.equal(undefined);
+  });
+
+  it('keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move', async () => {
+    const { first, holder, second } = await Move.begin(false);
+    const stranger = new ManualClient(second, 'stranger', holder.sessionId, 'another secret');
+    for (let count = 0; count < 3; count += 1) stranger.moveTo(second, []);
+    first.store.listener?.onMessage(JSON.stringify({ kind: 'moved', server: 'old', session: holder.sessionId }));
+    await first.clock.advance(250);
+    expect(holder.ended).to.equal(undefined);
+  });
 
   it('keeps its lease if the extension of an earlier lock is confirmed late (S3)', async () => {
     const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
