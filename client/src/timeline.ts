@@ -33,6 +33,11 @@ export function extensionPatienceMs(remainingMs: number, expectedMs: number): nu
   return Math.max(MIN_CALL_MS, Math.min(remainingMs / 4, MAX_PATIENCE_MS), Math.min(2 * expectedMs, remainingMs / 2));
 }
 
+/** Returns the longest heartbeat interval that suits a lease. Servers announce the same. */
+export function heartbeatIntervalMs(ttlMs: number): number {
+  return Math.floor(ttlMs / 6);
+}
+
 /** Returns the validity that a session's lease still has when the session must leave a silent server. */
 export function reserveMs(ttlMs: number): number {
   return ttlMs * RESERVE_SHARE;

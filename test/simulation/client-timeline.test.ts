@@ -2,6 +2,7 @@ import { SessionRequest, SessionResponse } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { OPTIONS } from '#support/client/harness.js';
 import { CoreRig, CountingRandom, SETTINGS } from '#support/core-rig.js';
+import { acquireEntry, grantee } from '#support/stores/store-entries.js';
 import type { VirtualClock } from '#support/virtual-clock.js';
 import { type SupervisedLease, Supervisor } from '../../client/src/cli/run/supervisor.js';
 import { Client } from '../../client/src/client.js';
@@ -35,6 +36,8 @@ class Replicas implements Transport, Runtime {
   /** The time to connect, if a proxy accepts connections sooner than the replicas answer. */
   connectMs: number | undefined;
   readonly #rigs = CoreRig.several(2);
+  readonly stores = this.#rigs.map(({ store }) => store);
+  heartbeats = 0;
   readonly clock = (this.#rigs[0] as CoreRig).clock;
   readonly streams: { readonly target: number; readonly handler: StreamHandler }[] = [];
   readonly warnings: string[] = [];
@@ -107,6 +110,7 @@ class Replicas implements Transport, Runtime {
       send: (frames) => {
         const message = decodeMessage(SessionRequest.encode({ frames: [...frames] }).finish(), frames.length);
         if (message.kind === 'refused') throw new Error(message.failure.message);
+        this.heartbeats += message.frames.filter(({ kind }) => kind === 'heartbeat').length;
         this.after(this.#frozenForMs(target), () => server.receive(message.frames, this.nowMs()));
       },
       end: () => undefined,
@@ -224,6 +228,64 @@ describe('a client that lists a frozen and a healthy replica', function () {
     await replicas.leases(client, 2, 15_000);
     expect(replicas.warnings).to.have.length(1);
     expect(replicas.warnings[0]).to.match(/^abortMarginMs too long for failover: .* at most 3500,/);
+  });
+});
+
+describe('a session with a queued request', function () {
+  this.timeout(60_000);
+
+  /** Queues a request behind a stored lease that outlasts the tests. */
+  async function queue(replicas: Replicas, client: Client): Promise<void> {
+    replicas.stores[0]?.acquire([acquireEntry('taken', grantee('other', { ttlMs: 300_000 }))], () => undefined);
+    void client.acquire('taken', { waitMs: 200_000 }).catch(() => undefined);
+    await replicas.clock.advance(2_000);
+  }
+
+  it('leaves a frozen replica 2.5 s after its next heartbeat, with or without leases', async () => {
+    for (const leases of [0, 1]) {
+      for (const freezeMs of moments(12, 10_000)) {
+        const replicas = new Replicas(1);
+        const client = await replicas.connect();
+        await replicas.leases(client, leases, 30_000);
+        await queue(replicas, client);
+        await replicas.clock.advance(freezeMs);
+        replicas.freeze();
+        await replicas.clock.advance(7_510);
+        expect(replicas.streams, `${leases} leases, frozen after ${freezeMs} ms`).to.have.length(2);
+      }
+    }
+  });
+
+  it('sends no more heartbeats than an idle session', async () => {
+    const [idle, waiting] = [new Replicas(900), new Replicas(900)];
+    await idle.connect();
+    await queue(waiting, await waiting.connect());
+    await waiting.clock.advance(5_000);
+    for (const replicas of [idle, waiting]) {
+      replicas.heartbeats = 0;
+      await replicas.clock.advance(60_000);
+    }
+    expect([idle.heartbeats, waiting.heartbeats]).to.deep.equal([12, 12]);
+  });
+
+  it('stays at a replica whose store takes 4 s to extend its lease', async () => {
+    const replicas = new Replicas(1);
+    const client = await replicas.connect();
+    const [lease] = await replicas.leases(client, 1, 30_000);
+    await queue(replicas, client);
+    for (const store of replicas.stores) store.answerDelayMs = () => 4_000;
+    await replicas.clock.advance(60_000);
+    expect([lease?.state, replicas.streams.length]).to.deep.equal(['held', 1]);
+  });
+
+  it('keeps its lease and its stream if its only server answers 4 s late', async () => {
+    const replicas = Object.assign(new Replicas(1), { targetCount: 1, connectMs: 1 });
+    const client = await replicas.connect();
+    const [lease] = await replicas.leases(client, 1, 30_000);
+    await queue(replicas, client);
+    replicas.answerMs = 4_000;
+    await replicas.clock.advance(60_000);
+    expect([lease?.state, replicas.streams.length]).to.deep.equal(['held', 1]);
   });
 });
 

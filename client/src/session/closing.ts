@@ -72,7 +72,7 @@ export class Closing {
 
   /** Handles a broken stream. Waits for a reconnection only if there is something to release. */
   broken(): void {
-    if (this.ctx.requests.size === 0 || this.events.hasFailed()) this.end('unknown');
+    if (!this.ctx.hasRequests || this.events.hasFailed()) this.end('unknown');
   }
 
   end(outcome: ReleaseOutcome): void {

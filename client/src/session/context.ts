@@ -54,6 +54,8 @@ export class SessionContext {
   readonly secrets: SecretSource;
   /** Every request from its sending until it is denied, released or expired, by the frame id of its Acquire. */
   readonly requests = new IdTable<SentRequest>();
+  /** The requests whose release a server has answered with `unknown`. They stay only to be listed in a resume. */
+  readonly unconfirmed = new Set<SentRequest>();
   /** Operations awaiting a reply on the current stream, by frame id. */
   readonly replies = new IdTable<Reply>();
   limits: Limits | undefined;
@@ -86,9 +88,24 @@ export class SessionContext {
     this.#intervalMs = Math.max(requestedMs, MIN_INTERVAL_MS);
   }
 
+  /** Whether the session has a lease, request or release that a server has still to handle. */
+  get hasRequests(): boolean {
+    return this.requests.size > this.unconfirmed.size;
+  }
+
+  /** Whether the session has a lease. `held` lacks those that a new server has not answered for yet. */
+  get hasLeases(): boolean {
+    return this.held.count > 0 || this.requests.values().some(({ stage }) => stage.kind === 'held');
+  }
+
   /** Whether going to another server would cost a lease. */
   get isPinned(): boolean {
-    return this.leasesPinned && this.held.count > 0;
+    return this.leasesPinned && this.hasLeases;
+  }
+
+  /** Whether the client has only one address, which may be a single server or a load balancer. */
+  get hasOneTarget(): boolean {
+    return this.ports.transport.targetCount === 1;
   }
 
   /** The TTL a request without one will have. */

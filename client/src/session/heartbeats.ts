@@ -1,4 +1,4 @@
-import { heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from '../timeline.js';
+import { heartbeatIntervalMs, heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from '../timeline.js';
 import { Alarm } from './alarms.js';
 import type { SessionContext } from './context.js';
 import { OverdueRequests } from './overdue-requests.js';
@@ -36,11 +36,11 @@ export class Heartbeats {
       readonly onSilence: () => void;
     },
   ) {
-    // When a reply is overdue, an extra heartbeat tests the server, unless one is already unanswered.
-    const probe = (): void => {
-      if (this.#unanswered === 0) this.#sendHeartbeat();
-    };
-    this.#overdue = new OverdueRequests(ctx, { probe, silent: events.onSilence });
+    this.#overdue = new OverdueRequests(ctx, {
+      silentMs: () => (this.#unanswered === 0 ? 0 : ctx.clock.nowMs() - this.#silentSinceMs),
+      probe: (overdue) => this.#probe(overdue),
+      silent: events.onSilence,
+    });
     ctx.outbox.onRequest = () => this.#overdue.onRequest();
   }
 
@@ -48,6 +48,11 @@ export class Heartbeats {
   start(): void {
     this.pushSeen = 0n;
     this.#lastSentMs = this.ctx.clock.nowMs();
+    // A new server knows no TTL yet, and may freeze before it has announced a fitting interval.
+    for (const { stage } of this.ctx.requests.values()) {
+      if (stage.kind !== 'held') continue;
+      this.ctx.intervalMs = Math.min(this.ctx.intervalMs, heartbeatIntervalMs(stage.lease.ttlMs));
+    }
     this.#schedule();
   }
 
@@ -76,8 +81,15 @@ export class Heartbeats {
     this.ctx.alarms.set(this.#alarm, this.#lastSentMs + this.ctx.intervalMs);
   }
 
+  /** Tests the server with an extra heartbeat, unless an unanswered one already does so. */
+  #probe(overdue: 'request' | 'heartbeat'): void {
+    if (this.#unanswered === 0) this.#sendHeartbeat();
+    // The first heartbeat may be waiting for a slow store. The server answers a second one without repeating that call.
+    else if (overdue === 'heartbeat' && this.ctx.held.count > 0) this.#write();
+  }
+
   #sendHeartbeat(): void {
-    const { alarms, clock, held, limits, outbox, sendTimes } = this.ctx;
+    const { alarms, clock, limits, outbox, sendTimes } = this.ctx;
     this.events.beforeHeartbeat();
     if (!outbox.open) return;
     if (this.#unanswered >= MAX_UNANSWERED_HEARTBEATS) {
@@ -86,15 +98,20 @@ export class Heartbeats {
     }
     this.#unanswered += 1;
     this.#lastSentMs = clock.nowMs();
-    if (this.#unanswered === 1 && held.count > 0) {
-      this.#silentSinceMs = this.#lastSentMs;
+    if (this.#unanswered === 1) this.#silentSinceMs = this.#lastSentMs;
+    if (this.#unanswered === 1 && this.ctx.hasLeases) {
       // The first check comes at the shortest patience, so an answered heartbeat costs no pass over the leases.
       alarms.set(this.#silenceAlarm, this.#silentSinceMs + heartbeatPatienceMs(this.ctx.intervalMs, 0));
     }
     sendTimes.prune(this.#lastSentMs - (limits?.maxTtlMs ?? FIRST_MAX_TTL_MS) - KEEP_SEND_TIMES_MS);
+    this.#schedule();
+    this.#write();
+  }
+
+  #write(): void {
+    const { held, outbox } = this.ctx;
     const value = { pushSeen: this.pushSeen, heldCount: held.count, heldHash: held.hash };
     held.heartbeatSent(outbox.send({ $case: 'heartbeat', value }));
-    this.#schedule();
     outbox.flush();
   }
 

@@ -10,6 +10,9 @@ const PROBE_MS = 1_500;
  * Detects a frozen server while a request waits for its reply. Regular heartbeats take three intervals to do so, which
  * is longer than many waits. A slow reply alone proves nothing, because the store may be slow. After a silence this
  * class therefore sends an extra heartbeat, the probe, and reports the server only if the probe gets no reply either.
+ *
+ * A queued request expects no reply, so for that request the silence begins with an unanswered regular heartbeat.
+ * Waiting at a server that answers therefore costs no message.
  */
 export class OverdueRequests {
   #step: 'idle' | 'watching' | 'probing' | 'reported' = 'idle';
@@ -19,8 +22,10 @@ export class OverdueRequests {
   constructor(
     private readonly ctx: SessionContext,
     private readonly events: {
-      /** Called to send a heartbeat now. */
-      readonly probe: () => void;
+      /** Returns how long the oldest unanswered heartbeat has waited; 0 if there is none. */
+      readonly silentMs: () => number;
+      /** Called to send a heartbeat now, because the reply to a request or to a regular heartbeat is overdue. */
+      readonly probe: (overdue: 'request' | 'heartbeat') => void;
       /** Called when the server has not answered that heartbeat either. */
       readonly silent: () => void;
     },
@@ -53,25 +58,35 @@ export class OverdueRequests {
 
   #check(): void {
     const answers = this.#answers();
+    const patienceMs = answers === 'later' ? this.#queuedPatienceMs() : 0;
     if (answers === 'none') this.stop();
-    else if (this.#hasHeard || answers === 'later') this.#begin('watching', OVERDUE_MS);
+    else if (this.#hasHeard || patienceMs > 0) this.#begin('watching', patienceMs || OVERDUE_MS);
     else if (this.#step === 'watching') {
       this.#begin('probing', PROBE_MS);
-      this.events.probe();
+      this.events.probe(answers === 'due' ? 'request' : 'heartbeat');
     } else {
       this.#step = 'reported';
       this.events.silent();
     }
   }
 
+  /** Returns how much longer queued requests wait for the reply to a heartbeat. */
+  #queuedPatienceMs(): number {
+    const silentMs = this.events.silentMs();
+    // With one address, a move may end the stream of a server that is only slow, so leases keep their own timeline.
+    if (silentMs === 0 || (this.ctx.hasOneTarget && this.ctx.hasLeases)) return OVERDUE_MS;
+    return Math.max(0, Math.ceil(OVERDUE_MS - silentMs));
+  }
+
   /** Returns whether a reply is `due` now, only expected `later` because the requests are queued, or not expected. */
   #answers(): 'none' | 'later' | 'due' {
-    const { clock, replies, requests } = this.ctx;
+    const { clock, replies, requests, unconfirmed } = this.ctx;
     if (replies.size > 0) return 'due';
     const nowMs = clock.nowMs();
     let answers: 'none' | 'later' = 'none';
-    for (const { stage } of requests.values()) {
-      if (stage.kind === 'held') continue;
+    for (const request of requests.values()) {
+      const { stage } = request;
+      if (stage.kind === 'held' || unconfirmed.has(request)) continue;
       // A cancelled or released request waits for the server's confirmation.
       if (stage.kind === 'givenUp') return 'due';
       // Position 0 means that the server has not yet reported a place in the queue.

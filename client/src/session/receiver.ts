@@ -212,7 +212,8 @@ export class Receiver {
     const reply = this.ctx.replies.get(id);
     if (reply?.kind !== 'release') return;
     this.ctx.replies.delete(id);
-    this.parts.releases.forget(reply.request, outcome);
+    if (outcome === 'unknown') this.parts.storeUnavailable();
+    this.parts.releases.answered(reply.request, outcome);
   }
 
   #lost({ push, reason, requestId }: Lost): void {

@@ -1,5 +1,5 @@
 import type { SessionContext } from './context.js';
-import type { ReleaseOutcome, SentRequest } from './request-state.js';
+import type { ReleaseOutcome, SentRequest, Stage } from './request-state.js';
 import { afterReading } from './timeout.js';
 
 /**
@@ -45,10 +45,27 @@ export class Releases {
     this.ctx.outbox.send({ $case: 'release', value: { requestId: BigInt(requestId) } });
   }
 
+  /**
+   * Reports a server's answer to a release. After `unknown`, the server may never reach its store again, so the request
+   * stays listed for the next one. The limit on such requests keeps a resume within the server's limit on entries.
+   */
+  answered(request: SentRequest, outcome: ReleaseOutcome): void {
+    const { limits, requests, unconfirmed } = this.ctx;
+    const { stage } = request;
+    if (stage.kind !== 'givenUp' || requests.get(request.id) !== request) return;
+    const hasRoom = unconfirmed.has(request) || unconfirmed.size < (limits?.maxRequestsPerSession ?? 0) / 2;
+    // A lease that `close` has ended has no `forgetAtMs`.
+    if (outcome === 'unknown' && hasRoom && Number.isFinite(stage.forgetAtMs)) {
+      unconfirmed.add(request);
+      this.#reportUnknown(request, stage);
+    } else this.forget(request, outcome);
+  }
+
   /** Stops tracking a request and reports the outcome of its release. */
   forget(request: SentRequest, outcome: ReleaseOutcome): void {
-    const { alarms, requests } = this.ctx;
+    const { alarms, requests, unconfirmed } = this.ctx;
     alarms.clear(request.alarm);
+    if (unconfirmed.size > 0) unconfirmed.delete(request);
     requests.delete(request.id);
     if (request.stage.kind === 'givenUp') request.stage.ended?.(outcome);
   }
@@ -60,15 +77,15 @@ export class Releases {
 
   #unanswered(request: SentRequest): void {
     if (request.stage.kind !== 'givenUp' || this.ctx.requests.get(request.id) !== request) return;
-    const { ended, forgetAtMs } = request.stage;
-    if (this.ctx.clock.nowMs() >= forgetAtMs) {
-      this.forget(request, 'unknown');
-      return;
-    }
-    // The caller has waited long enough and is told `unknown`. The request stays tracked until `forgetAtMs`.
-    request.stage = { ...request.stage, ended: undefined };
-    this.ctx.alarms.set(request.alarm, forgetAtMs);
-    ended?.('unknown');
+    if (this.ctx.clock.nowMs() >= request.stage.forgetAtMs) this.forget(request, 'unknown');
+    else this.#reportUnknown(request, request.stage);
+  }
+
+  /** Ends the caller's wait. The request stays tracked until `forgetAtMs`. */
+  #reportUnknown(request: SentRequest, stage: Extract<Stage, { kind: 'givenUp' }>): void {
+    request.stage = { ...stage, ended: undefined };
+    this.ctx.alarms.set(request.alarm, stage.forgetAtMs);
+    stage.ended?.('unknown');
   }
 
   #giveUp(

@@ -125,7 +125,7 @@ export class Resumption {
         this.releases.forget(request, 'expired');
         return;
       default:
-        this.releases.forget(request, 'unknown');
+        this.releases.answered(request, 'unknown');
     }
   }
 }

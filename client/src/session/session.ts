@@ -109,7 +109,7 @@ export class Session {
         failover: this.#failover,
         storeUnavailable: () => {
           // A single target may be a single server, so there the session waits for the server's advice to move.
-          if (ports.transport.targetCount > 1 && !ctx.isPinned) this.#failover.start('failed request');
+          if (!ctx.hasOneTarget && !ctx.isPinned) this.#failover.start('failed request');
         },
         closed: () => this.#closing.end('released'),
       },
@@ -165,7 +165,7 @@ export class Session {
 
   /** Tries another server after a watch or `holders` call failed, but only if no lease or queue place is at stake. */
   moveIfIdle(): void {
-    if (this.#ctx.requests.size === 0) this.#failover.start('outage');
+    if (!this.#ctx.hasRequests) this.#failover.start('outage');
   }
 
   /** Starts an acquire. Check `refusal` first. */

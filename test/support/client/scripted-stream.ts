@@ -112,6 +112,7 @@ export class ScriptedStream implements Stream {
       maxMessageBytes?: number;
       maxNamesPerLease?: number | undefined;
       maxPermits?: number;
+      maxRequestsPerSession?: number;
       serverId?: string;
     } = {},
   ): void {
@@ -124,7 +125,7 @@ export class ScriptedStream implements Stream {
       maxNamesPerLease: 'maxNamesPerLease' in changes ? changes.maxNamesPerLease : 16,
       maxMessageBytes: this.maxMessageBytes,
       maxFramesPerMessage: changes.maxFramesPerMessage ?? 4_096,
-      maxRequestsPerSession: 100_000,
+      maxRequestsPerSession: changes.maxRequestsPerSession ?? 100_000,
       maxPermits: changes.maxPermits,
       graceMs: 30_000,
     };

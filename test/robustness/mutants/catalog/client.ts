@@ -110,4 +110,17 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     test: 'never returns to an older holder reported by another server (S2)',
     unseen: 'servers read the newest holder from the store before they notify',
   },
+  {
+    id: 'client-interval-before-resumed',
+    title: 'a resuming client beats at the interval that its leases need',
+    edits: [
+      {
+        file: 'client/src/session/heartbeats.ts',
+        original: 'Math.min(this.ctx.intervalMs, heartbeatIntervalMs(stage.lease.ttlMs))',
+        replacement: 'this.ctx.intervalMs',
+      },
+    ],
+    test: 'suit the leases from `Opened` on, so that a server that freezes before `Resumed` is left in time',
+    unseen: 'losing a lease to two frozen servers violates no guarantee',
+  },
 ];

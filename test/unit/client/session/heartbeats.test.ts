@@ -127,6 +127,17 @@ describe('client: heartbeats', () => {
     expect(lease.state).to.equal('held');
   });
 
+  it('suit the leases from `Opened` on, so that a server that freezes before `Resumed` is left in time', async () => {
+    const harness = await ClientHarness.connected({}, 3);
+    const { lease } = await harness.hold('r', { ttlMs: 3_000 }, { heartbeatIntervalMs: 500 });
+    harness.stream.close();
+    await harness.clock.advance(10);
+    harness.stream.ready();
+    harness.stream.opened({ heartbeatIntervalMs: 5_000 });
+    await harness.clock.advance(1_500);
+    expect([harness.stream.target, lease.state]).to.deep.equal([2, 'held']);
+  });
+
   it('do not take a stall of this process for a silent server', async () => {
     const harness = await ClientHarness.connected();
     await harness.hold('r', { ttlMs: 60_000 });

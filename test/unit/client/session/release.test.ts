@@ -1,4 +1,4 @@
-import { Released_Outcome } from '@holdfast/protocol';
+import { Released_Outcome, ResumedLease_Outcome, ResumeEntry_Claim } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { ClientHarness, outcomeOf, rejectionOf } from '#support/client/harness.js';
 import { LeaseLostError } from '../../../../client/src/errors.js';
@@ -93,6 +93,62 @@ describe('client: release', () => {
     const { lease, id } = await harness.hold('r');
     harness.stream.lose(id);
     await lease[Symbol.asyncDispose]();
+  });
+});
+
+describe('client: a release that the store did not confirm', () => {
+  async function releaseInVain(harness: ClientHarness, stream = harness.stream): Promise<number> {
+    const { lease, id } = await harness.hold('r', { holdLeastMs: 20_000 });
+    await harness.clock.advance(500);
+    const releasing = lease.release();
+    await harness.clock.settle();
+    stream.released(Released_Outcome.OUTCOME_UNKNOWN);
+    expect([await releasing, harness.engaged]).to.deep.equal([{ outcome: 'unknown' }, false]);
+    return id;
+  }
+
+  const listedAfterBreak = async (harness: ClientHarness): Promise<number[]> =>
+    (await harness.breakAndReconnect())
+      .sent('resume')
+      .flatMap(({ value }) => value.entries.map(({ requestId }) => Number(requestId)));
+
+  it('is taken to the next server with its hold time, until a server confirms it', async () => {
+    const harness = await ClientHarness.connected({}, 2);
+    const request = await releaseInVain(harness);
+    expect(harness.stream.target).to.equal(1);
+    harness.stream.ready();
+    harness.stream.opened();
+    await harness.clock.settle();
+    const [entry] = harness.stream.last('resume').value.entries;
+    expect(entry).to.include({ claim: ResumeEntry_Claim.CLAIM_GIVEN_UP, heldMs: 500n });
+    harness.stream.resumed({ request, outcome: ResumedLease_Outcome.OUTCOME_UNKNOWN });
+    expect(await listedAfterBreak(harness)).to.deep.equal([request]);
+    harness.stream.resumed({ request, outcome: ResumedLease_Outcome.OUTCOME_RELEASED });
+    expect(await listedAfterBreak(harness)).to.deep.equal([]);
+    await harness.hold('next');
+    expect(harness.engaged).to.equal(true);
+  });
+
+  it('causes no traffic at the only server, and is forgotten after a TTL', async () => {
+    const harness = await ClientHarness.connected();
+    await releaseInVain(harness);
+    harness.stream.say(0, { $case: 'extended', value: { anchor: 0n, groups: [], heartbeatIntervalMs: 60_000 } });
+    await harness.clock.advance(30_000);
+    expect([harness.streams.length, harness.stream.sent('heartbeat').length]).to.deep.equal([1, 0]);
+    expect(await listedAfterBreak(harness)).to.deep.equal([]);
+  });
+
+  it('does not prolong a close', async () => {
+    const harness = await ClientHarness.connected();
+    await releaseInVain(harness);
+    harness.stream.close();
+    expect(await outcomeOf(harness.client.close())).to.not.equal('pending');
+  });
+
+  it("is listed only within half of the server's limit on requests", async () => {
+    const harness = await ClientHarness.connected({}, 1, { maxRequestsPerSession: 2 });
+    const [first] = [await releaseInVain(harness), await releaseInVain(harness)];
+    expect(await listedAfterBreak(harness)).to.deep.equal([first]);
   });
 });
 

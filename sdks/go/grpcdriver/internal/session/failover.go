@@ -29,6 +29,14 @@ func (s *Session) onStoreFailure(isOutage bool) {
 	}
 }
 
+// onFailedStoreCall handles a single request or release that has failed because of the store.
+func (s *Session) onFailedStoreCall() {
+	// A single address may be a single server, so there the session waits for the server's advice to move.
+	if len(s.options.Servers) > 1 && !s.isPinned() {
+		s.onStoreFailure(false)
+	}
+}
+
 func (f *failover) onStoreAnswer() {
 	f.moves, f.isOutage = 0, false
 	f.timer.stop()

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -24,6 +25,8 @@ type heartbeats struct {
 	pushSeen uint64
 	// beatAt is the time of the latest heartbeat, and heardAt that of the latest message from the server.
 	beatAt, heardAt time.Duration
+	// silentSince is the time of the oldest unanswered heartbeat.
+	silentSince time.Duration
 	// unanswered is counted, not timed, because after a stall of this process the answers may merely be unread.
 	unanswered                                 int
 	heartbeatTimer, silenceTimer, overdueTimer timer
@@ -45,23 +48,28 @@ func (st *Stream) sendHeartbeat() {
 		st.Ended(s.unavailable("no answer to heartbeats"))
 		return
 	}
+	st.writeHeartbeat()
+	st.beatAt = s.now()
+	s.set(&st.heartbeatTimer, st.interval, st.sendHeartbeat)
+	if st.unanswered++; st.unanswered > 1 {
+		return
+	}
+	st.silentSince = st.beatAt
+	st.silenceTimer.stop()
+	if leaveAt := s.earliestDeadline(reserveShare); leaveAt != never {
+		s.set(&st.silenceTimer, min(max(leaveAt-st.beatAt, st.interval/2), 2*st.interval), st.leaveIfSilent)
+	}
+}
+
+func (st *Stream) writeHeartbeat() {
 	heartbeat := &pb.Heartbeat{PushSeen: st.pushSeen}
-	for _, r := range s.sent {
+	for _, r := range st.session.sent {
 		if r.heldAfter != 0 {
 			heartbeat.HeldCount++
 			heartbeat.HeldHash ^= r.hash
 		}
 	}
 	st.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Heartbeat{Heartbeat: heartbeat}})
-	st.beatAt = s.now()
-	s.set(&st.heartbeatTimer, st.interval, st.sendHeartbeat)
-	if st.unanswered++; st.unanswered > 1 {
-		return
-	}
-	st.silenceTimer.stop()
-	if leaveAt := s.earliestDeadline(reserveShare); leaveAt != never {
-		s.set(&st.silenceTimer, min(max(leaveAt-st.beatAt, st.interval/2), 2*st.interval), st.leaveIfSilent)
-	}
 }
 
 // probe asks for a sign of life, unless a heartbeat is already doing so.
@@ -79,28 +87,53 @@ func (st *Stream) leaveIfSilent() {
 
 // watchForAnswers finds a frozen server sooner than regular heartbeats do. A late answer alone proves nothing, because
 // the store may be slow, so the session leaves only if a probe gets no answer either.
-func (st *Stream) watchForAnswers() {
+//
+// A queued request expects no answer, so for that request the silence begins with an unanswered regular heartbeat.
+// Waiting at a server that answers therefore costs no message.
+func (st *Stream) watchForAnswers(delay time.Duration) {
 	s := st.session
 	since := s.now()
-	s.set(&st.overdueTimer, overdueAfter, func() {
+	s.set(&st.overdueTimer, delay, func() {
+		isDue, patience := s.expectsAnswer(), time.Duration(0)
+		if !isDue {
+			patience = st.queuedPatience()
+		}
 		switch {
-		case st.heardAt <= since && s.expectsAnswer():
-			st.probe()
+		case !isDue && len(s.pending) == 0:
+		case st.heardAt > since || patience > 0:
+			st.watchForAnswers(cmp.Or(patience, overdueAfter))
+		default:
+			if isDue {
+				st.probe()
+			} else if s.earliestDeadline(0) != never {
+				// The first heartbeat may be waiting for a slow store. The server answers a second one without
+				// repeating that call.
+				st.writeHeartbeat()
+			}
 			s.set(&st.overdueTimer, probeTimeout, func() {
-				if st.watchForAnswers(); st.heardAt <= since {
+				if st.watchForAnswers(overdueAfter); st.heardAt <= since {
 					st.leaveIfSilent()
 				}
 			})
-		case len(s.pending) > 0 || s.expectsAnswer():
-			st.watchForAnswers()
 		}
 	})
+}
+
+// queuedPatience returns how much longer queued requests wait for the answer to a heartbeat.
+func (st *Stream) queuedPatience() time.Duration {
+	s := st.session
+	// With one address, a move may end the stream of a server that is only slow, so leases keep their own timeline.
+	if st.unanswered == 0 || len(s.options.Servers) == 1 && s.earliestDeadline(0) != never {
+		return overdueAfter
+	}
+	return max(0, st.silentSince+overdueAfter-s.now())
 }
 
 func (s *Session) expectsAnswer() bool {
 	now := s.now()
 	for _, r := range s.sent {
-		if r.stage == givenUp || r.stage == open && (r.position == 0 || now-r.startedAt >= r.Wait) {
+		_, isAnswered := s.unsettled[r]
+		if r.stage == givenUp && !isAnswered || r.stage == open && (r.position == 0 || now-r.startedAt >= r.Wait) {
 			return true
 		}
 	}

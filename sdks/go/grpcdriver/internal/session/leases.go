@@ -180,13 +180,30 @@ func (st *Stream) sendRelease(r *request) {
 func (s *Session) onReleased(frameID uint64, failure *driver.Failure) {
 	r := s.current.releases[frameID]
 	if delete(s.current.releases, frameID); r.is(givenUp) {
+		s.settle(r, failure)
+	}
+}
+
+// settle reports a server's answer to a release. After a transient failure, the server may never reach its store
+// again, so the request stays listed for the next one. The limit on such requests keeps a resume within the server's
+// limit on entries.
+func (s *Session) settle(r *request, failure *driver.Failure) {
+	delete(s.unsettled, r)
+	hasRoom := 2*len(s.unsettled) < int(s.limits.MaxRequestsPerSession)
+	if failure == nil || !failure.IsTransient || !hasRoom || s.onClosed != nil {
 		s.forget(r, failure)
+		return
+	}
+	done := r.onReleased
+	if s.unsettled[r], r.onReleased = (struct{}{}), nil; done != nil {
+		done(failure)
 	}
 }
 
 func (s *Session) forget(r *request, failure *driver.Failure) {
 	r.stage = forgotten
 	r.endTimer.stop()
+	delete(s.unsettled, r)
 	if delete(s.sent, r.id); r.onReleased != nil {
 		r.onReleased(failure)
 	}

@@ -145,6 +145,57 @@ func TestAnUnconfirmedReleaseIsForgottenAfterATTL(t *testing.T) {
 	equal(f, len(f.alarms), 0)
 }
 
+// releaseInVain releases a lease at a server whose store does not confirm that.
+func (f *fixture) releaseInVain() *holder {
+	h, w := f.hold(driver.Request{HoldLeast: 20 * second}), f.latest()
+	f.pass(500 * ms)
+	h.release()
+	w.answer(w.last().Id, &pb.Released{Outcome: pb.Released_OUTCOME_UNKNOWN})
+	equal(f, h.story(), "granted confirmed:false")
+	return h
+}
+
+func TestAReleaseThatTheStoreDidNotConfirmIsTakenToTheNextServer(t *testing.T) {
+	f := start(t, "a", "b")
+	h := f.releaseInVain()
+	w := f.accept()
+	entry := w.last().GetResume().Entries[0]
+	equal(f, fmt.Sprint(w.Server, entry.Claim, entry.GetHeldMs()), "1 CLAIM_GIVEN_UP 500")
+	w.answer(0, resumedAs(pb.ResumedLease_OUTCOME_UNKNOWN, h.id, nil))
+	w = f.reconnect()
+	equal(f, len(w.last().GetResume().GetEntries()), 1)
+	w.answer(0, resumedAs(pb.ResumedLease_OUTCOME_RELEASED, h.id, nil))
+	equal(f, f.isIdle(), true)
+	equal(f, h.story(), "granted confirmed:false")
+}
+
+func TestAnUnsettledReleaseCausesNoTrafficAndIsForgottenAfterATTL(t *testing.T) {
+	f := start(t, "a")
+	f.releaseInVain()
+	f.answerHeartbeats(&pb.Extended{})
+	f.pass(30 * second)
+	// Open, Acquire, Release and the regular heartbeats.
+	equal(f, len(f.latest().frames), 3+6)
+	equal(f, f.isIdle(), true)
+}
+
+func TestAnUnsettledReleaseDoesNotProlongAClose(t *testing.T) {
+	f := start(t, "a")
+	f.releaseInVain()
+	f.Close(func() {})
+	equal(f, f.latest().last().GetClose() != nil, true)
+}
+
+func TestUnsettledReleasesAreBoundedAndTakeNoRoomFromRequests(t *testing.T) {
+	f := start(t, "a")
+	f.releaseInVain()
+	f.limits.MaxRequestsPerSession = 2
+	f.releaseInVain()
+	f.hold(driver.Request{})
+	equal(f, f.hold(driver.Request{}).story(), "granted")
+	equal(f, len(f.reconnect().last().GetResume().Entries), 3)
+}
+
 func TestAReleaseOutlastsAnOutage(t *testing.T) {
 	f := start(t, "a")
 	h, waiter := f.hold(driver.Request{}), f.request(driver.Request{Wait: time.Minute})

@@ -110,6 +110,50 @@ func TestAnUnansweredRequestLeavesOnlyASilentServer(t *testing.T) {
 	}
 }
 
+// queue starts a long wait, which the server reports as queued.
+func (f *fixture) queue() {
+	h := f.request(driver.Request{Wait: never})
+	f.latest().answer(h.id, &pb.Queued{Position: 1})
+}
+
+func TestAQueuedRequestLeavesAFrozenServerSoonAfterItsNextHeartbeat(t *testing.T) {
+	for _, servers := range [][]string{{"a", "b"}, {"balancer"}} {
+		for moment := range time.Duration(12) {
+			f := start(t, servers...)
+			f.pass(moment * 70 * ms)
+			f.answerHeartbeats(&pb.Extended{})
+			f.queue()
+			f.pass(time.Minute + ms + moment*400*ms)
+			// Open, Acquire and the regular heartbeats.
+			equal(f, len(f.latest().frames), 2+12)
+			f.onFrame = nil
+			f.pass(7_499*ms - ms - moment*400*ms)
+			equal(f, len(f.wires), 1)
+			f.pass(ms)
+			equal(f, len(f.wires), 2)
+		}
+	}
+}
+
+func TestAQueuedRequestMovesLeasesOnlyFromASilentServerToAnother(t *testing.T) {
+	for _, c := range []struct {
+		servers      []string
+		answersProbe bool
+		streams      int
+	}{{[]string{"a", "b"}, false, 2}, {[]string{"a", "b"}, true, 1}, {[]string{"a"}, false, 1}} {
+		f := start(t, c.servers...)
+		f.hold(driver.Request{})
+		f.queue()
+		f.pass(5_500 * ms)
+		// The regular heartbeat waits for the store.
+		if c.answersProbe {
+			f.answerHeartbeats(&pb.Extended{})
+		}
+		f.pass(4 * second)
+		equal(f, len(f.wires), c.streams)
+	}
+}
+
 func TestACancelledMoveGoesOnOnlyAtTheSameServer(t *testing.T) {
 	for _, other := range []string{"a", "b"} {
 		f := start(t, "a", other)

@@ -55,7 +55,7 @@ func (s *Session) onResumed(resumed *pb.Resumed) {
 		case r.stage == givenUp && isGone:
 			s.forget(r, nil)
 		case r.stage == givenUp:
-			s.forget(r, s.unconfirmed())
+			s.settle(r, s.unconfirmed())
 		// Lost may have overtaken this frame.
 		case isGone || r.isLost:
 			s.onLost(r, false)

@@ -56,6 +56,8 @@ type Session struct {
 	// pending has the requests whose callers wait, and sent has those that a server may know, by their ids.
 	pending map[*request]struct{}
 	sent    map[uint64]*request
+	// unsettled is the part of sent whose release a server could not confirm. It stays only to be listed in a resume.
+	unsettled map[*request]struct{}
 	// started counts all requests.
 	started uint64
 
@@ -71,7 +73,7 @@ type Session struct {
 func New(ports Ports, options Options) *Session {
 	s := &Session{ports: ports, options: options, random: rand.NewChaCha8(options.Seed)}
 	s.limits = &pb.Limits{DefaultTtlMs: 30_000, MaxRequestsPerSession: 20_000}
-	s.pending, s.sent = map[*request]struct{}{}, map[uint64]*request{}
+	s.pending, s.sent, s.unsettled = map[*request]struct{}{}, map[uint64]*request{}, map[*request]struct{}{}
 	s.previous, s.lastServer = make([]Connection, len(options.Servers)), -1
 	s.newIdentity()
 	return s
@@ -79,6 +81,9 @@ func New(ports Ports, options Options) *Session {
 
 // Close ends a session that has neither callers nor leases, and calls done when nothing is left at a server.
 func (s *Session) Close(done func()) {
+	for r := range s.unsettled {
+		s.forget(r, nil)
+	}
 	s.onClosed = done
 	s.continueClose()
 }

@@ -54,7 +54,7 @@ func (st *Stream) send(frame *pb.ClientFrame) uint64 {
 	frame.Id = st.session.lastID
 	st.queue(frame)
 	if frame.GetHeartbeat() == nil && !st.overdueTimer.isSet() {
-		st.watchForAnswers()
+		st.watchForAnswers(overdueAfter)
 	}
 	return frame.Id
 }
@@ -136,6 +136,9 @@ func (st *Stream) dispatch(frame *pb.ServerFrame) {
 		s.onFailed(r, failure)
 		s.onReleased(frame.Id, failure)
 	case *pb.ServerFrame_Released:
+		if kind.Released.Outcome == pb.Released_OUTCOME_UNKNOWN {
+			s.onFailedStoreCall()
+		}
 		s.onReleased(frame.Id, s.releaseFailure(kind.Released.Outcome))
 	case *pb.ServerFrame_Extended:
 		st.setInterval(kind.Extended.HeartbeatIntervalMs)

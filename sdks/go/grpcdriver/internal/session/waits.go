@@ -62,7 +62,7 @@ func (s *Session) refusal(r *request) *driver.Failure {
 		return &driver.Failure{Reason: "FIELD_INVALID", Message: problem}
 	}
 	// The server enforces its limit. This check bounds the session while no server answers.
-	if limit := int(s.limits.MaxRequestsPerSession); max(len(s.pending), len(s.sent)) >= limit {
+	if limit := int(s.limits.MaxRequestsPerSession); max(len(s.pending), len(s.sent)-len(s.unsettled)) >= limit {
 		failure := s.unavailable(fmt.Sprintf("too many leases and waits: --max-requests-per-session is %d", limit))
 		failure.Reason = "LIMIT_REACHED"
 		return failure
@@ -132,9 +132,8 @@ func (s *Session) onDenied(r *request, denied *pb.Denied) {
 }
 
 func (s *Session) onFailed(r *request, failure *driver.Failure) {
-	// A single address may be a single server, so there the session waits for the server's advice to move.
-	if failure.Reason == "STORE_UNAVAILABLE" && len(s.options.Servers) > 1 && !s.isPinned() {
-		s.onStoreFailure(false)
+	if failure.Reason == "STORE_UNAVAILABLE" {
+		s.onFailedStoreCall()
 	}
 	switch {
 	case !s.withdraw(r):
