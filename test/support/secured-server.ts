@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { blocksOf, pageText } from './markdown-blocks.js';
+import { pageText } from './markdown-blocks.js';
 import { runServer, type ServerProcess, startServer } from './server-process.js';
 
 /** A server that is set up as docs/operations/security.md says, and the files its clients need. */
@@ -16,9 +16,9 @@ export interface SecuredServer {
 /** Creates certificates and a token with the documented commands, and starts a server with them. */
 export async function startSecuredServer(): Promise<SecuredServer> {
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-secured-'));
-  const page = 'docs/operations/security.md';
-  const lines = blocksOf(page, pageText(page)).find(({ text }) => text.startsWith('openssl '))?.text ?? '';
-  execFileSync('sh', ['-ec', lines], { cwd: folder, stdio: 'pipe' });
+  const pages = pageText('docs/getting-started.md') + pageText('docs/operations/security.md');
+  const lines = pages.match(/^openssl .*$/gm) ?? [];
+  execFileSync('sh', ['-ec', lines.join('\n')], { cwd: folder, stdio: 'pipe' });
   const { stdout, stderr } = await runServer({ args: ['token', 'invoicer'] });
   writeFileSync(join(folder, 'tokens'), stdout);
   writeFileSync(join(folder, 'invoicer.token'), stderr);

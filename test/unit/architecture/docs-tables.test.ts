@@ -69,7 +69,7 @@ describe('docs/reference/errors.md', () => {
     );
     const causes = /type LossCause = ([^;]+);/.exec(source('client/src/errors.ts'))?.[1] ?? '';
     for (const [cause] of causes.matchAll(/\w+/g))
-      expect(pageText('docs/reference/errors.md')).to.include(`| ${code(cause)} |`);
+      expect(pageText('docs/guides/lost-leases.md')).to.include(`| ${code(cause)} |`);
   });
 
   it('quotes only startup errors that exist', () => {
@@ -97,8 +97,7 @@ describe('docs/reference/server.md', () => {
 });
 
 describe('docs/reference/client.md', () => {
-  const page = pageText('docs/reference/client.md');
-  const signatures = pageText('docs/reference/client-signatures.md');
+  const [page = '', signatures = ''] = pageText('docs/reference/client.md').split('\n## Signatures\n');
 
   it('lists every export other than the error classes among the signatures', () => {
     const exported = CLIENT_EXPORTS.flatMap(({ names }) => names).filter((name) => !(name in errors));
