@@ -1,10 +1,16 @@
-import { DEFERRING_SEEDS_FROM, POSTGRES_SEEDS_FROM, SHARING_SEEDS_FROM } from '#support/seed-ranges.js';
+import {
+  DEFERRING_SEEDS_FROM,
+  POSTGRES_SEEDS_FROM,
+  SENTINEL_SEEDS_FROM,
+  SHARING_SEEDS_FROM,
+} from '#support/seed-ranges.js';
 import { SeededRandom } from '#support/seeded-random.js';
 import { simulateEmbedded, simulateRestarts } from './embedded-system.js';
 import type { Outcome } from './outcome.js';
 import { simulatePostgres } from './postgres-system.js';
 import { simulateRedlock } from './redlock/redlock-system.js';
 import type { RunOptions } from './scenario.js';
+import { simulateSentinel } from './sentinel/sentinel-system.js';
 import { simulateSharing } from './sharing-system.js';
 
 export type { RunOptions } from './scenario.js';
@@ -37,11 +43,14 @@ const DEFERRING: SimulatedSystem = {
   },
 };
 
+const SENTINEL: SimulatedSystem = { name: 'sentinel', share: 0, simulate: simulateSentinel };
+
 /** Decorrelates the choice of system from the rest of the run. */
 const CHOICE = 0x5eed;
 
 /** Returns the system that a seed selects. */
 export function systemOf(seed: number): SimulatedSystem {
+  if (seed >= SENTINEL_SEEDS_FROM) return SENTINEL;
   if (seed >= DEFERRING_SEEDS_FROM) return DEFERRING;
   if (seed >= SHARING_SEEDS_FROM) return SHARING;
   if (seed >= POSTGRES_SEEDS_FROM) return POSTGRES;

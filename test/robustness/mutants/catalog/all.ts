@@ -3,6 +3,7 @@ import { ADMIN_MUTANTS } from './admin.js';
 import { CLIENT_MUTANTS } from './client.js';
 import { CORE_MUTANTS } from './core.js';
 import { EMBEDDED_MUTANTS } from './embedded.js';
+import { GROUP_MUTANTS } from './group.js';
 import { HTTP_MUTANTS } from './http.js';
 import { IDEMPOTENT_ROUTES_MUTANTS } from './idempotent-routes.js';
 import { INTENTS_MUTANTS } from './intents.js';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EMBEDDED_MUTANTS,
   ...REDLOCK_MUTANTS,
   ...REDIS_SCRIPTS_MUTANTS,
+  ...GROUP_MUTANTS,
   ...NODE_MODEL_MUTANTS,
   ...POSTGRES_MUTANTS,
   ...ONCE_MUTANTS,

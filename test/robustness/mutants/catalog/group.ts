@@ -1,0 +1,175 @@
+import { SENTINEL_SEEDS_FROM } from '#support/seed-ranges.js';
+import type { Mutant } from '../mutant.js';
+
+const COORDINATOR = 'server/src/store/redlock/coordinator';
+const WATCH = `${COORDINATOR}/group/primary-watch.ts`;
+const NODE = `${COORDINATOR}/group/group-node.ts`;
+const SYNC = `${COORDINATOR}/members/record-sync.ts`;
+const VIEW = `${COORDINATOR}/members/cluster-view.ts`;
+const LUA = 'server/src/store/redlock/node/scripts/lua';
+
+const KEEPS = 'keep every kind of replicated lease through the pause, but only once the old primary is out of use';
+const DELIVERS = 'resume a lease during the pause at a server that has just started, but deliver no grant';
+const TAKES_OVER = 'take over a plain node only after its servers have stopped, and with a full pause';
+const FAILOVER_TESTS = ['test/unit/server/store/redlock/coordinator/group/failover.test.ts'];
+const SAME_LIST = 'all simulated servers list the same, distinct Sentinels';
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    id: 'group-majority',
+    firstSeed: SENTINEL_SEEDS_FROM + 10,
+    title: 'a majority of the Sentinels confirms the primary',
+    edits: [{ file: WATCH, original: '2 * ids.size > opinions.length', replacement: 'ids.size > 0' }],
+    test: 'needs a majority of the listed Sentinels for one address and epoch',
+  },
+  {
+    id: 'group-sentinel-ids',
+    title: 'a Sentinel counts once',
+    edits: [{ file: WATCH, original: '.add(sentinelId)', replacement: '.add({})' }],
+    test: 'counts a Sentinel that is listed twice once',
+    unseen: SAME_LIST,
+  },
+  {
+    id: 'group-process',
+    title: 'the Sentinels confirm the process, not only its address',
+    edits: [{ file: WATCH, original: '[identity ?? each.identity,', replacement: '[each.identity,' }],
+    test: 'use no process at the primary’s address that the Sentinels do not know',
+    unseen: 'a simulated address leads to one process at a time',
+  },
+  {
+    id: 'group-leader-address',
+    title: 'the address comes from GET-MASTER-ADDR-BY-NAME',
+    edits: [{ file: WATCH, original: 'const { host, port } = address;', replacement: 'const { host, port } = after;' }],
+    test: 'takes the new address from a Sentinel that still leads the failover',
+    unseen: 'one leader is no majority, so the failover is only noticed later',
+  },
+  {
+    id: 'group-equal-epochs',
+    title: 'an address counts only between two equal epochs',
+    edits: [{ file: WATCH, original: '  if (before.epoch !== after.epoch) return undefined;\n', replacement: '' }],
+    test: 'ignores replies between which the epoch changed',
+    unseen: 'a simulated Sentinel answers all commands at once',
+  },
+  {
+    id: 'group-confirmation-ends',
+    title: 'a confirmation ends',
+    edits: [{ file: WATCH, original: 'opinionOf(replies, askedMs +', replacement: 'opinionOf(replies, 1e9 +' }],
+    test: 'stop using a primary T after the last confirmation, and say what the Sentinels do',
+  },
+  {
+    id: 'group-confirmation-begins',
+    title: 'a confirmation counts from its question',
+    edits: [{ file: WATCH, original: 'answer, question.askedMs)', replacement: 'answer, this.clock.nowMs())' }],
+    test: 'counts a confirmation from the oldest question of its majority',
+    unseen: 'it takes slow answers of most Sentinels across a failover, and the margins hide the rest',
+  },
+  {
+    id: 'group-late-reply',
+    title: 'a reply counts only while its primary is confirmed',
+    edits: [
+      { file: NODE, original: '      if (!this.#isConfirmed(link)) return answered(UNCONFIRMED);\n', replacement: '' },
+    ],
+    test: 'do not count a reply that arrives after the confirmation has ended',
+    unseen: 'the primary also refuses late calls',
+  },
+  {
+    id: 'group-late-call',
+    title: 'a primary runs no call after its confirmation',
+    edits: [{ file: NODE, original: '{ ...batch, notAfterUs: this.#notAfterUs(link) }', replacement: 'batch' }],
+    test: 'do not let a delayed call extend a lease on an old primary',
+    unseen: 'it takes a delayed extension, a failover back, and a caller that extends an expired lock',
+  },
+  {
+    id: 'group-late-call-script',
+    title: 'a primary runs no call after its confirmation (Lua)',
+    edits: [{ file: `${LUA}/lib/require-member.lua`, original: 'if ARGV[5] and', replacement: 'if false and' }],
+    test: 'refuse a batch that arrives after its deadline',
+  },
+  {
+    id: 'group-term',
+    firstSeed: SENTINEL_SEEDS_FROM + 3,
+    title: 'the tag includes the epoch and the address',
+    edits: [
+      { file: NODE, original: 'primary: link.primary }', replacement: "primary: { ...link.primary, term: '' } }" },
+    ],
+    test: 'pause when the Sentinels return to a primary that was never demoted',
+  },
+  {
+    id: 'group-term-script',
+    title: 'a primary in another term gets a new tag (Lua)',
+    edits: [{ file: `${LUA}/poll.lua`, original: 'termOf(tag) ~= termOf(newTag)', replacement: 'false' }],
+    test: 'retag a primary in another term, unless its record has other Sentinels',
+  },
+  {
+    id: 'group-longer-pause',
+    firstSeed: SENTINEL_SEEDS_FROM + 12,
+    title: 'the pause outlasts the confirmations of the old primary',
+    edits: [{ file: `${COORDINATOR}/settings.ts`, original: 'return overlapMs(settings) + ', replacement: 'return ' }],
+    test: 'pause for T longer than the greatest TTL, and call that a failover',
+  },
+  {
+    id: 'group-survivors-wait',
+    title: 'no lease is extended while the old primary may be in use',
+    edits: [{ file: SYNC, original: 'sinceMs + overlapMs(settings) +', replacement: 'sinceMs +' }],
+    test: KEEPS,
+  },
+  {
+    id: 'group-survivors-clock',
+    title: 'that wait allows for a new primary whose clock is behind',
+    edits: [{ file: SYNC, original: ' + settings.group.clockLagMs', replacement: '' }],
+    test: KEEPS,
+    unseen: 'only a caller that extends an expired lock would notice',
+  },
+  {
+    id: 'group-no-delivery',
+    title: 'no adoption delivers a grant during the pause',
+    edits: [
+      {
+        file: `${COORDINATOR}/coordinator.ts`,
+        original: 'const { delivers } = request;',
+        replacement: 'const delivers = undefined;',
+      },
+    ],
+    test: DELIVERS,
+    unseen: 'it takes an undone grant whose request is still open after the failover',
+  },
+  {
+    id: 'group-greatest-ttl-script',
+    title: 'a new tag keeps the greatest TTL (Lua)',
+    edits: [{ file: `${LUA}/poll.lua`, original: 'if record and ageMs >', replacement: 'if ageMs >' }],
+    test: 'keep the greatest TTL through a new tag, and forget an old one only while they have a record',
+  },
+  {
+    id: 'group-remembered-ttl',
+    title: 'a server tells a new primary the greatest TTL',
+    edits: [{ file: SYNC, original: 'ids.length === 0 ? this.#greatestTtlMs : 0', replacement: '0' }],
+    test: 'pause for the TTL of a cut-off server, which only another server has seen',
+    unseen: 'a simulated new primary always has that TTL',
+  },
+  {
+    id: 'group-mark',
+    title: 'the record of a group conflicts with servers that know no groups',
+    edits: [{ file: VIEW, original: "' (on Redis with Sentinel)'", replacement: "''" }],
+    test: 'store a key template that no plain server has',
+    unseen: SAME_LIST,
+  },
+  {
+    id: 'group-other-list',
+    title: 'a server takes no group from running servers with other Sentinels',
+    edits: [{ file: SYNC, original: ' && !seenByOthers.includes(SETTINGS_MATCH)', replacement: '' }],
+    tests: FAILOVER_TESTS,
+    test: TAKES_OVER,
+    unseen: SAME_LIST,
+  },
+  {
+    id: 'group-takeover-pause',
+    title: 'a node becomes a group only through a pause',
+    edits: [{ file: VIEW, original: 'return isForeign ? undefined : record;', replacement: 'return record;' }],
+    tests: FAILOVER_TESTS,
+    test: TAKES_OVER,
+    unseen: SAME_LIST,
+  },
+];
+
+/** Mutants of the rules for a Redis with Sentinel. */
+export const GROUP_MUTANTS = MUTANTS.map((mutant): Mutant => ({ firstSeed: SENTINEL_SEEDS_FROM, ...mutant }));
