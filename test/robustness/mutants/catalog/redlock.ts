@@ -450,6 +450,19 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     unseen: 'the servers of a run agree on these settings',
   },
   {
+    id: 'old-key-template',
+    title: 'a server with the old key template extends nothing',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/cluster-view.ts',
+        original: 'return hasSameKeys ?',
+        replacement: 'return true ?',
+      },
+    ],
+    test: 'lets a server with the old key template extend nothing, so that its leases expire',
+    unseen: 'the servers of a run agree on these settings',
+  },
+  {
     id: 'founded-by-all',
     title: 'a bootstrap needs all nodes',
     edits: [

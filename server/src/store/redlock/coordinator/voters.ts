@@ -25,14 +25,14 @@ export interface Voters {
   readonly size: number;
   /** The voters for new rounds. */
   readonly voterSet: VoterSet;
-  /** The voters for extending, adopting and reading leases. They differ from `voterSet` only in a group's pause. */
+  /** The voters for extending, adopting and reading leases. A group has them during its pause too. */
   readonly leaseVoterSet: VoterSet;
   nodeName(node: number): string;
   /** Whether a call to this node would be sent. */
   reachable(node: number): boolean;
   /** Whether the node's grants count: it is a connected voting member with a trusted clock. */
   mayVote(node: number): boolean;
-  /** Whether the node has the data that `leaseVoterSet` expects, so that its answers about leases count. */
+  /** Whether the node's answers about leases count: it has the data that the record lists, or is a paused group. */
   isMember(node: number): boolean;
   /** Why nothing can be granted now; `undefined` when it can. */
   blockingReason(): string | undefined;

@@ -45,6 +45,15 @@ export class ClusterView {
     return this.#voterSet;
   }
 
+  /**
+   * The voters for this server's leases. There are none if the cluster has other lock keys than this server, because
+   * grants under those keys resume when the leases under the old ones should have expired.
+   */
+  get leaseVoterSet(): VoterSet {
+    const hasSameKeys = this.#record?.terms.keyTemplate === this.terms.keyTemplate;
+    return hasSameKeys ? this.#voterSet : { ...this.#voterSet, stamps: {} };
+  }
+
   memberEntry(id: NodeId): MemberEntry | undefined {
     return this.#record?.seats[id];
   }

@@ -1,10 +1,15 @@
 import { expect } from 'chai';
 import { MembershipRig } from '#support/redlock/membership-rig.js';
+import { ModelNode } from '#support/redlock/model-node.js';
 import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { SeededRandom } from '#support/seeded-random.js';
+import { grantee } from '#support/stores/store-entries.js';
+import { StoreOperations } from '#support/stores/store-operations.js';
 import {
   type MembershipStamp,
   recordKeyOf,
 } from '../../../../../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import { RedlockStore } from '../../../../../../../server/src/store/redlock/coordinator/redlock-store.js';
 
 describe('a cluster of nodes', () => {
   it('bootstraps once every lease that its nodes may have lost has expired', async () => {
@@ -413,5 +418,22 @@ describe('reconfiguring a cluster', () => {
     expect(await rig.during(other.membership.reconfigure())).to.include({ kind: 'done' });
     expect(other.membership.blockingReason()).to.contain('key template changed: leases may remain under the old keys');
     await rig.until(() => other.membership.blockingReason() === undefined, 5_000);
+  });
+
+  it('lets a server with the old key template extend nothing, so that its leases expire', async () => {
+    const rig = new MembershipRig(3);
+    await rig.ready();
+    const nodes = rig.redises.map((redis) => new ModelNode(redis, rig.settings));
+    const events = { event: () => undefined, fatal: expect.fail };
+    const store = new RedlockStore(rig.settings, nodes, { clock: rig.world, random: new SeededRandom(1), events });
+    store.open();
+    const on = new StoreOperations(() => store);
+    const other = rig.server({ keyTemplate: 'locks:{ns}:{name}' });
+    await rig.world.advance(100);
+    const token = await rig.during(on.granted('a', grantee('one', { ttlMs: 2_000 })));
+    expect(await rig.during(on.extend('a', 'one', token, 2_000))).to.equal('renewed');
+    await rig.during(other.membership.reconfigure());
+    await rig.until(() => store.nodes.blockingReason()?.includes('--redis-key-template') === true, 1_000);
+    expect(await rig.during(on.extend('a', 'one', token, 2_000))).to.equal('unknown');
   });
 });
