@@ -143,7 +143,7 @@ export type ReleaseOutcome = 'released' | 'expired' | 'unknown';
 export interface ReleaseResult {
   /**
    * `released`: the server released the lease. `expired`: the lease had already ended. `unknown`: the release was not
-   * confirmed before the deadline, and the lease will expire.
+   * confirmed. It is repeated in the background, and the lease expires at the latest.
    */
   readonly outcome: ReleaseOutcome;
 }

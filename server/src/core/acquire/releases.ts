@@ -7,6 +7,7 @@ import type { ReleaseAnswer } from '../ports/index.js';
 import type { ServiceOrder } from '../queues/service-order.js';
 import { YIELD_MS } from '../timing.js';
 import type { GrantCalls } from './grant-calls.js';
+import type { ReleaseRetries } from './release-retries.js';
 
 const NO_REQUESTS: readonly LeaseRequest[] = [];
 
@@ -22,7 +23,21 @@ export class Releases {
     private readonly policies: LockPolicies,
     private readonly grantCalls: GrantCalls,
     private readonly minimumHold: MinimumHold,
+    private readonly retries: ReleaseRetries,
   ) {}
+
+  /** Like `free`, for a session's lease that its client will never use again. Retries what the store does not confirm. */
+  freeWithRetries(holder: LeaseRequest, done: (answer: ReleaseAnswer) => void): void {
+    // A resume can give the request a new secret during the store call.
+    const hashes = holder.allHashes();
+    this.free(holder, (answer) => {
+      if (answer === 'unknown') {
+        const entries = holder.places.flatMap((place) => place.releaseEntries(hashes, holder.heldLease().token));
+        this.retries.add(entries, this.ctx.nowMs() + this.minimumHold.leftMs(holder));
+      }
+      done(answer);
+    });
+  }
 
   /**
    * Hands each resource of a lease to its next waiter, or releases it. Call this only when the holder has given the

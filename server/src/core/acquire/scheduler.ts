@@ -12,6 +12,7 @@ import type { WaitQueues } from '../queues/wait-queues.js';
 import { STORE_RETRY_MS, UNDECIDED_MS } from '../timing.js';
 import { AdoptionCalls } from './adoption-calls.js';
 import { GrantCalls } from './grant-calls.js';
+import { ReleaseRetries } from './release-retries.js';
 import { Releases } from './releases.js';
 
 /**
@@ -36,6 +37,7 @@ export class Scheduler {
   #untimed: LeaseRequest[] = [];
   readonly adoptionCalls: AdoptionCalls;
   readonly releases: Releases;
+  readonly releaseRetries: ReleaseRetries;
   readonly deadlocks: Deadlocks;
   readonly minimumHold: MinimumHold;
 
@@ -54,7 +56,8 @@ export class Scheduler {
       (request, failure) => this.#fail(request, failure),
       (reader) => this.#policies.exemptReader(reader),
     );
-    this.minimumHold = new MinimumHold(ctx, (key) => ctx.onKeyFreed(key));
+    this.releaseRetries = new ReleaseRetries(ctx);
+    this.minimumHold = new MinimumHold(ctx, this.releaseRetries);
     this.adoptionCalls = new AdoptionCalls(ctx, displaced);
     this.#grantCalls = new GrantCalls(ctx, waiting, this.adoptionCalls, {
       granted: (request) => this.#onGranted(request),
@@ -67,7 +70,14 @@ export class Scheduler {
       tooLate: (request) => this.#onLateGrant(request),
       inconclusive: (request) => this.#requeue(request),
     });
-    this.releases = new Releases(ctx, waiting.order, this.#policies, this.#grantCalls, this.minimumHold);
+    this.releases = new Releases(
+      ctx,
+      waiting.order,
+      this.#policies,
+      this.#grantCalls,
+      this.minimumHold,
+      this.releaseRetries,
+    );
   }
 
   /** How many requests of sessions await their first answer from the store. */

@@ -54,7 +54,10 @@ export class LeaseEnds {
       case 'lapsed':
       case 'unadopted': {
         const ended = request.state === 'lapsed' ? 'expired' : end;
-        this.scheduler.releases.free(request, (answer) => this.#onFreed(request, ended, answer));
+        const done = (answer: ReleaseAnswer): void => this.#onFreed(request, ended, answer);
+        // `expired`: the grant was not delivered, and its request starts over. A unary caller retries by itself.
+        if (end === 'expired' || request.owner.rules.isUnary) this.scheduler.releases.free(request, done);
+        else this.scheduler.releases.freeWithRetries(request, done);
         return;
       }
       case 'releasing':

@@ -82,20 +82,25 @@ export class MovedRequests {
     }
     // A lease that was given up within its minimum hold (`holdLeastMs`) keeps its resources for the remaining time.
     const keptMs = (request.holdLeastMs ?? 0) - (heldMs ?? 0);
+    const mode = request.isShared && { mode: 'shared' as const };
+    const entries = records.map((resource) => ({ resource, hashes, token: undefined, ...mode }));
+    const { minimumHold, releaseRetries } = this.scheduler;
     if (heldMs !== undefined && keptMs > 0) {
-      this.scheduler.minimumHold.keepStored(
-        { owner: reply.session, resources: records, hashes, heldMs },
-        keptMs,
-        answer,
-      );
+      const keptUntilMs = this.ctx.nowMs() + keptMs;
+      minimumHold.keepStored({ owner: reply.session, resources: records, hashes, heldMs }, keptMs, (kept) => {
+        if (kept === 'unknown') releaseRetries.add(entries, keptUntilMs);
+        answer(kept);
+      });
       return;
     }
-    const mode = request.isShared && { mode: 'shared' as const };
     let left = records.length;
     let combined: ReleasedOutcome | 'gone' = slots.length > records.length ? 'unknown' : 'released';
-    for (const resource of records) {
-      this.leaseEnds.freeStored({ resource, hashes, token: undefined, ...mode }, (released) => {
-        if (released === 'unknown') combined = released;
+    for (const entry of entries) {
+      this.leaseEnds.freeStored(entry, (released) => {
+        if (released === 'unknown') {
+          combined = released;
+          releaseRetries.add([entry]);
+        }
         left -= 1;
         if (left === 0) answer(combined);
       });

@@ -781,4 +781,42 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     test: 'keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move',
     unseen: 'simulated clients use only their own session ids',
   },
+  {
+    id: 'retry-only-given-up',
+    title: 'a release is repeated only if no request can receive that grant again',
+    edits: [
+      {
+        file: 'server/src/core/leases/lease-ends.ts',
+        original: "end === 'expired' || request.owner",
+        replacement: 'request.owner',
+      },
+    ],
+    tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
+    test: 'is not repeated for a grant that its request may still receive (S1)',
+    unseen: 'needs a failed adoption and a failed release, and then an acquire that succeeds before the retry',
+  },
+  {
+    id: 'retry-after-minimum-hold',
+    title: 'a repeated release waits for the end of the minimum hold',
+    edits: [
+      { file: 'server/src/core/acquire/release-retries.ts', original: 'nowMs >= retry.fromMs && ', replacement: '' },
+    ],
+    tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
+    test: 'only when the minimum hold is over',
+    unseen: 'needs an outage that begins and ends within a minimum hold',
+  },
+  {
+    id: 'retry-queue-bound',
+    title: 'the queue of repeated releases is bounded',
+    edits: [
+      {
+        file: 'server/src/core/acquire/release-retries.ts',
+        original: 'entries.slice(0, MAX_RETRIES - this.#queue.size)',
+        replacement: 'entries',
+      },
+    ],
+    tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
+    test: 'costs a failing store one record at a time, and a bounded queue in bounded batches (L4)',
+    unseen: 'simulated clients hold too few leases',
+  },
 ];
