@@ -30,7 +30,7 @@ export function onlyWithStore(kind: OptionValues['store'], prefix: string): read
   }));
 }
 
-type PairOption = 'tlsCert' | 'tlsKey' | 'redisCert' | 'redisKey';
+type PairOption = 'tlsCert' | 'tlsKey' | `${'redis' | 'redisSentinel'}${'Cert' | 'Key'}`;
 
 /** Requires a certificate and its private key to be set together. */
 export function certificatePair(certificate: PairOption, key: PairOption): readonly Check[] {

@@ -1,7 +1,7 @@
 import { MAX_NAME_BYTES } from '../core/entry-limits.js';
 import { metricGroups } from './metric-groups.js';
 import { postgresUrl } from './postgres-values.js';
-import { clusterId, keyTemplate, redisNodes } from './redis-values.js';
+import { clusterId, keyTemplate, redisNodes, redisSentinels, sentinelGroup } from './redis-values.js';
 import {
   directory,
   duration,
@@ -110,6 +110,16 @@ export const OPTIONS = {
   ),
 
   redisNodes: option(redisNodes(), 'none', 'The independent Redis nodes of the redlock store; five are recommended.'),
+  redisSentinels: option(
+    redisSentinels(),
+    'none',
+    'The Sentinels of a Redis primary with replicas, instead of --redis-nodes. Must be the same on all servers.',
+  ),
+  redisSentinelGroup: option(
+    sentinelGroup(),
+    'none',
+    'Name under which the Sentinels monitor the primary. As a URL, it also gives the login, database and TLS for Redis.',
+  ),
   redisCluster: option(
     clusterId(),
     'default',
@@ -142,6 +152,9 @@ export const OPTIONS = {
   ),
   redisCert: option(fileOrNone(), 'none', 'Client certificate (PEM) for rediss:// nodes.'),
   redisKey: option(fileOrNone(), 'none', 'Private key (PEM) for --redis-cert.'),
+  redisSentinelCa: option(fileOrNone(), 'none', 'CA certificates (PEM) for rediss:// Sentinels, if not --redis-ca.'),
+  redisSentinelCert: option(fileOrNone(), 'none', 'Client certificate (PEM) for Sentinels, if not --redis-cert.'),
+  redisSentinelKey: option(fileOrNone(), 'none', 'Private key (PEM) for --redis-sentinel-cert.'),
 
   postgresUrl: option(postgresUrl(), 'none', 'Connection string for the postgres store.'),
   postgresScope: option(

@@ -1,8 +1,10 @@
 import { type Check, certificatePair, onlyWithStore } from './check.js';
-import { flagOf } from './options.js';
+import { flagOf, type OptionName, type OptionValues } from './options.js';
 import { durationText } from './values.js';
 
 const TLS_FILES = ['redisCa', 'redisCert', 'redisKey'] as const;
+const SENTINEL_TLS_FILES = ['redisSentinelCa', 'redisSentinelCert', 'redisSentinelKey'] as const;
+const LISTS = ['redisNodes', 'redisSentinels', 'redisSentinelGroup'] as const;
 
 /**
  * `--redis-window` bounds how far a fencing token's timestamp may be from a node's clock. A slow call looks like such a
@@ -10,22 +12,39 @@ const TLS_FILES = ['redisCa', 'redisCert', 'redisKey'] as const;
  */
 const DEADLINES_IN_WINDOW = 2;
 
-const onlyWithTls = (name: (typeof TLS_FILES)[number]): Check => ({
+type ListOption = (typeof LISTS)[number];
+
+const onlyWithTls = (name: OptionName, lists: readonly ListOption[]): Check => ({
   reportedFor: name,
-  needs: ['store', 'redisNodes', name],
+  needs: ['store', ...lists, name],
   test: (values) => {
-    if (
-      values.store !== 'redlock' ||
-      values[name] === undefined ||
-      values.redisNodes.some(({ address }) => address.endpoint.encrypted)
-    ) {
-      return undefined;
-    }
+    const isEncrypted = lists.some((list) => values[list].some(({ address }) => address.endpoint.encrypted));
+    if (values.store !== 'redlock' || values[name] === undefined || isEncrypted) return undefined;
+    const used = lists.filter((list) => values[list].length > 0);
+    const flags = (used.length > 0 ? used : lists.slice(0, 1)).map(flagOf).join(' or ');
     return {
-      message: `has no effect: no node of ${flagOf('redisNodes')} has a rediss:// address`,
+      message: `has no effect: no node of ${flags} has a rediss:// address`,
       bound: 'none; or rediss:// addresses',
     };
   },
+});
+
+const withSentinels = (name: OptionName, bound: string, fits: (values: OptionValues) => boolean): Check => ({
+  reportedFor: name,
+  needs: ['redisSentinels', name],
+  test: (values) =>
+    values.redisSentinels.length === 0 || fits(values)
+      ? undefined
+      : { message: `cannot be used with ${flagOf('redisSentinels')}`, bound },
+});
+
+const needsList = (name: ListOption, other: ListOption): Check => ({
+  reportedFor: name,
+  needs: [name, other],
+  test: (values) =>
+    values[name].length === 0 || values[other].length > 0
+      ? undefined
+      : { message: `cannot be used without ${flagOf(other)}`, bound: `none; or add ${flagOf(other)}` },
 });
 
 /** Startup validation of the `--redis-*` settings, which configure the redlock store. */
@@ -34,15 +53,21 @@ export const REDIS_CHECKS: readonly Check[] = [
   ...onlyWithStore('redlock', 'redis'),
   {
     reportedFor: 'redisNodes',
-    needs: ['store', 'redisNodes'],
-    test: ({ store, redisNodes }) =>
-      store !== 'redlock' || redisNodes.length > 0
+    needs: ['store', ...LISTS],
+    test: (values) =>
+      values.store !== 'redlock' || LISTS.some((list) => values[list].length > 0)
         ? undefined
         : {
             message: `names no node, and ${flagOf('store')} redlock requires at least one`,
-            bound: 'like redis-1=redis://127.0.0.1:6379,redis-2=…; 1 or 3 to 9 nodes, best 5',
+            bound: 'like redis-1=redis://127.0.0.1:6379,redis-2=…; 1 or 3 to 9 nodes, best 5; or --redis-sentinels',
           },
   },
+  withSentinels('redisNodes', 'none', ({ redisNodes }) => redisNodes.length === 0),
+  withSentinels('redisKeyTemplate', 'a template with {ns}: a group cannot share its keys', ({ redisKeyTemplate }) =>
+    redisKeyTemplate.includes('{ns}'),
+  ),
+  needsList('redisSentinels', 'redisSentinelGroup'),
+  needsList('redisSentinelGroup', 'redisSentinels'),
   {
     reportedFor: 'redisWindow',
     needs: ['redisWindow', 'redisNodeDeadline'],
@@ -67,6 +92,8 @@ export const REDIS_CHECKS: readonly Check[] = [
             bound: '0s; or a template without {ns}',
           },
   },
-  ...TLS_FILES.map(onlyWithTls),
+  ...TLS_FILES.map((name) => onlyWithTls(name, LISTS)),
+  ...SENTINEL_TLS_FILES.map((name) => onlyWithTls(name, ['redisSentinels'])),
+  ...certificatePair('redisSentinelCert', 'redisSentinelKey'),
   ...certificatePair('redisCert', 'redisKey'),
 ];

@@ -40,6 +40,10 @@ export interface PostgresConfig {
 
 export interface RedlockConfig {
   readonly nodes: readonly RedisNodeSetting[];
+  /** Set if the only node is a primary with replicas, which these Sentinels fail over. */
+  readonly group?:
+    | { readonly name: string; readonly sentinels: readonly RedisNodeSetting[]; readonly tls: RedlockConfig['tls'] }
+    | undefined;
   readonly clusterId: string;
   /** The Redis key of a lock, with the placeholders `{name}` and optionally `{ns}`. */
   readonly keyTemplate: string;
@@ -239,7 +243,7 @@ function storeConfig(values: OptionValues): StoreConfig {
     case 'redlock':
       return {
         kind: 'redlock',
-        nodes: values.redisNodes,
+        ...nodesConfig(values),
         clusterId: values.redisCluster,
         keyTemplate: values.redisKeyTemplate,
         foreignMaxTtlMs: values.redisForeignMaxTtl,
@@ -248,4 +252,15 @@ function storeConfig(values: OptionValues): StoreConfig {
         tls: { ca: values.redisCa, cert: values.redisCert, key: values.redisKey },
       };
   }
+}
+
+function nodesConfig(values: OptionValues): Pick<RedlockConfig, 'nodes' | 'group'> {
+  const [group] = values.redisSentinelGroup;
+  if (group === undefined) return { nodes: values.redisNodes };
+  const tls = { ca: values.redisSentinelCa, cert: values.redisSentinelCert, key: values.redisSentinelKey };
+  return {
+    // The cluster's record stores this address, which must not change with the primary or with TLS.
+    nodes: [{ id: group.id, address: { ...group.address, shown: `sentinel://${group.id}` } }],
+    group: { name: group.id, sentinels: values.redisSentinels, tls },
+  };
 }

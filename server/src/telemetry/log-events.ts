@@ -153,6 +153,13 @@ export const LOG_EVENTS = {
     'node',
     'leftMs',
   ),
+  redis_failover: event(
+    'warn',
+    'Redis failover: the group has a new primary, so grants pause',
+    'node',
+    'primary',
+    'leftMs',
+  ),
   peer_messages_lost: event(
     'error',
     'messages from other servers do not arrive: deadlocks across servers go undetected, and waiters poll',
@@ -203,7 +210,7 @@ export const LOG_EVENTS = {
   members_changed: event('info', 'cluster membership changed', 'generation', 'nodes'),
   single_node_replicated: event(
     'warn',
-    'the only Redis node has a replica: a failover can give one lock two holders; use 3 or 5 independent nodes, or PostgreSQL',
+    'the only Redis node has a replica: a failover can give one lock two holders; use --redis-sentinels, 3 or 5 independent nodes, or PostgreSQL',
     'node',
   ),
   database_shared: event(

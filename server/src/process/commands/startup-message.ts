@@ -21,7 +21,13 @@ export interface ReadyFacts {
   readonly store:
     | { readonly kind: 'embedded'; readonly directory: string }
     | { readonly kind: 'postgres'; readonly database: string; readonly summary: NodeSummary }
-    | { readonly kind: 'redlock'; readonly nodes: readonly string[]; readonly summary: NodeSummary };
+    | { readonly kind: 'redlock'; readonly nodes: readonly string[]; readonly summary: NodeSummary }
+    | {
+        readonly kind: 'group';
+        readonly name: string;
+        readonly sentinels: readonly string[];
+        readonly summary: NodeSummary;
+      };
 }
 
 /** Reports that the server is ready, as a JSON log line or as a readable summary with a command to try. */
@@ -66,6 +72,8 @@ function flagsFor({ jwt, tls, tokens }: ServerConfig['access']): string {
 
 function storeFacts(store: StoreConfig, summary: NodeSummary | undefined): ReadyFacts['store'] {
   if (summary !== undefined && store.kind === 'redlock') {
+    const { group } = store;
+    if (group) return { kind: 'group', name: group.name, sentinels: group.sentinels.map(({ id }) => id), summary };
     return { kind: 'redlock', nodes: store.nodes.map(({ id }) => id), summary };
   }
   if (summary !== undefined && store.kind === 'postgres') {
@@ -100,6 +108,11 @@ function storeLines(store: ReadyFacts['store'], command: string): readonly strin
       const leases =
         blockingReason === undefined ? 'in its schema holdfast' : `waiting for the database: ${blockingReason}`;
       return [`  database  ${store.database}`, `  leases    ${leases}`];
+    }
+    case 'group': {
+      // There is no hint at `admin init`, because a group that has had a failover looks like a new one.
+      const leases = store.summary.blockingReason ?? 'on its primary';
+      return [`  group     ${store.name}, at the Sentinels ${store.sentinels.join(', ')}`, `  leases    ${leases}`];
     }
     case 'redlock': {
       const { nodes, summary } = store;

@@ -69,6 +69,12 @@ function remedyFor(stall: CommitStall | undefined): string {
     : 'the database is running: check its disk, its locks and its synchronous standbys';
 }
 
+function quarantineAdvice(store: ServerConfig['store']): string {
+  if (store.kind === 'postgres') return 'wait; see docs/operations/postgres-failover.md';
+  const isGroup = store.kind === 'redlock' && store.group !== undefined;
+  return isGroup ? 'wait; see docs/operations/redis-sentinel.md' : 'find out why it was restarted';
+}
+
 /** Reports node problems that the running store has observed. */
 function nodeSymptoms({ store }: ServerConfig, nodes: StoreNodes | undefined): readonly Symptom[] {
   if (nodes === undefined) return [];
@@ -92,11 +98,7 @@ function nodeSymptoms({ store }: ServerConfig, nodes: StoreNodes | undefined): r
       const symptoms: Symptom[] = [];
       // A quarantined node may have lost data, and does not vote until the leases that it had have expired.
       if (state === 'quarantined') {
-        const advice =
-          store.kind === 'postgres'
-            ? 'wait; see docs/operations/postgres-failover.md'
-            : 'find out why it was restarted';
-        symptoms.push({ severity: 'warning', subject: id, finding: detail, remedy: advice });
+        symptoms.push({ severity: 'warning', subject: id, finding: detail, remedy: quarantineAdvice(store) });
       }
       if (Math.abs(clockOffsetMs) > CLOCK_WARNING_SHARE * windowMs) {
         const finding = `its clock is ${Math.round(clockOffsetMs)} ms away from the others`;

@@ -7,24 +7,18 @@ import { EXIT, StartRefused } from '../exit-codes.js';
 import { systemClock } from '../system-clock.js';
 import { systemRandom } from '../system-random.js';
 
+type TlsFiles = RedlockConfig['tls'];
+
 /** Builds the options of the redlock store. Rejects with `StartRefused` when a TLS file cannot be read. */
 export async function redlockOptions(
   store: RedlockConfig,
   { core }: ServerConfig,
   serverId: string,
 ): Promise<RedlockOptions> {
-  const { nodes, clusterId, keyTemplate, windowMs, nodeDeadlineMs, foreignMaxTtlMs } = store;
-  let tls = readTls(store);
-  const reread = (): RedlockOptions['tls'] => {
-    try {
-      tls = readTls(store);
-    } catch {
-      // A file may be missing during rotation. The last contents stay in use, and `doctor` reports the file.
-    }
-    return tls;
-  };
+  const { nodes, group, clusterId, keyTemplate, windowMs, nodeDeadlineMs, foreignMaxTtlMs } = store;
   return {
     nodes,
+    group: group && { ...group, tls: watchTls('redisSentinel', group.tls, store.tls) },
     clusterId,
     // The Redis key of a lock, with placeholders for its name and namespace.
     keyTemplate,
@@ -34,7 +28,7 @@ export async function redlockOptions(
     // The longest TTL of other lock libraries that share the keys.
     foreignMaxTtlMs,
     serverId,
-    tls: { ...tls, reread },
+    tls: watchTls('redis', store.tls),
     maxTtlMs: core.limits.maxTtlMs,
     clockRateDrift: core.clockRateDrift,
     clockMarginMs: core.clockMarginMs,
@@ -43,8 +37,25 @@ export async function redlockOptions(
   };
 }
 
-function readTls({ tls }: RedlockConfig): RedlockOptions['tls'] {
-  return { ca: readPem('redisCa', tls.ca), cert: readPem('redisCert', tls.cert), key: readPem('redisKey', tls.key) };
+/** Reads the TLS files now, and again for each connection. `defaults` replace a missing CA or client certificate. */
+function watchTls(prefix: 'redis' | 'redisSentinel', files: TlsFiles, defaults?: TlsFiles): RedlockOptions['tls'] {
+  const read = (part: keyof TlsFiles, suffix: 'Ca' | 'Cert' | 'Key'): string | undefined =>
+    readPem(`${prefix}${suffix}`, files[part]) ?? readPem(`redis${suffix}`, defaults?.[part]);
+  const readAll = (): RedlockOptions['tls'] => ({
+    ca: read('ca', 'Ca'),
+    cert: read('cert', 'Cert'),
+    key: read('key', 'Key'),
+  });
+  let tls = readAll();
+  const reread = (): RedlockOptions['tls'] => {
+    try {
+      tls = readAll();
+    } catch {
+      // A file may be missing during rotation. The last contents stay in use, and `doctor` reports the file.
+    }
+    return tls;
+  };
+  return { ...tls, reread };
 }
 
 function readPem(name: OptionName, path: string | undefined): string | undefined {

@@ -60,7 +60,7 @@ async function diagnoseNodes(store: RedlockConfig, config: ServerConfig): Promis
   const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
   // The command's name stands in for the server id. The options fail only if a TLS file is unusable.
   return redlockOptions(store, config, 'doctor').then(
-    async (options) => (await examineNodes(options)).symptoms,
+    async (options) => (await examineNodes(options, config.core.limits.defaultTtlMs)).symptoms,
     ({ message }: Error) => [{ severity: 'error', subject: 'store', finding: message, remedy: 'fix the file' }],
   );
 }
@@ -71,10 +71,15 @@ async function checkNodes(
   print: (line: string) => void,
 ): Promise<StartRefused | undefined> {
   const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
-  const { nodes, problem } = await examineNodes(await redlockOptions(store, config, 'check'));
+  const options = await redlockOptions(store, config, 'check');
+  const { sentinels = [], nodes, problem, pauseMs } = await examineNodes(options, config.core.limits.defaultTtlMs);
+  for (const { id, status } of sentinels) print(`Sentinel ${id} ${status}`);
   for (const { id, address, found } of nodes) {
     // `found` is a text if the node could not be examined.
     print(`node ${id} at ${address} ${typeof found === 'string' ? found : `answers: ${found.facts.version}`}`);
+  }
+  if (pauseMs !== undefined) {
+    print(`the group is new or has had a failover: grants pause for about ${Math.ceil(pauseMs / 1_000)} s in all`);
   }
   return problem === undefined ? undefined : new StartRefused(problem, EXIT.storeRefused);
 }
@@ -92,6 +97,9 @@ function logNodeEvent(logger: Pick<Logger, 'log'>, event: MembershipEvent): void
       break;
     case 'node_quarantined':
       logger.log(event.kind, { node: event.node, leftMs: Math.ceil(event.leftMs) });
+      break;
+    case 'redis_failover':
+      logger.log(event.kind, { node: event.node, primary: event.primary, leftMs: Math.ceil(event.leftMs) });
       break;
     case 'node_evicts':
       logger.log(event.kind, { node: event.node, evictedKeys: event.evictedKeys });

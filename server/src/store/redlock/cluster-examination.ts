@@ -1,7 +1,7 @@
 import type { Symptom } from '../../core/symptom.js';
-import { type ClusterRecord, tagEnd, tagOf } from './coordinator/members/cluster-record.js';
+import { type ClusterRecord, tagEnd, tagOf, termOf } from './coordinator/members/cluster-record.js';
 import { ClusterView } from './coordinator/members/cluster-view.js';
-import type { RedlockSettings } from './coordinator/settings.js';
+import { quarantineMs, type RedlockSettings } from './coordinator/settings.js';
 import type { NodeExamination, UsableNode } from './node/examination.js';
 
 export interface ClusterExamination {
@@ -9,6 +9,10 @@ export interface ClusterExamination {
   /** Why a server starting now could not grant, even after the quarantine (the wait for lost leases to expire). */
   readonly problem: string | undefined;
   readonly symptoms: readonly Symptom[];
+  /** For a group, what each Sentinel has said, as a phrase that follows its name. */
+  readonly sentinels?: readonly { readonly id: string; readonly status: string }[];
+  /** The length of the whole pause, if a group's primary has no vote yet. */
+  readonly pauseMs?: number | undefined;
 }
 
 type Node = UsableNode & Pick<NodeExamination, 'id' | 'address'>;
@@ -24,21 +28,29 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
     settings,
     nodes.map(({ id }) => id),
   );
-  for (const { record } of usable) if (record !== undefined) view.learn(record);
+  for (const node of usable) {
+    const record = view.screen(node.record);
+    if (record !== undefined) view.learn(record);
+  }
   const problem = duplicateProblem(usable) ?? view.conflict() ?? quorumProblem(usable, view, settings.windowMs);
   const symptoms = nodes.flatMap((node) => node.symptoms);
   if (problem !== undefined) {
     const finding = `grants nothing: ${problem}`;
-    const remedy = 'see docs/operations/redis-nodes.md';
+    const remedy = `see docs/operations/redis-${settings.group === undefined ? 'nodes' : 'sentinel'}.md`;
     symptoms.push({ severity: 'error', subject: 'store', finding, remedy, preventsGrants: true });
   }
   const [first] = usable;
+  if (settings.group !== undefined) {
+    const isPaused = problem === undefined && first !== undefined && !hasVote(first, view.record);
+    return { nodes, problem, symptoms, pauseMs: isPaused ? quarantineMs(settings, 0) : undefined };
+  }
   if (nodes.length === 1 && first?.facts.hasReplicas === true) {
     symptoms.push({
       severity: 'warning',
       subject: first.id,
       finding: 'is the only node and has a replica: a failover can give one lock two holders',
-      remedy: 'use three or five independent nodes, or PostgreSQL, or stop the primary before promoting a replica',
+      remedy:
+        'use --redis-sentinels, three or five independent nodes, or PostgreSQL, or stop the primary before promoting a replica',
     });
   }
   return { nodes, problem, symptoms };
@@ -85,11 +97,12 @@ function quorumProblem(
 
 /**
  * Whether the node still has the tag (the id of its data) under which the record lists it. A tag ends with the id of
- * the Redis process, so a tag that was restored from disk does not count.
+ * the Redis process, so a tag that was restored from disk does not count. Nor does one from a group's earlier term.
  */
 function hasVote({ id, facts, status }: Node, record: ClusterRecord | undefined): boolean {
   const tag = record?.seats[id]?.tag;
-  return tag !== undefined && tag === tagOf(status.stamp) && tag.endsWith(tagEnd(facts.identity));
+  if (tag === undefined || termOf(tag) !== facts.primary?.term) return false;
+  return tag === tagOf(status.stamp) && tag.endsWith(tagEnd(facts.identity));
 }
 
 /** Returns the nodes that would accept a token taken from the median clock. */

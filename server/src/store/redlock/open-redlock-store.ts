@@ -3,15 +3,15 @@ import type { Clock, Random } from '../../core/ports/index.js';
 import { assessCluster, type ClusterExamination } from './cluster-examination.js';
 import { GroupNode } from './coordinator/group/group-node.js';
 import type { MembershipEvents } from './coordinator/members/membership-events.js';
-import { type HostPort, hostPortText } from './coordinator/nodes/node-state.js';
 import type { RedisNode } from './coordinator/nodes/redis-node.js';
 import { nodeCountProblem } from './coordinator/quorum.js';
 import { RedlockStore } from './coordinator/redlock-store.js';
 import { type RedlockSettings, sharesKeys } from './coordinator/settings.js';
+import { examineGroup } from './group-examination.js';
 import { examineNode } from './node/examination.js';
 import { IoredisNode, type IoredisNodeOptions } from './node/ioredis-node.js';
 import { IoredisSentinel } from './node/ioredis-sentinel.js';
-import type { NodeAddress, NodeTls } from './node/node-address.js';
+import { addressAt, type GroupOptions, type NodeAddress, type NodeTls } from './node/node-address.js';
 import { type NodeCounts, ObservedNode } from './observed-node.js';
 
 export type { MembershipEvent } from './coordinator/members/membership-events.js';
@@ -30,16 +30,6 @@ export const CONFIRMED_MS = 3_000;
 /** How far a new primary's clock may be behind the old one's. */
 export const CLOCK_LAG_MS = 1_000;
 const MIN_SENTINELS = 3;
-
-/** A primary with replicas, which Sentinels fail over. */
-export interface GroupOptions {
-  /** The name under which the Sentinels monitor it. */
-  readonly name: string;
-  /** All servers must list the same ids. Addresses may differ between servers. */
-  readonly sentinels: readonly { readonly id: string; readonly address: NodeAddress }[];
-  /** Applies to the Sentinels' `rediss://` addresses. */
-  readonly tls: NodeTls;
-}
 
 export interface RedlockOptions {
   readonly nodes: readonly { readonly id: string; readonly address: NodeAddress }[];
@@ -88,8 +78,10 @@ export function openRedlockStore(options: OpenRedlockStoreOptions): RedlockStore
 }
 
 /** Examines every node, and whether a server could grant on them. Never rejects. */
-export async function examineNodes(options: RedlockOptions): Promise<ClusterExamination> {
-  return assessCluster(await Promise.all(nodeOptions(options).map(examineNode)), redlockSettings(options));
+export async function examineNodes(options: RedlockOptions, defaultTtlMs: number): Promise<ClusterExamination> {
+  const [nodes, settings] = [nodeOptions(options), redlockSettings(options)];
+  if (options.group && nodes[0]) return examineGroup(options.group, nodes[0], settings, defaultTtlMs);
+  return assessCluster(await Promise.all(nodes.map(examineNode)), settings);
 }
 
 function groupProblem({ group, nodes, keyTemplate }: RedlockOptions): string | undefined {
@@ -109,11 +101,6 @@ function newNode(node: IoredisNodeOptions, { group, clock, clockRateDrift }: Red
     sentinels: group.sentinels.map(({ id, address }) => new IoredisSentinel(id, name, { address, tls })),
     nodeAt: (primary) => new IoredisNode({ ...node, address: addressAt(node.address, primary) }),
   });
-}
-
-/** Returns the address of one Redis of a group. */
-export function addressAt(address: NodeAddress, { host, port }: HostPort): NodeAddress {
-  return { ...address, endpoint: { ...address.endpoint, host, port }, shown: hostPortText({ host, port }) };
 }
 
 function nodeOptions(options: RedlockOptions): readonly IoredisNodeOptions[] {

@@ -226,3 +226,63 @@ describe('the cluster configuration', () => {
     });
   }
 });
+
+describe('settings of a Redis group', () => {
+  const group = (texts: Texts = {}): Texts => ({
+    store: 'redlock',
+    redisSentinels: 'a,b,c',
+    redisSentinelGroup: 'main',
+    ...texts,
+  });
+
+  function resolved(texts: Texts) {
+    const outcome = resolveSettings(group(texts), {});
+    if (!outcome.ok) throw new Error(problemReport(outcome.problems));
+    const { store } = serverConfig(outcome.values);
+    if (store.kind !== 'redlock') throw new Error('another store');
+    return { store, shown: effectiveSettings(outcome.settings) };
+  }
+
+  it('identify a Sentinel by its host and port, unless it has an id', () => {
+    const { store, shown } = resolved({ redisSentinels: `S1,rediss://me:${SECRET}@[::1]:5000,third=:${SECRET}@s3:1` });
+    expect(store.group?.sentinels.map(({ id }) => id)).to.deep.equal(['s1:26379', '[::1]:5000', 'third']);
+    expect(store.group?.sentinels[2]?.address).to.include({ password: SECRET, shown: 'redis://s3:1' });
+    expect(shown).to.include('redis://s1:26379,rediss://me:***@[::1]:5000,third=redis://:***@s3:1');
+  });
+
+  it("take the login, database and TLS from the group's URL, which do not change its recorded address", () => {
+    const { store, shown } = resolved({ redisSentinelGroup: `rediss://me:${SECRET}@My_Main/2`, redisCa: '/ca.pem' });
+    const [node] = store.nodes;
+    expect([store.group?.name, node?.id]).to.deep.equal(['My_Main', 'My_Main']);
+    expect(node?.address).to.include({ username: 'me', password: SECRET, database: 2 });
+    expect(node?.address.endpoint.encrypted).to.equal(true);
+    expect(node?.address.shown).to.equal(resolved({ redisSentinelGroup: 'My_Main' }).store.nodes[0]?.address.shown);
+    expect(shown).to.include('rediss://me:***@My_Main/2');
+  });
+
+  for (const [what, texts, message] of [
+    ['two Sentinels', { redisSentinels: `:${SECRET}@a,b` }, /fewer than three Sentinels/],
+    ['a Sentinel twice', { redisSentinels: 'a,b,rediss://A:26379' }, /names a Sentinel twice: number 3/],
+    ['a Sentinel under two ids', { redisSentinels: 'x=a,y=b,z=a' }, /number 3 has the address of x/],
+    ['a database at a Sentinel', { redisSentinels: 'a/1,b,c' }, /belongs in --redis-sentinel-group/],
+    ['a comma in a password', { redisSentinels: `me:1,${SECRET}@a,b,c` }, /user without a password/],
+    ['Sentinels without a group', { redisSentinelGroup: 'none' }, /cannot be used without --redis-sentinel-group/],
+    ['a group without Sentinels', { redisSentinels: 'none' }, /cannot be used without --redis-sentinels/],
+    ['two groups', { redisSentinelGroup: 'a,b' }, /more than one group/],
+    ['a group with a port', { redisSentinelGroup: `:${SECRET}@main:6379` }, /has a port/],
+    ['a group beside nodes', { redisNodes: 'a=redis://x' }, /--redis-nodes: .* cannot be used with --redis-sentinels/],
+    ['shared keys', { redisKeyTemplate: '{name}' }, /a group cannot share its keys/],
+    ['a CA for plain Sentinels', { redisSentinelCa: '/ca.pem' }, /no node of --redis-sentinels has a rediss:/],
+    [
+      'a certificate without its key',
+      { redisSentinels: 'rediss://a,b,c', redisSentinelCert: '/cert.pem' },
+      /cannot be used without --redis-sentinel-key/,
+    ],
+  ] as const) {
+    it(`refuse ${what}`, () => {
+      expect(reportOf(group(texts)))
+        .to.match(message)
+        .and.not.include(SECRET);
+    });
+  }
+});

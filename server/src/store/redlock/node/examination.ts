@@ -1,9 +1,11 @@
 import { resourceKey } from '../../../core/names.js';
+import type { Clock } from '../../../core/ports/index.js';
 import type { Symptom } from '../../../core/symptom.js';
 import { LockKeys } from '../coordinator/keys.js';
 import type { ClusterRecord } from '../coordinator/members/cluster-record.js';
+import type { HostPort } from '../coordinator/nodes/node-state.js';
 import type { NodeFacts, NodeFault, NodeReplyStatus } from '../coordinator/nodes/redis-node.js';
-import { Connection } from './connection.js';
+import { Connection, type Endpoint } from './connection.js';
 import { type IoredisNodeOptions, scriptConstants } from './ioredis-node.js';
 import { inspect } from './node-info.js';
 import { readRecord } from './scripts/control-scripts.js';
@@ -27,6 +29,7 @@ export interface UsableNode {
   readonly otherDatabase: number | undefined;
   /** Whether the Redis user may use the pub/sub channel through which servers notify each other. */
   readonly mayUseChannel: boolean;
+  readonly replicas: readonly HostPort[];
 }
 
 export interface NodeExamination {
@@ -47,21 +50,30 @@ export async function examineNode(options: IoredisNodeOptions): Promise<NodeExam
   const { id, address, clock } = options;
   const symptoms: Symptom[] = [];
   const report: Report = (severity, finding, remedy) => void symptoms.push({ severity, subject: id, finding, remedy });
-  const found = await new Promise<UsableNode | string>((resolve) => {
+  const found = await visit(options, clock, (connection) => examine(connection, options, report));
+  if (typeof found === 'string') report('error', found, 'fix the node, or replace it with holdfast admin replace');
+  return { id, address: address.shown, found, symptoms };
+}
+
+/** Runs `use` on a new connection, within a deadline. Resolves to its result, or to a phrase that says what failed. */
+export function visit<T>(
+  endpoint: Endpoint,
+  clock: Clock,
+  use: (connection: Connection) => Promise<T | string>,
+): Promise<T | string> {
+  return new Promise((resolve) => {
     const late: NodeFault = { kind: 'timed_out', message: `has not answered within ${DEADLINE_MS} ms` };
-    const finish = (result: UsableNode | string): void => {
+    const finish = (result: T | string): void => {
       resolve(result);
       timer.cancel();
       connection.drop(late);
     };
     const timer = clock.after(DEADLINE_MS, () => finish(`${late.message}${connection.timeoutHint}`));
-    const connection: Connection = new Connection(options, {
-      opened: () => void examine(connection, options, report).then(finish, () => finish('sent a malformed reply')),
+    const connection: Connection = new Connection(endpoint, {
+      opened: () => void use(connection).then(finish, () => finish('sent a malformed reply')),
       closed: ({ message }) => finish(message),
     });
   });
-  if (typeof found === 'string') report('error', found, 'fix the node, or replace it with holdfast admin replace');
-  return { id, address: address.shown, found, symptoms };
 }
 
 async function examine(
@@ -82,14 +94,16 @@ async function examine(
   reportState(String(info.reply), report);
   await reportSettings(connection, report);
   const found = await probe(connection, options, inspection.facts);
-  if (typeof found !== 'string' && !found.mayUseChannel) {
+  if (typeof found === 'string') return found;
+  if (!found.mayUseChannel) {
     report(
       'error',
       'denies the channel through which servers notify each other',
       'use the ACL in docs/operations/redis.md',
     );
   }
-  return found;
+  const replicas = [...String(info.reply).matchAll(/^slave\d+:ip=([\w.:%-]+),port=(\d+),/gm)];
+  return { ...found, replicas: replicas.map(([, host = '', port]) => ({ host, port: Number(port) })) };
 }
 
 /** Runs `probe.lua`, which tests whether this user could grant a lock. Runs it by SHA, like every other script. */
@@ -97,7 +111,7 @@ async function probe(
   connection: Connection,
   options: IoredisNodeOptions,
   facts: NodeFacts,
-): Promise<UsableNode | string> {
+): Promise<Omit<UsableNode, 'replicas'> | string> {
   const text = `${scriptBeginning(scriptConstants(options, facts.identity))}\n${luaSource('probe')}`;
   const loaded = await connection.ask('script', 'load', text);
   if (loaded.kind === 'fault') return loaded.fault.message;

@@ -1,7 +1,7 @@
 import type { MasterEntry, Sentinel, SentinelAnswer } from '../coordinator/group/primary-watch.js';
 import type { HostPort, NodeFault } from '../coordinator/nodes/node-state.js';
 import { Connection, type Endpoint, type Outcome } from './connection.js';
-import { CLOSED } from './node-fault.js';
+import { asSentinelFault, CLOSED } from './node-fault.js';
 
 const MALFORMED: NodeFault = { kind: 'error', message: 'sent a malformed reply' };
 /** A host name or an IP address. Other text must not reach a tag or a message. */
@@ -24,7 +24,8 @@ export class IoredisSentinel implements Sentinel {
     void this.#question(connection).then((answer) => {
       // A new connection looks up the host again, and uses the current credentials.
       if (answer.kind === 'fault' && this.#connection === connection) this.disconnect();
-      answered(answer);
+      if (answer.kind === 'replies') answered(answer);
+      else answered({ ...answer, fault: { ...answer.fault, message: asSentinelFault(answer.fault.message) } });
     });
   }
 
@@ -51,11 +52,14 @@ export class IoredisSentinel implements Sentinel {
 
   async #question(connection: Connection): Promise<SentinelAnswer> {
     const fault = await this.#ready;
-    if (fault !== undefined) return { kind: 'fault', fault };
-    const { group } = this;
-    const commands = [['myid'], ['master', group], ['get-master-addr-by-name', group], ['master', group]];
-    return readAnswer(await Promise.all(commands.map((args) => connection.ask('sentinel', ...args))));
+    return fault === undefined ? askForPrimary(connection, this.group) : { kind: 'fault', fault };
   }
+}
+
+/** Asks a Sentinel for a group's primary, over a connection that has logged in. */
+export async function askForPrimary(connection: Connection, group: string): Promise<SentinelAnswer> {
+  const commands = [['myid'], ['master', group], ['get-master-addr-by-name', group], ['master', group]];
+  return readAnswer(await Promise.all(commands.map((args) => connection.ask('sentinel', ...args))));
 }
 
 function readAnswer(outcomes: readonly Outcome[]): SentinelAnswer {

@@ -1,4 +1,5 @@
 import type { ConnectionOptions } from 'node:tls';
+import { type HostPort, hostPortText } from '../coordinator/nodes/node-state.js';
 
 export interface NodeLogin {
   readonly username: string | undefined;
@@ -25,4 +26,19 @@ export interface NodeAddress extends NodeLogin {
 export interface NodeTls extends Pick<ConnectionOptions, 'ca' | 'cert' | 'key'> {
   /** Returns the current contents of the files. Called for every new connection. */
   readonly reread?: () => NodeTls;
+}
+
+/** A primary with replicas, which Sentinels fail over. */
+export interface GroupOptions {
+  /** The name under which the Sentinels monitor it. */
+  readonly name: string;
+  /** All servers must list the same ids. Addresses may differ between servers. */
+  readonly sentinels: readonly { readonly id: string; readonly address: NodeAddress }[];
+  /** Applies to the Sentinels' `rediss://` addresses. */
+  readonly tls: NodeTls;
+}
+
+/** Returns the address of one Redis of a group. */
+export function addressAt(address: NodeAddress, { host, port }: HostPort): NodeAddress {
+  return { ...address, endpoint: { ...address.endpoint, host, port }, shown: hostPortText({ host, port }) };
 }

@@ -29,6 +29,8 @@ export const FULL: NodeFault = { kind: 'overloaded', message: 'has too many clie
 const BY_TEXT: readonly (readonly [part: string, fault: NodeFault])[] = [
   ['max number of clients', FULL],
   ['without any password configured', { kind: 'refused_password', message: 'has no password, and one is configured' }],
+  ["unknown command 'sentinel'", { kind: 'unsuitable', message: 'is a Redis server, not a Sentinel' }],
+  ['No such master', { kind: 'unsuitable', message: 'monitors no group of this name; check --redis-sentinel-group' }],
   ['DB index', { kind: 'unsuitable', message: 'has no such database: the DB index is out of range' }],
 ];
 
@@ -94,10 +96,16 @@ export function withTlsHint(fault: NodeFault, isEncrypted: boolean): NodeFault {
   return { kind: 'unreachable', message: `closed the connection before its first reply; ${hint}` };
 }
 
+/** Rewrites a fault's advice for a Sentinel, which has its own TLS flags. */
+export function asSentinelFault(message: string): string {
+  return message.replace(/--redis-(?=ca|cert|key)/g, '--redis-sentinel-');
+}
+
 /** Command names that are safe to repeat from a Redis error, which may also quote arguments. */
 const COMMANDS: ReadonlySet<string> = new Set([
   ...['auth', 'select', 'info', 'script', 'script|load', 'evalsha', 'subscribe', 'publish', 'time', 'scan'],
   ...['get', 'mget', 'set', 'del', 'exists', 'pexpire', 'pttl'],
+  ...['sentinel', 'sentinel|myid', 'sentinel|master', 'sentinel|get-master-addr-by-name'],
 ]);
 
 /**

@@ -11,7 +11,7 @@ const POLICIES = /^(?:allkeys|volatile)-(?:lru|lfu|lrm|random|ttl)$/;
 
 export const SENTINEL: NodeFault = {
   kind: 'unsuitable',
-  message: 'is a Redis Sentinel, which stores no data; list independent Redis servers in --redis-nodes instead',
+  message: 'is a Redis Sentinel, which stores no data; list it in --redis-sentinels instead',
 };
 
 /** Tests whether an `INFO` reply comes from a Sentinel. */

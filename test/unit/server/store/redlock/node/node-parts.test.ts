@@ -57,7 +57,7 @@ describe('a Redis INFO reply', () => {
     [
       { redis_mode: 'sentinel' },
       'unsuitable',
-      'is a Redis Sentinel, which stores no data; list independent Redis servers in --redis-nodes instead',
+      'is a Redis Sentinel, which stores no data; list it in --redis-sentinels instead',
     ],
     [{ redis_version: '6.2.14' }, 'unsuitable', 'is redis 6.2.14; it must be Redis 7.0 or Valkey'],
     [{ role: 'slave' }, 'read_only', 'is a replica'],
