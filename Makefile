@@ -3,6 +3,7 @@
 #   make test TESTS='unit/**/*.test.ts'        part of the suite, paths below test/
 #   make run ARGS='--listen 127.0.0.1:7500'    flags for the server
 #   make run STORE=redlock                     over five Redis processes of its own; the same goes for make demo
+#   make run STORE=sentinel                    over a Redis primary, two replicas and three Sentinels
 #   make run STORE=postgres                    over a PostgreSQL of its own; so does make demo
 
 BIN := node_modules/.bin
@@ -24,7 +25,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-robustness test-packaging test-integration test-features test-operations test-console test-sdks test-overload
-.PHONY: test-failover test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack dist release clean
+.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -66,9 +67,9 @@ build: $(INSTALLED) ## compile what changed
 	@scripts/build
 
 run: export HOLDFAST_HTTP_LISTEN := $(HOLDFAST_HTTP_LISTEN)
-run: $(GENERATED) ## start a server with its HTTP API and console; STORE=redlock or postgres also starts that store
+run: $(GENERATED) ## start a server with its HTTP API and console; STORE=redlock, sentinel or postgres also starts that store
 	@scripts/build
-ifneq ($(filter redlock postgres,$(STORE)),)
+ifneq ($(filter redlock sentinel postgres,$(STORE)),)
 	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source demo/run-server.ts $(STORE) $(ARGS)
 else
 	@exec node --no-memory-reducer server/dist/main.js --store $(STORE) --log-format pretty $(ARGS)
@@ -126,6 +127,9 @@ test-overload: tools $(INSTALLED) ### send rushes of CALLERS=3000 callers to eac
 test-failover: tools $(INSTALLED) ### fail PostgreSQL over, also under a real Patroni, and check the history; installs Patroni
 	@scripts/test-failover
 
+test-sentinel: tools build ### run all tests of Redis with Sentinel, with killed primaries and splits
+	@scripts/build-releases && scripts/test sentinel
+
 test-install: tools $(INSTALLED) ### install everything that make dist builds outside the checkout, and take a lock with it; needs root
 	@BASE_IMAGE=stand-in scripts/dist
 	@cd test && BUILT=1 exec ../$(BIN)/mocha 'packaging/install/*.test.ts'
@@ -143,7 +147,7 @@ faults: $(INSTALLED) ### run the fault scenarios with real processes, each with 
 	@scripts/build
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source robustness/faults/scenarios/main.ts
 
-soak: $(INSTALLED) ### run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=postgres or embedded runs only its faults
+soak: $(INSTALLED) ### run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=postgres, sentinel or embedded runs only its faults
 	@scripts/build
 	@PATH=$$(scripts/go-toolchain):$$PATH && cd test/e2e/sdks && \
 	  CGO_ENABLED=1 CC=gcc go build -race -buildvcs=false -o ../../../build/soak-client ./workers/soak

@@ -1,4 +1,4 @@
-/** `make run STORE=postgres` or `STORE=redlock`: runs a server on a temporary store. Ctrl-C ends both. */
+/** `make run STORE=postgres`, `redlock` or `sentinel`: runs a server on a temporary store. Ctrl-C ends both. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -10,7 +10,9 @@ const BUILT_SERVER = join(ROOT, 'server/dist/main.js');
 const [store, ...args] = process.argv.slice(2);
 
 // The store and the server have process groups of their own, so that on Ctrl-C the server can be stopped first.
-const config = store === 'postgres' ? STORES.postgres : { ...STORES.redlock, redis: () => ({ detached: true }) };
+const redis = () => ({ detached: true });
+const group = store === 'sentinel' ? { redis, sentinel: redis() } : undefined;
+const config = store === 'postgres' ? STORES.postgres : { ...STORES.redlock, redis, group };
 const deployment = new Deployment({ ...config, args });
 let server: ReturnType<typeof spawn> | undefined;
 process.on('exit', () => server?.kill('SIGKILL'));
@@ -26,6 +28,12 @@ try {
   } else {
     for (const [index, { url, pid }] of deployment.redises.entries()) {
       process.stderr.write(`redis-${index + 1} runs at ${url}, pid ${pid}\n`);
+    }
+    if (group !== undefined) {
+      const [first] = deployment.group.sentinels;
+      process.stderr.write(
+        `three Sentinels watch them; fail over with: redis-cli -p ${first?.port} sentinel failover main\n`,
+      );
     }
     // A temporary server declares the cluster, so that the real one can grant immediately.
     await (await deployment.addServer({ args: ['--listen', '127.0.0.1:0', '--metrics-listen', 'off'] })).stop();

@@ -2,6 +2,7 @@ import { awaitAll } from './deadline.js';
 import { declareNewCluster } from './declare-cluster.js';
 import { type Nginx, startNginx } from './nginx.js';
 import { type PostgresOptions, PostgresServer, sharedPostgres, type TestDatabase } from './postgres/postgres-server.js';
+import { GROUP, type GroupConfig, RedisGroup } from './redis-group.js';
 import { type RedisOptions, type RedisServer, startRedis } from './redis-server.js';
 import { canGrant, type ServerOptions, type ServerProcess, startServer } from './server-process.js';
 
@@ -20,6 +21,8 @@ export interface DeploymentConfig {
   /** The number of Redis nodes. Default: 3. */
   readonly nodes?: number;
   readonly redis?: (node: number) => RedisOptions;
+  /** Starts a primary with replicas and Sentinels instead of the nodes. */
+  readonly group?: GroupConfig | undefined;
   /** The value of `--redis-cluster`. Default: `test`. */
   readonly cluster?: string;
 }
@@ -39,12 +42,19 @@ export function redisFlags(urls: readonly string[]): readonly string[] {
   return ['--store', 'redlock', '--redis-nodes', urls.map((url, index) => `redis-${index + 1}=${url}`).join()];
 }
 
+/** Returns the server flags for a group's Sentinels, which are named `sentinel-1` and so on. */
+function groupFlags(urls: readonly string[]): readonly string[] {
+  const sentinels = urls.map((url, index) => `sentinel-${index + 1}=${url}`).join();
+  return ['--store', 'redlock', '--redis-sentinels', sentinels, '--redis-sentinel-group', GROUP];
+}
+
 /** A store and the servers that use it, each in a process of its own. Servers and nodes are numbered from 1. */
 export class Deployment {
   readonly servers: ServerProcess[] = [];
   redises: readonly RedisServer[] = [];
-  /** The URL of the database, or of each Redis node. */
+  /** The URL of the database, or of each Redis node or Sentinel. */
   urls: readonly string[] = [];
+  #group: RedisGroup | undefined;
   #postgres: PostgresServer | undefined;
   #database: TestDatabase | undefined;
   readonly #serverConfigs: ServerConfig[] = [];
@@ -83,6 +93,11 @@ export class Deployment {
     return this.servers.filter((server) => !this.#ended.has(server));
   }
 
+  get group(): RedisGroup {
+    if (this.#group === undefined) throw new Error('no Redis group was started');
+    return this.#group;
+  }
+
   get postgres(): PostgresServer {
     if (this.#postgres === undefined) throw new Error('no private PostgreSQL was started');
     return this.#postgres;
@@ -95,9 +110,9 @@ export class Deployment {
 
   /** Returns the flags with which a server joins this deployment. */
   flags(urls = this.urls): readonly string[] {
-    const { store, postgres, cluster = 'test', args = [] } = this.config;
+    const { store, postgres, group, cluster = 'test', args = [] } = this.config;
     if (store === 'postgres') return [...postgresFlags(urls.join(), postgres), ...args];
-    return store === 'redis' ? [...redisFlags(urls), '--redis-cluster', cluster, ...args] : args;
+    return store === 'redis' ? [...(group ? groupFlags : redisFlags)(urls), '--redis-cluster', cluster, ...args] : args;
   }
 
   /** Starts servers concurrently and waits until they can grant. The very first declares a new Redis cluster. */
@@ -155,8 +170,12 @@ export class Deployment {
   }
 
   async #startStore(): Promise<void> {
-    const { store, postgres, nodes = 3, redis } = this.config;
-    if (store === 'redis') {
+    const { store, postgres, nodes = 3, redis, group } = this.config;
+    if (group !== undefined) {
+      this.#group = this.own(await RedisGroup.start(group));
+      this.redises = this.#group.redises;
+      this.urls = this.#group.sentinels.map(({ url }) => url);
+    } else if (store === 'redis') {
       const start = async (_: unknown, index: number) => this.own(await startRedis(redis?.(index + 1)));
       this.redises = await awaitAll(Array.from({ length: nodes }, start));
       this.urls = this.redises.map(({ url }) => url);

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,10 +15,15 @@ const STOP_DEADLINE_MS = 5_000;
 /** Another process may take a free port before Redis binds it. */
 const START_ATTEMPTS = 3;
 const KEPT_OUTPUT_CHARACTERS = 4_000;
+const CONFIG_FILE = 'redis.conf';
 
 export interface RedisOptions {
   /** Directives of `redis.conf` as flags, each with its values: `[['appendonly', 'yes']]`. Later ones win. */
   readonly directives?: readonly (readonly string[])[];
+  /** The lines of a configuration file. The process rewrites that file, and a restart reads it again. */
+  readonly file?: readonly string[];
+  /** Runs a Sentinel, which needs a `file`. */
+  readonly isSentinel?: boolean;
   /** Listens with TLS only, and demands a certificate of its clients. */
   readonly tls?: TestCertificates;
   /** The password of the user `default`, which the readiness check uses. */
@@ -38,6 +43,7 @@ export interface RedisServer {
   readonly url: string;
   readonly directory: string;
   readonly pid: number;
+  readonly isRunning: boolean;
   /** The latest output of the process. */
   readonly output: string;
   /** A client for the test itself, closed by `stop`. */
@@ -79,6 +85,7 @@ async function startOne(options: RedisOptions): Promise<RedisServer> {
   for (let attempt = 1; ; attempt += 1) {
     const directory = await mkdtemp(join(tmpdir(), 'holdfast-redis-'));
     directories.add(directory);
+    if (options.file) writeFileSync(join(directory, CONFIG_FILE), `${options.file.join('\n')}\n`);
     const server = new RunningRedis(options.port ?? (await freePort()), directory, options);
     try {
       await server.start();
@@ -106,6 +113,10 @@ class RunningRedis implements RedisServer {
 
   get pid(): number {
     return this.#child?.pid ?? 0;
+  }
+
+  get isRunning(): boolean {
+    return this.#child !== undefined && living.has(this.#child);
   }
 
   get client(): Redis {
@@ -174,7 +185,7 @@ class RunningRedis implements RedisServer {
   }
 
   #arguments(): string[] {
-    const { tls } = this.options;
+    const { file, isSentinel, tls } = this.options;
     const port = String(this.port);
     const directives: readonly (readonly string[])[] = [
       ...(tls === undefined ? [['port', port]] : [['port', '0'], ['tls-port', port], ...tls.directives]),
@@ -186,7 +197,8 @@ class RunningRedis implements RedisServer {
       ...(this.options.password === undefined ? [] : [['requirepass', this.options.password]]),
       ...(this.options.directives ?? []),
     ];
-    return directives.flatMap(([name = '', ...values]) => [`--${name}`, ...values]);
+    const flags = directives.flatMap(([name = '', ...values]) => [`--${name}`, ...values]);
+    return [...(file ? [join(this.directory, CONFIG_FILE)] : []), ...flags, ...(isSentinel ? ['--sentinel'] : [])];
   }
 
   /** Connects a client once Redis answers and has loaded its data. */

@@ -25,12 +25,13 @@ export class TcpProxy {
   readonly #treatments: Record<Direction, Treatment> = { up: { kind: 'pass' }, down: { kind: 'pass' } };
   #refusing = false;
   #asked = 0;
+  readonly #diversions = new Map<string | undefined, TcpProxy>();
 
   private constructor(
     private readonly target: { readonly host: string; port: number },
     private readonly host: string,
   ) {
-    this.#server = createServer((client) => this.#relay(client));
+    this.#server = createServer((client) => (this.#diversions.get(client.remoteAddress) ?? this).#relay(client));
   }
 
   /** Starts a proxy for `address` on a free port of `host`. */
@@ -45,6 +46,11 @@ export class TcpProxy {
   /** Sends new connections to another port. Open connections stay where they are. */
   redirect(port: number): void {
     this.target.port = port;
+  }
+
+  /** Leaves connections that come from the IP address `source` to another proxy. */
+  divert(source: string, other: TcpProxy): void {
+    this.#diversions.set(source, other);
   }
 
   get address(): string {

@@ -60,7 +60,7 @@ describe('operating Redis nodes', function () {
     const { server, client } = await serve(flags);
     await server.logged(({ event }) => event === 'single_node_replicated');
     for (const { stdout } of [await check(flags), await holdfast(server, 'doctor')]) {
-      expect(stdout).to.include('has a replica').and.to.include('three or five independent nodes');
+      expect(stdout).to.include('has a replica').and.to.include('--redis-sentinels, three or five independent nodes');
     }
 
     const { signal, token } = await client.acquire('leader');
@@ -175,7 +175,7 @@ describe('operating Redis nodes', function () {
         const checked = await check(nodesFlag([{ url: `redis://${url}` }]));
         return checked.stdout.includes('refused the connection') ? undefined : checked;
       });
-      expect(stdout).to.include('is a Redis Sentinel');
+      expect(stdout).to.include('is a Redis Sentinel').and.include('--redis-sentinels');
       expect(code).to.equal(3);
     }
   });

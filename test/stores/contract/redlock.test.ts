@@ -13,11 +13,11 @@ const CLOCK_RATE_DRIFT = 0.01;
 describe('the redlock store on real nodes', function () {
   this.timeout(30_000);
   // Five do what three do, with more to lose: that is in `test/robustness/faults`.
-  for (const size of [1, 3, 4]) {
-    describe(`${size} of them`, () => {
+  for (const size of [1, 3, 4, 'group'] as const) {
+    describe(size === 'group' ? 'a group with Sentinels' : `${size} of them`, () => {
       let cluster: RealCluster;
       before(async () => {
-        cluster = await RealCluster.start(size);
+        cluster = await (size === 'group' ? RealCluster.startGroup() : RealCluster.start(size));
       });
       after(() => cluster.stop());
 

@@ -9,6 +9,7 @@ import {
 } from '../../../server/src/store/redlock/open-redlock-store.js';
 import { eventually } from '../deadline.js';
 import { nodeAddress } from '../node-address.js';
+import { GROUP, RedisGroup } from '../redis-group.js';
 import { type RedisOptions, type RedisServer, startRedisServers } from '../redis-server.js';
 
 /** How long a store may take to be ready to grant, on a loaded machine. */
@@ -20,7 +21,16 @@ export type StoreChanges = Partial<Omit<OpenRedlockStoreOptions, 'nodes'>>;
 export class RealCluster {
   readonly #stores = new Set<RedlockStore>();
 
-  private constructor(readonly redises: readonly RedisServer[]) {}
+  private constructor(
+    readonly redises: readonly RedisServer[],
+    private readonly group?: RedisGroup,
+  ) {}
+
+  /** Starts a cluster whose only node is a group. `redises` then has only its primary. */
+  static async startGroup(): Promise<RealCluster> {
+    const group = await RedisGroup.start({ downAfterMs: 30_000 });
+    return new RealCluster([await group.primary()], group);
+  }
 
   static async start(size: number, options: RedisOptions = {}): Promise<RealCluster> {
     return new RealCluster(await startRedisServers(size, options));
@@ -37,7 +47,9 @@ export class RealCluster {
     const nodes = this.redises.map((redis, index) => {
       return { id: `redis-${index + 1}`, address: nodeAddress(urls.get(index + 1) ?? redis.url) };
     });
-    const store = openRedlockStore({ ...defaults(systemClock), nodes, ...changes });
+    const sentinels = this.group?.sentinels.map(({ port, url }) => ({ id: String(port), address: nodeAddress(url) }));
+    const group = sentinels && { name: GROUP, sentinels, tls: {} };
+    const store = openRedlockStore({ ...defaults(systemClock), nodes, group, ...changes });
     this.#stores.add(store);
     return store;
   }
@@ -88,6 +100,7 @@ export class RealCluster {
   async stop(): Promise<void> {
     for (const store of [...this.#stores]) await this.close(store);
     await Promise.all(this.redises.map((redis) => redis.stop()));
+    await this.group?.stop();
   }
 }
 

@@ -1,5 +1,6 @@
 import type { Launch } from '#support/client-process.js';
 import type { HistoryRecord } from '#support/history/record.js';
+import type { GroupConfig } from '#support/redis-group.js';
 import type { RedisOptions } from '#support/redis-server.js';
 import type { Edit } from '../../mutants/mutant.js';
 
@@ -9,6 +10,8 @@ export interface Plan {
   readonly store?: 'postgres' | undefined;
   /** The number of Redis nodes. 0: one server with the embedded store. */
   readonly nodes: 0 | 3 | 5;
+  /** Uses a group of three Redis processes. A server's links to the Sentinels count as its links to the nodes. */
+  readonly group?: GroupConfig | undefined;
   readonly servers: number;
   readonly clients: number;
   /** Default: `MAX_TTL_MS`. */

@@ -22,6 +22,9 @@ export const SLACK_MS = 2_000;
 /** The default of `--clock-drift`. */
 const CLOCK_RATE_DRIFT = 0.01;
 
+/** How long a Sentinel's answer counts, with the clock drift. A group's quarantine is that much longer. */
+const CONFIRMED_MS = 3_060;
+
 /** Computes the quarantine independently of the product's code. */
 export function quarantineOf(maxTtlMs: number, windowMs: number): number {
   return Math.max(maxTtlMs, 2 * windowMs) * (1 + 2 * CLOCK_RATE_DRIFT) + 1_000;
@@ -57,6 +60,7 @@ export class ProxiedDeployment extends Deployment {
       store,
       postgres: { durable: true },
       nodes: plan.nodes,
+      group: plan.group,
       redis: (node) => ({ ...plan.redis, env: plan.redisEnv?.(node) ?? {} }),
       cluster: 'default',
       args: ['--min-ttl', '200ms', '--max-ttl', maxTtl, '--default-ttl', maxTtl, ...window, ...(plan.serverArgs ?? [])],
@@ -79,7 +83,7 @@ export class ProxiedDeployment extends Deployment {
 
   /** The quarantine (q): how long a node that may have lost data does not vote. */
   get quarantineMs(): number {
-    return quarantineOf(this.plan.maxTtlMs ?? MAX_TTL_MS, WINDOW_MS);
+    return quarantineOf(this.plan.maxTtlMs ?? MAX_TTL_MS, WINDOW_MS) + (this.plan.group ? CONFIRMED_MS : 0);
   }
 
   client(number: number): Participant {
@@ -185,7 +189,8 @@ export class ProxiedDeployment extends Deployment {
    */
   async allNodesVote(): Promise<void> {
     const signs = [/^holdfast_node_state\{.*state="admitted"\} 1$/gm, /^holdfast_node_clock_offset_seconds\{/gm];
-    const hasAll = (text: string): boolean => signs.every((sign) => text.match(sign)?.length === this.plan.nodes);
+    const count = this.plan.group ? 1 : this.plan.nodes;
+    const hasAll = (text: string): boolean => signs.every((sign) => text.match(sign)?.length === count);
     await eventually(STEP_TIMEOUT_MS, 'all nodes voting at all servers', async () => {
       const texts = await Promise.all(this.servers.map((_, index) => this.metrics(index + 1)));
       return texts.every(hasAll) || undefined;
@@ -243,7 +248,8 @@ export class ProxiedDeployment extends Deployment {
     const { servers, nodeProxyHost, clientProxyHost, apart } = this.plan;
     const proxy = async (target: string, host?: string) => this.own(await TcpProxy.start(target, host));
     await super.start();
-    const targets = this.config.store === 'postgres' ? [this.postgres] : this.redises;
+    const nodes = this.plan.group ? this.group.sentinels : this.redises;
+    const targets = this.config.store === 'postgres' ? [this.postgres] : nodes;
     while (this.#nodeProxies.length < servers) {
       this.#nodeProxies.push(await awaitAll(targets.map(({ port }) => proxy(`127.0.0.1:${port}`, nodeProxyHost))));
     }

@@ -6,6 +6,11 @@ import { sleepUntil } from '../scenarios/steps.js';
 
 /** The contended resources. */
 export const NAMES = ['r-1', 'r-2', 'r-3'] as const;
+/** The TTL of the leases on `KEPT`, which is long enough for some to survive a failover. */
+export const KEPT_TTL_MS = 12_000;
+const KEPT = 'kept';
+/** On a group, this many clients contend only for `KEPT`, and hold it for longer than its TTL. */
+const KEEPERS = 2;
 const WAIT_MS = 4_000;
 /** Most leases are short; some last long enough to need extensions. */
 const SHORT_MS = 120;
@@ -44,7 +49,7 @@ export class Crowd {
 
   /** Number of distinct resources requested. */
   get names(): number {
-    return NAMES.length + this.#once.size;
+    return [...NAMES, KEPT].length + this.#once.size;
   }
 
   /** Describes the clients that have crashed, as a Go client does at a panic or a data race. */
@@ -81,13 +86,14 @@ export class Crowd {
     const { clientProxies } = this.deployment;
     const from = index % clientProxies.length;
     await client.connect(...clientProxies.slice(from), ...clientProxies.slice(0, from));
-    this.#loops.set(client, this.#work(client, this.#random.fork()));
+    const keeps = this.deployment.config.group !== undefined && index < KEEPERS;
+    this.#loops.set(client, this.#work(client, this.#random.fork(), keeps));
   }
 
-  async #work(client: Participant, random: SeededRandom): Promise<void> {
+  async #work(client: Participant, random: SeededRandom, keeps: boolean): Promise<void> {
     while (!this.#resting && !this.#gone.has(client)) {
       try {
-        await this.#lease(client, random);
+        await this.#lease(client, random, keeps);
       } catch (error) {
         if (error instanceof Gone) return;
         await sleepUntil(nowUs() + RETRY_DELAY_MS * 1_000);
@@ -95,17 +101,21 @@ export class Crowd {
     }
   }
 
-  async #lease(client: Participant, random: SeededRandom): Promise<void> {
-    const name = this.#name(random);
+  async #lease(client: Participant, random: SeededRandom, keeps: boolean): Promise<void> {
+    const name = keeps ? KEPT : this.#name(random);
     const order = <T>(give: () => Promise<T>): Promise<T> => {
       if (this.#gone.has(client)) throw new Gone();
       return give();
     };
-    await order(() => client.acquire(name, TTL_MS, WAIT_MS));
+    await order(() => client.acquire(name, keeps ? KEPT_TTL_MS : TTL_MS, WAIT_MS));
     try {
       await order(() => this.#write(client, name, random.chance(STALL_SHARE) ? STALL_MS : 0));
       await sleepUntil(nowUs() + 1_000 * (random.chance(LONG_SHARE) ? LONG_MS : random.unit() * SHORT_MS));
       await order(() => this.#write(client, name));
+      for (const endUs = nowUs() + 2_000 * KEPT_TTL_MS; keeps && !this.#resting && nowUs() < endUs; ) {
+        await sleepUntil(nowUs() + 1_000 * SHORT_MS);
+        await order(() => this.#write(client, name));
+      }
     } finally {
       await order(() => client.release(name));
     }

@@ -1,6 +1,6 @@
 /**
  * `make soak`: injects random faults for MINUTES (default 5) into a store, its servers and their clients. STORE is
- * redlock (the default), postgres or embedded. SEED=k reproduces the fault schedule, but not the processes' timing.
+ * redlock (the default), sentinel, postgres or embedded. SEED=k repeats the faults, but not the processes' timing.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,7 +21,12 @@ const FOLDER = join(ROOT, 'build/soak');
 /** Extra time for startup, shutdown, settling and checking. */
 const OVERHEAD_MS = 400_000;
 /** A shared store's control needs only two contending servers; the embedded one needs a broken connection. */
-const CONTROL_MINUTES: Readonly<Record<StoreName, number>> = { redlock: 0.4, postgres: 0.4, embedded: 1 };
+const CONTROL_MINUTES: Readonly<Record<StoreName, number>> = {
+  redlock: 0.4,
+  sentinel: 0.2,
+  postgres: 0.4,
+  embedded: 1,
+};
 const MOST_SEED = 1_000_000;
 const SHOWN_VIOLATIONS = 10;
 
@@ -34,8 +39,8 @@ const group = new ProcessGroup<SoakEvent>();
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 function storeOf(text: string): StoreName {
-  if (text === 'redlock' || text === 'postgres' || text === 'embedded') return text;
-  throw new RangeError(`STORE is ${text}; it can be redlock, postgres or embedded`);
+  if (text === 'redlock' || text === 'sentinel' || text === 'postgres' || text === 'embedded') return text;
+  throw new RangeError(`STORE is ${text}; it can be redlock, sentinel, postgres or embedded`);
 }
 
 function positive(name: string, text: string): number {

@@ -57,6 +57,18 @@ const OF_NODES: readonly Maker[] = [
   (random, topology) => ({ kind: 'unfit_nodes', nodes: some(random, topology, 2), how: random.pick(UNFITNESSES) }),
 ];
 
+/** Every round on a group has one of these, each in turn. */
+const OF_PRIMARY: readonly Maker[] = [
+  () => ({ kind: 'fail_over' }),
+  () => ({ kind: 'part_primary', from: 'peers', by: 'dropping' }),
+  (random) => ({ kind: 'kill_primary', empty: random.chance(0.5), untilFailover: random.chance(0.7) }),
+  () => ({ kind: 'part_primary', from: 'peers', by: 'closing' }),
+  (random) => ({ kind: 'part_primary', from: 'all', by: random.pick(['closing', 'dropping']) }),
+];
+
+/** A killed Sentinel keeps its state. */
+const killSentinels: Maker = (random, topology) => ({ kind: 'kill_sentinels', sentinels: some(random, topology, 2) });
+
 const OF_DATABASE: readonly Maker[] = [
   () => ({ kind: 'restart_database', mode: 'immediate' }),
   () => ({ kind: 'restart_database', mode: 'fast' }),
@@ -127,18 +139,24 @@ const OF_ALL: readonly Maker[] = [
 /** Generates the endless sequence of rounds for a seed. */
 export function* roundsOf(seed: number, topology: Topology): Generator<Round, never, void> {
   const random = new SeededRandom(seed);
-  for (let number = 1; ; number += 1) yield { number, scheduledFaults: scheduleFaults(random, topology) };
+  for (let number = 1; ; number += 1) {
+    const ofPrimary = topology.group && OF_PRIMARY[(seed + number) % OF_PRIMARY.length];
+    const first = ofPrimary ? [{ fault: ofPrimary(random, topology), ...when(random) }] : [];
+    yield { number, scheduledFaults: [...first, ...scheduleFaults(random, topology)] };
+  }
 }
 
-function storeFaults({ store, nodes }: Topology): readonly Maker[] {
+function storeFaults({ store, nodes, group }: Topology): readonly Maker[] {
+  if (group) return [killSentinels, killSentinels, ...OF_STORE_LINKS, ...OF_STORE_LINKS];
   if (store === 'postgres') return [...OF_DATABASE, ...OF_STORE_LINKS];
   return nodes === 0 ? [] : [...OF_NODES, ...OF_STORE_LINKS];
 }
 
 function scheduleFaults(random: SeededRandom, topology: Topology): readonly ScheduledFault[] {
   const luck = random.unit();
-  if (topology.nodes > 0 && luck < 0.12) return [clockStep(random, topology)];
-  if (topology.nodes > 0 && luck < 0.24) return [majorityGone(random, topology)];
+  const hasNodes = topology.nodes > 0 && topology.group === undefined;
+  if (hasNodes && luck < 0.12) return [clockStep(random, topology)];
+  if (hasNodes && luck < 0.24) return [majorityGone(random, topology)];
   const makers = [...storeFaults(topology), ...OF_ALL];
   const count = 1 + Math.floor(random.unit() * MOST_BLOWS);
   const taken = new Set<string>();

@@ -8,6 +8,7 @@ import type { Stage } from '../harness/stage.js';
 import { sendInvalidTraffic } from '../harness/unauthenticated-client.js';
 import { sleepUntil } from '../scenarios/steps.js';
 import type { Crowd } from './crowd.js';
+import { injectGroupFault } from './group-faults.js';
 import {
   type ClientFault,
   type ClientLinkFault,
@@ -56,6 +57,7 @@ export class Nemesis {
       }),
     );
     this.deployment.heal();
+    if (this.topology.group) await this.deployment.group.settled();
   }
 
   async #inject({ fault, forMs }: ScheduledFault): Promise<void> {
@@ -69,6 +71,11 @@ export class Nemesis {
       case 'drop_connections':
       case 'unfit_nodes':
         return this.#injectNodeFault(fault, forMs, over);
+      case 'fail_over':
+      case 'kill_primary':
+      case 'part_primary':
+      case 'kill_sentinels':
+        return injectGroupFault(this.deployment.group, fault, over);
       case 'restart_database':
       case 'stop_database':
       case 'terminate_backends':

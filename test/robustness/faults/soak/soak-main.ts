@@ -7,6 +7,7 @@ import { Soak, type SoakControl } from './soak.js';
 
 const CONTROLS: Readonly<Record<StoreName, SoakControl>> = {
   redlock: { control: NO_HOLDER_CHECK },
+  sentinel: { control: NO_HOLDER_CHECK },
   postgres: { control: NO_HOLDER_CHECK_IN_SQL },
   embedded: {
     control: {
@@ -21,7 +22,7 @@ const CONTROLS: Readonly<Record<StoreName, SoakControl>> = {
 // Kill the whole process group when the parent exits.
 process.on('disconnect', () => process.kill(0, 'SIGKILL'));
 const [named = '', seed = '1', minutes = '1', folder = '', as = ''] = process.argv.slice(2);
-const store: StoreName = named === 'embedded' || named === 'postgres' ? named : 'redlock';
+const store: StoreName = Object.hasOwn(CONTROLS, named) ? (named as StoreName) : 'redlock';
 const send = (event: SoakEvent, then: () => void = () => undefined): void => {
   process.send?.(event, then);
 };

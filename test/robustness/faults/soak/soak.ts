@@ -10,7 +10,7 @@ import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/prox
 import { type Control, Stage } from '../harness/stage.js';
 import { seconds } from '../scenarios/scenario.js';
 import { sleepUntil } from '../scenarios/steps.js';
-import { Crowd, NAMES } from './crowd.js';
+import { Crowd, KEPT_TTL_MS, NAMES } from './crowd.js';
 import { goLaunch, goWork } from './go-clients.js';
 import { type Inspection, Inspector } from './inspection.js';
 import { type LeakRow, leakRows, leaksOf } from './leaks.js';
@@ -19,18 +19,20 @@ import { NODE_STEP_MS, roundsOf } from './nemesis-plan.js';
 import type { SoakResult, StoreName } from './result.js';
 import type { Fault, Round, Topology } from './strikes.js';
 
-const CASTS: Readonly<Record<StoreName, Topology>> = {
-  redlock: { nodes: 5, servers: 3, clients: 6 },
-  postgres: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
-  embedded: { nodes: 0, servers: 1, clients: 6 },
-};
-/** Errors that a valid acquire may fail with under any fault. */
-const FAILURE_CODES = ['UnavailableError', 'WaitTimeoutError', 'LeaseLostError'];
 /** The nodes persist their data, and a fault can wipe their disks. */
 const REDIS_DIRECTIVES = [
   ['appendonly', 'yes'],
   ['enable-protected-configs', 'yes'],
 ];
+const GROUP = { downAfterMs: 1_500, isRelayed: true, isHurried: true, redis: () => ({ directives: REDIS_DIRECTIVES }) };
+const CASTS: Readonly<Record<StoreName, Topology>> = {
+  redlock: { nodes: 5, servers: 3, clients: 6 },
+  sentinel: { group: GROUP, nodes: 3, servers: 3, clients: 6 },
+  postgres: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
+  embedded: { nodes: 0, servers: 1, clients: 6 },
+};
+/** Errors that a valid acquire may fail with under any fault. */
+const FAILURE_CODES = ['UnavailableError', 'WaitTimeoutError', 'LeaseLostError'];
 const GRACE_MS = 3_000;
 const SERVER_ARGS = ['--grace', `${GRACE_MS}ms`, '--drain-timeout', '2s'];
 /** Time allowed for the last leftover state to expire. */
@@ -155,6 +157,7 @@ export class Soak {
     const inspected = this.control === undefined ? this.#inspector.env : {};
     return this.#stage.deployment({
       ...this.#topology,
+      ...(this.#topology.group && { maxTtlMs: KEPT_TTL_MS }),
       serverArgs: SERVER_ARGS,
       redis: { directives: REDIS_DIRECTIVES },
       redisEnv: (number) => nodes[number - 1]?.env ?? {},

@@ -1,3 +1,4 @@
+import type { GroupConfig } from '#support/redis-group.js';
 import type { Unfitness } from '#support/redlock/unfit-node.js';
 import type { Direction, Treatment } from '#support/tcp-proxy.js';
 import type { InvalidTraffic } from '../harness/unauthenticated-client.js';
@@ -5,7 +6,9 @@ import type { InvalidTraffic } from '../harness/unauthenticated-client.js';
 /** The size of the deployment. Numbers are one-based. Without nodes or `store` there is one embedded server. */
 export interface Topology {
   readonly store?: 'postgres';
-  readonly nodes: 0 | 5;
+  readonly nodes: 0 | 3 | 5;
+  /** Makes the nodes a primary with replicas. Faults on links to nodes then hit the links to its Sentinels. */
+  readonly group?: GroupConfig;
   readonly servers: number;
   readonly clients: number;
 }
@@ -21,6 +24,15 @@ export type NodeFault =
   /** `CLIENT KILL` for all clients. */
   | { readonly kind: 'drop_connections'; readonly nodes: readonly number[] }
   | { readonly kind: 'unfit_nodes'; readonly nodes: readonly number[]; readonly how: Unfitness };
+
+/** A fault on a group: a Redis primary, its replicas and their Sentinels. */
+export type GroupFault =
+  | { readonly kind: 'fail_over' }
+  /** Without `untilFailover`, the primary may be back before the Sentinels have replaced it. */
+  | { readonly kind: 'kill_primary'; readonly empty: boolean; readonly untilFailover: boolean }
+  /** Lasts beyond the failover. With `peers`, which are the replicas and Sentinels, servers still reach the primary. */
+  | { readonly kind: 'part_primary'; readonly from: 'peers' | 'all'; readonly by: 'closing' | 'dropping' }
+  | { readonly kind: 'kill_sentinels'; readonly sentinels: readonly number[] };
 
 /** A fault on PostgreSQL. */
 export type DatabaseFault =
@@ -82,6 +94,7 @@ export type ClientFault =
 /** A fault on a process or link. */
 export type Fault =
   | NodeFault
+  | GroupFault
   | DatabaseFault
   | NodeLinkFault
   | ClientLinkFault
@@ -126,6 +139,12 @@ export function targetsOf(fault: Fault): readonly string[] {
     case 'drop_connections':
     case 'unfit_nodes':
       return fault.nodes.map((node) => `node ${node}`);
+    case 'fail_over':
+    case 'kill_primary':
+    case 'part_primary':
+      return ['primary'];
+    case 'kill_sentinels':
+      return ['Sentinels'];
     case 'restart_database':
     case 'stop_database':
     case 'terminate_backends':
