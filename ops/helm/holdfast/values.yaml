@@ -32,8 +32,8 @@ permissionsKey: ""
 tlsSecretName: ""
 
 database:
-  # An existing secret with the PostgreSQL URL or the list of Redis nodes.
-  # Default: the key `postgres-url` or `redis-nodes` in secretName.
+  # An existing secret with the PostgreSQL URL or the list of Redis nodes or Sentinels.
+  # Default: the key `postgres-url`, `redis-nodes` or `redis-sentinels` in secretName.
   urlSecret: { name: "", key: "" }
   # An existing secret with the CA that verifies the database. For PostgreSQL, sslmode then defaults to verify-full.
   # If the certificate does not name the host, as on Cloud SQL by IP address, add `PGSSLMODE: verify-ca` to settings.
@@ -43,6 +43,9 @@ database:
   # Turn it on only if the standby that is promoted always has every confirmed commit, and the old primary commits
   # nothing afterwards. See "A short pause" in docs/operations/postgres-failover.md.
   losslessFailover: false
+  # With store=redlock, uses a Redis primary that Sentinels fail over. secretName then needs the keys
+  # `redis-sentinel-group` and, unless urlSecret has the list, `redis-sentinels`. See docs/operations/redis-sentinel.md.
+  sentinel: false
 
 # Further server settings, by their environment variables. A HOLDFAST_* name that the server does not know is refused.
 settings:

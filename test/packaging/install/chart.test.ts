@@ -44,6 +44,7 @@ describe('the Helm chart', function () {
     'database.losslessFailover=true,settings.HOLDFAST_POSTGRES_LOSSLESS_FAILOVER=false': 'the chart sets it',
     'monitoring.metricGroups[0]=orders': '/monitoring/metricGroups/0',
     'monitoring.metricGroups[0]=default/a,settings.HOLDFAST_METRIC_GROUPS=none': 'the chart sets it',
+    'database.sentinel=true': 'needs store=redlock',
     'replicaCount=1': 'replicaCount',
     'permissionKey=permissions': 'permissionKey',
     'image.repository=registry.example/holdfast:1': 'invalid image',
@@ -92,6 +93,18 @@ describe('the Helm chart', function () {
     for (const value of ['database.losslessFailover=true', `settings.${name}=true`]) {
       expect(await declared(value), value).to.deep.equal([{ name, value: 'true' }]);
     }
+  });
+
+  it('reads the Sentinels and their group from secrets', async () => {
+    const podOf = async (...values: string[]) =>
+      (await render('store=redlock,database.sentinel=true', ...values)).StatefulSet.spec.template.spec;
+    const redisEnvOf = ({ containers }) => containers[0].env.filter(({ name }) => name.includes('REDIS'));
+    const group = { name: 'HOLDFAST_REDIS_SENTINEL_GROUP_FILE', value: '/secrets/redis-sentinel-group' };
+    const name = 'HOLDFAST_REDIS_SENTINELS_FILE';
+    expect(redisEnvOf(await podOf())).to.have.deep.members([group, { name, value: '/secrets/redis-sentinels' }]);
+    const pod = await podOf('database.urlSecret.name=redis');
+    expect(redisEnvOf(pod)).to.have.deep.members([group, { name, value: '/database-url/redis-sentinels' }]);
+    expect(pod.volumes[0].secret.items).to.deep.equal([{ key: 'redis-sentinels', path: 'redis-sentinels' }]);
   });
 
   it('writes the claim template as Kubernetes stores it', async () => {

@@ -1,3 +1,11 @@
+{{/* The setting that locates the store, which is also the default key in its secret. */}}
+{{- define "holdfast.storeSetting" -}}
+{{- if eq .Values.store "postgres" }}postgres-url
+{{- else if (.Values.database).sentinel }}redis-sentinels
+{{- else }}redis-nodes
+{{- end }}
+{{- end -}}
+
 {{/* Prints the server's environment. Fails on a variable that is misspelt or set twice. */}}
 {{- define "holdfast.environment" -}}
 {{- $host := ternary "[::]" "0.0.0.0" (eq .Values.ipv6 true) }}
@@ -16,8 +24,8 @@
 {{- $caSecret := (.Values.database).caSecret | default dict }}
 {{- if ne .Values.store "embedded" }}
 {{- $isPostgres := eq .Values.store "postgres" }}
-{{- $key := $urlSecret.key | default (ternary "postgres-url" "redis-nodes" $isPostgres) }}
-{{- $url := ternary "HOLDFAST_POSTGRES_URL" "HOLDFAST_REDIS_NODES" $isPostgres }}
+{{- $key := $urlSecret.key | default (include "holdfast.storeSetting" .) }}
+{{- $url := print "HOLDFAST_" (include "holdfast.storeSetting" . | upper | replace "-" "_") }}
 {{- $_ := set $own (print $url "_FILE") (print (ternary "/secrets/" "/database-url/" (empty $urlSecret.name)) $key) }}
 {{- /* The plain variable would take precedence over the secret. */}}
 {{- if $urlSecret.name }}{{ $_ := set $own $url "" }}{{ end }}
@@ -26,6 +34,11 @@
 {{- end }}
 {{- else if or $urlSecret.name $caSecret.name }}
 {{- fail "database is not allowed with the embedded store: remove it, or set store=postgres" }}
+{{- end }}
+
+{{- if (.Values.database).sentinel }}
+{{- if ne .Values.store "redlock" }}{{ fail "database.sentinel needs store=redlock" }}{{ end }}
+{{- $_ := set $own "HOLDFAST_REDIS_SENTINEL_GROUP_FILE" "/secrets/redis-sentinel-group" }}
 {{- end }}
 
 {{- if (.Values.database).losslessFailover }}

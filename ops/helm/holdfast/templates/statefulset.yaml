@@ -7,7 +7,7 @@
   "secrets" (dict "secretName" .Values.secretName)
   "tls" (dict "secretName" (include "holdfast.tlsSecret" .)) }}
 {{- with ((.Values.database).urlSecret).name }}
-{{- $key := $.Values.database.urlSecret.key | default (ternary "postgres-url" "redis-nodes" (eq $.Values.store "postgres")) }}
+{{- $key := $.Values.database.urlSecret.key | default (include "holdfast.storeSetting" $) }}
 {{- $_ := set $secrets "database-url" (dict "secretName" . "items" (list (dict "key" $key "path" $key))) }}
 {{- end }}
 {{- with ((.Values.database).caSecret).name }}
