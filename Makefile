@@ -25,7 +25,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-robustness test-packaging test-integration test-features test-operations test-console test-sdks test-overload
-.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench capacity demo payments pack dist release clean
+.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -190,6 +190,9 @@ fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 bench: $(INSTALLED) ### run the benchmarks on the Node.js of the image; needs micromamba
 	@scripts/build && $(BIN)/tsc -b test
 	@tools=$$(scripts/conda-tools node) && PATH=$$tools:$$PATH npm run --silent bench -w test -- $(ARGS)
+
+bench-sentinel: tools build ### measure the outage of a Redis failover, and a group's rate; ARGS=outage or rate selects one
+	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts $(ARGS)
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one
 	@scripts/build && $(BIN)/tsc -b test
