@@ -9,6 +9,8 @@ import type { GroupServer, Peer, Route } from './group-server.js';
 
 /** The longest delay of a step of a failover. */
 const LONGEST_MS = 6_000;
+/** Leaves time for leases to be granted before the first pause. */
+const FIRST_CHANGE_MS = 500;
 /** Longer than any run. */
 const FOR_EVER_MS = 1e9;
 
@@ -89,7 +91,7 @@ export class GroupFaults {
 
   #mayChange(): boolean {
     const { scenario, world } = this.cluster;
-    return !scenario.isOrderly || world.nowMs >= this.#busyUntilMs;
+    return world.nowMs >= Math.max(FIRST_CHANGE_MS, scenario.isOrderly ? this.#busyUntilMs : 0);
   }
 
   #slow(random: SeededRandom): boolean {
