@@ -111,6 +111,12 @@ describe(`a PostgreSQL failover with ${LOSSLESS}`, function () {
 
   it('keeps the whole pause if only an intent is missing (S7)', async () => {
     const commits = new CommitCounter('a');
+    const counted: string[] = [];
+    const count = commits.count.bind(commits);
+    commits.count = (call, ...rest) => {
+      counted.push(call.text);
+      return count(call, ...rest);
+    };
     let isReported = false;
     const commitsLost = (): void => {
       isReported = true;
@@ -122,10 +128,11 @@ describe(`a PostgreSQL failover with ${LOSSLESS}`, function () {
     await cutReplication();
     const attempt = { namespace: 'default', key: 'invoice', leaseId: 'lease', token: 1n, identity: '' };
     await intents.begin(attempt, { fingerprint: '', clientName: '', takeOver: false });
+    // On a slow machine, the commit that the store makes every second is lost too, and would hide an uncounted intent.
+    expect(counted.join()).to.match(/begin_intents?\(/);
     await pair.old.halt();
     await pair.standby.promote();
     await expectWholePause();
-    // A pause can also stay whole for another reason.
     await eventually(PATIENCE_MS, 'a report of the lost commit', () => isReported || undefined);
   });
 
