@@ -1,6 +1,6 @@
 // Bundles each program that tests spawn into one file under build/programs, from the built product and the test
 // sources. Loading hundreds of modules would take longer than most of these processes run.
-import { cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 
@@ -40,8 +40,6 @@ const COMMON = {
 };
 
 rmSync(OUTPUT, { recursive: true, force: true });
-// grpc-health-check loads its .proto file from two folders above its own code.
-cpSync(join(ROOT, 'node_modules/grpc-health-check/proto'), join(OUTPUT, 'proto'), { recursive: true });
 await Promise.all([
   build({
     ...COMMON,

@@ -1,23 +1,46 @@
-import type { handleServerStreamingCall, Server } from '@grpc/grpc-js';
-import { HealthImplementation } from 'grpc-health-check';
+import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import {
+  type MethodDefinition,
+  type Server,
+  type ServerUnaryCall,
+  type ServerWritableStream,
+  type sendUnaryData,
+  status,
+} from '@grpc/grpc-js';
 
 /** The service names that health checks accept; '' is the whole server. */
 const SERVICES: readonly string[] = ['', 'holdfast.v1.LeaseService'];
 
-type Watch = handleServerStreamingCall<{ readonly service: string }, { readonly status: string }>;
+// The values of `HealthCheckResponse.ServingStatus`.
+const SERVING = 1;
+const NOT_SERVING = 2;
+const SERVICE_UNKNOWN = 3;
+type ServingStatus = typeof SERVING | typeof NOT_SERVING | typeof SERVICE_UNKNOWN;
+
+interface CheckRequest {
+  readonly service: string;
+}
 
 /** Serves `grpc.health.v1.Health`: SERVING while the server can extend leases and is not draining. */
 export class Health {
-  readonly #implementation = new HealthImplementation();
+  readonly #watches = new Set<ServerWritableStream<CheckRequest, ServingStatus>>();
   #storeAvailable = true;
   #draining = false;
+  #status: ServingStatus = SERVING;
 
   addToServer(server: Pick<Server, 'addService'>): void {
-    this.#publish();
-    this.#implementation.addToServer({
-      addService: (definition, implementation) => {
-        const watch = implementation['watch'] as Watch;
-        server.addService(definition, { ...implementation, watch: onlyKnownServices(watch) });
+    server.addService(DEFINITION, {
+      check: ({ request }: ServerUnaryCall<CheckRequest, ServingStatus>, answer: sendUnaryData<ServingStatus>) => {
+        if (SERVICES.includes(request.service)) answer(null, this.#status);
+        else answer({ code: status.NOT_FOUND, details: `Health status unknown for service ${request.service}` });
+      },
+      list: (_call: unknown, answer: sendUnaryData<ServingStatus>) => answer(null, this.#status),
+      watch: (call: ServerWritableStream<CheckRequest, ServingStatus>) => {
+        const isKnown = SERVICES.includes(call.request.service);
+        call.write(isKnown ? this.#status : SERVICE_UNKNOWN);
+        if (!isKnown) return;
+        this.#watches.add(call);
+        call.once('cancelled', () => this.#watches.delete(call));
       },
     });
   }
@@ -39,15 +62,67 @@ export class Health {
   }
 
   #publish(): void {
-    const status = this.problem === undefined ? 'SERVING' : 'NOT_SERVING';
-    for (const service of SERVICES) this.#implementation.setStatus(service, status);
+    const current = this.problem === undefined ? SERVING : NOT_SERVING;
+    if (current === this.#status) return;
+    this.#status = current;
+    for (const call of this.#watches) call.write(current);
   }
 }
 
-/** Answers for unknown services directly, because the library retains every watched name forever. */
-function onlyKnownServices(watch: Watch): Watch {
-  return (call) => {
-    if (SERVICES.includes(call.request.service)) watch(call);
-    else call.write({ status: 'SERVICE_UNKNOWN' });
+/**
+ * The methods of `third_party/grpc/health/v1/health.proto`. The package grpc-health-check is not used, because it loads
+ * a parser for that file, which delays every start.
+ */
+const DEFINITION = {
+  check: defineMethod('Check', encodeStatus),
+  list: defineMethod('List', encodeList),
+  watch: { ...defineMethod('Watch', encodeStatus), responseStream: true },
+};
+
+function defineMethod(
+  name: string,
+  encode: (serving: ServingStatus) => Uint8Array,
+): MethodDefinition<CheckRequest, ServingStatus> {
+  return {
+    path: `/grpc.health.v1.Health/${name}`,
+    requestStream: false,
+    responseStream: false,
+    requestDeserialize: decodeRequest,
+    responseSerialize: (serving) => Buffer.from(encode(serving)),
+    requestSerialize: notAClient,
+    responseDeserialize: notAClient,
   };
+}
+
+/** Decodes a `HealthCheckRequest`, or the empty `HealthListRequest`. */
+function decodeRequest(request: Buffer): CheckRequest {
+  const reader = new BinaryReader(request);
+  let service = '';
+  while (reader.pos < reader.len) {
+    const [field, wireType] = reader.tag();
+    if (field === 1 && wireType === WireType.LengthDelimited) service = reader.string();
+    else reader.skip(wireType, field);
+  }
+  return { service };
+}
+
+/** Encodes a `HealthCheckResponse`. */
+function encodeStatus(serving: ServingStatus): Uint8Array {
+  return new BinaryWriter().tag(1, WireType.Varint).int32(serving).finish();
+}
+
+/** Encodes a `HealthListResponse`, whose map gives every service this status. */
+function encodeList(serving: ServingStatus): Uint8Array {
+  const writer = new BinaryWriter();
+  for (const service of SERVICES) {
+    writer.tag(1, WireType.LengthDelimited).fork();
+    writer.tag(1, WireType.LengthDelimited).string(service);
+    writer.tag(2, WireType.LengthDelimited).bytes(encodeStatus(serving));
+    writer.join();
+  }
+  return writer.finish();
+}
+
+function notAClient(): never {
+  throw new Error('the health service has no client-side codec');
 }

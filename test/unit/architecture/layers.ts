@@ -48,7 +48,7 @@ export const LAYERS: readonly Layer[] = [
   {
     path: 'server/src/rpc',
     layers: ['server/src/access', 'server/src/core', 'server/src/handlers', 'server/src/idempotency'],
-    packages: ['node:', '@bufbuild/protobuf', '@connectrpc/', '@grpc/', '@holdfast/protocol', 'grpc-health-check'],
+    packages: ['node:', '@bufbuild/protobuf', '@connectrpc/', '@grpc/', '@holdfast/protocol'],
   },
   { path: 'server/src/store', layers: ['server/src/core'], packages: ['node:'] },
   {

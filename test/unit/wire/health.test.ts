@@ -1,5 +1,6 @@
 import { once } from 'node:events';
-import type { Client, ClientReadableStream, ServiceError } from '@grpc/grpc-js';
+import { promisify } from 'node:util';
+import { type Client, type ClientReadableStream, type ServiceError, status } from '@grpc/grpc-js';
 import { expect } from 'chai';
 import { anyClient } from '#support/wire/any-client.js';
 import { ScriptedCore } from '#support/wire/scripted-core.js';
@@ -11,6 +12,7 @@ interface Health {
 
 type HealthClient = Client & {
   check(request: { readonly service: string }, callback: (error: ServiceError | null, health?: Health) => void): void;
+  list(request: object, callback: (error: ServiceError | null, list?: object) => void): void;
   watch(request: { readonly service: string }): ClientReadableStream<Health>;
 };
 
@@ -49,9 +51,33 @@ describe('Health', () => {
     expect(unknown).to.equal(5);
   });
 
+  it('lists both services with their status', async () => {
+    const list = promisify(client.list.bind(client));
+    const both = (is: string): object => ({ statuses: { '': { status: is }, [LEASE_SERVICE]: { status: is } } });
+    expect(await list({})).to.deep.equal(both('SERVING'));
+    served.rpc.setStoreAvailable(false);
+    expect(await list({})).to.deep.equal(both('NOT_SERVING'));
+  });
+
+  it('skips unknown fields of a request, and refuses one that is cut short', async () => {
+    const same = (bytes: Buffer): Buffer => bytes;
+    const send = (hex: string): Promise<unknown> =>
+      new Promise((resolve) => {
+        client.makeUnaryRequest('/grpc.health.v1.Health/Check', same, same, Buffer.from(hex, 'hex'), (error, bytes) =>
+          resolve(error?.code ?? bytes?.toString('hex')),
+        );
+      });
+    // Field 2 is the string "x". The answer is SERVING.
+    expect(await send('120178')).to.equal('0801');
+    // Field 1 announces five bytes and has one.
+    expect(await send('0a0578')).to.equal(status.INTERNAL);
+  });
+
   it('follows store availability, in checks and watches', async () => {
     const watch = client.watch({ service: LEASE_SERVICE });
     expect(await next(watch)).to.equal('SERVING');
+    // A watch reports only changes.
+    served.rpc.setStoreAvailable(true);
     served.rpc.setStoreAvailable(false);
     expect(await next(watch)).to.equal('NOT_SERVING');
     expect(await check('')).to.equal('NOT_SERVING');
