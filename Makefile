@@ -188,14 +188,14 @@ fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 ##@ Measurements
 
 bench: $(INSTALLED) ### run the benchmarks on the Node.js of the image; needs micromamba
-	@scripts/build && $(BIN)/tsc -b test
+	@scripts/stage build/staged && $(BIN)/tsc -b test
 	@tools=$$(scripts/conda-tools node) && PATH=$$tools:$$PATH npm run --silent bench -w test -- $(ARGS)
 
 bench-sentinel: tools build ### measure the outage of a Redis failover, and a group's rate; ARGS=outage or rate selects one
 	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts $(ARGS)
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one
-	@scripts/build && $(BIN)/tsc -b test
+	@scripts/stage build/staged && $(BIN)/tsc -b test
 	@node test/dist/bench/capacity/main.js $(ARGS)
 
 ##@ Demonstrations

@@ -5,7 +5,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { inject } from 'postject';
-import { bundleCli, licenceOf } from './cli-bundle.mjs';
+import { bundleCli, licenceOf } from './bundle.mjs';
 
 const ROOT = join(import.meta.dirname, '..');
 const [folderArgument, architecture = process.arch, runtime = process.execPath] = process.argv.slice(2);

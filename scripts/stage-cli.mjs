@@ -3,7 +3,7 @@
 // usage: node scripts/stage-cli.mjs <staged client package>
 import { appendFileSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { bundleCli } from './cli-bundle.mjs';
+import { bundleCli } from './bundle.mjs';
 
 const folder = resolve(process.argv[2], 'dist/cli');
 for (const name of readdirSync(folder)) {

@@ -1,7 +1,8 @@
 import { join } from 'node:path';
 import { ROOT } from '../support/project-root.js';
 
-export const SERVER_MAIN = join(ROOT, 'server/dist/main.js');
+/** The server as it is packaged. The Makefile stages it. */
+export const SERVER_MAIN = join(ROOT, 'build/staged/server/dist/main.js');
 export const CLI_MAIN = join(ROOT, 'client/dist/cli/main.js');
 export const GENERATOR_MAIN = join(ROOT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(ROOT, 'test/bench/results/latest.json');

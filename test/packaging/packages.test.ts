@@ -6,8 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
+import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
+import { anyClient } from '#support/wire/any-client.js';
 
 const DEFAULT_ADDRESS = 'localhost:7420';
 
@@ -23,7 +25,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'server',
-    /^index\.(mjs|d\.mts)$|^dist\/(.+\.c?js|console\/.+|commonjs\/((config|process)\/)?[\w-]+\.d\.ts|commonjs\/package\.json)$/,
+    /^index\.(mjs|d\.mts)$|^THIRD-PARTY-LICENSES$|^dist\/((main|process\/[\w-]+)\.js|commonjs\/.+\.c?js|console\/.+|commonjs\/(((config|process)\/)?[\w-]+|core\/name-range)\.d\.ts|commonjs\/package\.json)$/,
   ],
   ['testing', /^index\.(mjs|d\.mts)$|^dist\/(.+\.js|(index|test-server)\.d\.ts|package\.json)$/],
 ]);
@@ -139,6 +141,67 @@ describe('packages', () => {
     expect(bundle).to.match(/Copyright 2008 Google Inc[^=]*Redistributions in binary form[^=]*SUCH DAMAGE/);
   });
 
+  /** Returns the arguments for Node.js that start the installed server on free ports. */
+  const serverArguments = (dataDir: string): string[] => [
+    installed('server', 'dist/main.js'),
+    ...['--listen', '--http-listen', '--metrics-listen'].flatMap((flag) => [flag, '127.0.0.1:0']),
+    ...['--data-dir', join(folder, dataDir)],
+  ];
+
+  it('holdfast-server: has the licences of the packages in its bundle', () => {
+    const licences = readFileSync(installed('server', 'THIRD-PARTY-LICENSES'), 'utf8');
+    expect(licences.match(/^== .*/gm)).to.include.members(['== @grpc/grpc-js', '== pino', '== sonic-boom']);
+    expect(licences).to.match(/Copyright 2008 Google Inc[^=]*Redistributions in binary form[^=]*SUCH DAMAGE/);
+  });
+
+  it('holdfast-server: starts from its bundle without a .proto parser, and a crash names the functions', async function () {
+    this.timeout(60_000);
+    // The server asks for the machine's name after it has opened its store and its port.
+    const preload = join(project, 'break-hostname.cjs');
+    await writeFile(
+      preload,
+      `const loaded = () => Object.keys(require.cache).join(' ');
+      require('node:os').hostname = () => {
+        if (loaded().includes('node_modules/@lmdb/')) throw new Error('no name');
+        return 'machine';
+      };
+      process.on('exit', () => process.stdout.write(loaded()));`,
+    );
+    const output = await run(project, process.execPath, '--require', preload, ...serverArguments('crash')).catch(
+      String,
+    );
+    expect(output).to.match(/no name.*at serverName \(.*at NetworkServer\.listen \(/);
+    expect(output).to.contain('node_modules/@lmdb/');
+    expect(output).not.to.match(/node_modules\/(@grpc|protobufjs|pino|commander|pg|ioredis)\//);
+  });
+
+  it('holdfast-server: can load every part of its bundle, whichever store and options need it', async function () {
+    this.timeout(60_000);
+    const parts = await readdir(installed('server', 'dist/process'));
+    expect(parts.join()).to.contain('open-postgres-store').and.contain('open-redlock-store');
+    const imports = parts.map((part) => `import '${pathToFileURL(installed('server', 'dist/process', part))}';`);
+    await run(project, process.execPath, '--input-type=module', '-e', imports.join('\n'));
+  });
+
+  it('holdfast-server: finds the files for its console, metrics and reflection', async function () {
+    this.timeout(60_000);
+    const server = spawn(process.execPath, serverArguments('files'), { stdio: ['ignore', 'ignore', 'pipe'] });
+    const closed = once(server, 'close');
+    try {
+      const { address, http, metrics } = await readyLine(server.stderr);
+      expect(await (await fetch(http)).text()).to.match(/^<!doctype html>/i);
+      expect(await (await fetch(metrics)).text()).to.contain('holdfast_store_available 1');
+      const service = 'grpc.reflection.v1.ServerReflection';
+      const client = anyClient('third_party/grpc/reflection/v1/reflection.proto', service, address);
+      const call = client['serverReflectionInfo']?.().end({ file_containing_symbol: 'holdfast.v1.LockService' });
+      const answers = await call.toArray().finally(() => client.close());
+      expect(answers).to.have.nested.property('0.file_descriptor_response');
+    } finally {
+      server.kill();
+    }
+    expect(await closed).to.deep.equal([0, null]);
+  });
+
   it('client: loads its session from one file, and no OpenTelemetry unless the application uses it', async () => {
     const script = "console.log(require('@holdfast/client').Lease.name, ...Object.keys(require.cache))";
     const output = await run(project, process.execPath, '--input-type=commonjs', '-e', script);
@@ -206,7 +269,7 @@ describe('packages', () => {
     );
     const closed = once(server, 'close');
     try {
-      const address = await readyAddress(server.stderr);
+      const { address } = await readyLine(server.stderr);
       const write = (name: string, body: string): Promise<void> =>
         writeFile(join(project, name), body.replaceAll(DEFAULT_ADDRESS, address));
       await write('example.ts', example());
@@ -239,15 +302,15 @@ describe('packages', () => {
   });
 });
 
-/** The address in the server's `ready` line; rejects when it ends without one. */
-async function readyAddress(log: NodeJS.ReadableStream): Promise<string> {
+/** The addresses in the server's `ready` line; rejects when it ends without one. */
+async function readyLine(log: NodeJS.ReadableStream): Promise<Record<'address' | 'http' | 'metrics', string>> {
   const seen: string[] = [];
   for await (const line of createInterface({ input: log })) {
     seen.push(line);
-    const entry: { readonly event?: string; readonly address?: string } = line.startsWith('{') ? JSON.parse(line) : {};
-    if (entry.event === 'ready' && entry.address !== undefined) {
+    const entry = line.startsWith('{') ? JSON.parse(line) : {};
+    if (entry.event === 'ready') {
       log.resume();
-      return entry.address;
+      return entry;
     }
   }
   throw new Error(`the server did not get ready:\n${seen.join('\n')}`);

@@ -1,4 +1,4 @@
-// Bundles the built `holdfast` command, for the npm package and for the executable.
+// Bundles the built commands, for the npm packages and for the executable.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'esbuild';
@@ -20,23 +20,20 @@ function noticesIn(path) {
     .map((comment) => `${comment.replace(/\*\/$|^ *(\/\/|\/?\*+(?!\/)) ?/gm, '').trim()}\n`);
 }
 
-/** Writes a file of `client/dist/cli` with all that it loads to `outfile`. Returns the licences of the packages in it. */
-export async function bundleCli(entry, outfile) {
-  const { metafile } = await build({
-    absWorkingDir: ROOT,
-    entryPoints: [join('client/dist/cli', entry)],
-    outfile,
-    bundle: true,
-    platform: 'node',
-    // grpc-js loads this package only for its channelz and ORCA services.
-    external: ['@grpc/proto-loader'],
-    metafile: true,
-    logLevel: 'warning',
-  });
+/** Runs esbuild with these options, whose paths count from the root. Returns the licences of the bundled packages. */
+export async function bundle(options) {
+  const defaults = { absWorkingDir: ROOT, bundle: true, platform: 'node', metafile: true, logLevel: 'warning' };
+  const { metafile } = await build({ ...defaults, ...options });
   const inputs = Object.keys(metafile.inputs);
   const packages = new Set(inputs.flatMap((path) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? []));
   return [...packages].sort().map((path) => {
     const notices = new Set(inputs.filter((input) => input.startsWith(`${path}/`)).flatMap(noticesIn));
     return [licenceOf(path.split('node_modules/').at(-1), join(ROOT, path)), ...notices].join('\n');
   });
+}
+
+/** Writes a file of `client/dist/cli` with all that it loads to `outfile`. Returns the licences of the packages in it. */
+export function bundleCli(entry, outfile) {
+  // grpc-js loads this package only for its channelz and ORCA services.
+  return bundle({ entryPoints: [join('client/dist/cli', entry)], outfile, external: ['@grpc/proto-loader'] });
 }
