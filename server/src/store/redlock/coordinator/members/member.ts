@@ -69,7 +69,8 @@ interface QueuedCommand {
  * snapshot still answers every ping and read, so those replies prove nothing.
  *
  * A connected node `votes` if the cluster record admits it and its clock is not under suspicion. A faulty node keeps
- * that vote, because it may answer the next call. `canVoteNow` requires both: the node votes and is responding.
+ * that vote unless it refuses writes, because it may answer the next call. `canVoteNow` requires both: the node votes
+ * and is responding.
  */
 export class Member {
   /** Follows the node's tag, a random id that changes whenever the node may have lost data. */
@@ -110,7 +111,8 @@ export class Member {
   }
 
   get votes(): boolean {
-    return this.#connected && !this.ports.clockMonitor.suspects(this.index) && this.ports.votingStatusOf(this).votes;
+    if (!this.#connected || this.#refusesWrites) return false;
+    return !this.ports.clockMonitor.suspects(this.index) && this.ports.votingStatusOf(this).votes;
   }
 
   /** Whether the node has a vote and is responding. */

@@ -122,6 +122,7 @@ describe('the membership', () => {
       'admitted',
       'admitted',
     ]);
+    expect(server.votes()).to.deep.equal([false, false, false, true, true]);
     expect(server.count('node_down')).to.equal(3);
     for (const redis of failing) redis.failing = undefined;
     await rig.world.advance(250);
