@@ -101,9 +101,16 @@ class CronSchedule {
   /** Steps through the days itself, because cron-parser's search for a rare date would stall the server. */
   #findLocal(localMs: number, direction: 1 | -1): number {
     const nearestMs = this.#findDaily(localMs, direction);
+    const months: readonly number[] = this.#expression.fields.month.values;
     for (let days = 0; days <= MAX_GAP_DAYS; days += 1) {
       const ms = nearestMs + days * DAY_MS * direction;
-      if (!this.#firesOn(new Date(ms))) continue;
+      const date = new Date(ms);
+      if (!months.includes(date.getUTCMonth() + 1)) {
+        // Skip most of the month.
+        days += direction === 1 ? Math.max(0, 28 - date.getUTCDate()) : date.getUTCDate() - 1;
+        continue;
+      }
+      if (!this.#firesOn(date)) continue;
       const midnightMs = Math.floor(ms / DAY_MS) * DAY_MS;
       return days === 0 ? ms : this.#findDaily(direction === 1 ? midnightMs - 1 : midnightMs + DAY_MS, direction);
     }
@@ -115,11 +122,9 @@ class CronSchedule {
     return (direction === 1 ? this.#daily.next() : this.#daily.prev()).getTime();
   }
 
-  /** `date` has one of the expression's times. Days with the same number, weekday and length of month are alike. */
+  /** `date` has a month and time of the expression. Days with the same number, weekday and month length are alike. */
   #firesOn(date: Date): boolean {
-    const month = date.getUTCMonth() + 1;
-    if (!this.#expression.fields.month.values.some((value) => value === month)) return false;
-    const lastDay = new Date(Date.UTC(date.getUTCFullYear(), month, 0)).getUTCDate();
+    const lastDay = new Date(Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + 1, 0)).getUTCDate();
     const kind = `${lastDay} ${date.getUTCDate()} ${date.getUTCDay()}`;
     const fires = this.#firesByKind.get(kind) ?? this.#expression.includesDate(date);
     this.#firesByKind.set(kind, fires);
