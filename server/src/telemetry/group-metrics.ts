@@ -1,5 +1,5 @@
-import { isInRange, type NameRange } from '../core/name-range.js';
-import { type ResourceKey, resourceParts } from '../core/names.js';
+import type { NameRange } from '../core/name-range.js';
+import { permitsKey, type ResourceKey, resourceKey } from '../core/names.js';
 import type { AcquireOutcome, GroupSizes, LeaseEnd, LockGroup } from '../core/ports/index.js';
 import { HOLD_BOUNDS, OUTCOMES, WAIT_BOUNDS } from './core-metrics.js';
 import { Buckets, CounterFamily } from './instruments.js';
@@ -9,24 +9,28 @@ const LOSSES: readonly LeaseEnd[] = ['expired', 'displaced', 'revoked'];
 
 /** The metrics of `--metric-groups`. Every series exists from startup, so their number is fixed. */
 export class GroupMetrics {
-  readonly #ranges: readonly NameRange[];
   readonly #groups: readonly Group[];
   /** No pattern can have this label, because each is `*` or contains a slash. */
   readonly #other = new Group('other');
+  /** Finds the first pattern that matches, several times faster than a loop over 50 of them. */
+  readonly #matcher: RegExp;
+  /** The position of each pattern, by the text that it matches. */
+  readonly #positions: ReadonlyMap<string, number>;
 
   /** `patterns` has the ranges by their labels, in the order in which they are tried. */
   constructor(patterns: ReadonlyMap<string, NameRange>) {
-    this.#ranges = [...patterns.values()];
     this.#groups = Array.from(patterns.keys(), (label) => new Group(label));
+    const starts = Array.from(patterns.values(), startOf);
+    this.#matcher = new RegExp(`^(?:${starts.map(escapeAll).join('|')})`);
+    this.#positions = new Map(starts.map((start, position) => [start, position]));
   }
 
   /** Returns the group of the first pattern that matches any of a request's resources. */
   readonly groupOf = (keys: readonly ResourceKey[]): LockGroup => {
-    let first = this.#ranges.length;
+    let first = this.#groups.length;
     for (const key of keys) {
-      const { name, namespace } = resourceParts(key);
-      const index = this.#ranges.findIndex((range) => isInRange(range, namespace, name));
-      if (index >= 0) first = Math.min(first, index);
+      const start = this.#matcher.exec(permitsKey(key))?.[0];
+      if (start !== undefined) first = Math.min(first, this.#positions.get(start) ?? first);
     }
     return this.#groups[first] ?? this.#other;
   };
@@ -34,6 +38,17 @@ export class GroupMetrics {
   readings(sizes: ReadonlyMap<LockGroup, GroupSizes>): readonly Reading[] {
     return [...this.#groups, this.#other].flatMap((group) => group.readings(sizes.get(group)));
   }
+}
+
+/** Returns how the `permitsKey` of each name in a range begins. That form marks the end of a name, for locks too. */
+function startOf({ isPrefix, name, namespace }: NameRange): string {
+  if (namespace === undefined) return '';
+  return isPrefix ? resourceKey(namespace, name) : permitsKey(resourceKey(namespace, name));
+}
+
+/** Escapes every character, so that none has a meaning in a regular expression. */
+function escapeAll(text: string): string {
+  return text.replace(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }
 
 class Group implements LockGroup {

@@ -1,9 +1,11 @@
 import { expect } from 'chai';
+import fc from 'fast-check';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import type { ResumeEntry } from '../../../../server/src/core/frames.js';
-import { parseNameRange } from '../../../../server/src/core/name-range.js';
+import { isInRange, parseNameRange } from '../../../../server/src/core/name-range.js';
+import { permitsKey, resourceKey } from '../../../../server/src/core/names.js';
 import { GroupMetrics } from '../../../../server/src/telemetry/group-metrics.js';
 
 const ORDERS = 'default/orders/*';
@@ -72,6 +74,29 @@ describe('the metrics of groups', () => {
   let rig: CoreRig;
   let scraper: Scraper;
   const pass = (ms = 300): Promise<void> => rig.clock.advance(ms);
+
+  it('match names as the permissions do, whatever their characters', () => {
+    const text = fc.string({ unit: fc.constantFrom(...'a.|(\\😀'), minLength: 1, maxLength: 2 });
+    const namespace = fc.constantFrom('a', 'a.', 'aa');
+    const range = fc.record({
+      namespace: fc.option(namespace, { nil: undefined }),
+      name: text,
+      isPrefix: fc.boolean(),
+    });
+    const ranges = fc.uniqueArray(
+      range.map((each) => (each.namespace === undefined ? parseNameRange('*') : each)),
+      { minLength: 1, selector: (each) => JSON.stringify(each) },
+    );
+    const agrees = fc.property(ranges, namespace, text, fc.boolean(), (all, space, name, isSemaphore) => {
+      const metrics = new GroupMetrics(new Map(all.map((each, position) => [String(position), each])));
+      const key = resourceKey(space, name);
+      const sizes = new Map([[metrics.groupOf([isSemaphore ? permitsKey(key) : key]), { holders: 1, waiters: 0 }]]);
+      const counted = metrics.readings(sizes).find((reading) => 'value' in reading && reading.value === 1);
+      const position = all.findIndex((each) => isInRange(each, space, name));
+      expect(counted?.labels['group']).to.equal(position < 0 ? 'other' : String(position));
+    });
+    fc.assert(agrees, { numRuns: 500 });
+  });
 
   describe('at one server', () => {
     beforeEach(() => {
