@@ -324,6 +324,19 @@ describe('every SDK, together with the others,', function () {
       }
     });
 
+    it('lets doctor name a client whose keys keep being refused', async () => {
+      await client.once('taken', { fingerprint: 1 }, () => 1);
+      for (const [index, sdk] of SDKS.entries()) {
+        const worker = start(sdk, { command: 'steps', name: `reuser-${sdk}` });
+        await worker.next('started');
+        // Doctor names only the worst clients, so each is refused more often than the previous one.
+        const count = 3 + index;
+        for (let round = 0; round < count; round += 1) await worker.does(retry('taken', { fingerprint: 2 }), 'reused');
+        const report = (await deployment.cli('doctor')).stdout.replace(/\s+/g, ' ');
+        expect(report).to.match(new RegExp(`"reuser-${sdk}".{1,60} changed fingerprint ${count} times`));
+      }
+    });
+
     it('resolves an unknown outcome by a retry or a lookup, and waits for a running attempt', async () => {
       await withEachSdk(async (sdk) => {
         const worker = await ready(sdk);
