@@ -272,6 +272,9 @@ class Keeper:
         except Exception as error:
             results = [UnavailableError(f"client failure: {error!r}")] * len(batch)
         for entry, request, result in zip(batch, requests, results, strict=True):
+            if isinstance(result, pb.ReleaseResponse) and result.outcome != pb.ReleaseResponse.OUTCOME_RELEASED:
+                # This server cannot reach its store, so the next try must go to another.
+                result = unavailable(self._transport.address_of(route), "the release is not confirmed")
             if isinstance(result, HoldfastError):
                 self._transport.note_failure(route, result)
             # An extension can be answered after its lease has ended.
@@ -303,14 +306,10 @@ class Keeper:
             self._schedule(entry)
 
     def _on_release(self, entry: Entry, result: pb.ReleaseResponse | HoldfastError, sent: Stopwatch) -> None:
-        if isinstance(result, HoldfastError):
-            is_final = not isinstance(result, UnavailableError)
-        else:
-            is_final = result.outcome == pb.ReleaseResponse.OUTCOME_RELEASED
-        if is_final:
-            self._finish(entry)
-        else:
+        if isinstance(result, UnavailableError):
             self._retry(entry, sent)
+        else:
+            self._finish(entry)
 
     def _retry(self, entry: Entry, sent: Stopwatch, *, at_once: bool = False) -> None:
         """A release is tried until a server answers, because the embedded store restores its leases at a restart.
