@@ -137,6 +137,12 @@ describe('the HTTP listener', function () {
       });
     }
 
+    it('gives a reason for JSON that does not fit the request, so that clients do not repeat it', async () => {
+      const answer = await send(url + ACQUIRE, { key, permit: { name: 'pool', of: -1 } });
+      expect(answer.status).to.equal(400);
+      expect(answer.details[0].debug).to.include({ reason: 'MESSAGE_UNDECODABLE', domain: 'holdfast' });
+    });
+
     it('checks the host and origin of every request on a connection', async () => {
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });
       const other = { host: 'other.example' };

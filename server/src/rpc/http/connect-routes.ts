@@ -1,14 +1,14 @@
 import type { ServerResponse } from 'node:http';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import { Code, ConnectError } from '@connectrpc/connect';
+import { ConnectError } from '@connectrpc/connect';
 import type { Failure } from '../../core/failure.js';
 import type { StreamingHandler, UnaryHandler } from '../../handlers/handler.js';
 import { INTERNAL_ERROR } from '../failure-status.js';
 import { readDescriptorSet } from '../package-files.js';
 import { decodeStrictly } from '../strict-reader.js';
 import type { UnaryService } from '../unary-services.js';
-import { refuse, sendError } from './connect-errors.js';
+import { refuse } from './connect-errors.js';
 import { type CallParts, type HttpCall, HttpCallContext } from './http-call.js';
 import { MethodCodec } from './method-codec.js';
 import { streamRoute } from './stream-route.js';
@@ -63,7 +63,8 @@ function unaryRoute(
         ? codec.requestFromJson(utf8.decode(body))
         : decodeStrictly(body, codec.definition.requestDeserialize);
     } catch (error) {
-      sendError(response, ConnectError.from(error, Code.InvalidArgument));
+      // Without a reason, clients would take the answer for a proxy's, and repeat the call.
+      refuse(response, { reason: 'MESSAGE_UNDECODABLE', message: ConnectError.from(error).rawMessage });
       return;
     }
     // A withdrawn credential ends the call while its handler is still running.
