@@ -36,7 +36,7 @@ import type { Holder } from './locks/holders.js';
 import { Lease } from './locks/lease.js';
 import { leasesInUse, runWithLease } from './locks/leases-in-use.js';
 import { checkJoin, leaseToJoin, namedLeaseToJoin } from './locks/reentry.js';
-import { runUnderLease } from './locks/under-lease.js';
+import { runUnderLease, unlessLostAtRelease } from './locks/under-lease.js';
 import { waitTimeout } from './locks/wait-timeout.js';
 import type { Attempt } from './once/attempt.js';
 import { once } from './once/once.js';
@@ -337,7 +337,8 @@ export class Client implements AsyncDisposable {
     } catch (error) {
       return await rejectNextTurn(error);
     }
-    return await this.#runUnder(await this.acquire(name, options), fn);
+    const lease = await this.acquire(name, options);
+    return await unlessLostAtRelease(lease, this.#runUnder(lease, fn));
   }
 
   async #runUnder<T>(lease: Lease, fn: (lease: Lease) => T | PromiseLike<T>): Promise<T> {

@@ -147,7 +147,9 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 }
 
 // do implements Do, and also reports whether the lease was lost.
-func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error, options []Option) (bool, error) {
+func (c *Client) do(
+	ctx context.Context, target Target, work func(*Lease) error, options []Option,
+) (wasLost bool, err error) {
 	if _, err := c.beginWork(ctx); err != nil {
 		return false, err
 	}
@@ -156,8 +158,15 @@ func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error,
 	if err != nil {
 		return false, err
 	}
-	// An unconfirmed release does not undo the work, and the lock expires by itself.
-	defer lease.Release()
+	defer func() {
+		validFor, ended := lease.Remaining()+lease.margin, c.now()
+		// The answer to the release can be the first news of a loss, unless it is so late that the lease may have run
+		// out after the work. An unconfirmed release does not undo the work, and the lock expires by itself.
+		loss := lossWith(lease.Release(), err)
+		if loss != nil && !errors.Is(err, ErrLost) && c.now().Since(ended) < validFor {
+			wasLost, err = true, loss
+		}
+	}()
 	err = work(lease)
 	if loss := lease.lossAfter(err); loss != nil {
 		return true, loss
@@ -166,9 +175,12 @@ func (c *Client) do(ctx context.Context, target Target, work func(*Lease) error,
 }
 
 // lossAfter returns nil unless the lease was lost. Otherwise its result also matches the error of the work.
-func (l *Lease) lossAfter(err error) error {
+func (l *Lease) lossAfter(err error) error { return lossWith(l.Err(), err) }
+
+// lossWith returns nil unless end, which says how a lease has ended, is a loss. The result also matches err.
+func lossWith(end, err error) error {
 	var loss *Error
-	if !errors.As(l.Err(), &loss) || loss.kind != ErrLost {
+	if !errors.As(end, &loss) || loss.kind != ErrLost {
 		return nil
 	}
 	if err == nil || errors.Is(err, loss) {

@@ -75,6 +75,9 @@ func HoldLeast(d time.Duration) Option { return func(t *terms) { t.holdLeast = d
 // Value publishes up to 1,024 bytes of text with the lease, such as a leader's address.
 func Value(text string) Option { return func(t *terms) { t.value = text } }
 
+// isCount reports whether n is positive and fits the protocol's fields.
+func isCount(n int) bool { return 0 < n && n <= math.MaxInt32 }
+
 func termsOf(target Target, options []Option) (terms, error) {
 	t := terms{wait: 30 * time.Second}
 	for _, option := range options {
@@ -87,6 +90,12 @@ func termsOf(target Target, options []Option) (terms, error) {
 	}
 	if len(target.names) == 0 {
 		return t, newError(ErrRefused, "invalid target: give at least one name")
+	}
+	if p := target.permit; p != nil && !isCount(p.Of) && !(isCount(p.Weight) && isCount(p.Capacity)) {
+		err := newError(ErrRefused, "invalid semaphore: its limit and weight must be at least 1, "+
+			"and within the server's limits")
+		err.Reason = "FIELD_INVALID"
+		return t, err
 	}
 	return t, checkText(append([]string{t.value}, target.names...)...)
 }

@@ -57,6 +57,12 @@ export class Http2Proxy {
     await Promise.all(closed);
   }
 
+  /** Calls `sendGoaway` when the next stream arrives, before the server can answer that stream. */
+  async sendGoawayAtNextStream(): Promise<void> {
+    await once(this.#server, 'stream');
+    await this.sendGoaway();
+  }
+
   /** Breaks every connection, and answers new ones with this HTTP status until it is called without one. */
   loseRoute(httpStatus?: number): void {
     this.#noRoute = httpStatus;

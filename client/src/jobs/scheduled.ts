@@ -1,6 +1,7 @@
 import { checkOptions } from '../arguments/option-keys.js';
 import { checkInteger, checkName, checkSignal, checkWork, invalid } from '../arguments/validation.js';
 import type { Lease } from '../locks/lease.js';
+import { unlessLostAtRelease } from '../locks/under-lease.js';
 import type { JobHost } from './host.js';
 import { OwedTick } from './owed-tick.js';
 import { withPermissionLines } from './permission-lines.js';
@@ -86,7 +87,8 @@ async function runUnrecorded<T>(
 ): Promise<TickOutcome<T>> {
   const lease = await tick.take();
   if (typeof lease === 'string') return { ran: false, at, reason: lease };
-  return { ran: true, at, result: await host.runUnder(lease, (held) => fn(held, at)) };
+  const run = host.runUnder(lease, (held) => fn(held, at));
+  return { ran: true, at, result: await unlessLostAtRelease(lease, run) };
 }
 
 function timeOfTick({ at, everyMs }: TickOptions, nowMs: number): number {

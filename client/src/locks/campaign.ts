@@ -5,6 +5,7 @@ import { interruptible } from '../runtime/interruptible.js';
 import type { Clock } from '../session/ports.js';
 import type { Lease } from './lease.js';
 import { runWithLease } from './leases-in-use.js';
+import { unlessLostAtRelease } from './under-lease.js';
 
 /** Prevents a busy loop if a guard refuses every term. */
 const REJOIN_DELAY_MS = 1_000;
@@ -77,11 +78,12 @@ export async function leadTerms<T>(
   try {
     for await (const term of terms(acquire, stop.signal)) {
       try {
-        const result = await runWithLease(term, async () => lead(term));
+        const run = runWithLease(term, async () => lead(term));
+        const result = await unlessLostAtRelease(term, run);
         if (term.loss === undefined) return result;
       } catch (error) {
         if (term.loss !== undefined) continue;
-        // The lease is still held, but the guard may have refused its fencing token.
+        // The guard may have refused the term's fencing token, or its release may have shown its loss.
         if (!(error instanceof LeaseLostError && error.resource === term.name)) throw error;
         await term.release();
         await new Promise<void>((resolve) => clock.after(REJOIN_DELAY_MS, resolve));

@@ -262,6 +262,11 @@ export class Lease implements AsyncDisposable {
     return Promise.resolve({ outcome: this.#hasLeft ? 'released' : 'expired' });
   }
 
+  /** Releases the lease, and returns an error if it had ended before, which only the answer may show. @internal */
+  async lossAtRelease(): Promise<LeaseLostError | undefined> {
+    return (await this.release()).outcome === 'expired' ? this.#lease.lossAtRelease : undefined;
+  }
+
   /** Releases the lease. Never throws, so that it does not hide what the body threw. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release();

@@ -22,10 +22,28 @@ export async function runUnderLease<T>(
   } catch (error) {
     const { loss } = lease;
     if (loss === undefined || error === loss) throw error;
-    throw new LeaseLostError(loss.message, loss.resource, loss.leaseId, loss.how, { cause: error });
+    throw withCause(loss, error);
   } finally {
     overdue.cancel();
   }
+}
+
+/** Settles as `run` does, unless the answer to the lease's release is the first news of its loss. */
+export async function unlessLostAtRelease<T>(lease: Lease, run: Promise<T>): Promise<T> {
+  let result: T;
+  try {
+    result = await run;
+  } catch (error) {
+    const loss = error instanceof LeaseLostError ? undefined : await lease.lossAtRelease();
+    throw loss === undefined ? error : withCause(loss, error);
+  }
+  const loss = await lease.lossAtRelease();
+  if (loss !== undefined) throw loss;
+  return result;
+}
+
+function withCause({ how, leaseId, message, resource }: LeaseLostError, cause: unknown): LeaseLostError {
+  return new LeaseLostError(message, resource, leaseId, how, { cause });
 }
 
 /** Returns a cancellable promise that rejects `gracePeriodMs` after the lease is lost. */

@@ -11,6 +11,12 @@ const FIRST_PAUSE_MS = 10;
 const PAUSE_MS = 50;
 /** The cap on a server's retry delay, which applies only when there is a single target. */
 const MAX_ADVISED_PAUSE_MS = 30_000;
+/**
+ * A proxy that allows one call per connection sends a GOAWAY at the start of every stream. The first is followed at
+ * once, and the others after pauses that grow to four minutes.
+ */
+const DISMISSAL_PAUSE_MS = 500;
+const MAX_DOUBLINGS = 9;
 /** The gRPC status code. */
 const UNAVAILABLE = 14;
 
@@ -40,6 +46,8 @@ interface Connection {
   serverId?: string;
   /** Whether the move that made this attempt was cancelled after `Open` had been sent. */
   isCancelled?: boolean;
+  /** Whether a GOAWAY came before the server had answered `Open`. */
+  isDismissed?: boolean;
 }
 
 /**
@@ -69,6 +77,11 @@ export class Link {
   /** Targets that rejected the session permanently since it was last accepted. */
   readonly #refusing = new Set<number>();
   #wasAccepted = false;
+  /** How many accepted streams in a row were dismissed. */
+  #dismissals = 0;
+  readonly #leaveDismissed = new Alarm(() => {
+    if (this.#current?.isDismissed) this.move();
+  });
   #stopped = false;
   readonly #retry = new Alarm(() => this.#dial());
   readonly #attemptTimeout: Timeout;
@@ -95,6 +108,13 @@ export class Link {
     if (this.#current === undefined) return;
     this.#current.openedAtMs = this.ctx.clock.nowMs();
     this.#current.serverId = serverId;
+    if (!this.#current.isDismissed) {
+      this.#dismissals = 0;
+      return;
+    }
+    const pauseMs = DISMISSAL_PAUSE_MS * (2 ** Math.min(this.#dismissals, MAX_DOUBLINGS) - 1);
+    this.ctx.alarms.set(this.#leaveDismissed, this.ctx.clock.nowMs() + pauseMs);
+    this.#dismissals += 1;
   }
 
   /** Drops the current stream and reconnects. */
@@ -144,6 +164,7 @@ export class Link {
   /** Closes all streams and stops reconnecting. */
   stop(): void {
     this.#stopped = true;
+    this.ctx.alarms.clear(this.#leaveDismissed);
     this.ctx.alarms.clear(this.#retry);
     this.#attemptTimeout.stop();
     this.#dialing?.stream?.end();
@@ -173,6 +194,7 @@ export class Link {
       closing: () => {
         // A GOAWAY alone may come from a proxy, behind which the stream keeps working.
         if (connection === this.#current) this.move();
+        else connection.isDismissed = true;
       },
       closed: (end) => this.#closed(connection, end),
     });

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	health "google.golang.org/grpc/health/grpc_health_v1"
@@ -16,6 +17,13 @@ import (
 	"holdfast/grpcdriver/internal/session"
 	"holdfast/internal/driver"
 )
+
+// A server answers a watch every second, and the package holdfast abandons a watch after five seconds of silence. A
+// watch that ends within this time of an answer was therefore ended by the application.
+const recentAnswer = 3 * time.Second
+
+// errAbandoned replaces the error of a call that only its caller has ended, and so says nothing against the channel.
+var errAbandoned = errors.New("the call was cancelled")
 
 // caller implements driver.Caller. Its channels are separate from the session's, so no call can delay a heartbeat.
 type caller struct {
@@ -54,6 +62,8 @@ func (c *caller) Call(ctx context.Context, call driver.Call) (body []byte, _ *dr
 		}
 		if err == nil {
 			body, err = encode(call, response)
+		} else if ctx.Err() == context.Canceled {
+			return errAbandoned
 		}
 		return err
 	})
@@ -72,10 +82,15 @@ func (c *caller) Watch(ctx context.Context, call driver.Call, receive func([]byt
 		}
 		// RecvMsg reports why sending has failed.
 		stream.SendMsg(request)
+		var answeredAt time.Time
 		for {
-			if err := stream.RecvMsg(response); err != nil {
+			if err := stream.RecvMsg(response); err != nil && ctx.Err() != nil && time.Since(answeredAt) < recentAnswer {
+				return errAbandoned
+			} else if err != nil {
 				return err
 			}
+			answeredAt = time.Now()
+			c.dialer.hasWorked.Store(true)
 			body, err := encode(call, response)
 			if err != nil {
 				return err
@@ -107,11 +122,14 @@ func (c *caller) use(
 	if err != nil {
 		return session.Unavailable(c.dialer.Servers[server].Address, err.Error())
 	}
-	if err := call(ctx, channel.ClientConn); err != nil {
-		failure, _ = c.dialer.failure(server, err)
+	if err = call(ctx, channel.ClientConn); err != nil {
+		failure = c.dialer.failure(server, err)
+	}
+	if failure == nil || failure.Reason != "" {
+		c.dialer.hasWorked.Store(true)
 	}
 	// A server that reports a limit, or a wait that is not over, is working.
-	isWorking := failure == nil || failure.Reason == "LIMIT_REACHED" || failure.Reason == "ASK_AGAIN"
+	isWorking := failure == nil || err == errAbandoned || failure.Reason == "LIMIT_REACHED" || failure.Reason == "ASK_AGAIN"
 	c.giveBack(server, channel, isWorking || !failure.IsTransient && failure.Reason != "UNAUTHENTICATED")
 	return failure
 }

@@ -39,8 +39,8 @@ func (l *locker) Dial(stream *session.Stream, previous session.Connection) sessi
 			defer channel.Close()
 			err = l.read(ctx, channel, stream, c.wake)
 		}
-		failure, isMistake := l.dialer.failure(stream.Server, err)
-		failure.IsTransient = failure.IsTransient && !isMistake
+		failure := l.dialer.failure(stream.Server, err)
+		failure.IsTransient = failure.IsTransient && !failure.IsMistake
 		l.locked(func() { stream.Ended(failure) })
 	}()
 	return c
@@ -59,8 +59,9 @@ func (l *locker) read(ctx context.Context, channel *grpc.ClientConn, stream *ses
 	l.locked(stream.Connected)
 	go l.write(ctx, call, stream, wake)
 	go func() {
-		// A GOAWAY takes the channel out of this state, while the call continues.
-		if channel.WaitForStateChange(ctx, connectivity.Ready) && channel.GetState() != connectivity.Ready {
+		// A GOAWAY takes the channel out of Ready, while the call continues. The call can begin just before the channel
+		// reports Ready.
+		if channel.WaitForStateChange(ctx, connectivity.Connecting) && channel.WaitForStateChange(ctx, connectivity.Ready) {
 			l.locked(stream.GoingAway)
 		}
 	}()
@@ -69,6 +70,7 @@ func (l *locker) read(ctx context.Context, channel *grpc.ClientConn, stream *ses
 		if err != nil {
 			return err
 		}
+		l.dialer.hasWorked.Store(true)
 		l.locked(func() { stream.Received(message.Frames) })
 	}
 }

@@ -29,6 +29,8 @@ const (
 type dialer struct {
 	driver.Settings
 	options []grpc.DialOption
+	// hasWorked is set once a server has answered. A failed handshake then points to a rotation, not to a mistake.
+	hasWorked *atomic.Bool
 }
 
 // peer remembers the IP address that a channel has reached.
@@ -92,18 +94,19 @@ var setupProblems = []struct{ text, remedy string }{
 
 const wrongPort = "wrong port: use the server's --listen port, not its HTTP or metrics port"
 
-// failure describes the end of a call, and reports whether it shows a mistake in the configuration.
-func (d dialer) failure(index int, err error) (_ *driver.Failure, isMistake bool) {
+// failure describes the end of a call.
+func (d dialer) failure(index int, err error) *driver.Failure {
 	address := d.Servers[index].Address
 	if err == io.EOF {
-		return session.Unavailable(address, "the stream has ended"), false
+		return session.Unavailable(address, "the stream has ended")
 	}
 	failure := session.FailureOf(address, status.Convert(err))
 	for _, problem := range setupProblems {
 		if failure.Reason == "" && strings.Contains(failure.Message, problem.text) {
 			failure.Message = fmt.Sprintf("%s (%s: %s)", problem.remedy, address, failure.Message)
-			return failure, true
+			failure.IsMistake = !d.hasWorked.Load()
+			break
 		}
 	}
-	return failure, false
+	return failure
 }

@@ -4,6 +4,7 @@ package grpcdriver
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -31,7 +32,7 @@ type grpcDriver struct {
 
 func newClient(config holdfast.Config, fromEnv bool, options []grpc.DialOption) (*holdfast.Client, error) {
 	client, err := driver.NewClient(config, fromEnv, func(settings driver.Settings) driver.Driver {
-		d := dialer{settings, slices.Clone(options)}
+		d := dialer{settings, slices.Clone(options), new(atomic.Bool)}
 		c := newCaller(d)
 		return grpcDriver{newLocker(d, c), c}
 	})

@@ -102,6 +102,8 @@ describe('the Go SDK', function () {
     it('keeps every kind of lock, and the minimum and the maximum hold, at another replica', () =>
       passes('TestMove', first.address, second.address));
 
+    it('keeps its connection when a watch ends', () => passes('TestEndedWatchesKeepTheConnection', first.address));
+
     it('leaves no goroutine after Close', () => passes('TestCloseLeavesNoGoroutine', first.address));
 
     it('names mistakes in its configuration', async () => {

@@ -116,10 +116,10 @@ export class Worker {
     return ended;
   }
 
-  /** Ends the work under the lease, and rejects if the lease was lost. */
-  async finish(): Promise<void> {
+  /** Ends the work under the lease, and rejects unless the job has this outcome. */
+  async finish(expected: Outcome = 'ok'): Promise<void> {
     this.#child.stdin.end();
-    await this.ends('ok');
+    await this.ends(expected);
   }
 
   signal(name: NodeJS.Signals): void {

@@ -69,4 +69,6 @@ type Failure struct {
 	Server, Message, Reason, Holder string
 	IsTransient, IsUnimplemented    bool
 	RetryAfter                      time.Duration
+	// IsMistake marks a transient failure that shows a wrong configuration. It is final once every server has given it.
+	IsMistake bool
 }

@@ -3,6 +3,7 @@ package unary
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"time"
@@ -108,6 +109,6 @@ func connectionError(to *Server, err error) *Error {
 		return to.unavailable(text)
 	}
 	failure := to.unavailable(errGRPCPort.Error())
-	failure.Cause = errGRPCPort
+	failure.mistake = fmt.Sprintf("%s: %v", to.URL, errGRPCPort)
 	return failure
 }

@@ -66,6 +66,9 @@ func DriverError(failure *driver.Failure) *Error {
 	}
 	err := classify(failure.Server, failure.Reason, failure.Message, failure.IsTransient)
 	err.retryAfter, err.holder = failure.RetryAfter, failure.Holder
+	if failure.IsMistake {
+		err.mistake = failure.Message
+	}
 	if failure.IsUnimplemented {
 		err.status = http.StatusNotFound
 	}

@@ -26,6 +26,8 @@ type Error struct {
 	status int
 	// holder says whether the server knew who has a held lock: "known" or "unknown".
 	holder string
+	// mistake is set if the failure shows a wrong configuration, such as the port of another protocol, and describes it.
+	mistake string
 }
 
 func newError(kind error, format string, args ...any) *Error {

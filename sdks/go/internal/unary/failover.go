@@ -18,6 +18,8 @@ type Server struct {
 	host  *Host
 	// singleCallsUntil is set when a proxy refuses batches. It is a reading of the monotonic clock.
 	singleCallsUntil atomic.Int64
+	// showedMistake is set while the latest TryOnce at this server has shown a mistake in the configuration.
+	showedMistake atomic.Bool
 }
 
 // NewServer returns the server at this index of Settings.Servers.
@@ -101,14 +103,26 @@ func (t *Transport) TryOnce(ctx context.Context, c Call) *Error {
 	c.timeout = CallTimeout
 	to := t.current().route()
 	err := t.sendShort(ctx, to.Server, c)
+	isMistake := err != nil && err.mistake != ""
+	to.showedMistake.Store(isMistake)
 	switch {
+	case isMistake && t.haveAllShownMistakes():
+		t.avoid(to)
+		return newError(ErrRefused, "%s", err.mistake)
 	case err == nil || ctx.Err() == context.Canceled || err.Reason == "LIMIT_REACHED":
-	case err.Cause == errGRPCPort && len(t.Servers) == 1:
-		return newError(ErrRefused, "%s: %v", to.URL, errGRPCPort)
 	case err.Kind == ErrUnavailable || err.IsUnimplemented():
 		t.avoid(to)
 	}
 	return err
+}
+
+func (t *Transport) haveAllShownMistakes() bool {
+	for _, s := range t.Servers {
+		if !s.showedMistake.Load() {
+			return false
+		}
+	}
+	return true
 }
 
 // Retry is the failover state of one call: which server to try next, and how often the call has failed.
@@ -116,8 +130,8 @@ type Retry struct {
 	transport *Transport
 	route
 	// last is the latest failure, unless a server has answered since.
-	last                 *Error
-	failures, wrongPorts int
+	last               *Error
+	failures, mistakes int
 }
 
 func (t *Transport) NewRetry() Retry { return Retry{transport: t, route: t.current().route()} }
@@ -128,7 +142,7 @@ func (r *Retry) Begin() *Server {
 	return r.Server
 }
 
-func (r *Retry) Reset() { r.last, r.failures, r.wrongPorts = nil, 0, 0 }
+func (r *Retry) Reset() { r.last, r.failures, r.mistakes = nil, 0, 0 }
 
 // Pause prepares the next try after a failure, or returns the error that ends the call. With persist, the call goes on
 // after every server has had its tries.
@@ -136,11 +150,11 @@ func (r *Retry) Pause(ctx context.Context, err *Error, persist bool) *Error {
 	t := r.transport
 	r.last = err
 	r.failures++
-	// If every try so far has met a gRPC port, once per server, the configuration is wrong and retries cannot help.
-	if err.Cause == errGRPCPort {
-		if r.wrongPorts++; r.wrongPorts == r.failures && r.wrongPorts == len(t.Servers) {
-			return newError(ErrRefused, "%s: %v", r.Server.URL, errGRPCPort)
-		}
+	// If all servers in a row have shown a mistake in the configuration, retries cannot help.
+	if err.mistake == "" {
+		r.mistakes = 0
+	} else if r.mistakes++; r.mistakes == len(t.Servers) {
+		return newError(ErrRefused, "%s", err.mistake)
 	}
 	if err.Kind != ErrUnavailable || r.failures >= t.MinTries() && !persist {
 		return err

@@ -219,7 +219,7 @@ func (w *waiter) ask(ctx context.Context) *Error {
 	if err == nil {
 		err = w.checkGrant(to)
 	}
-	if wasSent && err != nil && err.Kind == ErrUnavailable && err.Cause != errGRPCPort {
+	if wasSent && err != nil && err.Kind == ErrUnavailable && err.mistake == "" {
 		w.NeedsRelease = true
 	}
 	return err

@@ -165,7 +165,11 @@ class GrpcEndpoint:
             status = dict(failure.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
             yield from ((detail.type_url, detail.value) for detail in Status.FromString(status).details)
 
-        return translate(self._address, failure.code().name, failure.details(), details())
+        message = failure.details() or ""
+        # This stays an outage, because a proxy that is not ready can also answer with HTTP/1.1.
+        if "Trying to connect an http1.x server" in message:
+            message = f"wrong port: use the server's --listen port, or an http:// URL for its HTTP port ({message})"
+        return translate(self._address, failure.code().name, message, details())
 
 
 def _target_of(addresses: list[Address]) -> str:

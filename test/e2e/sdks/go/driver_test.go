@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"flag"
+	"io"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,6 +52,24 @@ func TestMove(t *testing.T) {
 	}
 	inParallel(t, len(others), func(i int) error { return others[i].Release() })
 	hold(t, client, holdfast.WeightedSemaphore("m/pool", 5, 5), holdfast.Wait(0))
+}
+
+func TestEndedWatchesKeepTheConnection(t *testing.T) {
+	var connections atomic.Int32
+	client := connect(t, holdfast.Config{}, grpc.WithContextDialer(func(_ context.Context, to string) (net.Conn, error) {
+		connections.Add(1)
+		return net.Dial("tcp", to)
+	}))
+	const lookups = 20
+	for range lookups {
+		expect(t, client.Observe(ctx, "nobody", func(*holdfast.Holder) error { return io.EOF }), io.EOF)
+		_, err := client.Holders(ctx, "nobody")
+		expect(t, err, nil)
+	}
+	// A call that times out on a busy machine also costs a connection.
+	if count := connections.Load(); count > 3 {
+		t.Fatalf("%d lookups opened %d connections", lookups, count)
+	}
 }
 
 func TestCloseLeavesNoGoroutine(t *testing.T) {
@@ -99,6 +119,9 @@ func TestDriverMistakes(t *testing.T) {
 		expect(t, err, holdfast.ErrRefused)
 		expectText(t, err, text)
 	}
+	httpPort := strings.TrimPrefix(flag.Arg(2), "http://")
+	expectAllRefused(t, holdfast.Config{Servers: []string{httpPort, httpPort}}, "wrong port")
+	expectAllRefused(t, holdfast.Config{Servers: []string{flag.Arg(1)}, TLS: &tls.Config{}}, "not trusted")
 	token := func(context.Context) (string, error) { return "secret", nil }
 	t.Setenv("HOLDFAST_HTTP_SERVER", flag.Arg(2))
 	for text, config := range map[string]holdfast.Config{

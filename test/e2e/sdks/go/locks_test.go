@@ -63,6 +63,26 @@ func TestTickTolerance(t *testing.T) {
 	expectText(t, err, "tolerance")
 }
 
+// expectAllRefused makes every kind of call with a wrong configuration.
+func expectAllRefused(t *testing.T, config holdfast.Config, text string) {
+	t.Helper()
+	client, ctx := connect(t, config), within(t, time.Minute)
+	run := func(*holdfast.Lease, time.Time) error { return nil }
+	_, holdersErr := client.Holders(ctx, "a")
+	_, onceErr := holdfast.Once(ctx, client, holdfast.Intent[int]{Key: "a"}, func(*holdfast.Lease) (int, error) {
+		return 0, nil
+	})
+	_, tickErr := client.RunScheduled(ctx, "a", holdfast.Tick{At: time.Now()}, run)
+	for _, err := range []error{
+		holdersErr, onceErr, tickErr, client.Campaign(ctx, "a", nil), client.Watch(ctx, "a", nil),
+		client.Schedule(ctx, "a", holdfast.Job{Every: time.Hour}, run),
+		client.Schedule(ctx, "a", holdfast.Job{Cron: "0 3 * * *", TimeZone: "UTC"}, run),
+	} {
+		expect(t, err, holdfast.ErrRefused)
+		expectText(t, err, text)
+	}
+}
+
 // The arguments are a gRPC port without TLS, one with TLS, its CA's file, and an HTTP listener.
 func TestGRPCPort(t *testing.T) {
 	ca, err := os.ReadFile(flag.Arg(2))
@@ -71,15 +91,10 @@ func TestGRPCPort(t *testing.T) {
 	secure.RootCAs.AppendCertsFromPEM(ca)
 	for _, config := range []holdfast.Config{
 		{Servers: []string{"http://" + flag.Arg(0)}},
-		{Servers: []string{"http://" + flag.Arg(1)}},
+		{Servers: []string{"http://" + flag.Arg(1), "http://" + flag.Arg(0)}},
 		{Servers: []string{"https://" + flag.Arg(1)}, TLS: secure},
 	} {
-		client := connect(t, config)
-		_, holdersErr := client.Holders(ctx, "a")
-		for _, err := range []error{holdersErr, client.Campaign(ctx, "a", nil), client.Watch(ctx, "a", nil)} {
-			expect(t, err, holdfast.ErrRefused)
-			expectText(t, err, "gRPC port")
-		}
+		expectAllRefused(t, config, "gRPC port")
 	}
 	t.Setenv("HOLDFAST_SERVER", flag.Arg(0))
 	client, err := holdfast.FromEnv(holdfast.Config{})

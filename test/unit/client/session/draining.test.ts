@@ -69,6 +69,22 @@ describe('client: draining', () => {
     }
   });
 
+  it('moves after a GOAWAY that precedes the first answer, and pauses if the next stream gets one too', async () => {
+    const harness = await ClientHarness.connected();
+    harness.stream.closing();
+    for (const pauseMs of [0, 500, 1_500]) {
+      const { stream } = harness;
+      stream.ready();
+      stream.closing();
+      stream.opened();
+      if (pauseMs > 0) await harness.clock.advance(pauseMs - 1);
+      expect(harness.stream).to.equal(stream);
+      await harness.clock.advance(2);
+      expect(harness.stream).not.to.equal(stream);
+      expect(stream.ended).to.equal(false);
+    }
+  });
+
   it('keeps its stream after a GOAWAY while no new one works', async () => {
     const harness = await ClientHarness.connected();
     const [old] = harness.streams;

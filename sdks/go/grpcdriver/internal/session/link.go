@@ -18,6 +18,10 @@ const (
 	maxAdvisedPause = 30 * time.Second
 	// A stream that has lasted this long resets the backoff.
 	stableAfter = 2 * time.Second
+	// A proxy that allows one call per connection sends a GOAWAY at the start of every stream. The first is followed at
+	// once, and the others after pauses that grow to four minutes.
+	dismissalPause = 500 * time.Millisecond
+	maxDoublings   = 9
 	// Open leaves this many ids for the frames that the old stream still carries.
 	reservedIDs = 1 << 20
 )
@@ -44,6 +48,9 @@ type link struct {
 	// drainAttempts is how many more attempts may fail before the session drops a draining server anyway.
 	drainAttempts int
 	drainUntil    time.Duration
+	// dismissals counts the streams in a row that got a GOAWAY before a server had accepted them.
+	dismissals     int
+	dismissalTimer timer
 
 	lastServer int
 	// previous has the latest connection to each server.
@@ -142,6 +149,12 @@ func (s *Session) onOpened(opened *pb.Opened) {
 			s.ask(r)
 		}
 	}
+	if st.isDismissed {
+		s.set(&s.dismissalTimer, dismissalPause*(1<<min(s.dismissals, maxDoublings)-1), st.GoingAway)
+		s.dismissals++
+	} else {
+		s.dismissals = 0
+	}
 	s.continueClose()
 }
 
@@ -149,6 +162,7 @@ func (s *Session) onOpened(opened *pb.Opened) {
 func (st *Stream) GoingAway() {
 	s := st.session
 	if st != s.current {
+		st.isDismissed = true
 		return
 	}
 	// A broken connection is also reported like this, so the attempt follows the backoff.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"time"
 
 	pb "holdfast/grpcdriver/holdfastv1"
@@ -43,7 +42,7 @@ func (r *request) is(wanted stage) bool { return r != nil && r.stage == wanted }
 
 func byAge(a, b *request) int { return cmp.Compare(a.number, b.number) }
 
-// problem names what would not fit into a message or a field. Servers check everything else.
+// problem names what would not fit into a message. Servers check everything else.
 func (r *request) problem() string {
 	size := len(r.Value) + len(r.Traceparent) + len(r.Tracestate)
 	for _, name := range r.Names {
@@ -51,11 +50,6 @@ func (r *request) problem() string {
 	}
 	if size > maxPayloadBytes {
 		return fmt.Sprintf("request too large: its names, value and trace context exceed %d bytes", maxPayloadBytes)
-	}
-	if p := r.Permit; p != nil {
-		if p.Of < 1 && min(p.Weight, p.Capacity) < 1 || max(p.Of, p.Weight, p.Capacity) > math.MaxInt32 {
-			return "invalid semaphore: its limit and weight must be at least 1, and within the server's limits"
-		}
 	}
 	return ""
 }

@@ -72,7 +72,7 @@ type Session struct {
 // New returns a session that is not yet connected.
 func New(ports Ports, options Options) *Session {
 	s := &Session{ports: ports, options: options, random: rand.NewChaCha8(options.Seed)}
-	s.limits = &pb.Limits{DefaultTtlMs: 30_000, MaxRequestsPerSession: 20_000}
+	s.limits = &pb.Limits{DefaultTtlMs: 30_000}
 	s.pending, s.sent, s.unsettled = map[*request]struct{}{}, map[uint64]*request{}, map[*request]struct{}{}
 	s.previous, s.lastServer = make([]Connection, len(options.Servers)), -1
 	s.newIdentity()
@@ -110,6 +110,7 @@ func (s *Session) Stop() {
 	s.current = nil
 	s.failover.timer.stop()
 	s.closeTimer.stop()
+	s.dismissalTimer.stop()
 	for r := range s.pending {
 		s.fail(r, s.unavailable("the client is closed"))
 	}

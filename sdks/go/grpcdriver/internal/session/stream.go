@@ -37,8 +37,10 @@ type Stream struct {
 	hasSentOpen, announcedResume bool
 	// isUnwanted is set if the move that made this stream was cancelled after Open had been sent.
 	isUnwanted bool
-	serverID   string
-	openedAt   time.Duration
+	// isDismissed is set if a GOAWAY came before a server had accepted the stream.
+	isDismissed bool
+	serverID    string
+	openedAt    time.Duration
 	heartbeats
 }
 

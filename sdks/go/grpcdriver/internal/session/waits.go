@@ -61,25 +61,27 @@ func (s *Session) refusal(r *request) *driver.Failure {
 	if problem := r.problem(); problem != "" {
 		return &driver.Failure{Reason: "FIELD_INVALID", Message: problem}
 	}
-	// The server enforces its limit. This check bounds the session while no server answers.
-	if limit := int(s.limits.MaxRequestsPerSession); max(len(s.pending), len(s.sent)-len(s.unsettled)) >= limit {
-		failure := s.unavailable(fmt.Sprintf("too many leases and waits: --max-requests-per-session is %d", limit))
-		failure.Reason = "LIMIT_REACHED"
-		return failure
-	}
 	if s.isStopped {
 		return s.unavailable("the client is closed")
 	}
 	return nil
 }
 
-// ask sends an Acquire if there is a stream. Otherwise the next stream does so.
+// ask sends an Acquire once the session has room for it. Without a stream, the next one does so.
 func (s *Session) ask(r *request) {
-	if s.current != nil {
-		r.stage = open
-		r.id = s.current.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Acquire{Acquire: s.message(r)}})
-		s.sent[r.id] = r
+	if s.current == nil {
+		return
 	}
+	// The server enforces its limit. This check bounds the session, and so its resume, while no server answers.
+	if limit := int(s.limits.MaxRequestsPerSession); len(s.sent)-len(s.unsettled) >= limit {
+		failure := s.unavailable(fmt.Sprintf("too many leases and waits: --max-requests-per-session is %d", limit))
+		failure.Reason = "LIMIT_REACHED"
+		s.retry(r, failure)
+		return
+	}
+	r.stage = open
+	r.id = s.current.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Acquire{Acquire: s.message(r)}})
+	s.sent[r.id] = r
 }
 
 // nextWait returns how long a server may queue the request now.

@@ -91,14 +91,21 @@ func TestAnEarlyCancellationReliesOnADenial(t *testing.T) {
 	equal(f, w.last().GetAcquire().WaitMs, 60_000)
 }
 
-func TestRequestsBeyondTheLimitsAreNotSent(t *testing.T) {
+func TestRequestsBeyondTheLimitsAreNotSentUntilThereIsRoom(t *testing.T) {
 	f := start(t, "a")
-	for range 2_000 {
-		f.hold(driver.Request{})
-	}
-	id := f.lastID
-	equal(f, f.request(driver.Request{}).story(), "failed:LIMIT_REACHED")
+	first := f.hold(driver.Request{})
+	f.limits.MaxRequestsPerSession = 1
+	w, id := f.latest(), f.lastID
+	impatient, patient := f.request(driver.Request{}), f.request(driver.Request{Wait: never})
 	equal(f, f.request(driver.Request{Value: strings.Repeat("x", 70_000)}).story(), "failed:FIELD_INVALID")
-	equal(f, f.request(driver.Request{Permit: &driver.Permit{Of: -1}}).story(), "failed:FIELD_INVALID")
+	f.pass(400 * ms)
+	equal(f, impatient.story(), "failed:LIMIT_REACHED")
 	equal(f, f.lastID, id)
+
+	first.release()
+	w.answer(w.last().Id, &pb.Released{Outcome: pb.Released_OUTCOME_RELEASED})
+	f.pass(400 * ms)
+	id = w.last().Id
+	w.answer(id, grantOf(id, 30*second))
+	equal(f, patient.story(), "granted")
 }

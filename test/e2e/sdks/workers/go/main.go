@@ -131,9 +131,9 @@ func run(ctx context.Context, client *holdfast.Client) error {
 		target = holdfast.Shared(job.Names...)
 	} else if job.Resizable {
 		target = holdfast.ResizableSemaphore(job.Names[0], job.Permits)
-	} else if job.Weight > 0 {
+	} else if job.Weight != 0 {
 		target = holdfast.WeightedSemaphore(job.Names[0], job.Weight, job.Permits)
-	} else if job.Permits > 0 {
+	} else if job.Permits != 0 {
 		target = holdfast.Semaphore(job.Names[0], job.Permits)
 	}
 	input := make(chan step)
