@@ -129,6 +129,7 @@ describe('docs/reference/client.md', () => {
         'constructor',
         'isLive',
         'ignoreLoss',
+        'lossAtRelease',
         'endedAtMaxHold',
         'checkJob',
         'ticksAround',
