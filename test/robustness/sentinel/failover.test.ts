@@ -7,6 +7,9 @@ import type { RedisServer } from '#support/redis-server.js';
 import type { ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
+/** A lease itself throws when its token is read after a loss. */
+type Held = Pick<Lease, 'signal' | 'token'>;
+
 const WITHIN_MS = 90_000;
 
 describe('a Redis group under faults', function () {
@@ -25,14 +28,16 @@ describe('a Redis group under faults', function () {
   }
 
   /** Takes a lock with a new client, however long that is refused. */
-  async function take({ address }: ServerProcess, name: string): Promise<Lease> {
+  async function take({ address }: ServerProcess, name: string): Promise<Held> {
     const client = await connect(address);
     clients.push(client);
-    return eventually(WITHIN_MS, `a grant of ${name}`, () => client.tryAcquire(name).catch(() => undefined));
+    const attempt = () => client.tryAcquire(name).catch(() => undefined);
+    const { signal, token } = await eventually(WITHIN_MS, `a grant of ${name}`, attempt);
+    return { signal, token };
   }
 
   /** Takes the lock of `held`, and checks that `held` had ended by then. */
-  async function succeed(held: Lease, server: ServerProcess, name: string): Promise<void> {
+  async function succeed(held: Held, server: ServerProcess, name: string): Promise<void> {
     const { token } = await take(server, name);
     expect(held.signal.aborted, `the first holder of ${name} has stopped`).to.equal(true);
     expect(token > held.token).to.equal(true);
@@ -60,7 +65,7 @@ describe('a Redis group under faults', function () {
     await deployment.server(1).kill();
     await deployment.restart(1);
     expect((await take(deployment.server(2), 'free')).token > held.token).to.equal(true);
-    expect(held.state).to.equal('held');
+    expect(held.signal.reason).to.equal(undefined);
     expect(await clients.at(-1)?.tryAcquire('held')).to.equal(undefined);
   });
 
