@@ -3,6 +3,7 @@ import { type Client, connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { Deployment, type ServerConfig } from '#support/deployment.js';
+import { freePort } from '#support/free-port.js';
 import type { RedisServer } from '#support/redis-server.js';
 import type { ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -16,7 +17,9 @@ describe('a Redis group under faults', function () {
   this.timeout(240_000);
   let deployment: Deployment;
   const clients: Client[] = [];
-  afterEach(async () => {
+  afterEach(async function () {
+    const lines = deployment.servers.flatMap(({ logs }) => logs.map((line) => `${JSON.stringify(line)}\n`));
+    if (this.currentTest?.state === 'failed') process.stderr.write(`${this.currentTest.err}\n${lines.join('')}`);
     await Promise.all(clients.splice(0).map((client) => client.close()));
     await deployment.stop();
   });
@@ -28,7 +31,7 @@ describe('a Redis group under faults', function () {
   }
 
   /** Takes a lock with a new client, however long that is refused. */
-  async function take({ address }: ServerProcess, name: string): Promise<Held> {
+  async function take({ address }: Pick<ServerProcess, 'address'>, name: string): Promise<Held> {
     const client = await connect(address);
     clients.push(client);
     const attempt = () => client.tryAcquire(name).catch(() => undefined);
@@ -55,16 +58,19 @@ describe('a Redis group under faults', function () {
     return { relays, urls: relays.map(({ address }) => address) };
   }
 
-  it('keeps a lease when the primary is killed and its server restarts during the pause', async () => {
-    await deploy('30s', 2);
-    const held = await take(deployment.server(1), 'held');
+  it('keeps a lease when the primary is killed, and resumes it at a server that starts during the pause', async () => {
+    await deploy('50s', 1);
+    const [first, address] = [deployment.server(1), `127.0.0.1:${await freePort()}`];
+    const held = await take({ address: `${first.address},${address}` }, 'held');
     const old = await deployment.group.primary();
     await replicated(old);
     await old.kill();
     await deployment.group.primary(old);
-    await deployment.server(1).kill();
-    await deployment.restart(1);
-    expect((await take(deployment.server(2), 'free')).token > held.token).to.equal(true);
+    const late = await deployment.launch({ args: ['--listen', address] });
+    await first.kill();
+    await late.logged(({ event, resumed }) => event === 'session_opened' && resumed === true);
+    expect(late.logs.map(({ event }) => event)).to.not.include('granting');
+    expect((await take(late, 'free')).token > held.token).to.equal(true);
     expect(held.signal.reason).to.equal(undefined);
     expect(await clients.at(-1)?.tryAcquire('held')).to.equal(undefined);
   });
