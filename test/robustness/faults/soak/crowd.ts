@@ -8,7 +8,7 @@ import { sleepUntil } from '../scenarios/steps.js';
 export const NAMES = ['r-1', 'r-2', 'r-3'] as const;
 /** The TTL of the leases on `KEPT`, which is long enough for some to survive a failover. */
 export const KEPT_TTL_MS = 12_000;
-const KEPT = 'kept';
+export const KEPT = 'kept';
 /** On a group, this many clients contend only for `KEPT`, and hold it for longer than its TTL. */
 const KEEPERS = 2;
 const WAIT_MS = 4_000;
