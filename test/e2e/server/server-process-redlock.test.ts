@@ -76,9 +76,9 @@ describe('a server over Redis nodes', function () {
       expect(text).to.match(/^holdfast_node_state\{node="redis-1",state="unavailable"\} 1$/m);
       expect(text).to.match(/^holdfast_store_available 0$/m);
       const served = new Set([...text.matchAll(/^# TYPE (\S+) /gm)].map(([, name]) => name));
-      // This server has no disk store, intent store, certificate or access files.
+      // This server has no disk store, intent store, certificate, access files or metric groups.
       const absent =
-        /^holdfast_(failures_total|intents_blocked|certificate_\w+|reload_failed|postgres_\w+|store_commit_\w+)$/;
+        /^holdfast_(failures_total|intents_blocked|certificate_\w+|reload_failed|(postgres|store_commit|group)_\w+)$/;
       const missing = Object.keys(METRICS).filter((name) => !served.has(name) && !absent.test(name));
       expect(missing).to.deep.equal([]);
     } finally {
