@@ -31,7 +31,7 @@ describe('a Redis group under faults', function () {
   }
 
   /** Takes a lock with a new client, however long that is refused. */
-  async function take({ address }: Pick<ServerProcess, 'address'>, name: string): Promise<Held> {
+  async function take({ address }: { readonly address: string | readonly string[] }, name: string): Promise<Held> {
     const client = await connect(address);
     clients.push(client);
     const attempt = () => client.tryAcquire(name).catch(() => undefined);
@@ -61,7 +61,7 @@ describe('a Redis group under faults', function () {
   it('keeps a lease when the primary is killed, and resumes it at a server that starts during the pause', async () => {
     await deploy('50s', 1);
     const [first, address] = [deployment.server(1), `127.0.0.1:${await freePort()}`];
-    const held = await take({ address: `${first.address},${address}` }, 'held');
+    const held = await take({ address: [first.address, address] }, 'held');
     const old = await deployment.group.primary();
     await replicated(old);
     await old.kill();
