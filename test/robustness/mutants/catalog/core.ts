@@ -60,7 +60,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is served as soon as the waiter ahead falls silent (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 70,
+    firstSeed: SHARING_SEEDS_FROM + 239,
   },
   {
     id: 'mark-dependents',
