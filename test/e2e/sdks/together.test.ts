@@ -298,6 +298,20 @@ describe('every SDK, together with the others,', function () {
     /** Work that fails shows that it ran. */
     const retry = (key: string, rest?: Partial<OnceStep>): OnceStep => ({ step: 'once', key, work: 'fail', ...rest });
 
+    // This test comes first, because the next one would fill doctor's list with other clients.
+    it('lets doctor name a client whose keys keep being refused', async () => {
+      await client.once('taken', { fingerprint: 1 }, () => 1);
+      for (const [index, sdk] of SDKS.entries()) {
+        const worker = start(sdk, { command: 'steps', name: `reuser-${sdk}` });
+        await worker.next('started');
+        // Doctor names only the worst clients, so each is refused more often than the previous one.
+        const count = 3 + index;
+        for (let round = 0; round < count; round += 1) await worker.does(retry('taken', { fingerprint: 2 }), 'reused');
+        const report = (await deployment.cli('doctor')).stdout.replace(/\s+/g, ' ');
+        expect(report).to.match(new RegExp(`"reuser-${sdk}".{1,60} changed fingerprint ${count} times`));
+      }
+    });
+
     it('gives every language the outcome that any other has recorded', async () => {
       const workers = await withEachSdk((sdk) => ready(sdk));
       const everyone = (check: (worker: Worker) => Promise<unknown>) => awaitAll(workers.map(check));
@@ -321,19 +335,6 @@ describe('every SDK, together with the others,', function () {
           await worker.does(retry(key('unknown')), 'unknown');
           await worker.does(retry(key('undone'), { work: 'nothing-done' }), 'nothing-done');
         });
-      }
-    });
-
-    it('lets doctor name a client whose keys keep being refused', async () => {
-      await client.once('taken', { fingerprint: 1 }, () => 1);
-      for (const [index, sdk] of SDKS.entries()) {
-        const worker = start(sdk, { command: 'steps', name: `reuser-${sdk}` });
-        await worker.next('started');
-        // Doctor names only the worst clients, so each is refused more often than the previous one.
-        const count = 3 + index;
-        for (let round = 0; round < count; round += 1) await worker.does(retry('taken', { fingerprint: 2 }), 'reused');
-        const report = (await deployment.cli('doctor')).stdout.replace(/\s+/g, ' ');
-        expect(report).to.match(new RegExp(`"reuser-${sdk}".{1,60} changed fingerprint ${count} times`));
       }
     });
 
