@@ -145,6 +145,8 @@ describe('a server with certificates and tokens', function () {
     const error = await refused;
     expect(error).to.include({ code: 'ACCESS_DENIED', reason: 'UNAUTHENTICATED' });
     said.push(String(error));
+    // That error ended the stream. The server logs a refusal only when the client tries again.
+    await event('caller_refused');
     await left.close();
 
     const run = await runHoldfast(['ls', 'orders/', '--ca', authority.file], {
