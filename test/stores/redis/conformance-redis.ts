@@ -23,7 +23,8 @@ import {
 
 /** The one line in which scripts read the time. The test replaces it. */
 const CLOCK = "local time = call('TIME')";
-const FED_CLOCK = 'local time = { ARGV[#ARGV - 1], ARGV[#ARGV] }';
+/** Takes the time off the end of the arguments, where a script would read it as an optional one. */
+const FED_CLOCK = 'local micros = table.remove(ARGV) local time = { table.remove(ARGV), micros }';
 
 type Shas = ReadonlyMap<ScriptName, string>;
 export type LoadedScripts = Map<string, Promise<Shas>>;
