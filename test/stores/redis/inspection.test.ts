@@ -112,7 +112,7 @@ describe('reading holders from three Redis nodes', function () {
   it('pages through many slots and readers, past more leftovers than one scan keeps', async () => {
     const numbers = (length: number) => Array.from({ length }, (_, index) => index);
     const keys = (count: number, prefix: string) => Object.fromEntries(numbers(count).map((n) => [prefix + n, VALUE]));
-    const expiryUs = (Date.now() + 60_000) * 1_000;
+    const expiryUs = (Date.now() + 600_000) * 1_000;
     const readers = numbers(2_100).map((n) => `${hashOf('r')}:${1790000000000000 + n} ${expiryUs}\n`);
     for (let part = 0; part < 9; part += 1) await plant([1], keys(11_500, `holdfast:default:lock:0/${part}/`));
     await plant([1, 2, 3], { [KEY]: `~\n${readers.join('')}`, ...keys(600, `${KEY}\u0001`), [`${KEY}b`]: VALUE });
