@@ -26,6 +26,7 @@ const NOT_SIMULATED: readonly string[] = [
   'server/src/config/',
   'server/src/handlers/admin/',
   'server/src/handlers/intents/',
+  'server/src/handlers/schedule/',
   'server/src/idempotency/',
   'server/src/process/',
   'server/src/rpc/call-context.ts',
