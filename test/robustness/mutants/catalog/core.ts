@@ -47,7 +47,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is served as soon as the waiter ahead disconnects (L1)',
-    firstSeed: SHARING_SEEDS_FROM,
+    firstSeed: SHARING_SEEDS_FROM + 19,
   },
   {
     id: 'mark-at-silence',
@@ -73,7 +73,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'lets a reader pass a multi-resource writer when another of its resources is taken (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 94,
+    firstSeed: SHARING_SEEDS_FROM + 115,
   },
   {
     id: 'nominees-behind-a-key',
@@ -220,6 +220,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'renewed > 0 ? attachment.anchor.frameId : 0',
       },
     ],
+    firstSeed: 31,
   },
   {
     id: 'anchor-sent',
@@ -360,7 +361,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: "this.releaseRequest(request, 'expired');",
       },
     ],
-    firstSeed: 31,
+    firstSeed: 158,
   },
   {
     id: 'no-freeing-at-lapse',
@@ -417,6 +418,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'releases a lease granted elsewhere to a request still queued here',
+    firstSeed: 9,
   },
   {
     id: 'several-moved-holder',

@@ -55,6 +55,7 @@ const MUTANTS: readonly Mutant[] = [
     title: 'a confirmation ends',
     edits: [{ file: WATCH, original: 'opinionOf(replies, askedMs +', replacement: 'opinionOf(replies, 1e9 +' }],
     test: 'stop using a primary T after the last confirmation, and say what the Sentinels do',
+    firstSeed: SENTINEL_SEEDS_FROM + 10,
   },
   {
     id: 'group-confirmation-begins',
@@ -112,6 +113,7 @@ const MUTANTS: readonly Mutant[] = [
     title: 'no lease is extended while the old primary may be in use',
     edits: [{ file: SYNC, original: 'sinceMs + overlapMs(settings) +', replacement: 'sinceMs +' }],
     test: KEEPS,
+    firstSeed: SENTINEL_SEEDS_FROM + 12,
   },
   {
     id: 'group-survivors-clock',

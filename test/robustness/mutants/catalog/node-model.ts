@@ -12,6 +12,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '  if (there !== undefined && !isShared(there)) return refuse(ctx, entry, there);',
       },
     ],
+    firstSeed: 13,
   },
   {
     id: 'writers-model',
@@ -23,6 +24,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    firstSeed: 13,
   },
   {
     id: 'acquire-adopts-model',
@@ -54,6 +56,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    firstSeed: 12,
   },
   {
     id: 'adoption-swap-model',
@@ -92,6 +95,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'leaves no key behind if one is held, even on a node that did not answer (S1)',
+    firstSeed: 8,
   },
   {
     id: 'ballot-model',
@@ -104,6 +108,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'accepts rising tokens within its window, one holder at a time',
+    firstSeed: 13,
   },
   {
     id: 'ballot-set-model',
@@ -115,6 +120,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '  ctx.keys.set(lock',
       },
     ],
+    firstSeed: 13,
   },
   {
     id: 'extend-owner-model',
@@ -126,6 +132,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    firstSeed: 12,
   },
   {
     id: 'hand-off-owner-model',
@@ -154,7 +161,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
-    firstSeed: 23,
+    firstSeed: 114,
   },
   {
     id: 'never-shorten-model',
@@ -178,7 +185,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'return ctx.clockUs;',
       },
     ],
-    firstSeed: 21,
+    firstSeed: 37,
   },
   {
     id: 'release-owner-model',
@@ -212,7 +219,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a delayed acquire from restoring the lease',
-    firstSeed: 96,
+    firstSeed: 111,
   },
   {
     id: 'window-high-model',

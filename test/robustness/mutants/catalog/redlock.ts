@@ -64,6 +64,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'leaves no key behind if one is held, even on a node that did not answer (S1)',
+    firstSeed: 8,
   },
   {
     id: 'adopt-until-confirmed',
@@ -115,7 +116,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing, because validity counts from the call (A3, S3)',
-    firstSeed: 139,
+    firstSeed: 185,
   },
   {
     id: 'deadline-hand-off',
@@ -193,7 +194,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not report a lease as lost while unresponsive nodes may have it',
-    firstSeed: 90,
+    firstSeed: 93,
   },
   {
     id: 'majority-even',
@@ -206,6 +207,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is more than half',
+    firstSeed: 12,
   },
   {
     id: 'majority',
@@ -259,6 +261,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: lines('    const before = this.#ownSinceMs;', '    if (before === undefined) return;', ''),
       },
     ],
+    firstSeed: 13,
   },
   {
     id: 'quarantine-length',
@@ -309,6 +312,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reaches every node, including temporarily unavailable ones',
+    firstSeed: 68,
   },
   {
     id: 'repair-after-quorum',
@@ -322,7 +326,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'repairs nothing without a quorum, however many nodes lack the lease',
-    firstSeed: 19,
+    firstSeed: 37,
   },
   {
     id: 'repair-what-is-left',
@@ -335,7 +339,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never repairs beyond the lease’s expiry when a vote arrives late',
-    firstSeed: 17,
+    firstSeed: 39,
   },
   {
     id: 'store-outlasts',
