@@ -79,7 +79,7 @@ export function checkTtl(
   const whose = bounds === undefined ? '' : ', the bounds that --min-ttl and --max-ttl set at the server';
   const error = invalid('ttlMs', value, `an integer from ${minTtlMs} to ${maxTtlMs}${whose}`);
   if (bounds === undefined || typeof value !== 'number' || !(value > maxTtlMs)) throw error;
-  const advice = 'Leases are renewed automatically, so long work needs no long TTL: omit ttlMs';
+  const advice = 'Leases are extended automatically, so long work needs no long TTL: omit ttlMs';
   throw new InvalidArgumentError(`${error.message}. ${advice}`, error);
 }
 

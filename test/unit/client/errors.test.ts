@@ -94,7 +94,7 @@ describe('client: errors', () => {
     const harness = await ClientHarness.connected();
     expect((await rejectionOf(harness.client.acquire('r', { ttlMs: 300_000 }))).message).to.equal(
       'ttlMs is 300000; it must be an integer from 100 to 60000, the bounds that --min-ttl and --max-ttl set at the server. ' +
-        'Leases are renewed automatically, so long work needs no long TTL: omit ttlMs',
+        'Leases are extended automatically, so long work needs no long TTL: omit ttlMs',
     );
     expect((await rejectionOf(harness.client.acquire('r', { ttlMs: 1 }))).message).to.match(/set at the server$/);
   });

@@ -229,7 +229,7 @@ describe('Unary locks', () => {
     expect(await refused({ ttl_ms: 5 })).to.equal(
       "ttl_ms is 5; allowed: 1000 to 60000, set by the server's --min-ttl and --max-ttl",
     );
-    expect(await refused({ ttl_ms: 600_000 })).to.include('the SDKs renew a lease automatically');
+    expect(await refused({ ttl_ms: 600_000 })).to.include('the SDKs extend a lease automatically');
     expect(await refused({ names: ['a'.repeat(257)] })).to.match(/257 bytes long.*--max-name-bytes$/);
     expect(await refused({ max_hold_ms: 5 })).to.match(/^max_hold_ms is 5; allowed: 1000 to/);
     expect(await refused({ hold_least_ms: 60_001 })).to.equal(

@@ -55,7 +55,7 @@ export function checkAcquire(request: BoundedFields, limits: Limits): Failure | 
 function checkTtl(ttlMs: number, { maxTtlMs, minTtlMs }: Limits): Failure | undefined {
   const failure = checkMs('acquire.ttl_ms', ttlMs, minTtlMs, maxTtlMs, '--min-ttl and --max-ttl');
   if (failure === undefined || ttlMs < minTtlMs) return failure;
-  const advice = 'Long work needs no long TTL: the SDKs renew a lease automatically, and other callers can extend it';
+  const advice = 'Long work needs no long TTL: the SDKs extend a lease automatically, and other callers use Extend';
   return { ...failure, message: `${failure.message}. ${advice}` };
 }
 
