@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         suite: [faults, mutants, seeds, random, upgrades, fuzz, soak, model, install, incidents, overload, failover,
-                fencing, image-node, newest-node, newest-libraries, audit]
+                fencing, image-node, newest-node, newest-libraries, sentinel, audit]
     container:
       image: node:20-bookworm
       # The tests install Debian packages, mount small file systems and create namespaces.
