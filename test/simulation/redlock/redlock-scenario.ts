@@ -253,7 +253,9 @@ const PROFILES: Readonly<Record<string, Profile<Chosen>>> = {
     (random, chosen) => {
       const base = { ...chosen, resources: names(random.pick([2, 3, 5])) };
       const clients = company(random, base, [random.pick([2, 3, 5]), nestedLocks], [1, backgroundLoad]);
-      return { ...base, clients: clients.map((work) => ({ ...work, several: random.pick([0, 0.2]) })) };
+      const mixed = clients.map((work) => ({ ...work, several: random.pick([0, 0.2]) }));
+      // A cycle across servers must be found within a second only if it forms after the faults have ended.
+      return { ...base, clients: mixed, calmMs: 3_000 };
     },
   ],
   /** A general mix. */
@@ -302,7 +304,7 @@ function withReaders(scenario: RedlockScenario, random: SeededRandom): RedlockSc
   const { clients, resources } = scenario;
   const more = { clients: [...clients, ...readers], resources: [...resources, ...base.resources] };
   // Writer precedence needs peer messages, so it is checked in a period without faults.
-  return { ...scenario, ...more, calmMs: random.pick([0, 0, 0, 1_000]) };
+  return { ...scenario, ...more, calmMs: scenario.calmMs ?? random.pick([0, 0, 0, 1_000]) };
 }
 
 function scenarioWithoutReaders(random: SeededRandom): RedlockScenario {
