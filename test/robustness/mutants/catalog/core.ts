@@ -1,4 +1,4 @@
-import { SHARING_SEEDS_FROM } from '#support/seed-ranges.js';
+import { POSTGRES_SEEDS_FROM, SHARING_SEEDS_FROM } from '#support/seed-ranges.js';
 import { lines, type Mutant } from '../mutant.js';
 
 function takeover(id: string, title: string, original: string, replacement: string, test: string): Mutant {
@@ -443,6 +443,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
+    firstSeed: POSTGRES_SEEDS_FROM,
   },
   {
     id: 'several-outdated',

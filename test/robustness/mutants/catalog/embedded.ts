@@ -4,7 +4,7 @@ import { type Edit, lines, type Mutant } from '../mutant.js';
 const DEFERRED_LOG = 'server/src/store/embedded/log/deferred-log.ts';
 
 /** A mutant of `--defer-flush`. */
-function deferring(id: string, title: string, edit: Edit, more: Pick<Mutant, 'test' | 'tests' | 'unseen'>): Mutant {
+function deferring(id: string, title: string, edit: Edit, more: Omit<Mutant, 'id' | 'title' | 'edits'>): Mutant {
   const tests = ['test/unit/server/store/embedded/deferred-flush.test.ts'];
   return { id, title: `${title} (--defer-flush)`, edits: [edit], firstSeed: DEFERRING_SEEDS_FROM, tests, ...more };
 }
@@ -109,13 +109,13 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       original: 'while (this.#failure === undefined && !this.#isWithinLimits(0n)) await this.#flushLimits();',
       replacement: '',
     },
-    { test: 'flushes the limits before the first grant of each start (S1)' },
+    { test: 'flushes the limits before the first grant of each start (S1)', firstSeed: DEFERRING_SEEDS_FROM + 361 },
   ),
   deferring(
     'deferred-longer-ttl',
     'a longer TTL is flushed before it is granted',
     { file: DEFERRED_LOG, original: 'this.#longestTtlMs <= longestTtlMs && ', replacement: '' },
-    { test: 'flushes a longer TTL before it grants it (S1)' },
+    { test: 'flushes a longer TTL before it grants it (S1)', firstSeed: DEFERRING_SEEDS_FROM + 572 },
   ),
   deferring(
     'deferred-nominee-ttl',
