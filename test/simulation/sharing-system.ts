@@ -4,12 +4,20 @@ import { simulateEmbedded } from './embedded-system.js';
 import type { Outcome } from './outcome.js';
 import { simulatePostgres } from './postgres-system.js';
 import type { RunOptions, Sabotage } from './scenario.js';
-import { backgroundLoad, company, longHolds, mediumHolds, names, nestedLocks, SIDE, shortHolds } from './workloads.js';
+import {
+  backgroundLoad,
+  company,
+  longHolds,
+  mediumHolds,
+  NESTED,
+  names,
+  nestedLocks,
+  SIDE,
+  shortHolds,
+} from './workloads.js';
 
 /** Decorrelates the choice of workload from the rest of the run. */
 const CHOICE = 0x5a4e;
-/** Resources for nested locks. Unary callers stay off them, because the deadlock checker sees only sessions. */
-const NESTED: readonly string[] = ['n1', 'n2', 'n3'];
 
 /** Runs one seed with read-write locks and semaphores. In half of the seeds, readers and writers also deadlock. */
 export function simulateSharing(

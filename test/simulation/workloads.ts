@@ -77,6 +77,9 @@ export function highContention(random: SeededRandom, base: WorkloadBase): Worklo
   return { ...habit, concurrency: random.pick([4, 8, 16]), maxWaitMs: random.pick([1_000, MAX_WAIT_MS, LONG_WAIT_MS]) };
 }
 
+/** Resources for nested locks. Unary callers stay off them, because the deadlock checker sees only sessions. */
+export const NESTED: readonly string[] = ['n1', 'n2', 'n3'];
+
 /** Nested locks with long waits, which deadlock often. */
 export function nestedLocks(random: SeededRandom, base: WorkloadBase): Workload {
   const patient = { ...shortHolds(random, base), maxWaitMs: LONG_WAIT_MS, triesOnly: 0.05, cancelled: 0.05 };

@@ -17,7 +17,9 @@ import {
   longHolds,
   mediumHolds,
   mostRequests,
+  NESTED,
   names,
+  nestedLocks,
   SIDE,
   shortHolds,
 } from '../workloads.js';
@@ -29,6 +31,8 @@ const RECOVERY_MS = 10_000;
 /** When the first server declares the cluster new. */
 const DECLARED_MS = 50;
 const MAX_RATE_ERROR = 0.004;
+/** The fraction of runs that add nested locks, on separate names. */
+const WITH_DEADLOCKS = 0.2;
 
 function scenarioFor(random: SeededRandom): SentinelScenario {
   const chosen = {
@@ -67,7 +71,14 @@ function scenarioFor(random: SeededRandom): SentinelScenario {
     maxTtlMs: (chosen.isMixed ? random.pick([1, LONGER]) : 1) * chosen.maxTtlMs,
   }));
   const calls = 'shared' in kinds ? { calls: { shared: 0.5, permits: 0.5 } } : {};
-  return { ...chosen, ...calls, clients, resources: [...chosen.resources, ...SIDE] };
+  const scenario = { ...chosen, ...calls, clients, resources: [...chosen.resources, ...SIDE] };
+  return random.chance(WITH_DEADLOCKS) ? withDeadlocks(scenario, random) : scenario;
+}
+
+/** Adds clients that nest locks. They keep working after the faults, when a cycle must be found within a second. */
+function withDeadlocks(scenario: SentinelScenario, random: SeededRandom): SentinelScenario {
+  const nesting = company(random, { ...scenario, resources: NESTED }, [3, nestedLocks]);
+  return { ...scenario, clients: [...scenario.clients, ...nesting], calmMs: 3_000 };
 }
 
 /** Servers on a primary with two replicas, and three or five Sentinels. */
