@@ -496,8 +496,11 @@ describe('core: a grant that was not delivered before its client moved', () => {
     const id = mover.acquire('r', { ...WAITS, hash: hash('h1') });
     await clock.settle();
     waiter.acquire('r', WAITS);
+    // The message about the move would end the old stream, and prevent the late grant.
+    first.store.servers.hints = false;
     move(id, {});
     await clock.advance(500);
+    first.store.servers.hints = true;
     expect(waiter.all('granted')).to.have.length(0);
     holder.release(held);
     await clock.advance(500);
