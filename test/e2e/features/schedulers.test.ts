@@ -238,13 +238,17 @@ feature('NestJS', (deployment) => {
   });
 
   it('lets running methods finish at shutdown, then closes the client', async () => {
-    const [gate, states] = [new EventTarget(), [] as string[]];
-    const run = async (): Promise<void> => {
-      gate.dispatchEvent(new Event('started'));
-      await once(gate, 'open');
-      states.push(currentLease().state);
-    };
     for (const decorators of [[Locked('nest/closing')], [Interval(50), Scheduled('nest/closing')]]) {
+      const [gate, states] = [new EventTarget(), [] as string[]];
+      // The gate stays open, because a further tick that is due at the shutdown may still run.
+      const opened = once(gate, 'open');
+      let runs = 0;
+      const run = async (): Promise<void> => {
+        runs += 1;
+        gate.dispatchEvent(new Event('started'));
+        await opened;
+        states.push(currentLease().state);
+      };
       const started = once(gate, 'started');
       const { app, client, service } = await start(decorators, run);
       const called = decorators.length === 1 ? service.run() : undefined;
@@ -254,7 +258,7 @@ feature('NestJS', (deployment) => {
       expect(await observer.holders('nest/closing')).to.have.length(1);
       gate.dispatchEvent(new Event('open'));
       await Promise.all([called, closed]);
-      expect([states.splice(0), client.state]).to.deep.equal([['held'], 'closed']);
+      expect([states, client.state]).to.deep.equal([Array(runs).fill('held'), 'closed']);
       expect(await observer.holders('nest/closing')).to.deep.equal([]);
     }
   });
