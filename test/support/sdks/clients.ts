@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { ROOT } from '../project-root.js';
-import { V0_4, V0_5, V0_6, V0_7, V0_8 } from '../releases.js';
+import { V0_4, V0_5, V0_6, V0_7, V0_8, V0_9 } from '../releases.js';
 
 /** The Python that has the built wheel on its path. */
 export const PYTHON = required('SDK_PYTHON');
@@ -51,6 +51,9 @@ const RELEASED = {
   'typescript-0.8.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_8.file('client/dist') } },
   'python-0.8.0': { ...CURRENT.python, env: { PYTHONPATH: V0_8.file('sdks/python/src') } },
   'go-0.8.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.8.0')] },
+  'typescript-0.9.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_9.file('client/dist') } },
+  'python-0.9.0': { ...CURRENT.python, env: { PYTHONPATH: V0_9.file('sdks/python/src') } },
+  'go-0.9.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.9.0')] },
 } satisfies Record<string, WorkerProgram>;
 
 export type Sdk = keyof typeof CURRENT | keyof typeof RELEASED;
