@@ -3,13 +3,13 @@ import { SessionRequest, SessionResponse } from '@holdfast/protocol';
 import type { AnswerChecker } from '#support/history/answer-checker.js';
 import type { QueueObserver } from '#support/history/queue-observer.js';
 import type { WaitObserver } from '#support/history/wait-observer.js';
+import type { SimProcess } from '#support/sim-process.js';
 import type { StreamHandler as ClientHandler, Stream, StreamEnd } from '../../client/src/session/ports.js';
 import { type Failure, failureCode } from '../../server/src/core/failure.js';
 import type { ServerFrame } from '../../server/src/core/frames.js';
 import type { ServerCoreApi, StreamHandler as ServerHandler, StreamPort } from '../../server/src/core/session-api.js';
 import { decodeMessage } from '../../server/src/rpc/lease/frame-decoder.js';
 import { encodeMessage } from '../../server/src/rpc/lease/frame-encoder.js';
-import type { SimProcess } from './sim-process.js';
 
 const STATUS_CODES: Readonly<Record<string, number>> = {
   INVALID_ARGUMENT: 3,

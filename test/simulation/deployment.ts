@@ -3,13 +3,13 @@ import type { CountLeft } from '#support/history/leaks.js';
 import type { PollingChecker } from '#support/history/polling-checker.js';
 import type { Hold } from '#support/history/types.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import type { ServerCore } from '../../server/src/core/server-core.js';
 import type { Reachable } from './connection.js';
 import type { ActiveFaults } from './faults/active-faults.js';
 import type { SimNetwork } from './network.js';
 import type { Scenario } from './scenario.js';
-import type { SimProcess } from './sim-process.js';
-import type { World } from './world.js';
 
 /** A kind of fault, chosen in proportion to its weight. */
 export interface FaultKind {

@@ -2,14 +2,14 @@ import { RecordedTelemetry } from '#support/core-rig.js';
 import type { PollingChecker } from '#support/history/polling-checker.js';
 import { MemoryDisk } from '#support/memory-log.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import { ServerCore } from '../../server/src/core/server-core.js';
 import type { CoreSettings } from '../../server/src/core/session-api.js';
 import { EmbeddedStore } from '../../server/src/store/embedded/embedded-store.js';
 import type { SimServer } from './deployment.js';
 import type { SimNetwork } from './network.js';
-import type { SimProcess } from './sim-process.js';
 import { type LogMoment, SlowLog } from './slow-log.js';
-import type { World } from './world.js';
 
 /** The real core and embedded store on a simulated disk, in a process that can crash. */
 export class EmbeddedServer implements SimServer {

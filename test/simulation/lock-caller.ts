@@ -1,6 +1,7 @@
 import type { Grant, History, Operation } from '#support/history/history.js';
 import type { PollingChecker } from '#support/history/polling-checker.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
 import { EXCLUSIVE, type LockKind, permitOf, SHARED } from '../../server/src/core/model/lock-kind.js';
 import type { ServerCoreApi } from '../../server/src/core/session-api.js';
 import type { HeldLock, UnaryLock as Lock, Outcome, StillWaiting } from '../../server/src/core/unary/unary-lock.js';
@@ -9,7 +10,6 @@ import { lockOf } from '../../server/src/handlers/locks/lock-key.js';
 import type { Reachable } from './connection.js';
 import type { SimNetwork } from './network.js';
 import { PERMITS, slotName, WEIGHTED_PERMITS, WEIGHTS } from './sim-client.js';
-import type { SimProcess } from './sim-process.js';
 
 /** The workload of a unary caller. */
 export interface CallerWorkload {

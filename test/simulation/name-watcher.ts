@@ -2,6 +2,7 @@ import { type WatchRequest, WatchResponse } from '@holdfast/protocol';
 import type { History } from '#support/history/history.js';
 import type { Seen } from '#support/history/watch-order.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
 import { UnavailableError } from '../../client/src/errors.js';
 import type { Connected } from '../../client/src/transport/server-connection.js';
 import { type NameHolder, type NameState, NameWatchState } from '../../client/src/watching/name-watch-state.js';
@@ -10,7 +11,6 @@ import { WatchStream } from '../../server/src/handlers/watch/watch-stream.js';
 import type { Reachable } from './connection.js';
 import type { Problem } from './deployment.js';
 import { slotName } from './sim-client.js';
-import type { SimProcess } from './sim-process.js';
 
 /** The message delay, and the interval at which a watcher checks that its server is alive. */
 const DELAY_MS = { least: 0.05, most: 5 };

@@ -2,10 +2,10 @@ import type { AnswerChecker } from '#support/history/answer-checker.js';
 import type { QueueObserver } from '#support/history/queue-observer.js';
 import type { WaitObserver } from '#support/history/wait-observer.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import type { Transport } from '../../client/src/session/ports.js';
 import { Connection, type Direction, type NetworkPorts, type Reachable, UNREACHABLE } from './connection.js';
-import type { SimProcess } from './sim-process.js';
-import type { World } from './world.js';
 
 const DIRECTIONS: readonly Direction[] = ['up', 'down', 'both', 'both'];
 

@@ -1,6 +1,6 @@
 import type { History, Violation } from '#support/history/history.js';
+import type { TraceLine, World } from '#support/world.js';
 import type { InjectedFault, Nemesis } from './faults/nemesis.js';
-import type { TraceLine, World } from './world.js';
 
 /** The result of one run. */
 export interface Outcome {

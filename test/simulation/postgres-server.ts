@@ -3,13 +3,13 @@ import type { PollingChecker } from '#support/history/polling-checker.js';
 import type { ModelDatabase } from '#support/postgres/model-database.js';
 import { type DatabaseLink, ModelPostgresStore } from '#support/postgres/model-postgres-store.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import { ServerCore } from '../../server/src/core/server-core.js';
 import type { CoreSettings } from '../../server/src/core/session-api.js';
 import type { SimServer } from './deployment.js';
 import type { ActiveFaults } from './faults/active-faults.js';
 import type { SimNetwork } from './network.js';
-import type { SimProcess } from './sim-process.js';
-import type { World } from './world.js';
 
 /** The normal message delay. */
 const USUAL_MS = { least: 0.1, most: 2 };

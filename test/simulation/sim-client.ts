@@ -1,5 +1,6 @@
 import type { Grant, History, Operation } from '#support/history/history.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
 import { HoldfastError, LeaseLostError } from '../../client/src/errors.js';
 import type { HeldLease } from '../../client/src/session/request-state.js';
 import { Session } from '../../client/src/session/session.js';
@@ -7,7 +8,6 @@ import { readFailure } from '../../client/src/transport/failure-details.js';
 import { keyParts, permitsKey, resourceKey, slotKey } from '../../server/src/core/names.js';
 import type { Reachable } from './connection.js';
 import type { SimNetwork } from './network.js';
-import type { SimProcess } from './sim-process.js';
 
 export interface Workload {
   readonly resources: readonly string[];

@@ -5,6 +5,8 @@ import { QueueObserver } from '#support/history/queue-observer.js';
 import { WaitObserver } from '#support/history/wait-observer.js';
 import type { WaitingWriter } from '#support/history/writer-precedence.js';
 import { SeededRandom } from '#support/seeded-random.js';
+import { SimProcess } from '#support/sim-process.js';
+import { World } from '#support/world.js';
 import { resourceParts } from '../../server/src/core/names.js';
 import type { DeploymentParts, Problem, SimDeployment } from './deployment.js';
 import { ActiveFaults } from './faults/active-faults.js';
@@ -18,8 +20,6 @@ import { SimNetwork } from './network.js';
 import { type Outcome, outcomeOf } from './outcome.js';
 import type { RunOptions, Sabotage, Scenario } from './scenario.js';
 import { FAILURE_CODES, SimClient, type Workload } from './sim-client.js';
-import { SimProcess } from './sim-process.js';
-import { World } from './world.js';
 
 /** Start-up time before the first fault. */
 const BEGINNING_MS = 100;

@@ -1,4 +1,4 @@
-import type { World } from '../world.js';
+import type { World } from '#support/world.js';
 
 /** Tracks the active faults and heals each after its duration. */
 export class ActiveFaults {

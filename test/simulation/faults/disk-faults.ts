@@ -1,10 +1,10 @@
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { World } from '#support/world.js';
 import type { FaultKind } from '../deployment.js';
 import type { EmbeddedServer } from '../embedded-server.js';
 import type { SimNetwork } from '../network.js';
 import type { Scenario } from '../scenario.js';
 import type { LogMoment } from '../slow-log.js';
-import type { World } from '../world.js';
 import type { ActiveFaults } from './active-faults.js';
 
 /** How far behind a clock may be after a reboot. */

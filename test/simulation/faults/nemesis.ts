@@ -1,6 +1,6 @@
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { World } from '#support/world.js';
 import type { FaultKind } from '../deployment.js';
-import type { World } from '../world.js';
 import type { ActiveFaults } from './active-faults.js';
 
 /** One fault of a run. */

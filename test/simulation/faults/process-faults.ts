@@ -1,10 +1,10 @@
 import type { History } from '#support/history/history.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import type { FaultKind, SimServer } from '../deployment.js';
 import type { SimNetwork } from '../network.js';
 import type { SimClient, Workload } from '../sim-client.js';
-import type { SimProcess } from '../sim-process.js';
-import type { World } from '../world.js';
 import type { ActiveFaults } from './active-faults.js';
 
 /** The longest life of any lock, as a multiple of the smallest maximum TTL among the servers. */

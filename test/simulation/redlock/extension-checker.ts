@@ -1,3 +1,4 @@
+import type { SimProcess } from '#support/sim-process.js';
 import {
   type ExtendVote,
   keysOf,
@@ -6,7 +7,6 @@ import {
   type NodeExtendEntry,
   type RepairEntry,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import type { SimProcess } from '../sim-process.js';
 import { valueAt } from './split-by-key.js';
 
 /** Tolerances for clock drift and rounding. */

@@ -2,6 +2,8 @@ import { RecordedTelemetry } from '#support/core-rig.js';
 import type { PollingChecker } from '#support/history/polling-checker.js';
 import type { ModelRedis } from '#support/redlock/model-redis.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import type { Hash, ResourceKey } from '../../../server/src/core/names.js';
 import { ServerCore } from '../../../server/src/core/server-core.js';
 import type { CoreSettings } from '../../../server/src/core/session-api.js';
@@ -11,8 +13,6 @@ import type { RedlockStore } from '../../../server/src/store/redlock/coordinator
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
 import type { SimServer } from '../deployment.js';
 import type { SimNetwork } from '../network.js';
-import type { SimProcess } from '../sim-process.js';
-import type { World } from '../world.js';
 import type { ExtensionChecker } from './extension-checker.js';
 import { GrantChecker } from './grant-checker.js';
 import { LeftoverChecker } from './leftover-checker.js';

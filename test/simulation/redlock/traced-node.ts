@@ -1,3 +1,5 @@
+import type { SimProcess } from '#support/sim-process.js';
+import type { World } from '#support/world.js';
 import type {
   BatchOperation,
   BatchReply,
@@ -7,8 +9,6 @@ import type {
   NodeListener,
   RedisNode,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import type { SimProcess } from '../sim-process.js';
-import type { World } from '../world.js';
 
 const PREFIX = 'holdfast:';
 const SHOWN_OF_A_HASH = 6;

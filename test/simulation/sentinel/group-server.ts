@@ -3,6 +3,7 @@ import { GROUP, type ModelGroup, type ModelSentinel, ModelSentinelLink } from '#
 import { ModelNode } from '#support/redlock/model-node.js';
 import type { ModelRedis } from '#support/redlock/model-redis.js';
 import type { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
 import { ServerCore } from '../../../server/src/core/server-core.js';
 import type { CoreSettings } from '../../../server/src/core/session-api.js';
 import { GroupNode } from '../../../server/src/store/redlock/coordinator/group/group-node.js';
@@ -11,7 +12,6 @@ import type { GroupSettings, RedlockSettings } from '../../../server/src/store/r
 import type { DeploymentParts, SimServer } from '../deployment.js';
 import type { SimNetwork } from '../network.js';
 import { TracedNode } from '../redlock/traced-node.js';
-import type { SimProcess } from '../sim-process.js';
 
 const USUAL_MS = { least: 0.05, most: 1.5 };
 

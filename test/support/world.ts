@@ -1,4 +1,4 @@
-import type { SeededRandom } from '#support/seeded-random.js';
+import type { SeededRandom } from './seeded-random.js';
 
 interface WorldEvent {
   readonly atMs: number;
@@ -91,7 +91,7 @@ export class World {
         planned -= 1;
         if (done) return;
         try {
-          done = !this.#step(untilMs, isOver);
+          done = !this.step(untilMs, isOver);
         } catch (error) {
           done = true;
           reject(error);
@@ -111,7 +111,7 @@ export class World {
   }
 
   /** Runs one event or the end of a turn. Returns false when done. */
-  #step(untilMs: number, isOver: () => boolean): boolean {
+  step(untilMs: number, isOver: () => boolean): boolean {
     if (this.#turnTakers.length > 0) {
       const takers = this.#turnTakers;
       this.#turnTakers = [];
