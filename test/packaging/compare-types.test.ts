@@ -49,8 +49,7 @@ const BREAKING: Readonly<Record<string, Change>> = {
 };
 
 describe('the comparison of client types with a release', () => {
-  it('reports each breaking change in any entry point, and no compatible one', async function () {
-    this.timeout(120_000);
+  it('reports each breaking change in any entry point, and no compatible one', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'holdfast-types-'));
     try {
       const changes = Object.entries({ ...COMPATIBLE, ...BREAKING });

@@ -154,8 +154,7 @@ describe('packages', () => {
     expect(licences).to.match(/Copyright 2008 Google Inc[^=]*Redistributions in binary form[^=]*SUCH DAMAGE/);
   });
 
-  it('holdfast-server: starts from its bundle without a .proto parser, and a crash names the functions', async function () {
-    this.timeout(60_000);
+  it('holdfast-server: starts from its bundle without a .proto parser, and a crash names the functions', async () => {
     // The server asks for the machine's name after it has opened its store and its port.
     const preload = join(project, 'break-hostname.cjs');
     await writeFile(
@@ -175,16 +174,14 @@ describe('packages', () => {
     expect(output).not.to.match(/node_modules\/(@grpc|protobufjs|pino|commander|pg|ioredis)\//);
   });
 
-  it('holdfast-server: can load every part of its bundle, whichever store and options need it', async function () {
-    this.timeout(60_000);
+  it('holdfast-server: can load every part of its bundle, whichever store and options need it', async () => {
     const parts = await readdir(installed('server', 'dist/process'));
     expect(parts.join()).to.contain('open-postgres-store').and.contain('open-redlock-store');
     const imports = parts.map((part) => `import '${pathToFileURL(installed('server', 'dist/process', part))}';`);
     await run(project, process.execPath, '--input-type=module', '-e', imports.join('\n'));
   });
 
-  it('holdfast-server: finds the files for its console, metrics and reflection', async function () {
-    this.timeout(60_000);
+  it('holdfast-server: finds the files for its console, metrics and reflection', async () => {
     const server = spawn(process.execPath, serverArguments('files'), { stdio: ['ignore', 'ignore', 'pipe'] });
     const closed = once(server, 'close');
     try {
@@ -215,8 +212,7 @@ describe('packages', () => {
     expect(await run(project, process.execPath, '--input-type=commonjs', '-e', script)).to.equal('true\n');
   });
 
-  it('type-check in ESM and CommonJS projects', async function () {
-    this.timeout(30_000);
+  it('type-check in ESM and CommonJS projects', async () => {
     await writeFile(join(project, 'example.ts'), example());
     await writeFile(
       join(project, 'common.cts'),
@@ -260,8 +256,7 @@ describe('packages', () => {
     expect(output).to.equal('function []\n');
   });
 
-  it('work together: an installed server, and servers and clients in programs of ES modules and CommonJS', async function () {
-    this.timeout(60_000);
+  it('work together: an installed server, and servers and clients in programs of ES modules and CommonJS', async () => {
     const server = spawn(
       join(project, 'node_modules/.bin/holdfast-server'),
       ['--listen', '127.0.0.1:0', '--metrics-listen', 'off', '--data-dir', join(folder, 'data')],

@@ -5,8 +5,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
 
-describe('make release', function () {
-  this.timeout(60_000);
+describe('make release', () => {
   let folder: string;
   const git = (...args: string[]): void => {
     const who = ['-c', 'user.name=Releaser', '-c', 'user.email=releaser@example.test'];

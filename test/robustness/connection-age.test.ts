@@ -1,15 +1,13 @@
 import { expect } from 'chai';
 import { ClientProcess } from '#support/client-process.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Http2Proxy } from '#support/http2-proxy.js';
 import { listed } from '#support/listed.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-const STEP_TIMEOUT_MS = 10_000;
 const name = 'r';
 
-describe('faults: long-lived connections', function () {
-  this.timeout(30_000);
+describe('faults: long-lived connections', () => {
   let holder: ClientProcess;
   let waiter: ClientProcess;
 
@@ -25,7 +23,7 @@ describe('faults: long-lived connections', function () {
     const { token } = await holder.do({ kind: 'acquire', name, ttlMs: 20_000, waitMs: 0 }, 'granted');
     const granted = waiter.do({ kind: 'acquire', name, ttlMs: 20_000, waitMs: 60_000 }, 'granted');
     await eventually(
-      STEP_TIMEOUT_MS,
+      PATIENCE_MS,
       'somebody waits',
       async () => (await listed(server.address))[0]?.waiters || undefined,
     );
@@ -45,7 +43,7 @@ describe('faults: long-lived connections', function () {
     const server = await startServer({ args: ['--max-connection-age', '200ms'] });
     try {
       const { token, granted } = await begin(server);
-      await eventually(STEP_TIMEOUT_MS, 'both have moved three times', () => {
+      await eventually(PATIENCE_MS, 'both have moved three times', () => {
         const moves = [holder, waiter].map(({ states }) => states.filter((state) => state === 'connected').length);
         return Math.min(...moves) >= 3 ? moves : undefined;
       });
@@ -63,7 +61,7 @@ describe('faults: long-lived connections', function () {
       const { token, granted } = await begin(server, proxy.address);
       expect(proxy.connections).to.equal(2);
       await proxy.sendGoaway();
-      await eventually(STEP_TIMEOUT_MS, 'both are back', async () => {
+      await eventually(PATIENCE_MS, 'both are back', async () => {
         const [lease] = await listed(server.address);
         return lease?.sessionState === 1 && lease.waiters === 1 ? true : undefined;
       });

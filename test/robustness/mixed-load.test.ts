@@ -18,8 +18,7 @@ const WISHES = [
 const STORES = { 'Redis nodes': { store: 'redis', nodes: 5 }, PostgreSQL: { store: 'postgres' } } as const;
 
 for (const [store, config] of Object.entries(STORES)) {
-  describe(`readers and writers of two names, at two servers on ${store}`, function () {
-    this.timeout(60_000);
+  describe(`readers and writers of two names, at two servers on ${store}`, () => {
     const servers = new Deployment({ ...config, servers: 2 });
     before(() => servers.start());
     after(() => servers.stop());

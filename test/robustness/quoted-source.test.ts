@@ -5,9 +5,7 @@ import { TRANSFER_CONTROLS } from './faults/transfer/controls.js';
 import { MUTANTS } from './mutants/catalog/all.js';
 import { checkEdit, checkMutant } from './mutants/mutant.js';
 
-describe('Edits that quote the source', function () {
-  this.timeout(60_000);
-
+describe('Edits that quote the source', () => {
   it('still apply in every mutant', () => {
     const problems = MUTANTS.flatMap((mutant) => {
       const problem = checkMutant(mutant);

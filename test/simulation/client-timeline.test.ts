@@ -163,9 +163,7 @@ class Replicas implements Transport, Runtime {
   }
 }
 
-describe('a client that lists a frozen and a healthy replica', function () {
-  this.timeout(120_000);
-
+describe('a client that lists a frozen and a healthy replica', () => {
   async function expectNoLoss(replicas: Replicas, held: (Lease | LockHandle)[], ttlMs: number, freezeMs: number) {
     if (held.length === 1) replicas.supervise(held[0] as Lease | LockHandle, ttlMs);
     await replicas.clock.advance(freezeMs);
@@ -231,9 +229,7 @@ describe('a client that lists a frozen and a healthy replica', function () {
   });
 });
 
-describe('a session with a queued request', function () {
-  this.timeout(60_000);
-
+describe('a session with a queued request', () => {
   /** Queues a request behind a stored lease that outlasts the tests. */
   async function queue(replicas: Replicas, client: Client): Promise<void> {
     replicas.stores[0]?.acquire([acquireEntry('taken', grantee('other', { ttlMs: 300_000 }))], () => undefined);
@@ -289,9 +285,7 @@ describe('a session with a queued request', function () {
   });
 });
 
-describe('a session whose answers are a third of the TTL late', function () {
-  this.timeout(60_000);
-
+describe('a session whose answers are a third of the TTL late', () => {
   for (const [where, setup] of [
     ['its only server', { targetCount: 1 }],
     ['one of two servers', {}],

@@ -74,5 +74,5 @@ describe('simulation: determinism', () => {
     expect(first.match(/lines, 0 violations/g)).to.have.length(SEEDS.length);
     expect(second).to.equal(first);
     expect(await digestInChild()).to.equal(first);
-  }).timeout(120_000);
+  });
 });

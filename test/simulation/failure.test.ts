@@ -19,7 +19,6 @@ describe('simulation: a failure', () => {
   let outcome: Outcome;
 
   before(async function findOne() {
-    this.timeout(60_000);
     // Find a failure with enough faults to shrink.
     do {
       seed += 1;
@@ -36,7 +35,7 @@ describe('simulation: a failure', () => {
       const { violations } = await broken(seed, { faults: new Set(needed.filter((other) => other !== number)) });
       expect(violations[0]?.split(' ', 1)).to.not.deep.equal(shortest.violations[0]?.split(' ', 1));
     }
-  }).timeout(60_000);
+  });
 
   it('reports the replay command, the violation and the history of the affected resource', async () => {
     const report = await reportOf(outcome, (play) => broken(seed, play), SHRINK_BUDGET);
@@ -46,5 +45,5 @@ describe('simulation: a failure', () => {
     const held = rest.flatMap((line) => /holds (\w+) with token/.exec(line)?.[1] ?? []);
     expect(new Set(held)).to.have.property('size', 1);
     expect(rest.length).to.be.lessThan(80);
-  }).timeout(60_000);
+  });
 });

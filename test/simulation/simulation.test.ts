@@ -28,7 +28,7 @@ describe('simulation: real servers, stores and clients under injected faults', (
       const outcome = await runSeed(seed, { isReplay: true });
       process.stdout.write(`${traceOf(outcome)}\n`);
       expect(outcome.violations).to.deep.equal([]);
-    }).timeout(60_000);
+    });
     return;
   }
 

@@ -1,9 +1,8 @@
 import { setTimeout as elapsed } from 'node:timers/promises';
 import { credentials, Metadata, type ServiceError, status } from '@grpc/grpc-js';
 import { AdminServiceClient } from '@holdfast/protocol';
+import { PATIENCE_MS } from './deadline.js';
 
-/** A server listens before it has reached its nodes, and refuses meanwhile. */
-const PATIENCE_MS = 15_000;
 const RETRY_MS = 50;
 /** On a slow machine the quarantine may already be over, which makes initialization unnecessary. */
 const VOTED = /already voted/;

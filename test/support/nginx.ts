@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { eventually } from './deadline.js';
+import { eventually, PATIENCE_MS } from './deadline.js';
 import { freePort } from './free-port.js';
 import { requireTools } from './tools.js';
 
@@ -34,7 +34,7 @@ export async function startNginx(
   const kill = (): void => void child.kill('SIGKILL');
   process.once('exit', kill);
   // nginx writes its pid file after it has bound its port.
-  await eventually(20_000, 'nginx to listen', () => existsSync(join(directory, 'nginx.pid')) || undefined);
+  await eventually(PATIENCE_MS, 'nginx to listen', () => existsSync(join(directory, 'nginx.pid')) || undefined);
   return {
     address,
     httpUrl: `http://${httpAddress}`,

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { CertificateAuthority } from './certificate-authority.js';
-import { eventually } from './deadline.js';
+import { eventually, PATIENCE_MS } from './deadline.js';
 import { runServer, type ServerProcess } from './server-process.js';
 
 interface RequestOptions {
@@ -50,7 +50,7 @@ export class ProxyTls {
 
   async ready(url: string): Promise<void> {
     const status = async () => (await this.request(`${url}/readyz`).catch(() => undefined))?.status;
-    await eventually(60_000, `${url} to be ready`, async () => (await status()) === 200 || undefined);
+    await eventually(PATIENCE_MS, `${url} to be ready`, async () => (await status()) === 200 || undefined);
   }
 
   /** Resolves to the number of acquires that a server has answered. */

@@ -14,12 +14,10 @@ import type {
 import { IoredisNode, type IoredisNodeOptions } from '../../server/src/store/redlock/node/ioredis-node.js';
 import type { NodeTls } from '../../server/src/store/redlock/node/node-address.js';
 import { nodeKeys } from '../../server/src/store/redlock/node/node-keys.js';
-import { eventually, within } from './deadline.js';
+import { eventually, PATIENCE_MS, within } from './deadline.js';
 import { nodeAddress } from './node-address.js';
 import type { RedisServer } from './redis-server.js';
 import { admitNodes } from './redlock/admit-nodes.js';
-
-const DEADLINE_MS = 5_000;
 
 export const CONFIGURATION = { hash: 'c0ffee', generation: 1 } as const;
 export const SETTINGS: IoredisNodeOptions['settings'] = {
@@ -95,7 +93,7 @@ export class NodeRig {
 
   /** Waits for the first matching event, starting at index `from`. */
   waitForEvent(fits: (event: NodeEvent) => boolean, from = 0): Promise<NodeEvent> {
-    return eventually(DEADLINE_MS, 'an event of the node', () => this.events.slice(from).find(fits));
+    return eventually(PATIENCE_MS, 'an event of the node', () => this.events.slice(from).find(fits));
   }
 
   async down(from = 0): Promise<NodeFault> {
@@ -116,7 +114,7 @@ export class NodeRig {
         else resolve(reply);
       });
     });
-    return within(DEADLINE_MS, `${operation} to be answered`, answered);
+    return within(PATIENCE_MS, `${operation} to be answered`, answered);
   }
 
   /** Sends a batch and returns its votes. Throws if the node did not vote. */
@@ -141,7 +139,7 @@ export class NodeRig {
 
   command(command: ControlCommand): Promise<ControlReply> {
     return within(
-      DEADLINE_MS,
+      PATIENCE_MS,
       `${command.kind} to be answered`,
       new Promise((resolve) => this.node.command(command, resolve)),
     );
@@ -150,7 +148,7 @@ export class NodeRig {
 
 /** Resolves when the hint channel has this many subscribers. */
 export async function listeners(redis: RedisServer, count: number): Promise<void> {
-  await eventually(DEADLINE_MS, `${count} to listen for hints`, async () => {
+  await eventually(PATIENCE_MS, `${count} to listen for hints`, async () => {
     const [, listening] = await redis.client.pubsub('NUMSUB', nodeKeys('main').hints);
     return Number(listening) === count ? true : undefined;
   });

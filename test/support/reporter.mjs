@@ -2,8 +2,6 @@ import Mocha from 'mocha';
 
 const SLOWEST = 5;
 const SLOW_MS = 1_000;
-/** The least time for a hook. Hooks start processes and delete directories, which is slow on a busy disk. */
-const HOOK_MS = 120_000;
 /** Maximum length of an error message in the final summary. */
 const MESSAGE_LENGTH = 600;
 
@@ -22,9 +20,6 @@ export default class SummaryReporter extends Mocha.reporters.Spec {
   constructor(runner, options) {
     super(runner, options);
     run.stats = runner.stats;
-    runner.on('hook', (hook) => {
-      if (hook.timeout() > 0) hook.timeout(Math.max(hook.timeout(), HOOK_MS));
-    });
     /** @type {{ title: string, tookMs: number }[]} */
     const slow = [];
     runner.on('pass', (test) => {

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { eventually } from './deadline.js';
+import { eventually, PATIENCE_MS } from './deadline.js';
 import { nodeProgram } from './node-program.js';
 import { ROOT } from './project-root.js';
 
@@ -95,7 +95,7 @@ export async function startServer(options: ServerOptions = {}): Promise<ServerPr
 /** Resolves when a server's store says that it can grant. */
 export async function canGrant(server: ServerProcess, token?: string): Promise<void> {
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
-  await eventually(READY_DEADLINE_MS, 'a server that can grant', async () => {
+  await eventually(PATIENCE_MS, 'a server that can grant', async () => {
     const metrics = await (await fetch(server.metricsUrl ?? '', { headers })).text();
     return metrics.includes('\nholdfast_store_available 1\n') ? true : undefined;
   });

@@ -5,8 +5,7 @@ import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { shellWord } from '../../../client/src/cli/output/shell-word.js';
 
-describe('what a command inherits through holdfast', function () {
-  this.timeout(30_000);
+describe('what a command inherits through holdfast', () => {
   let server: ServerProcess;
 
   before(async () => {

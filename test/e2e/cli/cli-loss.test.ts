@@ -4,13 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type RunningCommand, startHoldfast } from '#support/holdfast-command.js';
 import { listed } from '#support/listed.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const TTL_MS = 3_000;
-const START_DEADLINE_MS = 15_000;
 const NS_PER_MS = 1_000_000;
 
 /** A program that runs until killed, and logs timestamps from the machine-wide monotonic clock. */
@@ -47,8 +46,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-describe('holdfast run, when the lease cannot be kept,', function () {
-  this.timeout(40_000);
+describe('holdfast run, when the lease cannot be kept,', () => {
   let folder: string;
   let server: ServerProcess;
   let client: Client | undefined;
@@ -79,13 +77,13 @@ describe('holdfast run, when the lease cannot be kept,', function () {
     startHoldfast(['run', 'kept', '--ttl', `${TTL_MS}ms`, ...options, '--', ...stubborn], { server: server.address });
 
   const bothWork = (): Promise<unknown> =>
-    eventually(START_DEADLINE_MS, 'both processes work', () =>
+    eventually(PATIENCE_MS, 'both processes work', () =>
       notes(log).filter(({ what }) => what === 'begin').length === 2 ? true : undefined,
     );
 
   /** Returns an upper bound on the lease's server deadline, read just after an extension so that no other is due. */
   const freshDeadlineMs = (ttlMs = TTL_MS): Promise<number> =>
-    eventually(START_DEADLINE_MS, 'a lease just extended', async () => {
+    eventually(PATIENCE_MS, 'a lease just extended', async () => {
       const [lease] = await listed(server.address);
       return lease !== undefined && lease.remainingMs > ttlMs * 0.8 ? nowMs() + lease.remainingMs : undefined;
     });
@@ -97,11 +95,7 @@ describe('holdfast run, when the lease cannot be kept,', function () {
     await client.acquire('kept');
     const running = start('--wait', '3s', '--conflict-exit-code', '0');
     await running.wrote('waiting up to');
-    await eventually(
-      START_DEADLINE_MS,
-      'a waiter',
-      async () => (await listed(server.address))[0]?.waiters || undefined,
-    );
+    await eventually(PATIENCE_MS, 'a waiter', async () => (await listed(server.address))[0]?.waiters || undefined);
     process.kill(server.pid, 'SIGSTOP');
     const ended = await running.ended.finally(() => process.kill(server.pid, 'SIGCONT'));
     expect(ended, ended.stderr).to.include({ code: 69 });
@@ -161,7 +155,7 @@ describe('holdfast run, when the lease cannot be kept,', function () {
     expect(first).to.not.equal(undefined);
     // Nothing could stop the command meanwhile.
     const grantedMs = nowMs();
-    await eventually(START_DEADLINE_MS, 'the command works on', () => (lastMs() > grantedMs ? true : undefined));
+    await eventually(PATIENCE_MS, 'the command works on', () => (lastMs() > grantedMs ? true : undefined));
     const continuedMs = nowMs();
     running.signal('SIGCONT');
     const { code, stderr } = await running.ended;
@@ -182,7 +176,7 @@ describe('holdfast run, when the lease cannot be kept,', function () {
     const { code, stderr } = await running.ended;
     expect(code).to.equal(70);
     expect(stderr).to.match(/^holdfast: unexpected: Error: boom/);
-    await eventually(START_DEADLINE_MS, 'both processes are gone', () =>
+    await eventually(PATIENCE_MS, 'both processes are gone', () =>
       notes(log).some(({ pid }) => isAlive(pid)) ? undefined : true,
     );
   });

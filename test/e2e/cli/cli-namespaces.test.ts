@@ -3,8 +3,7 @@ import { expect } from 'chai';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('a namespace with stray characters', function () {
-  this.timeout(30_000);
+describe('a namespace with stray characters', () => {
   let server: ServerProcess;
 
   beforeEach(async () => {

@@ -5,8 +5,7 @@ import { TcpProxy } from '#support/tcp-proxy.js';
 import { ScriptedCore } from '#support/wire/scripted-core.js';
 import { type Served, serve } from '#support/wire/served.js';
 
-describe('holdfast node administration', function () {
-  this.timeout(30_000);
+describe('holdfast node administration', () => {
   let nodes: ScriptedNodes;
   let served: Served;
 

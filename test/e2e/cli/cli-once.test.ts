@@ -6,8 +6,7 @@ import { expect } from 'chai';
 import { type CommandRun, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('holdfast once', function () {
-  this.timeout(60_000);
+describe('holdfast once', () => {
   let folder: string;
   let log: string;
   let server: ServerProcess;

@@ -5,12 +5,11 @@ import { constants } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually, within } from '#support/deadline.js';
+import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { localHoldfastCommand, startHoldfast } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-const DEADLINE_MS = 15_000;
 /** Signals that cannot be forwarded: uncatchable, unsafe to catch, ignored or refused by Node.js, or process-local. */
 const OWN = [
   'KILL',
@@ -32,8 +31,7 @@ const PASSED_ON = Object.entries(constants.signals).filter(([name]) => !OWN.incl
 
 const REST = 'while :; do read -r _ <> /dev/null || sleep 0.02; done';
 
-describe('holdfast run signal handling', function () {
-  this.timeout(30_000);
+describe('holdfast run signal handling', () => {
   let server: ServerProcess;
   let client: Client;
 
@@ -111,7 +109,7 @@ describe('holdfast run signal handling', function () {
     if (witness === undefined) throw new Error('no shell witnesses signals');
     process.kill(witness, 'SIGSTOP');
     const isStopped = (): boolean => /^State:\s+T/m.test(readFileSync(`/proc/${witness}/status`, 'utf8'));
-    await eventually(DEADLINE_MS, 'the shell is stopped', () => isStopped() || undefined);
+    await eventually(PATIENCE_MS, 'the shell is stopped', () => isStopped() || undefined);
     for (const pid of service) process.kill(pid, 'SIGTERM');
     await running.wrote('term');
     await setTimeout(500);
@@ -189,7 +187,7 @@ describe('holdfast run signal handling', function () {
       shown += chunk;
     });
     const seen = (pattern: RegExp): Promise<RegExpExecArray> =>
-      eventually(DEADLINE_MS, `${pattern}`, () => pattern.exec(shown) ?? undefined);
+      eventually(PATIENCE_MS, `${pattern}`, () => pattern.exec(shown) ?? undefined);
     await seen(/password\?/);
     terminal.stdin.write('secret\n');
     const [, holdfast] = await seen(/secret (\d+)/);

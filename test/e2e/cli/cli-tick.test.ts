@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { parse } from 'yaml';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import {
   type CommandRun,
   localHoldfastCommand,
@@ -30,8 +30,7 @@ function daily(ms: number): readonly string[] {
   return ['--cron', `${at.getUTCSeconds()} ${at.getUTCMinutes()} ${at.getUTCHours()} * * *`, '--time-zone', 'UTC'];
 }
 
-describe('holdfast tick', function () {
-  this.timeout(60_000);
+describe('holdfast tick', () => {
   let server: ServerProcess;
   let client: Client;
   let folder: SnippetFolder;
@@ -60,7 +59,7 @@ describe('holdfast tick', function () {
   const records = async (name: string): Promise<readonly Record<string, string>[]> =>
     JSON.parse((await holdfast('jobs', name, '--json')).stdout);
   const waiterOf = (name: string): Promise<unknown> =>
-    eventually(20_000, `a waiter for ${name}`, async () => {
+    eventually(PATIENCE_MS, `a waiter for ${name}`, async () => {
       const { stdout } = await holdfast('explain', name, '--json');
       return stdout.includes('the-waiter') || undefined;
     });

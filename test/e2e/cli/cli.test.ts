@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { localHoldfastCommand, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
@@ -12,8 +12,7 @@ import { runWithLease } from '../../../client/src/locks/leases-in-use.js';
 import { checkAccess } from '../../../client/src/settings/access-options.js';
 import { AdminClient } from '../../../client/src/transport/admin-client.js';
 
-describe('holdfast', function () {
-  this.timeout(30_000);
+describe('holdfast', () => {
   let server: ServerProcess;
   let client: Client;
 
@@ -165,7 +164,7 @@ describe('holdfast', function () {
         runWithLease(mine, () => nested(client, 'cycle/2')),
         runWithLease(theirs, () => nested(other, 'cycle/1')),
       ];
-      const seen = await eventually(10_000, 'the cycle is reported', async () => {
+      const seen = await eventually(PATIENCE_MS, 'the cycle is reported', async () => {
         const { stdout } = await holdfast('ls', 'cycle/');
         return stdout.includes('looks like') ? stdout.split('\n').slice(3) : undefined;
       });

@@ -1,13 +1,10 @@
 import { type Client, connect, ProtocolError } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Http2Proxy } from '#support/http2-proxy.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-const PATIENCE_MS = 10_000;
-
-describe('a client behind a proxy', function () {
-  this.timeout(30_000);
+describe('a client behind a proxy', () => {
   let server: ServerProcess;
   let proxy: Http2Proxy;
   let client: Client;

@@ -14,8 +14,7 @@ function compute(): void {
   for (const untilMs = performance.now() + BUSY_MS; performance.now() < untilMs; );
 }
 
-describe('a process with a blocked event loop', function () {
-  this.timeout(60_000);
+describe('a process with a blocked event loop', () => {
   let server: ServerProcess;
   let client: Client;
 

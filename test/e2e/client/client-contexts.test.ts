@@ -4,11 +4,10 @@ import { runInNewContext } from 'node:vm';
 import { type Client, connect } from '@holdfast/client';
 import { context, createContextKey, ROOT_CONTEXT } from '@opentelemetry/api';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { inCallersContext, inOwnContext } from '../../../client/src/runtime/async-context.js';
 
-const PATIENCE_MS = 10_000;
 const SUPPRESSED = createContextKey('OpenTelemetry SDK Context Key SUPPRESS_TRACING');
 
 /** A request, as a server keeps it in an `AsyncLocalStorage`. */
@@ -16,8 +15,7 @@ interface Request {
   readonly id: string;
 }
 
-describe("callers' async contexts", function () {
-  this.timeout(20_000);
+describe("callers' async contexts", () => {
   const requests = new AsyncLocalStorage<Request>();
   let server: ServerProcess;
 

@@ -4,8 +4,7 @@ import { connectFromEnv } from '@holdfast/client';
 import { expect } from 'chai';
 import { type SecuredServer, startSecuredServer } from '#support/secured-server.js';
 
-describe('connectFromEnv', function () {
-  this.timeout(40_000);
+describe('connectFromEnv', () => {
   const { env } = process;
   let server: SecuredServer;
 

@@ -26,8 +26,7 @@ const FAKES: Readonly<Record<string, () => () => void>> = {
   },
 };
 
-describe('a client in a test suite that fakes', function () {
-  this.timeout(20_000);
+describe('a client in a test suite that fakes', () => {
   let server: ServerProcess;
   let client: Client;
 

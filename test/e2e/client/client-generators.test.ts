@@ -8,8 +8,7 @@ function* rows(): Generator<number> {
   yield 7;
 }
 
-describe('a generator function as work', function () {
-  this.timeout(30_000);
+describe('a generator function as work', () => {
   let server: ServerProcess;
   let client: Client;
 

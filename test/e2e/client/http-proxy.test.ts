@@ -7,8 +7,7 @@ import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const NONE = { grpc_proxy: '', https_proxy: '', http_proxy: '', no_grpc_proxy: '', no_proxy: '' };
 
-describe('an HTTP proxy in the environment', function () {
-  this.timeout(40_000);
+describe('an HTTP proxy in the environment', () => {
   let proxy: Server;
   let server: ServerProcess;
   let asked: string[];

@@ -17,8 +17,7 @@ import { type ServerProcess, startServer } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
 import { requireTools } from '#support/tools.js';
 
-describe('lock handles at one server', function () {
-  this.timeout(60_000);
+describe('lock handles at one server', () => {
   let server: ServerProcess;
   before(async () => {
     server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });

@@ -6,8 +6,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
 
-describe('on Windows, simulated', function () {
-  this.timeout(60_000);
+describe('on Windows, simulated', () => {
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-windows-'));
   const env = { NODE_OPTIONS: `--require ${join(folder, 'windows.cjs')}` };
   before(() => {

@@ -1,7 +1,7 @@
 import { type Client, connect, WaitTimeoutError } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
 import { freePort } from '#support/free-port.js';
 import { runHoldfast, startHoldfast } from '#support/holdfast-command.js';
@@ -13,8 +13,7 @@ import { problemOf } from '../../../client/src/middleware/problem.js';
 const reason = 'STORE_UNAVAILABLE';
 const waitMs = 1_000;
 
-describe('a wait for a free name while the store grants nothing', function () {
-  this.timeout(60_000);
+describe('a wait for a free name while the store grants nothing', () => {
   let database: TestDatabase;
   let server: ServerProcess;
   let client: Client;
@@ -26,7 +25,7 @@ describe('a wait for a free name while the store grants nothing', function () {
     await canGrant(server);
     client = await connect(server.address);
     await database.client.query('select holdfast.accept_restore()');
-    await eventually(30_000, 'the pause', () =>
+    await eventually(PATIENCE_MS, 'the pause', () =>
       client.using('probe', { waitMs: 0 }, () => undefined).catch(() => true),
     );
   });
@@ -66,8 +65,7 @@ describe('a wait for a free name while the store grants nothing', function () {
   });
 });
 
-describe('a command with --wait while no server is running', function () {
-  this.timeout(60_000);
+describe('a command with --wait while no server is running', () => {
   const COMMANDS = [
     ['run', 'a', '--', 'echo', 'ran'],
     ['once', 'b', '--', 'echo', 'ran'],

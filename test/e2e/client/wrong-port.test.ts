@@ -19,9 +19,7 @@ const OTHERS: Readonly<Record<string, () => Server>> = {
     createTcpServer((socket) => socket.on('error', ignored).write('SSH-2.0-other\r\n')),
 };
 
-describe('a port used by another service', function () {
-  this.timeout(30_000);
-
+describe('a port used by another service', () => {
   for (const [what, make] of Object.entries(OTHERS)) {
     describe(what, () => {
       let server: Server;

@@ -2,10 +2,10 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { expect } from 'chai';
 import { type Browser, chromium, type Locator, type Page } from 'playwright-core';
+import { PATIENCE_MS } from '#support/deadline.js';
 import { requireTools } from '#support/tools.js';
 
 const OFFLINE_FLAGS = ['--disable-quic', '--disable-background-networking', '--disable-component-update'];
-const WAIT_MS = 60_000;
 
 /**
  * Runs Chromium for the enclosing suite, and returns a function that opens a page. A test fails if its pages throw,
@@ -27,7 +27,7 @@ export function useBrowser(): (url: string) => Promise<Page> {
   after(() => browser?.close());
   return async (url) => {
     const page = await browser.newPage();
-    page.setDefaultTimeout(WAIT_MS);
+    page.setDefaultTimeout(PATIENCE_MS);
     const checkUrl = (each: string): void => {
       if (!each.startsWith(new URL(url).origin) || each.includes('hf_')) problems.push(`unexpected URL ${each}`);
     };

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import type { Page } from 'playwright-core';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { startWorkload } from '#support/workers/workload.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -14,8 +14,7 @@ const [ADMIN, VIEWER, TEAM] = [makeToken('admin'), makeToken('viewer'), makeToke
 const PERMISSIONS = 'admin acquire,inspect,admin *\nviewer inspect *\nteam inspect default/team/*\n';
 const HTML = '<img src=x onerror="document.title=1"></td><script>a=1</script>&amp;#?%';
 
-describe('the console at three replicas on Redis', function () {
-  this.timeout(120_000);
+describe('the console at three replicas on Redis', () => {
   const deployment = new FeatureDeployment('redis', ADMIN.token);
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-console-'));
   const openPage = useBrowser();
@@ -198,7 +197,7 @@ describe('the console at three replicas on Redis', function () {
     const page = await open('locks?prefix=queue');
     const lease = await (await connect('first')).acquire('queue');
     const tabTo = (text: string) =>
-      eventually(20_000, `the focus on ${text}`, async () => {
+      eventually(PATIENCE_MS, `the focus on ${text}`, async () => {
         await page.keyboard.press('Tab');
         return (await page.evaluate('document.activeElement.textContent')) === text || undefined;
       });
@@ -219,7 +218,7 @@ describe('the console at three replicas on Redis', function () {
     await page.getByRole('dialog').waitFor();
     await tabTo('Revoke');
     await page.keyboard.press('Enter');
-    await eventually(20_000, 'the revocation', () => lease.revoked || undefined);
+    await eventually(PATIENCE_MS, 'the revocation', () => lease.revoked || undefined);
     await lease.release();
     const lanes = page.getByRole('region', { name: 'Timeline' }).getByRole('listitem');
     await lanes.filter({ hasText: /^first1 hold$/ }).waitFor();
@@ -290,7 +289,7 @@ describe('the console at three replicas on Redis', function () {
     await page.getByRole('link', { name: 'billing@ü' }).click();
     await rows.nth(19).waitFor();
     await page.getByRole('button', { name: 'Next' }).click();
-    await eventually(30_000, 'the second page', async () => (await rows.count()) === 5 || undefined);
+    await eventually(PATIENCE_MS, 'the second page', async () => (await rows.count()) === 5 || undefined);
   });
 
   it('shows the exit code of a finished command', async () => {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { awaitAll, eventually } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { freePort } from '#support/free-port.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
@@ -59,7 +59,7 @@ for (const [name, start] of Object.entries(BALANCERS)) {
 
     /** Repeats `load` until one replica has answered all acquires for longer than the age limit. */
     const busyReplica = (load: () => Promise<unknown>): Promise<number> =>
-      eventually(60_000, 'all clients to use one replica', async () => {
+      eventually(PATIENCE_MS, 'all clients to use one replica', async () => {
         const counts = () => Promise.all(deployment.running.map((server) => tls.acquiresAt(server)));
         const [before, untilMs] = [await counts(), performance.now() + 2_500];
         while (performance.now() < untilMs) await load();
@@ -81,7 +81,7 @@ for (const [name, start] of Object.entries(BALANCERS)) {
       const args = ['--listen', grpc, '--http-listen', new URL(httpUrl).host];
       deployment.servers[active - 1] = await deployment.launch({ args });
       await eventually(
-        60_000,
+        PATIENCE_MS,
         'the clients to return',
         async () => (await busyReplica(contend)) === active || undefined,
       );

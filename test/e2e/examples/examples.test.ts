@@ -2,12 +2,11 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('the examples', function () {
-  this.timeout(60_000);
+describe('the examples', () => {
   let server: ServerProcess;
   let lines: string[];
   let copies: ChildProcess[];
@@ -39,14 +38,14 @@ describe('the examples', function () {
 
   it('run each scheduled job on one of three replicas', async () => {
     start('cron/job.mjs', 3, { EVERY_MS: '300' });
-    await eventually(30_000, 'eight runs', () => lines[7]);
+    await eventually(PATIENCE_MS, 'eight runs', () => lines[7]);
     const runs = lines.map((line) => line.split(' ')[2]);
     expect(runs).to.deep.equal([...new Set(runs)]);
   });
 
   it('run each tick of node-cron on one of three replicas', async () => {
     start('cron/node-cron.mjs', 3, { SCHEDULE: '* * * * * *' });
-    await eventually(30_000, 'three runs', () => lines[2]);
+    await eventually(PATIENCE_MS, 'three runs', () => lines[2]);
     const runs = lines.map((line) => line.split(' ')[2]);
     expect(runs).to.deep.equal([...new Set(runs)]);
   });
@@ -54,7 +53,7 @@ describe('the examples', function () {
   it('finish a NestJS cron job on SIGTERM, and run the next on the other replica', async () => {
     const env = { SCHEDULE: '* * * * * *', TSX_TSCONFIG_PATH: 'examples/nestjs/tsconfig.json' };
     start('nestjs/main.ts', 2, env, ['--import', 'tsx/esm']);
-    const [pid] = numbers(await eventually(50_000, 'a run', () => lines.find((line) => line.includes('starts'))));
+    const [pid] = numbers(await eventually(PATIENCE_MS, 'a run', () => lines.find((line) => line.includes('starts'))));
     const first = copies.find((copy) => copy.pid === pid) as ChildProcess;
     first.kill('SIGTERM');
     await once(first, 'close');
@@ -68,7 +67,7 @@ describe('the examples', function () {
     const share = ({ pid }: ChildProcess): number =>
       lines.reduce((sum, line) => (numbers(line)[0] === pid ? sum + (line.includes('starts') ? 1 : -1) : sum), 0);
     const untilShares = (wanted: string): Promise<true> =>
-      eventually(30_000, `shares of ${wanted}`, () => String(copies.map(share)) === wanted || undefined);
+      eventually(PATIENCE_MS, `shares of ${wanted}`, () => String(copies.map(share)) === wanted || undefined);
     await untilShares('4,4,4');
     copies[0]?.kill('SIGTERM');
     expect(await once(copies[0] as ChildProcess, 'close')).to.deep.equal([0, null]);
@@ -78,11 +77,11 @@ describe('the examples', function () {
   it('elect a new leader with a higher token after a shutdown and after a crash', async () => {
     start('leader/leader.mjs', 3, { TTL_MS: '2000' });
     for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
-      const [pid, token = 0] = numbers(await eventually(30_000, 'a leader', () => lines.at(-1)));
+      const [pid, token = 0] = numbers(await eventually(PATIENCE_MS, 'a leader', () => lines.at(-1)));
       const leader = copies.find((copy) => copy.pid === pid) as ChildProcess;
       leader.kill(signal);
       expect(await once(leader, 'close')).to.deep.equal(signal === 'SIGTERM' ? [0, null] : [null, signal]);
-      const next = await eventually(30_000, 'a successor', () =>
+      const next = await eventually(PATIENCE_MS, 'a successor', () =>
         lines.map(numbers).findLast(([, each = 0]) => each > token),
       );
       expect(next[0]).not.to.equal(pid);

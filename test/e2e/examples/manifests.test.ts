@@ -6,7 +6,7 @@ import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { parse, parseAllDocuments } from 'yaml';
 import { CertificateAuthority } from '#support/certificate-authority.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
 import { runServer, type ServerProcess, startServer } from '#support/server-process.js';
@@ -16,8 +16,7 @@ import { makeToken } from '../../../server/src/access/tokens.js';
 const read = (path: string): string => readFileSync(join(ROOT, 'ops', path), 'utf8');
 
 /** Runs servers with the settings of the manifests, but on free loopback ports and without containers. */
-describe('the manifests in ops', function () {
-  this.timeout(120_000);
+describe('the manifests in ops', () => {
   const authority = new CertificateAuthority();
   let postgres: PostgresServer;
   let server: ServerProcess | undefined;
@@ -50,7 +49,7 @@ describe('the manifests in ops', function () {
       const { address } = await start({ ...environment, ...database });
       await using client = await connect(address);
       await client.using('compose', () => undefined);
-      await eventually(30_000, 'a passing health check', () => checkHealth().catch(() => undefined));
+      await eventually(PATIENCE_MS, 'a passing health check', () => checkHealth().catch(() => undefined));
     });
   }
 
@@ -72,10 +71,10 @@ describe('the manifests in ops', function () {
     };
     await using client = await connect(address, { token, tls: { ca: authority.pem } });
     await client.using('kubernetes', () => undefined);
-    await eventually(30_000, 'ready', async () => (await probe('readinessProbe')) === 200 || undefined);
+    await eventually(PATIENCE_MS, 'ready', async () => (await probe('readinessProbe')) === 200 || undefined);
     await Promise.all([checkHealth(), checkHealth('HOLDFAST_TLS_CERT=set')]);
     await postgres.stop();
-    await eventually(30_000, 'not ready', async () => (await probe('readinessProbe')) === 503 || undefined);
+    await eventually(PATIENCE_MS, 'not ready', async () => (await probe('readinessProbe')) === 503 || undefined);
     expect(await probe('livenessProbe')).to.equal(200);
     const { periodSeconds, failureThreshold } = container.livenessProbe;
     expect(periodSeconds * (failureThreshold - 1), 'seconds of failures before a restart').to.be.at.least(60);

@@ -89,8 +89,7 @@ async function install(): Promise<void> {
   }
 }
 
-describe('the ORM guide', function () {
-  this.timeout(60_000);
+describe('the ORM guide', () => {
   let ledger: Ledger;
 
   before(async function () {

@@ -6,14 +6,13 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('the examples of reentry, weights, pipelines and queues', function () {
-  this.timeout(60_000);
+describe('the examples of reentry, weights, pipelines and queues', () => {
   let server: ServerProcess;
   let redis: RedisServer;
   let env: NodeJS.ProcessEnv;
@@ -70,7 +69,9 @@ describe('the examples of reentry, weights, pipelines and queues', function () {
     try {
       const lines: string[] = [];
       createInterface(worker.stdout).on('line', (line) => lines.push(line));
-      expect(await eventually(30_000, 'the retry', () => lines[1])).to.match(/^exported account 42 with new token/);
+      expect(await eventually(PATIENCE_MS, 'the retry', () => lines[1])).to.match(
+        /^exported account 42 with new token/,
+      );
       worker.kill('SIGTERM');
       expect(await once(worker, 'close')).to.deep.equal([0, null]);
     } finally {

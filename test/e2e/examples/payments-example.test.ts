@@ -5,9 +5,7 @@ import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
 import { FROM_SOURCES } from '#support/snippets.js';
 
-describe('the payments example', function () {
-  this.timeout(60_000);
-
+describe('the payments example', () => {
   it('starts with one command and pays once, also after a token refresh', async () => {
     const child = spawn(process.execPath, [...FROM_SOURCES, join(ROOT, 'test/demo/run-payments.ts')], {
       env: { ...process.env, PORT: '0' },

@@ -6,14 +6,12 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { startHoldfast } from '#support/holdfast-command.js';
 import { errorOf } from '#support/postgres/ledger.js';
 import { ROOT } from '#support/project-root.js';
 import { run } from '#support/snippets.js';
-
-const PATIENCE_MS = 60_000;
 
 describe('three replicas of the payments example', function () {
   this.timeout(5 * PATIENCE_MS);

@@ -17,8 +17,7 @@ function recipe(page: string, words: string): string {
   return blocks?.find((block) => block.includes(words)) ?? expect.fail(`${page}.md has no block with ${words}`);
 }
 
-describe('the recipes for operators, repeated and with a failing step', function () {
-  this.timeout(120_000);
+describe('the recipes for operators, repeated and with a failing step', () => {
   const servers: ServerProcess[] = [];
   let folder: string;
 

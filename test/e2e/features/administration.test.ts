@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Client, Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 
@@ -32,7 +32,7 @@ feature('administration', (deployment) => {
     const [ada, ...others] = clients;
     const { token } = await ada.acquire('admin/held', { value: '10.0.0.7:80' });
     for (const client of others) client.acquire('admin/held', { waitMs: 50_000 }).catch(() => undefined);
-    const explained = await eventually(20_000, 'both wait', async () => {
+    const explained = await eventually(PATIENCE_MS, 'both wait', async () => {
       const answer = await json('explain', 'admin/held');
       return answer.waiterCount === 2 ? answer : undefined;
     });

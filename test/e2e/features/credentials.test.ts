@@ -6,7 +6,7 @@ import { credentials, Metadata, status } from '@grpc/grpc-js';
 import type { HoldfastError } from '@holdfast/client';
 import { AcquireRequest, LockServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
@@ -77,7 +77,7 @@ feature(
         metadata.set('authorization', `Bearer ${LEAVER.token}`);
         const request = AcquireRequest.fromPartial({ names: ['door'], key: randomUUID(), waitMs: 30_000n });
         const waiting = new Promise((resolve) => locks.acquire(request, metadata, (error) => resolve(error?.code)));
-        await eventually(10_000, 'a waiter', async () =>
+        await eventually(PATIENCE_MS, 'a waiter', async () =>
           (await metrics()).find((text) => /^holdfast_waiters 1$/m.test(text)),
         );
         write('tokens', TOKENS);

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { inspect } from 'node:util';
 import { LeaseLostError, LockClient, WaitTimeoutError } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 const failureOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
@@ -95,7 +95,7 @@ feature('lock handles', (deployment) => {
     const abort = new AbortController();
     const cancelled = failureOf(locks.acquire(name, { signal: abort.signal }));
     const waiting = locks.acquire(name);
-    await eventually(20_000, 'two waiters', async () => {
+    await eventually(PATIENCE_MS, 'two waiters', async () => {
       const [listed] = JSON.parse((await deployment.cli('ls', name, '--json')).stdout);
       return listed.waiters >= 2 || undefined;
     });

@@ -2,11 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
 
-const PATIENCE_MS = 40_000;
 const GROUPS = ['default/kinds/*', 'default/jobs/*', 'default/restart', 'default/"a\\b"}'];
 
 feature(

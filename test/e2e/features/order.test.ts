@@ -2,7 +2,7 @@ import { setTimeout as passes } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 const WAIT = { waitMs: 60_000 } as const;
@@ -36,7 +36,7 @@ feature('the order of waiters (L2)', (deployment) => {
       for (let index = 1; index <= WAITERS; index += 1) {
         const taken = take(await deployment.connect(), name, index);
         jobs.push(taken.then((lock) => served.push(index) && lock.release()));
-        await eventually(30_000, 'a queued waiter', async () => (await waiterCount(name)) === index || undefined);
+        await eventually(PATIENCE_MS, 'a queued waiter', async () => (await waiterCount(name)) === index || undefined);
         await passes(GAP_MS);
       }
       await holder.release();

@@ -4,7 +4,7 @@ import { NothingDoneError } from '@holdfast/client';
 import { LeaseLostError, LockClient, WaitTimeoutError } from '@holdfast/client/fetch';
 import { Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { type RunningCommand, startHoldfast } from '#support/holdfast-command.js';
 import { startRedis } from '#support/redis-server.js';
@@ -102,7 +102,7 @@ feature('locks that outlive a process', (deployment) => {
 
     const abandoned = locks.restore(text, REACQUIRE);
     const waiting = failureOf(abandoned.extend());
-    await eventually(20_000, 'a waiter', async () => {
+    await eventually(PATIENCE_MS, 'a waiter', async () => {
       const [listed] = JSON.parse((await deployment.cli('ls', name, '--json')).stdout);
       return listed.waiters > 0 || undefined;
     });

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Client, Lease, PartitionOptions } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 interface Member {
@@ -49,7 +49,7 @@ feature('partitions', (deployment) => {
 
   const shares = (): number[] => [...members].map(({ owned }) => owned.size).sort((a, b) => a - b);
   const until = (what: string, holds: () => boolean): Promise<true> =>
-    eventually(30_000, what, () => holds() || undefined);
+    eventually(PATIENCE_MS, what, () => holds() || undefined);
   const untilShares = (...wanted: number[]): Promise<true> =>
     until(`shares of ${wanted}`, () => String(shares()) === String(wanted));
 
@@ -75,7 +75,7 @@ feature('partitions', (deployment) => {
     mayReturn = once(gate.signal, 'abort');
     const second = await join('parts/slow', ['b', 'a']);
     const givenUp = (): [string, Lease] | undefined => [...first.owned].find(([, { signal }]) => signal.aborted);
-    const [partition, lease] = await eventually(30_000, 'a signal', givenUp);
+    const [partition, lease] = await eventually(PATIENCE_MS, 'a signal', givenUp);
     const { token } = lease;
     const early = await second.client.tryAcquire(lease.name);
     gate.abort();

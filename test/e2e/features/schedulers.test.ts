@@ -8,7 +8,7 @@ import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { expect } from 'chai';
 import cron from 'node-cron';
 import { defer, firstValueFrom, lastValueFrom, Observable } from 'rxjs';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 const EVERY_SECOND = '* * * * * *';
@@ -33,7 +33,7 @@ feature('node-cron', (deployment) => {
         runs.push([tick, token, holder?.token]);
       });
     }
-    await eventually(30_000, 'three runs', () => runs[2]);
+    await eventually(PATIENCE_MS, 'three runs', () => runs[2]);
     expect(new Set(runs.map(([tick]) => tick)).size).to.equal(runs.length);
     for (const [, token, holder] of runs) expect(holder).to.equal(token);
   });
@@ -97,9 +97,9 @@ feature('NestJS', (deployment) => {
         await start([Scheduled(name), schedule()], run),
         await start([schedule(), Scheduled(name)], run),
       ];
-      await eventually(30_000, `three runs of ${name}`, () => runs >= 3 || undefined);
+      await eventually(PATIENCE_MS, `three runs of ${name}`, () => runs >= 3 || undefined);
       await Promise.all(started.map(({ app }) => app.close()));
-      await eventually(10_000, `a tick lock for each run of ${name}`, () => ticks.length >= runs || undefined);
+      await eventually(PATIENCE_MS, `a tick lock for each run of ${name}`, () => ticks.length >= runs || undefined);
       for (const tick of ticks) expect(tick).to.match(/000$/);
       watching.abort();
       await watched;
@@ -123,7 +123,7 @@ feature('NestJS', (deployment) => {
       let runs = 0;
       const startOne = () => start([schedule(), Scheduled(name, { catchUp })], async () => (runs += 1));
       const started = await Promise.all([startOne(), startOne()]);
-      await eventually(30_000, `the run of ${name}`, () => runs || undefined);
+      await eventually(PATIENCE_MS, `the run of ${name}`, () => runs || undefined);
       await Promise.all(started.map(({ app }) => app.close()));
       expect(runs).to.equal(1);
     }
@@ -142,7 +142,7 @@ feature('NestJS', (deployment) => {
       }
     };
     const { app } = await start([addMethods], String);
-    await eventually(30_000, 'a run', () => ran[0]);
+    await eventually(PATIENCE_MS, 'a run', () => ran[0]);
     await app.close();
     expect(ran).to.deep.equal(['enabled']);
   });
@@ -201,7 +201,7 @@ feature('NestJS', (deployment) => {
   it('runs the Observable of a @Scheduled method under its lease', async () => {
     const names: string[] = [];
     await start([Interval(50), Scheduled('nest/deferred')], () => defer(async () => names.push(currentLease().name)));
-    expect(await eventually(30_000, 'a run', () => names[0])).to.equal('nest/deferred');
+    expect(await eventually(PATIENCE_MS, 'a run', () => names[0])).to.equal('nest/deferred');
   });
 
   it('refuses a generator method', async () => {
@@ -219,10 +219,14 @@ feature('NestJS', (deployment) => {
     const [everyMs, runs] = [4_000, [] as number[]];
     const name = 'nest/first';
     const run = async (): Promise<number> => runs.push(Date.now());
-    await eventually(10_000, 'the first half of an interval', () => Date.now() % everyMs < everyMs / 2 || undefined);
+    await eventually(
+      PATIENCE_MS,
+      'the first half of an interval',
+      () => Date.now() % everyMs < everyMs / 2 || undefined,
+    );
     await start([Interval(everyMs), Scheduled(name)], run);
     const firstMs = (Math.floor(Date.now() / everyMs) + 1) * everyMs;
-    await eventually(30_000, 'a run', () => runs[0]);
+    await eventually(PATIENCE_MS, 'a run', () => runs[0]);
     expect(await (await deployment.connect()).holders(`${name}/tick/${firstMs}`)).to.have.length(1);
     const monthly = start([Interval(30 * 86_400_000), Scheduled('nest/monthly')], run);
     expect(await monthly.catch(String)).to.include('the @Interval of Service.run is 2592000000');

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { credentials } from '@grpc/grpc-js';
 import { BeginRequest, IdempotencyServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
 
@@ -24,7 +24,7 @@ feature('unary locks', (deployment) => {
 
   /** Repeats a call after UNAVAILABLE, as the manual says. The balancer sends each call to the next replica. */
   const call: LockCaller['call'] = (method, request) =>
-    eventually(50_000, method, async () => {
+    eventually(PATIENCE_MS, method, async () => {
       const answer = await caller.call(method, request, 50_000);
       return answer.code === 'UNAVAILABLE' ? undefined : answer;
     });

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { type Client, InvalidArgumentError, type Lease } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 feature('weighted permits', (deployment) => {
@@ -44,7 +44,7 @@ feature('weighted permits', (deployment) => {
     };
     const workers = [...clients, ...clients, ...clients].map(work);
     try {
-      await eventually(20_000, 'light grants', () => lightGrants > 20 || undefined);
+      await eventually(PATIENCE_MS, 'light grants', () => lightGrants > 20 || undefined);
       for (const client of clients)
         await client.using({ name, permits: 4, of: 4 }, () => expect(held.size).to.equal(0));
     } finally {

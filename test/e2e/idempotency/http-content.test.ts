@@ -28,8 +28,7 @@ function upload(content: string): FormData {
   return form;
 }
 
-describe('requests and responses of idempotent routes', function () {
-  this.timeout(30_000);
+describe('requests and responses of idempotent routes', () => {
   const app = express().set('env', 'test');
   let ledger: Ledger;
   let web: Server;

@@ -12,8 +12,7 @@ import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/po
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { readIdempotencyKey } from '../../../client/src/middleware/idempotent-route.js';
 
-describe('Idempotency-Key in a web application', function () {
-  this.timeout(30_000);
+describe('Idempotency-Key in a web application', () => {
   let server: ServerProcess;
   let database: TestDatabase;
   let pool: pg.Pool;

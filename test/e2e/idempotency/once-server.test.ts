@@ -2,9 +2,7 @@ import { ClientClosedError, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('once, with records at an embedded server', function () {
-  this.timeout(60_000);
-
+describe('once, with records at an embedded server', () => {
   it('stops waiting for the server when the client closes', async () => {
     const server = await startServer();
     const client = await connect(server.address);

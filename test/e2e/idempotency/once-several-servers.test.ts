@@ -2,8 +2,7 @@ import { connect, HoldfastError } from '@holdfast/client';
 import { expect } from 'chai';
 import { Deployment } from '#support/deployment.js';
 
-describe('once, with records at servers that share a store', function () {
-  this.timeout(60_000);
+describe('once, with records at servers that share a store', () => {
   let deployment: Deployment;
   afterEach(() => deployment.stop());
 

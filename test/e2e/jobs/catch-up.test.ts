@@ -8,7 +8,7 @@ import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
 
-const PATIENCE_MS = 120_000;
+const NEXT_TICK_MS = 120_000;
 const TOLERANCE_MS = 1_000;
 
 /** A replica of an application, which handles the tick that it reads from its input. */
@@ -28,7 +28,7 @@ console.log(outcome.reason ?? 'ran');
 process.exit();`;
 
 describe('a job with catchUp runs its tick once after', function () {
-  this.timeout(2 * PATIENCE_MS);
+  this.timeout(2 * NEXT_TICK_MS);
   let deployment: Deployment;
   let lines: string[];
 
@@ -58,7 +58,7 @@ describe('a job with catchUp runs its tick once after', function () {
   }
 
   async function expectOneRun(): Promise<void> {
-    await eventually(PATIENCE_MS, 'an outcome at three replicas', () => lines[3]);
+    await eventually(NEXT_TICK_MS, 'an outcome at three replicas', () => lines[3]);
     expect(lines).to.have.members(['running', 'ran', 'claimed', 'claimed']);
     const shown = await runHoldfast(['jobs', 'billing', '--expect-within', '25h', '--json'], {
       server: deployment.server().address,
@@ -88,7 +88,7 @@ describe('a job with catchUp runs its tick once after', function () {
     await standby.promote();
     const at = Date.now();
     schedule(children, { at });
-    await eventually(PATIENCE_MS, 'the run', () => lines[0]);
+    await eventually(NEXT_TICK_MS, 'the run', () => lines[0]);
     expect(Date.now() - at).to.be.above(50_000);
     await expectOneRun();
   });
@@ -109,7 +109,7 @@ describe('a job with catchUp runs its tick once after', function () {
     const [victim, ...others] = (await replicas(4)) as [ChildProcess, ...ChildProcess[]];
     const tick = { at: Date.now(), ifUnknown: 'retry' } as const;
     schedule([victim], { ...tick, hangs: true });
-    expect(await eventually(PATIENCE_MS, 'the first run', () => lines.pop())).to.equal('running');
+    expect(await eventually(NEXT_TICK_MS, 'the first run', () => lines.pop())).to.equal('running');
     schedule(others, tick);
     victim.kill('SIGKILL');
     await expectOneRun();

@@ -9,8 +9,7 @@ import { SnippetFolder } from '#support/snippets.js';
 import { HEADER } from '../../../client/src/cli/intents/export-file.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 
-describe('monitoring jobs', function () {
-  this.timeout(60_000);
+describe('monitoring jobs', () => {
   const longAgo = new Date(Date.now() - 30 * 3_600_000);
   let folder: SnippetFolder;
   let server: ServerProcess;

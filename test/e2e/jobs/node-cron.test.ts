@@ -6,13 +6,12 @@ import { type Client, connect } from '@holdfast/client';
 import { runCoordinator } from '@holdfast/client/node-cron';
 import { expect } from 'chai';
 import cron, { type ScheduledTask, type TaskOptions } from 'node-cron';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const QUIET = { info: String, warn: String, error: String, debug: String };
 
-describe('a node-cron run that is never completed', function () {
-  this.timeout(60_000);
+describe('a node-cron run that is never completed', () => {
   let server: ServerProcess;
   let client: Client;
   let folder: string;
@@ -77,7 +76,7 @@ describe('a node-cron run that is never completed', function () {
     const record = ({ message }: Error): number => warnings.push(message);
     process.on('warning', record);
     await start(() => once(finished.signal, 'abort'));
-    const warning = await eventually(30_000, 'a warning', () =>
+    const warning = await eventually(PATIENCE_MS, 'a warning', () =>
       warnings.find((text) => text.includes('job has missed')),
     );
     process.off('warning', record);

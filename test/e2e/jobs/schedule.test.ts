@@ -3,19 +3,17 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { AccessDeniedError, type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { V0_8 } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { SnippetFolder } from '#support/snippets.js';
 
-const PATIENCE_MS = 40_000;
 const EVERY_SECOND = { cron: '* * * * * *', timeZone: 'UTC' };
 
 const until = (what: string, holds: () => boolean): Promise<true> =>
   eventually(PATIENCE_MS, what, () => holds() || undefined);
 
-describe('schedule with real servers', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('schedule with real servers', () => {
   let servers: ServerProcess[];
   let clients: Client[];
   let calls: Promise<void>[];

@@ -15,7 +15,6 @@ import { FROM_SOURCES, run, runNode, SnippetFolder } from '#support/snippets.js'
 const ILLUSTRATIONS = ['', 'text', 'mermaid', 'json', 'yaml', 'proto', 'promql', 'ini', 'dockerfile'];
 /** Run by `e2e/sdks/docs.test.ts`, `packaging/install/openapi.test.ts` and `e2e/examples/active-standby.test.ts`. */
 const OTHER_LANGUAGES = ['python', 'go', 'java', 'haproxy', 'nginx'];
-const RUN_MS = 60_000;
 
 const blocks = documentPages().flatMap((page) => blocksOf(page, pageText(page)));
 // `e2e/examples/fencing` runs the blocks that are tagged `external`, whose servers and drivers are large.
@@ -44,8 +43,7 @@ async function quietly(action: () => Promise<unknown>): Promise<void> {
   }
 }
 
-describe('examples in the documents', function () {
-  this.timeout(RUN_MS);
+describe('examples in the documents', () => {
   let server: ServerProcess;
   let secured: SecuredServer;
   let folder: SnippetFolder;

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
@@ -13,10 +13,7 @@ import { ANY_PORTS, runServer, type ServerProcess } from '#support/server-proces
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
-const PATIENCE_MS = 40_000;
-
-describe('holdfast doctor at several servers', function () {
-  this.timeout(120_000);
+describe('holdfast doctor at several servers', () => {
   const deployments: Deployment[] = [];
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-doctor-'));
   after(() => rmSync(folder, { recursive: true }));

@@ -1,6 +1,6 @@
 import { type Client, connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment, postgresFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
@@ -8,8 +8,6 @@ import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-se
 import { addressOn, newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { canGrant, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
-
-const PATIENCE_MS = 40_000;
 
 describe('messages between servers', function () {
   this.timeout(180_000);

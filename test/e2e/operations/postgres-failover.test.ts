@@ -1,15 +1,12 @@
 import { connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
 import { canGrant, type ServerProcess, startServer } from '#support/server-process.js';
 
-const PATIENCE_MS = 30_000;
-
-describe('servers during a PostgreSQL failover', function () {
-  this.timeout(90_000);
+describe('servers during a PostgreSQL failover', () => {
   const cleanups: (() => Promise<unknown>)[] = [];
   let old: PostgresServer;
 

@@ -1,19 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client, Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { addressOn, defaults, openIntentsOn } from '#support/postgres/postgres-stores.js';
-import { LOSSLESS, PATIENCE_MS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
+import { LOSSLESS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
 import { V0_4 } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
 
-describe(`a PostgreSQL failover with ${LOSSLESS}`, function () {
-  this.timeout(120_000);
+describe(`a PostgreSQL failover with ${LOSSLESS}`, () => {
   const { pair, cleanups, sql, until, configure, cutReplication, flags, serve, openStore, expectWholePause } =
     useReplicatedPair();
 

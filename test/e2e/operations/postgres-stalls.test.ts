@@ -18,7 +18,7 @@ import { TcpProxy } from '#support/tcp-proxy.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { checkCanGrant } from '../../../server/src/store/postgres/dry-run.js';
 
-const PATIENCE_MS = 20_000;
+const BEFORE_EXPIRY_MS = 20_000;
 const SMALL_POOL = { connections: 2, callDeadlineMs: 300 };
 
 describe('a PostgreSQL that is slow or stalled', function () {
@@ -72,7 +72,7 @@ describe('a PostgreSQL that is slow or stalled', function () {
   }
 
   const recovers = (on: StoreOperations): Promise<unknown> =>
-    eventually(PATIENCE_MS, 'a grant', async () => {
+    eventually(BEFORE_EXPIRY_MS, 'a grant', async () => {
       return (await on.acquire('after', grantee('h'))).kind !== 'unavailable' || undefined;
     });
 
@@ -88,7 +88,7 @@ describe('a PostgreSQL that is slow or stalled', function () {
       const cancelled = (): number => server.log.split('due to user request').length;
       const before = cancelled();
       let calls = 0;
-      await eventually(PATIENCE_MS, 'more timeouts than connections', async () => {
+      await eventually(BEFORE_EXPIRY_MS, 'more timeouts than connections', async () => {
         calls += 1;
         await on.acquire(`name ${calls}`, grantee('h'));
         expect(await backends(`wait_event in ('SyncRep', 'relation')`)).to.have.length.at.most(SMALL_POOL.connections);
@@ -106,7 +106,7 @@ describe('a PostgreSQL that is slow or stalled', function () {
     const replica = await startServer({ args: flags });
     cleanups.push(() => replica.kill());
     const answers = (status: number): Promise<unknown> =>
-      eventually(PATIENCE_MS, `/readyz to answer ${status}`, async () => {
+      eventually(BEFORE_EXPIRY_MS, `/readyz to answer ${status}`, async () => {
         return (await fetch(`${replica.httpUrl}/readyz`)).status === status || undefined;
       });
     const store = await openStoreOn(database, { callDeadlineMs: 1_000 });
@@ -114,7 +114,11 @@ describe('a PostgreSQL that is slow or stalled', function () {
     await answers(200);
 
     await loseStandby();
-    const waitsFor = await eventually(PATIENCE_MS, 'a cause', () => store.nodes.report()[0]?.commitStall?.waitsFor);
+    const waitsFor = await eventually(
+      BEFORE_EXPIRY_MS,
+      'a cause',
+      () => store.nodes.report()[0]?.commitStall?.waitsFor,
+    );
     expect(waitsFor).to.equal(`a synchronous standby (synchronous_standby_names is 'missing')`);
     expect(store.nodes.blockingReason()).to.equal(`commits wait for ${waitsFor}`);
     await answers(503);
@@ -127,7 +131,7 @@ describe('a PostgreSQL that is slow or stalled', function () {
     const frozen = await backends();
     for (const pid of frozen) process.kill(pid, 'SIGSTOP');
     cleanups.push(async () => frozen.map((pid) => process.kill(pid, 'SIGCONT')));
-    await eventually(PATIENCE_MS, 'the refusal', async () => {
+    await eventually(BEFORE_EXPIRY_MS, 'the refusal', async () => {
       const answer = await on.acquire('a', grantee('h'));
       expect(answer.kind).to.equal('unavailable');
       return JSON.stringify(answer).includes('database stalled') || undefined;
@@ -183,10 +187,14 @@ describe('a PostgreSQL that is slow or stalled', function () {
     cleanups.push(() => store.close());
     await new StoreOperations(() => store).granted('a', grantee('h', { ttlMs: 60_000 }));
     const holds = `pid in (select pid from pg_locks where locktype = 'advisory')`;
-    await eventually(PATIENCE_MS, 'a ping', async () => {
+    await eventually(BEFORE_EXPIRY_MS, 'a ping', async () => {
       return (await backends(`${holds} and query_start > backend_start + interval '1 s'`))[0];
     });
     proxy.treat('up', { kind: 'hold' });
-    await eventually(PATIENCE_MS, 'the end of the lock', async () => (await backends(holds)).length === 0 || undefined);
+    await eventually(
+      BEFORE_EXPIRY_MS,
+      'the end of the lock',
+      async () => (await backends(holds)).length === 0 || undefined,
+    );
   });
 });

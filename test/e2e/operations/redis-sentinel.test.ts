@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as elapsed } from 'node:timers/promises';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { declareNewCluster } from '#support/declare-cluster.js';
 import { Deployment, type DeploymentConfig, numbered, redisFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
@@ -18,7 +18,6 @@ import { ANY_PORTS, canGrant, runServer, type ServerProcess, startServer } from 
 import { WallClock } from '#support/wall-clock.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
 
-const WITHIN_MS = 60_000;
 /** Makes a pause last about seven seconds. */
 const SHORT = ['--max-ttl', '3s', '--default-ttl', '3s', '--redis-window', '1s'];
 
@@ -45,7 +44,7 @@ describe('Redis with Sentinel', function () {
   async function nextToken({ address }: ServerProcess): Promise<bigint> {
     await using client = await connect(address);
     const attempt = () => client.using('job', { waitMs: 1_000 }, ({ token }) => token).catch(() => undefined);
-    return await eventually(WITHIN_MS, 'a grant', attempt);
+    return await eventually(PATIENCE_MS, 'a grant', attempt);
   }
 
   it('keeps every kind of lock through a planned failover, and reports the pause', async () => {
@@ -67,7 +66,7 @@ describe('Redis with Sentinel', function () {
     // WAIT covers only the writes of its own connection and those before them.
     const { client } = await deployment.group.primary();
     await client.set('marker', '1');
-    expect(await client.wait(2, WITHIN_MS)).to.equal(2);
+    expect(await client.wait(2, PATIENCE_MS)).to.equal(2);
 
     const primary = await deployment.group.failOver();
     const logged = await first.logged(({ event }) => event === 'redis_failover');
@@ -79,7 +78,7 @@ describe('Redis with Sentinel', function () {
     expect(checked.stdout).to.include('has had a failover: grants pause for about 29 s');
 
     // The pause is longer than the TTL, so whatever is held afterwards was extended on the new primary.
-    await eventually(WITHIN_MS, 'the end of the pause', async () => {
+    await eventually(PATIENCE_MS, 'the end of the pause', async () => {
       expect((await caller.call('Extend', unary)).code).to.be.oneOf([undefined, 'UNAVAILABLE']);
       await elapsed(500);
       return (

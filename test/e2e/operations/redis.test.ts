@@ -4,7 +4,7 @@ import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment, redisFlags } from '#support/deployment.js';
 import { freePort } from '#support/free-port.js';
 import { runHoldfast } from '#support/holdfast-command.js';
@@ -18,8 +18,7 @@ const WITHIN_MS = 20_000;
 /** Makes a quarantine last about four seconds. */
 const STORE = ['--store', 'redlock', '--max-ttl', '3s', '--default-ttl', '3s', '--redis-window', '1s'];
 
-describe('operating Redis nodes', function () {
-  this.timeout(90_000);
+describe('operating Redis nodes', () => {
   const cleanUps: (() => unknown)[] = [];
   afterEach(async () => {
     for (const cleanUp of cleanUps.splice(0).reverse()) await cleanUp();
@@ -35,7 +34,7 @@ describe('operating Redis nodes', function () {
   const holdfast = ({ address }: ServerProcess, ...args: readonly string[]) => runHoldfast(args, { server: address });
   const check = (args: readonly string[]) => runServer({ args: [...STORE, '--check', ...ANY_PORTS, ...args] });
   const succeeds = (server: ServerProcess, ...args: readonly string[]) =>
-    eventually(WITHIN_MS, args.join(' '), async () => (await holdfast(server, ...args)).code === 0 || undefined);
+    eventually(PATIENCE_MS, args.join(' '), async () => (await holdfast(server, ...args)).code === 0 || undefined);
 
   async function serve(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
     const server = await started(startServer({ args: [...STORE, ...args], env }));
@@ -51,7 +50,7 @@ describe('operating Redis nodes', function () {
     const primary = await redis({ directives: [['repl-diskless-sync-delay', '0']] });
     const replica = await redis({ directives: [['replicaof', '127.0.0.1', String(primary.port)]] });
     await eventually(
-      WITHIN_MS,
+      PATIENCE_MS,
       'replication',
       async () => (await primary.client.info()).includes('state=online') || undefined,
     );
@@ -171,7 +170,7 @@ describe('operating Redis nodes', function () {
     const sentinel = spawn('redis-server', [file, '--sentinel'], { stdio: 'ignore' });
     cleanUps.push(() => sentinel.kill('SIGKILL') && once(sentinel, 'exit'));
     for (const url of [`127.0.0.1:${port}`, `127.0.0.1:${port}/1`, `:secret@127.0.0.1:${port}`]) {
-      const { code, stdout } = await eventually(WITHIN_MS, 'the Sentinel', async () => {
+      const { code, stdout } = await eventually(PATIENCE_MS, 'the Sentinel', async () => {
         const checked = await check(nodesFlag([{ url: `redis://${url}` }]));
         return checked.stdout.includes('refused the connection') ? undefined : checked;
       });

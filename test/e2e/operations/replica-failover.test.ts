@@ -23,8 +23,7 @@ async function startTcpBalancer(addresses: readonly string[]): Promise<{ address
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, stop: async () => server.close() };
 }
 
-describe('replicas behind one address', function () {
-  this.timeout(90_000);
+describe('replicas behind one address', () => {
   const cleanups: (() => Promise<unknown>)[] = [];
   afterEach(async () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();

@@ -7,8 +7,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('a list of TLS servers whose first is frozen', function () {
-  this.timeout(60_000);
+describe('a list of TLS servers whose first is frozen', () => {
   let authority: CertificateAuthority;
   let frozen: ServerProcess;
   let healthy: ServerProcess;

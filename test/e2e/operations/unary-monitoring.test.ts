@@ -1,14 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
 
-const PATIENCE_MS = 40_000;
-
-describe('a unary lock whose granting server has stopped', function () {
-  this.timeout(120_000);
+describe('a unary lock whose granting server has stopped', () => {
   const cleanups: (() => unknown)[] = [];
   afterEach(async () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();

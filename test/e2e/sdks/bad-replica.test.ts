@@ -1,14 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '@holdfast/client';
-import { awaitAll, eventually, within } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { SDKS } from '#support/sdks/clients.js';
-import { PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { canGrant } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
-describe('every SDK, at a bad replica,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK, at a bad replica,', () => {
   const deployment = new Deployment({ store: 'postgres', args: ['--http-listen', '127.0.0.1:0'] });
   let storeOfFirst: TcpProxy;
 

@@ -3,12 +3,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { blocksOf, documentPages, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
-import { PATIENCE_MS, PYTHON } from '#support/sdks/worker.js';
+import { PYTHON } from '#support/sdks/worker.js';
 import { type SecuredServer, startSecuredServer } from '#support/secured-server.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
@@ -60,8 +60,7 @@ func main() {
 }`,
 };
 
-describe('SDK examples in the documents', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('SDK examples in the documents', () => {
   let server: ServerProcess;
   let secured: SecuredServer;
   let database: TestDatabase;

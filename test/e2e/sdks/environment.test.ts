@@ -1,10 +1,9 @@
 import { expect } from 'chai';
 import { SDKS, usesHttp } from '#support/sdks/clients.js';
-import { PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('every SDK that is configured from the environment', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK that is configured from the environment', () => {
   let server: ServerProcess;
 
   before(async () => {

@@ -7,7 +7,7 @@ import { ROOT } from '#support/project-root.js';
 import type { Sdk } from '#support/sdks/clients.js';
 import type { Job } from '#support/sdks/protocol.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
-import { PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import type { ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
@@ -23,8 +23,7 @@ sockets = [(socket.create_server(each, backlog=0), socket.create_connection(each
 print("down")
 sys.stdin.read()`;
 
-describe('every SDK, given a host name with several addresses and TLS,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK, given a host name with several addresses and TLS,', () => {
   let authority: CertificateAuthority;
   let deployment: Deployment;
   let storeOfFirst: TcpProxy;

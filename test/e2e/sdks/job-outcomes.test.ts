@@ -3,12 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import pg from 'pg';
-import { awaitAll } from '#support/deadline.js';
+import { awaitAll, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { pageText } from '#support/markdown-blocks.js';
 import { SDKS, usesHttp } from '#support/sdks/clients.js';
 import type { Act, Outcome, RunStep } from '#support/sdks/protocol.js';
-import { type Endpoint, PATIENCE_MS, proxyFor, Worker } from '#support/sdks/worker.js';
+import { type Endpoint, proxyFor, Worker } from '#support/sdks/worker.js';
 import type { TcpProxy } from '#support/tcp-proxy.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { awaitAll, eventually } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { freePort } from '#support/free-port.js';
 import { type CommandRun, runHoldfast } from '#support/holdfast-command.js';
-import { PATIENCE_MS, Worker } from '#support/sdks/worker.js';
+import { Worker } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const name = 'billing';

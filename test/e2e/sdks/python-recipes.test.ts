@@ -3,18 +3,16 @@ import { type Client, connect } from '@holdfast/client';
 import { installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
-import { PATIENCE_MS } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const PAGE = 'docs/guides/python-production.md';
 
-describe("the manual's Python recipe", function () {
-  this.timeout(2 * PATIENCE_MS);
+describe("the manual's Python recipe", () => {
   let server: ServerProcess;
   let client: Client;
 

@@ -1,10 +1,9 @@
 import { expect } from 'chai';
 import { Deployment, type Store } from '#support/deployment.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
-import { type Endpoint, PATIENCE_MS } from '#support/sdks/worker.js';
+import type { Endpoint } from '#support/sdks/worker.js';
 
-describe('the Python SDK, over gRPC and HTTP,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('the Python SDK, over gRPC and HTTP,', () => {
   let deployment: Deployment;
 
   async function deploy(store: Store): Promise<void> {

@@ -3,15 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { turnsIn } from '#support/sdks/turns.js';
-import { PATIENCE_MS } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-describe('the Python SDK with an HTTP address', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('the Python SDK with an HTTP address', () => {
   let server: ServerProcess;
   let client: Client;
   let folder: string;

@@ -3,19 +3,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { awaitAll, eventually, within } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { Http2Proxy } from '#support/http2-proxy.js';
 import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import { turnsIn } from '#support/sdks/turns.js';
-import { PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import type { ServerProcess } from '#support/server-process.js';
 
 const WITH_SESSION = SDKS.filter((sdk) => sdk === 'typescript' || sdk === 'go-grpc');
 const isPython = (sdk: Sdk): boolean => /^(python|asyncio)/.test(sdk);
 
-describe('every SDK, on a rare path,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK, on a rare path,', () => {
   const deployment = new Deployment({ store: 'redis', nodes: 1, args: ['--http-listen', '127.0.0.1:0'] });
   const cleanups: (() => unknown)[] = [];
   let server: ServerProcess;

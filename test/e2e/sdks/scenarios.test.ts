@@ -4,12 +4,13 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { expect } from 'chai';
+import { PATIENCE_MS } from '#support/deadline.js';
 import type { Store } from '#support/deployment.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { SDKS, SDKS_AND_RELEASED, type Sdk } from '#support/sdks/clients.js';
 import type { Job } from '#support/sdks/protocol.js';
 import { turnsIn } from '#support/sdks/turns.js';
-import { type Endpoint, PATIENCE_MS, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import type { TcpProxy } from '#support/tcp-proxy.js';
 
 /** In seconds. Short enough to outlast in a test, long enough for a busy machine. */
@@ -23,7 +24,6 @@ describe('every SDK, with three replicas on Redis,', function () {
 });
 
 function scenarios(this: Mocha.Suite, store: Store): void {
-  this.timeout(2 * PATIENCE_MS);
   const deployment = new FeatureDeployment(store);
   const proxies: TcpProxy[] = [];
   let folder: string;

@@ -9,7 +9,7 @@ import { awaitAll } from '#support/deadline.js';
 import { V0_7 } from '#support/releases.js';
 import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
-import { addressFor, type Endpoint, PATIENCE_MS, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
@@ -25,8 +25,7 @@ const TTL = 30;
 
 const latestSecond = (): number => Math.floor(Date.now() / 1_000) * 1_000;
 
-describe('every SDK follows the rules of schedule:', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK follows the rules of schedule:', () => {
   const { line, token } = makeToken('jobs');
   const workers = new Map<Sdk, Worker>();
   /** The servers and proxies of the current test, and those of the whole suite. */

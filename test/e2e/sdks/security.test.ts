@@ -3,12 +3,11 @@ import { expect } from 'chai';
 import { CertificateAuthority } from '#support/certificate-authority.js';
 import { usesHttp } from '#support/sdks/clients.js';
 import type { Job } from '#support/sdks/protocol.js';
-import { PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
-describe('every SDK, with mutual TLS and tokens,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK, with mutual TLS and tokens,', () => {
   let authority: CertificateAuthority;
   let server: ServerProcess;
   let job: Job;

@@ -4,15 +4,14 @@ import { createServer as createHttp2Server } from 'node:http2';
 import type { AddressInfo, Server } from 'node:net';
 import { status } from '@grpc/grpc-js';
 import { ErrorInfo, Status } from '@holdfast/protocol';
-import { type Endpoint, PATIENCE_MS, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { type Endpoint, Worker, withEachSdk } from '#support/sdks/worker.js';
 
 const TYPE = 'google.rpc.ErrorInfo';
 const INFO = Buffer.from(
   ErrorInfo.encode({ reason: 'FROM_A_NEWER_SERVER', domain: 'holdfast', metadata: {} }).finish(),
 );
 
-describe('every SDK, at a server with an unknown error reason,', function () {
-  this.timeout(2 * PATIENCE_MS);
+describe('every SDK, at a server with an unknown error reason,', () => {
   const servers: Server[] = [];
 
   afterEach(async () => {

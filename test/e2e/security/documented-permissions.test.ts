@@ -9,8 +9,7 @@ import { makeToken } from '../../../server/src/access/tokens.js';
 
 const PAGE = 'docs/operations/security.md';
 
-describe('the documented permissions', function () {
-  this.timeout(60_000);
+describe('the documented permissions', () => {
   const [reports, relay] = [makeToken('reports'), makeToken('relay')];
   let folder: string;
   let server: ServerProcess;

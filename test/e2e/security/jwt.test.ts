@@ -9,8 +9,7 @@ import { AUDIENCE, ISSUER, TokenIssuer } from '#support/token-issuer.js';
 /** Servers accept tokens this long after expiry, to allow for clock skew. */
 const TOLERANCE_S = 30;
 
-describe('JWTs from an external issuer', function () {
-  this.timeout(60_000);
+describe('JWTs from an external issuer', () => {
   const issuer = new TokenIssuer();
   const shown: string[] = [];
   let keys: URL;

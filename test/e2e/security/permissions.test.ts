@@ -14,7 +14,7 @@ import {
   SettleRequest,
 } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -32,8 +32,7 @@ flooder      limit                  sessions=2,leases=50,requests=200
 const ROLES = ['invoicer', 'reports', 'ops', 'stranger'] as const;
 type Role = (typeof ROLES)[number];
 
-describe('permissions', function () {
-  this.timeout(60_000);
+describe('permissions', () => {
   const made = new Map(ROLES.map((name) => [name, makeToken(name)]));
   const flooder = makeToken('flooder');
   const tokenOf = (role: Role): string => made.get(role)?.token ?? '';
@@ -253,7 +252,7 @@ describe('permissions', function () {
     expect(kept['cause']).to.match(/^line 1 of .* allows "everything"; there are acquire, inspect, admin/);
     writeFileSync(files.permissions, RULES);
     await eventually(
-      10_000,
+      PATIENCE_MS,
       'the rules are back',
       async () => (await outcome('invoicer', 'orders/9')) === 'released' || undefined,
     );

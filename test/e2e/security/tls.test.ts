@@ -12,9 +12,7 @@ import { runServer, type ServerProcess, startServer } from '#support/server-proc
 import { type ClientState, connect, type HoldfastError } from '../../../client/src/index.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
-describe('enabling token authentication', function () {
-  this.timeout(60_000);
-
+describe('enabling token authentication', () => {
   it('preserves the leases of clients that already send a token', async () => {
     const [{ token, line }, stranger] = [makeToken('billing'), makeToken('reports')];
     const first = await startServer();
@@ -46,8 +44,7 @@ describe('enabling token authentication', function () {
   });
 });
 
-describe('a server with certificates and tokens', function () {
-  this.timeout(60_000);
+describe('a server with certificates and tokens', () => {
   const [first, second, other] = ['billing', 'billing', 'reports'].map(makeToken) as [Made, Made, Made];
   type Made = ReturnType<typeof makeToken>;
   let authority: CertificateAuthority;

@@ -2,9 +2,7 @@ import { expect } from 'chai';
 import { runServer } from '#support/server-process.js';
 import { tokenHash } from '../../../server/src/access/tokens.js';
 
-describe('holdfast-server token', function () {
-  this.timeout(60_000);
-
+describe('holdfast-server token', () => {
   it('writes only the token to a redirected stderr, so that the file is a valid header value', async () => {
     const { stdout, stderr } = await runServer({ args: ['token', 'prometheus'] });
     expect(stdout).to.equal(`prometheus sha256:${tokenHash(stderr)}\n`);

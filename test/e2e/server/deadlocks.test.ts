@@ -1,6 +1,6 @@
 import { type Client, connect, DeadlockError, type Lease, WaitTimeoutError } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { listed } from '#support/listed.js';
 
@@ -14,8 +14,7 @@ const STORES = [
 ] as const;
 
 for (const [store, config] of STORES) {
-  describe(`deadlocks of clients at two servers over ${store}`, function () {
-    this.timeout(60_000);
+  describe(`deadlocks of clients at two servers over ${store}`, () => {
     const pair = new Deployment(config);
     let one: Client;
     let two: Client;
@@ -83,12 +82,12 @@ for (const [store, config] of STORES) {
       const nested = (client: Client, outer: string, inner: string): Promise<unknown> =>
         client.using(outer, async () => {
           holding += 1;
-          await eventually(WAIT_MS, 'both hold something', () => holding === 2 || undefined);
+          await eventually(PATIENCE_MS, 'both hold something', () => holding === 2 || undefined);
           return client.using(inner, { waitMs: 5_000 }, () => undefined).catch((error: unknown) => error);
         });
       let holding = 0;
       const ends = Promise.all([nested(one, 'c', 'd'), nested(two, 'd', 'c')]);
-      const cycleIndex = await eventually(WAIT_MS, 'it stands in the listing', async () => {
+      const cycleIndex = await eventually(PATIENCE_MS, 'it stands in the listing', async () => {
         const [lease] = (await listed(pair.addresses[0] ?? '')).filter(({ name }) => name === 'c');
         return lease?.suspectedDeadlock.length ? lease.suspectedDeadlock : undefined;
       });
@@ -109,8 +108,7 @@ for (const [store, config] of STORES) {
 }
 
 for (const [store, config] of STORES) {
-  describe(`transfers between 20 accounts by 50 clients at two servers over ${store}, in any order`, function () {
-    this.timeout(120_000);
+  describe(`transfers between 20 accounts by 50 clients at two servers over ${store}, in any order`, () => {
     const [ACCOUNTS, CLIENTS, TRANSFERS] = [20, 50, 2];
     const pair = new Deployment(config);
 

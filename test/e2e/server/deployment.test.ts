@@ -11,8 +11,7 @@ import { unknownVariables } from '../../../server/src/config/resolve.js';
 
 const PAGE = 'docs/operations/deployment.md';
 
-describe('the documented deployment', function () {
-  this.timeout(60_000);
+describe('the documented deployment', () => {
   const text = pageText(PAGE);
   const unit = blocksOf(PAGE, text).find(({ words }) => words.includes('unit'))?.text ?? '';
   let directory: string;

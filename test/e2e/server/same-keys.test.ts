@@ -24,8 +24,7 @@ const MOST_CONTENTION_MS = 8_000;
 const LIBRARY_TRIES = 4;
 const TITLES = ['node-redlock', 'redis-semaphore'] as const;
 
-describe('a server that shares Redis keys with another lock library', function () {
-  this.timeout(30_000);
+describe('a server that shares Redis keys with another lock library', () => {
   let rig: SharedKeysRig;
 
   before(async () => {

@@ -6,8 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { type LogLine, runServer, type ServerRun, startServer } from '#support/server-process.js';
 
-describe('holdfast-server exit codes and output', function () {
-  this.timeout(30_000);
+describe('holdfast-server exit codes and output', () => {
   let folder: string;
   let taken: Server;
   let takenPort: number;

@@ -8,12 +8,11 @@ import { resolveSettings } from '../../../server/src/config/resolve.js';
 import { serverConfig } from '../../../server/src/config/server-config.js';
 import { diagnose } from '../../../server/src/process/health/diagnosis.js';
 
-const PATIENCE_MS = 10_000;
+const BEFORE_EXPIRY_MS = 10_000;
 
 const runCheck = (url: string) => runServer({ args: [...postgresFlags(url), '--check', ...ANY_PORTS] });
 
-describe('holdfast-server on PostgreSQL', function () {
-  this.timeout(60_000);
+describe('holdfast-server on PostgreSQL', () => {
   let deployment: Deployment;
   let database: TestDatabase;
 
@@ -72,8 +71,8 @@ describe('holdfast-server on PostgreSQL', function () {
       const { rows } = await database.client.query('select name, client_name, token from holdfast.leases');
       const { token } = lease;
       expect(rows).to.deep.equal([{ name: 'orders/42', client_name: 'holder', token: String(token) }]);
-      const waiting = waiter.acquire('orders/42', { waitMs: PATIENCE_MS });
-      await eventually(PATIENCE_MS, 'word of who waits', async () => {
+      const waiting = waiter.acquire('orders/42', { waitMs: BEFORE_EXPIRY_MS });
+      await eventually(BEFORE_EXPIRY_MS, 'word of who waits', async () => {
         const wants = await database.client.query('select from holdfast.wants');
         return wants.rowCount === 1 ? true : undefined;
       });
@@ -88,7 +87,7 @@ describe('holdfast-server on PostgreSQL', function () {
       const stored = async () => (await database.client.query('select hash, token from holdfast.leases')).rows[0];
       const { hash } = await stored();
       await deployment.server(1).kill();
-      const adopted = await eventually(PATIENCE_MS, 'the adoption', async () => {
+      const adopted = await eventually(BEFORE_EXPIRY_MS, 'the adoption', async () => {
         const row = await stored();
         return row.hash === hash ? undefined : row;
       });

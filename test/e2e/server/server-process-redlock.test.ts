@@ -1,6 +1,6 @@
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { redisFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { type RedisServer, startRedisServers } from '#support/redis-server.js';
@@ -8,13 +8,11 @@ import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/
 import { anyClient } from '#support/wire/any-client.js';
 import { METRICS } from '../../../server/src/telemetry/metric-table.js';
 
-const SEEN_MS = 10_000;
 const HEALTH_PROTO = 'third_party/grpc/health/v1/health.proto';
 
 const flagsOf = (redises: readonly RedisServer[]) => redisFlags(redises.map(({ url }) => url));
 
-describe('a server over Redis nodes', function () {
-  this.timeout(60_000);
+describe('a server over Redis nodes', () => {
   let redises: readonly RedisServer[];
 
   before(async () => {
@@ -36,7 +34,7 @@ describe('a server over Redis nodes', function () {
     });
 
   const becomes = (server: ServerProcess, status: string): Promise<true> =>
-    eventually(SEEN_MS, status, async () => ((await health(server)) === status ? true : undefined));
+    eventually(PATIENCE_MS, status, async () => ((await health(server)) === status ? true : undefined));
 
   it('is checked without leaving anything behind', async () => {
     const check = await runServer({ args: [...flagsOf(redises), '--check', ...ANY_PORTS] });
@@ -56,7 +54,7 @@ describe('a server over Redis nodes', function () {
       const asked = await runHoldfast(['run', 'x', '--', 'true'], { server: server.address });
       expect(asked.code, asked.stderr).to.equal(69);
 
-      const init = await eventually(SEEN_MS, 'a new cluster', async () => {
+      const init = await eventually(PATIENCE_MS, 'a new cluster', async () => {
         const run = await runHoldfast(['admin', 'init'], { server: server.address });
         return run.code === 0 ? run : undefined;
       });

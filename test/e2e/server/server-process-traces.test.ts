@@ -8,15 +8,14 @@ import { credentials, Server as GrpcServer, type handleUnaryCall, Metadata, Serv
 import { connect } from '@holdfast/client';
 import { AcquireRequest, LockServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { startServer } from '#support/server-process.js';
 import { acquire, WireClient } from '#support/wire/wire-client.js';
 
 const traceId = '4bf92f3577b34da6a3ce929d0e0e4736';
 const parentId = '00f067aa0ba902b7';
 
-describe('traces of holdfast-server', function () {
-  this.timeout(30_000);
+describe('traces of holdfast-server', () => {
   let collector: Server;
   let endpoint: string;
   const received: { readonly path: string | undefined; readonly body: string }[] = [];
@@ -126,9 +125,9 @@ describe('traces of holdfast-server', function () {
       await using client = await connect(server.address);
       for (const name of ['orders/1', 'orders/2']) {
         await client.acquire(name);
-        await eventually(20_000, 'an export', () => exports.find((bytes) => bytes.includes(name)));
+        await eventually(PATIENCE_MS, 'an export', () => exports.find((bytes) => bytes.includes(name)));
       }
-      const { cause } = await eventually(20_000, 'the warning', () => logged('traces_lost')[0]);
+      const { cause } = await eventually(PATIENCE_MS, 'the warning', () => logged('traces_lost')[0]);
       expect(cause).to.include('wrong API key');
     } finally {
       await server.stop();

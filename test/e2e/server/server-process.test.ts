@@ -12,8 +12,7 @@ function importing(script: string): Readonly<Record<string, string>> {
   return { NODE_OPTIONS: `--import data:text/javascript,${encodeURIComponent(script)}` };
 }
 
-describe('holdfast-server, serving', function () {
-  this.timeout(40_000);
+describe('holdfast-server, serving', () => {
   let server: ServerProcess | undefined;
   let client: WireClient | undefined;
 

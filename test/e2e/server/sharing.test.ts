@@ -2,8 +2,7 @@ import { type Client, connect, type Lease } from '@holdfast/client';
 import { expect } from 'chai';
 import { Deployment } from '#support/deployment.js';
 
-describe('semaphores and read-write locks at two servers on Redis', function () {
-  this.timeout(60_000);
+describe('semaphores and read-write locks at two servers on Redis', () => {
   let cluster: Deployment;
   let ada: Client;
   let ben: Client;

@@ -1,10 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
-
-const PATIENCE_MS = 5_000;
 
 describe('the fault-injecting TCP proxy', () => {
   let server: Server;

@@ -21,8 +21,7 @@ const TTL_MS = 60_000;
 /** How long a node's admission by version 0.1.0 lasted. */
 const STAMP_TTL_MS = 300_000;
 
-describe('compatibility with 0.1.0', function () {
-  this.timeout(60_000);
+describe('compatibility with 0.1.0', () => {
   const kept = JSON.parse(unpacked('kept.json').toString()) as Kept;
   let folder: string;
   before(() => {

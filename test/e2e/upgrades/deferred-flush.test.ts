@@ -13,8 +13,7 @@ const DEFER = '--defer-flush';
 const LONG_MS = 600_000;
 const SHORT_MS = 2_000;
 
-describe('a server with --defer-flush', function () {
-  this.timeout(120_000);
+describe('a server with --defer-flush', () => {
   let dataDir: string;
   let servers: ServerProcess[];
   let clients: Client[];

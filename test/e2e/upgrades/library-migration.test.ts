@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { Redis } from 'ioredis';
 import { type LockOptions, Mutex, Semaphore } from 'redis-semaphore';
 import Redlock from 'redlock';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
@@ -21,8 +21,7 @@ interface Library {
   withBoth(name: string, work: Work): Promise<unknown>;
 }
 
-describe('the documented migration in two deploys', function () {
-  this.timeout(60_000);
+describe('the documented migration in two deploys', () => {
   let node: RedisServer;
   let server: ServerProcess;
   let redis: Redis;
@@ -97,7 +96,7 @@ describe('the documented migration in two deploys', function () {
         const waiting = withBoth(`${title}/new`, async () => {
           hasRun = true;
         }).catch(String);
-        await eventually(10_000, 'the old lock', async () => (await redis.dbsize()) > 0 || undefined);
+        await eventually(PATIENCE_MS, 'the old lock', async () => (await redis.dbsize()) > 0 || undefined);
         await redis.flushall();
         expect(await waiting)
           .to.be.a('string')

@@ -12,8 +12,7 @@ import { Fingerprint } from '../../../client/src/once/fingerprint.js';
 type Work = (tx: PooledClient) => unknown;
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
 
-describe('once beside 0.2.0 clients', function () {
-  this.timeout(60_000);
+describe('once beside 0.2.0 clients', () => {
   let ledger: Ledger;
   let oldClient: Client;
 

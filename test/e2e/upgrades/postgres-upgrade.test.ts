@@ -5,8 +5,7 @@ import { RELEASES } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { MIGRATIONS } from '../../../server/src/store/postgres/schema/migrations.js';
 
-describe('a database with a released schema', function () {
-  this.timeout(90_000);
+describe('a database with a released schema', () => {
   let deployment: Deployment;
   afterEach(() => deployment.stop());
 

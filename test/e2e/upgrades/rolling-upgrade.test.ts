@@ -47,8 +47,7 @@ const CHOSEN = process.env['ALL_RELEASES'] ? RELEASES : [V0_3, V0_6, ...RELEASES
 const UPGRADES = CHOSEN.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
 
 for (const [release, storeName, store] of UPGRADES) {
-  describe(`an upgrade from ${release.version} on ${storeName}`, function () {
-    this.timeout(120_000);
+  describe(`an upgrade from ${release.version} on ${storeName}`, () => {
     const taken: readonly Wanted[] = [
       'exclusive/old',
       'exclusive/new',
@@ -247,9 +246,7 @@ for (const [release, storeName, store] of UPGRADES) {
   });
 }
 
-describe('the current client at a 0.2.0 server', function () {
-  this.timeout(60_000);
-
+describe('the current client at a 0.2.0 server', () => {
   it('passes lock handles, and refuses what that server would ignore or cannot answer', async () => {
     const old = await V0_2.startServer();
     try {

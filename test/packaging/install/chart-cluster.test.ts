@@ -7,7 +7,7 @@ import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { parse, stringify } from 'yaml';
 import { CertificateAuthority } from '#support/certificate-authority.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
@@ -321,7 +321,7 @@ monitoring: { clientTlsSecretName: prometheus }`;
     };
     const report = async (isReady: boolean): Promise<void> => {
       for (const pod of pods) await podCreated(pod).then(() => cluster.setStatus('default', pod, 'Running', isReady));
-      await eventually(60_000, 'the budget', async () => {
+      await eventually(PATIENCE_MS, 'the budget', async () => {
         const { status } = await cluster.get('poddisruptionbudget', 'drained-holdfast');
         return (status.expectedPods === 3 && status.currentHealthy === (isReady ? 3 : 0)) || undefined;
       });

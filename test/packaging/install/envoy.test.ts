@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { freePort } from '#support/free-port.js';
 import { ROOT } from '#support/project-root.js';
@@ -101,7 +101,7 @@ describe('Envoy with TLS', function () {
       await deployment.postgres.stop();
       for (const { httpUrl } of cutOff) {
         const isUnready = async () => (await tls.request(`${httpUrl}/readyz`)).status === 503 || undefined;
-        await eventually(60_000, 'an unready replica', isUnready);
+        await eventually(PATIENCE_MS, 'an unready replica', isUnready);
       }
       const address = await startEnvoy(SETTINGS, [server, ...cutOff]);
       for (let round = 0; round < 6; round++) {

@@ -10,8 +10,7 @@ import { type ServerProcess, startServer } from '#support/server-process.js';
 import { requireTools } from '#support/tools.js';
 import { artifact, inRoot, runIn, suiteFolder } from './support/dist.js';
 
-describe('the executable, in a minimal Debian without Node.js', function () {
-  this.timeout(120_000);
+describe('the executable, in a minimal Debian without Node.js', () => {
   const folder = suiteFolder();
   const [wrapper = '', ...prefix] = inRoot(join(ROOT, 'build/debian'), '1000', folder, '/mnt');
   let server: ServerProcess;

@@ -4,7 +4,7 @@ import { chownSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { freePort } from '#support/free-port.js';
 import { artifact, DIST, inRoot, runIn, suiteFolder } from './support/dist.js';
 
@@ -41,7 +41,7 @@ describe('the image, run as its configuration says', function () {
   async function start(): Promise<ChildProcess> {
     const flags = ['--defer-flush', '--metrics-listen', 'off'];
     server = spawn(...command(...config.Entrypoint, ...flags), { stdio: 'ignore' });
-    await eventually(60_000, 'a healthy container', async () => (await isHealthy()) || undefined);
+    await eventually(PATIENCE_MS, 'a healthy container', async () => (await isHealthy()) || undefined);
     return server;
   }
 

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { freePort } from '#support/free-port.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { artifact } from './support/dist.js';
@@ -66,7 +66,7 @@ describe('lock handles in a production build of Next.js 14', function () {
       env,
       stdio: 'ignore',
     });
-    await eventually(60_000, 'Next.js to listen', () => get('/').catch(() => undefined));
+    await eventually(PATIENCE_MS, 'Next.js to listen', () => get('/').catch(() => undefined));
   });
   after(async () => {
     if (next?.kill('SIGKILL')) await once(next, 'exit');

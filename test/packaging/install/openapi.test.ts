@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
@@ -177,7 +177,7 @@ describe(`the Java client of ${PAGE}`, function () {
       return (await (await fetch(`${server.httpUrl}/holdfast.v1.AdminService/${method}`, init)).json()) as object;
     }
     const waiterFor = (name: string) =>
-      eventually(60_000, 'a waiter', async () => (await post('ExplainResource', { name })).waiterCount);
+      eventually(PATIENCE_MS, 'a waiter', async () => (await post('ExplainResource', { name })).waiterCount);
 
     it('renews a lock beyond its TTL, and waits for longer than one call', async () => {
       const first = lock('long');

@@ -13,7 +13,7 @@ import { postgresPrograms } from '#support/postgres/provide-postgres.js';
 import { ROOT } from '#support/project-root.js';
 
 const PAGE = 'docs/operations/postgres-failover.md';
-const PATIENCE_MS = 180_000;
+const FAILOVER_MS = 180_000;
 const NAMES = ['db-1', 'db-2', 'db-3'];
 
 interface Member {
@@ -65,11 +65,11 @@ export class PatroniCluster {
     const etcdPort = await this.#startEtcd();
     for (const name of NAMES) await this.#startMember(name, etcdPort);
     await this.#startProxies();
-    await eventually(PATIENCE_MS, 'two streaming standbys, one of them synchronous', async () => {
+    await eventually(FAILOVER_MS, 'two streaming standbys, one of them synchronous', async () => {
       const states = await this.sql(`select sync_state from pg_stat_replication where state = 'streaming' order by 1`);
       return states?.map((row) => row.sync_state).join() === 'async,sync' || undefined;
     });
-    await eventually(PATIENCE_MS, 'a synchronous member', () => this.#member('sync'));
+    await eventually(FAILOVER_MS, 'a synchronous member', () => this.#member('sync'));
     await this.sql('create role holdfast login');
     await this.sql('create database app owner holdfast');
   }
@@ -126,14 +126,14 @@ export class PatroniCluster {
 
   async #promotion({ port }: Member): Promise<void> {
     const isPrimary = 'select where not pg_is_in_recovery()';
-    await eventually(PATIENCE_MS, 'a promotion', async () => {
+    await eventually(FAILOVER_MS, 'a promotion', async () => {
       await new Promise((resolve) => setTimeout(resolve, 200));
       return (await this.sql(isPrimary, 'postgres', port))?.[0];
     });
   }
 
   #roles(): Promise<[leader: Member, standby: Member]> {
-    const find = (role: 'primary' | 'sync') => eventually(PATIENCE_MS, `the ${role} member`, () => this.#member(role));
+    const find = (role: 'primary' | 'sync') => eventually(FAILOVER_MS, `the ${role} member`, () => this.#member(role));
     return Promise.all([find('primary'), find('sync')]);
   }
 

@@ -6,7 +6,7 @@ import { canGrant, type ServerProcess, startServer } from '#support/server-proce
 import { Participant } from '../faults/harness/participant.js';
 import { PatroniCluster } from './patroni-cluster.js';
 
-const PATIENCE_MS = 120_000;
+const FAILOVER_MS = 120_000;
 const CONTENDED = ['x', 'y', 'z'];
 const TTLS_S = [30, 60];
 
@@ -44,7 +44,7 @@ describe('the documented settings on a Patroni cluster', function () {
   const grantsSince = (sinceUs: number): readonly number[] =>
     record.events.flatMap(({ kind, atUs }) => (kind === 'grant' && atUs > sinceUs ? [atUs] : []));
   const progress = (sinceUs: number): Promise<unknown> =>
-    eventually(PATIENCE_MS, '200 grants', () => grantsSince(sinceUs).length >= 200 || undefined);
+    eventually(FAILOVER_MS, '200 grants', () => grantsSince(sinceUs).length >= 200 || undefined);
 
   /** Runs a failover under load, checks the history, and prints the outage. */
   async function survives(failOver: () => Promise<void>): Promise<void> {
@@ -78,7 +78,7 @@ describe('the documented settings on a Patroni cluster', function () {
 
   /** Resolves with whether the store still has the lease. A client whose server has died must first move. */
   function extend(client: Participant, name: string): Promise<boolean> {
-    return eventually(PATIENCE_MS, `the fate of ${name}`, async () => {
+    return eventually(FAILOVER_MS, `the fate of ${name}`, async () => {
       if ((await client.tryExtend(name)) === undefined) return true;
       return (await client.mayWrite(name)) ? undefined : false;
     });

@@ -1,9 +1,9 @@
 import type { Lease } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { addressOn, defaults } from '#support/postgres/postgres-stores.js';
-import { LOSSLESS, PATIENCE_MS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
+import { LOSSLESS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
 import { V0_5 } from '#support/releases.js';
 import { startServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
@@ -13,8 +13,7 @@ import { CommitCounter } from '../../../server/src/store/postgres/failover/commi
 
 const TRUSTED = [LOSSLESS, '--postgres-trusted-failover'];
 
-describe('a PostgreSQL failover while a server is silent', function () {
-  this.timeout(120_000);
+describe('a PostgreSQL failover while a server is silent', () => {
   const { pair, cleanups, sql, until, configure, cutReplication, serve, openStore, expectWholePause } =
     useReplicatedPair();
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Client, Lease } from '@holdfast/client';
 import pg from 'pg';
 import { CertificateAuthority } from '#support/certificate-authority.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
@@ -17,7 +17,6 @@ import type { Scene } from './scene.js';
 import { TIMEOUT_INCIDENTS } from './timeouts.js';
 
 const NAME = 'orders/42';
-const STEP_TIMEOUT_MS = 20_000;
 const FLOOD = 200;
 
 const NODES = ['ls', '--nodes'] as const;
@@ -51,7 +50,7 @@ function requestUntilTimeout(scene: Scene, client: Client, waitMs = 300): void {
 }
 
 async function until(what: string, scene: Scene, metric: RegExp): Promise<void> {
-  await eventually(STEP_TIMEOUT_MS, what, async () => metric.test(await scene.metrics()) || undefined);
+  await eventually(PATIENCE_MS, what, async () => metric.test(await scene.metrics()) || undefined);
 }
 
 export const INCIDENTS: readonly Incident[] = [
@@ -130,7 +129,7 @@ export const INCIDENTS: readonly Incident[] = [
       proxy.treat('down', { kind: 'delay', ms: 700 });
       requestUntilTimeout(scene, client);
       const before = Number(/store_call_seconds_count\{verb="acquire"\} (\d+)/.exec(await scene.metrics())?.[1]);
-      await eventually(STEP_TIMEOUT_MS, 'slow calls', async () => {
+      await eventually(PATIENCE_MS, 'slow calls', async () => {
         const now = Number(/store_call_seconds_count\{verb="acquire"\} (\d+)/.exec(await scene.metrics())?.[1]);
         return now > before + 1 || undefined;
       });
@@ -206,7 +205,7 @@ export const INCIDENTS: readonly Incident[] = [
         const client = clients[index] ?? clients[0];
         const both = client.using(first, async () => {
           holding += 1;
-          await eventually(STEP_TIMEOUT_MS, 'both jobs', () => holding === 2 || undefined);
+          await eventually(PATIENCE_MS, 'both jobs', () => holding === 2 || undefined);
           await client.acquire(second, { waitMs: 3_600_000 });
         });
         both.catch(() => undefined);
@@ -308,7 +307,7 @@ export const INCIDENTS: readonly Incident[] = [
       await deployment.redis(2).client.config('SET', 'maxmemory', '1');
       requestUntilTimeout(scene, await scene.client('web-1'), 5_000);
       await eventually(
-        60_000,
+        PATIENCE_MS,
         'word of the outage',
         async () => /^holdfast_store_available 0$/m.test(await scene.metrics()) || undefined,
       );

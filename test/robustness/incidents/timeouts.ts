@@ -1,12 +1,11 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import type { Incident } from './incident.js';
 import type { Scene } from './scene.js';
 
-const STEP_TIMEOUT_MS = 30_000;
 const WAIT = { waitMs: 100 } as const;
 
 /** Repeats a step until the scene ends, whether or not it fails. */
@@ -20,7 +19,7 @@ function keepDoing(scene: Scene, step: (round: number) => Promise<unknown>): voi
 }
 
 async function untilShown(scene: Scene, command: readonly string[], text: RegExp): Promise<void> {
-  await eventually(STEP_TIMEOUT_MS, `${text}`, async () => {
+  await eventually(PATIENCE_MS, `${text}`, async () => {
     return text.test((await runHoldfast(command, { env: scene.environment })).stdout) || undefined;
   });
 }
@@ -106,7 +105,7 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
       const [, checkout] = await twoReplicas(scene, 'web-1', 'checkout');
       const acquire = ['acquire', 'orders/42', '--ttl', '1s', '--wait', '30s', '--name', 'billing'];
       await runHoldfast(acquire, { server: scene.server.address });
-      await checkout.using('orders/42', { waitMs: STEP_TIMEOUT_MS }, () => sleep(500));
+      await checkout.using('orders/42', { waitMs: PATIENCE_MS }, () => sleep(500));
       await untilShown(scene, ['explain', 'orders/42'], /expired/);
     },
   },

@@ -9,7 +9,7 @@ import { setTimeout as elapsed } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { CertificateAuthority } from '#support/certificate-authority.js';
-import { awaitAll, eventually } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment, type Store } from '#support/deployment.js';
 import { startHoldfast } from '#support/holdfast-command.js';
 import { nodeProgram } from '#support/node-program.js';
@@ -82,7 +82,8 @@ describe('holders of every SDK keep their leases, and probes pass (L7), while', 
       const { address, httpUrl } = server;
       const rush = deployment.own(startRush({ kind, callers, address, httpUrl, ca, heldNames: SDKS }));
       // L7 does not cover a probe in the middle of thousands of TLS handshakes. The leases must last through them.
-      if (usesTls) await eventually(60_000, 'the handshakes', () => (rush.completed() > callers ? true : undefined));
+      if (usesTls)
+        await eventually(PATIENCE_MS, 'the handshakes', () => (rush.completed() > callers ? true : undefined));
       if (!hasSlowStore) deployment.own(throttle(server));
 
       const failed = await failedProbes(server, ca);

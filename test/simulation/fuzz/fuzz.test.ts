@@ -6,7 +6,6 @@ import { faultOf, inputOf, shrinkInput, type TargetName } from './targets.js';
 const CASES: Readonly<Record<TargetName, number>> = { sessions: 400, messages: 400, settings: 300 };
 /** Each takes some hundredths of a second. */
 const LOCK_CASES = 40;
-const FOR_AS_LONG_AS_MS = 60_000;
 
 describe('fuzzing in this process', () => {
   for (const [target, cases] of Object.entries(CASES) as [TargetName, number][]) {
@@ -17,7 +16,7 @@ describe('fuzzing in this process', () => {
         if (fault === undefined) continue;
         expect.fail(`${fault}; play it with make fuzz SEED=${seed}; ${JSON.stringify(shrinkInput(input, fault))}`);
       }
-    }).timeout(FOR_AS_LONG_AS_MS);
+    });
   }
 
   it('finds no violation in LockService calls', async () => {
@@ -26,7 +25,7 @@ describe('fuzzing in this process', () => {
         throw new Error(`${error}; play it with make fuzz SEED=${seed}`, { cause: error });
       });
     }
-  }).timeout(FOR_AS_LONG_AS_MS);
+  });
 
   it('generates the same input for the same seed', () => {
     for (const target of Object.keys(CASES) as TargetName[]) {

@@ -10,5 +10,5 @@ describe('fuzzing a server process', () => {
     } finally {
       await fuzz.stop();
     }
-  }).timeout(90_000);
+  });
 });

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { EmbeddedIntents } from '../../../server/src/store/embedded/intents/embedded-intents.js';
 import { LmdbLog } from '../../../server/src/store/embedded/lmdb/lmdb-log.js';
@@ -88,7 +88,7 @@ async function open(): Promise<IntentsUnderTest & { readonly directory: string }
     swept: async () => {
       // The sweep runs shortly after startup.
       await restart();
-      await eventually(5_000, 'a sweep', () =>
+      await eventually(PATIENCE_MS, 'a sweep', () =>
         [...opened.intentLog.finishedBy(clock.wallMs() - KEEP_MS)].length === 0 ? true : undefined,
       );
     },

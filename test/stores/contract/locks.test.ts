@@ -10,9 +10,7 @@ import { ServerCore } from '../../../server/src/core/server-core.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { systemRandom } from '../../../server/src/process/system-random.js';
 
-describe('LockService over real stores', function () {
-  this.timeout(60_000);
-
+describe('LockService over real stores', () => {
   describe('on Redis', () => {
     let cluster: RealCluster;
     before(async () => {

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type PgBouncer, startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import {
@@ -37,8 +37,7 @@ const UNUSUAL_DEFAULTS = [
   'intervalstyle = sql_standard',
 ];
 
-describe('the PostgreSQL store on a real database', function () {
-  this.timeout(60_000);
+describe('the PostgreSQL store on a real database', () => {
   let database: TestDatabase;
   before(async () => {
     database = await newLeaseDatabase(await sharedPostgres());
@@ -67,7 +66,7 @@ describe('the PostgreSQL store on a real database', function () {
           verify: async () => ({ version: 'unchecked' }),
         };
         const store = new PostgresStore(options, new PrimaryMonitor(options));
-        await eventually(10_000, 'a connection', () => store.nodes.report()[0]?.version || undefined);
+        await eventually(PATIENCE_MS, 'a connection', () => store.nodes.report()[0]?.version || undefined);
         return store;
       };
       describeLeaseStore(
@@ -143,10 +142,10 @@ describe('the PostgreSQL store on a real database', function () {
       const backends = `select from pg_stat_activity where datname = '${database.name}' and usename = 'holdfast'`;
       expect((await database.client.query(backends)).rowCount).to.be.at.most(2);
       for (const store of stores) store.listen({ released: () => undefined });
-      await eventually(10_000, 'hints', () => stores[2]?.messagingFault === undefined || undefined);
+      await eventually(PATIENCE_MS, 'hints', () => stores[2]?.messagingFault === undefined || undefined);
       expect(stores[0]?.messagingFault).to.be.a('string');
       await eventually(
-        10_000,
+        PATIENCE_MS,
         'the cause',
         () => stores[1]?.messagingFault?.match(/--postgres-direct-url/) ?? undefined,
       );

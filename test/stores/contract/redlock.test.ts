@@ -10,8 +10,7 @@ import type { StoreUnderTest } from './store-under-test.js';
 const CLOCK_MARGIN_MS = 4_000;
 const CLOCK_RATE_DRIFT = 0.01;
 
-describe('the redlock store on real nodes', function () {
-  this.timeout(30_000);
+describe('the redlock store on real nodes', () => {
   // Five do what three do, with more to lose: that is in `test/robustness/faults`.
   for (const size of [1, 3, 4, 'group'] as const) {
     describe(size === 'group' ? 'a group with Sentinels' : `${size} of them`, () => {

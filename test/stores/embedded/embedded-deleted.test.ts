@@ -8,8 +8,7 @@ import { StoreOperations } from '#support/stores/store-operations.js';
 import type { EmbeddedStore } from '../../../server/src/store/embedded/embedded-store.js';
 import type { StoreNotice } from '../../../server/src/store/embedded/open-embedded-store.js';
 
-describe('a deleted or replaced data directory', function () {
-  this.timeout(30_000);
+describe('a deleted or replaced data directory', () => {
   let parent: string;
   let directory: string;
   let notices: StoreNotice[];
@@ -113,8 +112,7 @@ describe('a deleted or replaced data directory', function () {
     await other.close();
   });
 
-  it('is reported as lost with more leases than a function call has room for arguments', async function () {
-    this.timeout(120_000);
+  it('is reported as lost with more leases than a function call has room for arguments', async () => {
     const store = await open(() => undefined);
     const on = new StoreOperations(() => store);
     const holder = grantee('holder', { ttlMs: 3_000 });

@@ -10,8 +10,7 @@ import { openDirectory, refusalOf } from '#support/embedded-directory.js';
 import type { EmbeddedStore } from '../../../server/src/store/embedded/embedded-store.js';
 import { GranterProcess } from './embedded-child.js';
 
-describe('the embedded store’s data directory', function () {
-  this.timeout(60_000);
+describe('the embedded store’s data directory', () => {
   let directory: string;
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'holdfast-directory-'));

@@ -12,8 +12,7 @@ const PAGE = 4_096;
 /** Offset of the last page number in a meta page. */
 const LAST_PAGE = 144;
 
-describe('the embedded store’s file', function () {
-  this.timeout(60_000);
+describe('the embedded store’s file', () => {
   let directory: string;
   let file: string;
   beforeEach(async () => {

@@ -7,8 +7,7 @@ import pg from 'pg';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
 import { endPool } from '#support/postgres/postgres-server.js';
 
-describe('once with an ORM that finds its transaction in the asynchronous context', function () {
-  this.timeout(30_000);
+describe('once with an ORM that finds its transaction in the asynchronous context', () => {
   const context = new AsyncLocalStorage<pg.PoolClient>();
   let ledger: Ledger;
   let pool: pg.Pool;

@@ -34,8 +34,7 @@ const refusal = (promise: PromiseLike<unknown>): Promise<unknown> =>
     (error: unknown) => error,
   );
 
-describe("once, with records in the application's PostgreSQL", function () {
-  this.timeout(30_000);
+describe("once, with records in the application's PostgreSQL", () => {
   let server: ServerProcess;
   let database: TestDatabase;
   let pool: pg.Pool;

@@ -38,8 +38,7 @@ type Run = (key: string, work?: (tx: pg.PoolClient) => unknown, options?: Option
 
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
 
-describe('once in a real application', function () {
-  this.timeout(30_000);
+describe('once in a real application', () => {
   let ledger: Ledger;
   let key: string;
 

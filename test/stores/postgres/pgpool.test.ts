@@ -6,10 +6,10 @@ import { connect } from '@holdfast/client';
 import { installRecords, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { freePort } from '#support/free-port.js';
 import { endPool, ownerOfClusters } from '#support/postgres/postgres-server.js';
-import { PATIENCE_MS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
+import { useReplicatedPair } from '#support/postgres/replicated-pair.js';
 import { startServer } from '#support/server-process.js';
 import { requireTools } from '#support/tools.js';
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import pg from 'pg';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
@@ -13,11 +13,9 @@ import type { AdvisoryStore } from '../../../server/src/store/postgres/advisory/
 import { Connection, type ConnectionOptions } from '../../../server/src/store/postgres/connection/connection.js';
 import { refusePooler } from '../../../server/src/store/postgres/connection/pooler-probe.js';
 
-const PATIENCE_MS = 10_000;
 const LONG = { ttlMs: 20_000 };
 
-describe('leases with advisory locks', function () {
-  this.timeout(30_000);
+describe('leases with advisory locks', () => {
   let database: TestDatabase;
   let session: pg.Client;
   const stores: AdvisoryStore[] = [];

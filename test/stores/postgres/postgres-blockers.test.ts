@@ -1,11 +1,10 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { resourceKey } from '../../../server/src/core/names.js';
 
-describe('the SQL sessions that keep a name from being granted', function () {
-  this.timeout(60_000);
+describe('the SQL sessions that keep a name from being granted', () => {
   let database: TestDatabase;
   let store: Awaited<ReturnType<typeof openStoreOn>>;
   const blockers = async (name: string) => (await store.nodes.blockers?.(resourceKey('default', name))) ?? [];
@@ -36,7 +35,7 @@ describe('the SQL sessions that keep a name from being granted', function () {
       expect(await blockers('a')).to.deep.equal([]);
       const { rows } = await database.client.query('select pg_backend_pid() as pid');
       await database.client.query(sql);
-      const blocker = await eventually(10_000, 'the blocker', async () => (await blockers('a'))[0]);
+      const blocker = await eventually(PATIENCE_MS, 'the blocker', async () => (await blockers('a'))[0]);
       expect(blocker.description).to.include(text).and.include(`pg_terminate_backend(${rows[0].pid})`);
       expect(blocker.isCertain).to.equal(isCertain);
       if (what !== 'a table lock') expect((await blockers('b')).filter((each) => each.isCertain)).to.deep.equal([]);

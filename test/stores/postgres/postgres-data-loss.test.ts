@@ -12,8 +12,7 @@ const MAX_TTL_MS = 30_000;
 /** A failover adds the time that servers may need to notice it. */
 const DETECTION_MS = 3_000;
 
-describe('PostgreSQL data-loss detection', function () {
-  this.timeout(30_000);
+describe('PostgreSQL data-loss detection', () => {
   let database: TestDatabase;
   const stores: PostgresStore[] = [];
 

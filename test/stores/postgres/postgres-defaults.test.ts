@@ -12,8 +12,7 @@ const SHARED = { mode: 'shared' } as const;
 const READ_CLAIMS = claims('a').map((claim) => ({ ...claim, ...SHARED }));
 const UNUSUAL = '-c default_transaction_isolation=serializable -c extra_float_digits=-15 -c array_nulls=off';
 
-describe('the PostgreSQL store under other defaults', function () {
-  this.timeout(30_000);
+describe('the PostgreSQL store under other defaults', () => {
   let database: TestDatabase;
   let store: PostgresStore;
   /** Calls the functions as a server up to 0.3.0 does: with the session's settings. */

@@ -23,8 +23,7 @@ const LIMITS = `select array_agg(setting::int) as ms from pg_settings
 const leaseOf = (name: string, token: bigint, ttlMs: number) => ({ tokens: new Map([[name, token]]), ttlMs });
 const limitsOf = async (client: pg.ClientBase | pg.Pool): Promise<number[]> => (await client.query(LIMITS)).rows[0].ms;
 
-describe('the limits of a fenced transaction', function () {
-  this.timeout(60_000);
+describe('the limits of a fenced transaction', () => {
   let database: TestDatabase;
   let pool: pg.Pool;
 

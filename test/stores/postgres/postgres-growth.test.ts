@@ -6,8 +6,7 @@ import { diagnoseDatabase } from '../../../server/src/store/postgres/diagnosis.j
 import { Purger } from '../../../server/src/store/postgres/purger.js';
 import type { SqlCall } from '../../../server/src/store/postgres/sql-call.js';
 
-describe('the size of the PostgreSQL tables', function () {
-  this.timeout(60_000);
+describe('the size of the PostgreSQL tables', () => {
   let database: TestDatabase;
   before(async () => {
     database = await newLeaseDatabase(await sharedPostgres());

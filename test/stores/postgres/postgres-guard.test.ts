@@ -5,7 +5,7 @@ import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import knex from 'knex';
 import pg from 'pg';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { endPool, ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 
@@ -18,8 +18,7 @@ const refusal = (promise: PromiseLike<unknown>): Promise<unknown> =>
     (error: unknown) => error,
   );
 
-describe('the PostgreSQL fencing guard', function () {
-  this.timeout(30_000);
+describe('the PostgreSQL fencing guard', () => {
   let database: TestDatabase;
   let pool: pg.Pool;
 
@@ -179,7 +178,7 @@ describe('the PostgreSQL fencing guard', function () {
         guardedTransaction(pool, fence(8n, 'a'), add(1)),
         guardedTransaction(pool, fence(8n, 'free'), (tx) => guard(tx, fence(8n, 'b'))),
       ]);
-      await eventually(20_000, 'two warnings', () => warnings[1]);
+      await eventually(PATIENCE_MS, 'two warnings', () => warnings[1]);
       const { rows } = await pool.query(recipe('pg_blocking_pids'));
       expect(rows.map(({ state }) => state)).to.deep.equal(['idle in transaction']);
       const end = recipe('pg_terminate_backend').replace('12345', rows[0].pid);

@@ -1,11 +1,10 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openIntentsOn } from '#support/postgres/postgres-stores.js';
 import type { PostgresIntents } from '../../../server/src/store/postgres/intents/postgres-intents.js';
 import { describeIntentStore, type IntentsUnderTest, KEEP_MS } from '../contract/intent-store-contract.js';
 
-describe('intents in a real PostgreSQL', function () {
-  this.timeout(60_000);
+describe('intents in a real PostgreSQL', () => {
   let database: TestDatabase;
   before(async () => {
     database = await newLeaseDatabase(await sharedPostgres());
@@ -33,7 +32,7 @@ describe('intents in a real PostgreSQL', function () {
         // The sweep runs shortly after the first request.
         await restart();
         await store.find({ namespace: 'default', key: 'any' });
-        await eventually(5_000, 'a sweep', async () =>
+        await eventually(PATIENCE_MS, 'a sweep', async () =>
           (await database.client.query(expired)).rowCount === 0 ? true : undefined,
         );
       },

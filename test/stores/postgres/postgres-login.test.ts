@@ -45,8 +45,7 @@ describe('logging in to PostgreSQL', () => {
     await client.query(text).finally(() => client.end());
   };
 
-  before(async function () {
-    this.timeout(120_000);
+  before(async () => {
     authority = new CertificateAuthority();
     server = await PostgresServer.start({
       files: { hba: HBA, ca: authority.pem, ...authority.issue('database').pem },

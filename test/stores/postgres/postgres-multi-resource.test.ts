@@ -6,8 +6,7 @@ import { StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { AcquireAnswer, AdoptAnswer, Grantee } from '../../../server/src/core/ports/index.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
-describe('multi-resource leases in the PostgreSQL store', function () {
-  this.timeout(30_000);
+describe('multi-resource leases in the PostgreSQL store', () => {
   let database: TestDatabase;
   let store: PostgresStore;
   let on: StoreOperations;

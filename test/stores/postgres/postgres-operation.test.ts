@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { PostgresServer, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { SmallDisk } from '#support/small-disk.js';
@@ -12,13 +12,11 @@ import type { AcquireAnswer } from '../../../server/src/core/ports/index.js';
 import { openPostgresStore } from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
-const PATIENCE_MS = 20_000;
 const LONG = { ttlMs: 20_000 };
 /** One crash is enough to lose a commit acknowledged before it was flushed. `make faults` runs more. */
 const CRASHES = Number(process.env['CRASHES'] ?? 2);
 
-describe('PostgreSQL outages', function () {
-  this.timeout(60_000);
+describe('PostgreSQL outages', () => {
   let disk: SmallDisk;
   let server: PostgresServer;
   let database: TestDatabase;

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { acquireEntry, grantee, resource } from '#support/stores/store-entries.js';
@@ -7,11 +7,9 @@ import { StoreOperations } from '#support/stores/store-operations.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
 const LONG = { ttlMs: 60_000 };
-const PATIENCE_MS = 20_000;
 const ignore = (): undefined => undefined;
 
-describe('the PostgreSQL store, with a backlog on its only connection,', function () {
-  this.timeout(60_000);
+describe('the PostgreSQL store, with a backlog on its only connection,', () => {
   let database: TestDatabase;
   let store: PostgresStore;
   let on: StoreOperations;

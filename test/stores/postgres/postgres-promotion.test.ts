@@ -6,8 +6,7 @@ import { NEEDS_STANDBY } from '../../../server/src/store/postgres/failover/commi
 const CEILING_MS = 600_000;
 
 /** The rules of the schema, with a promotion that is simulated by recording an earlier timeline. */
-describe('the pause after a PostgreSQL promotion', function () {
-  this.timeout(30_000);
+describe('the pause after a PostgreSQL promotion', () => {
   let database: TestDatabase;
   let current: string;
   let old: string;

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually, within } from '#support/deadline.js';
+import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
@@ -8,13 +8,10 @@ import { StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import { permitOwnerKey, permitsKey, slotKey } from '../../../server/src/core/names.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
-const PATIENCE_MS = 10_000;
-
 /** Builds an acquire entry for a client that is willing to wait. */
 const waitingEntry = (name: string, who: string) => ({ ...acquireEntry(name, grantee(who)), waits: true });
 
-describe('several PostgreSQL stores on one database', function () {
-  this.timeout(30_000);
+describe('several PostgreSQL stores on one database', () => {
   let database: TestDatabase;
   let stores: readonly PostgresStore[];
   let here: StoreOperations;

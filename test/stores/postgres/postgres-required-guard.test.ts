@@ -26,8 +26,7 @@ async function expectRefusal(write: Promise<unknown>, what?: string): Promise<vo
   expect(await errorOf(write), what).to.include({ code: 'HF004' });
 }
 
-describe('a table that requires the guard', function () {
-  this.timeout(60_000);
+describe('a table that requires the guard', () => {
   let database: TestDatabase;
   let client: pg.Client;
   let pool: pg.Pool;

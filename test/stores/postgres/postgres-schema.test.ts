@@ -42,8 +42,7 @@ union all select pg_get_triggerdef(t.oid) from pg_trigger t join relations r on 
 order by 1`;
 const LATEST = MIGRATIONS.at(-1)?.version ?? 0;
 
-describe('the PostgreSQL store schema', function () {
-  this.timeout(60_000);
+describe('the PostgreSQL store schema', () => {
   let database: TestDatabase;
   beforeEach(async () => {
     database = await (await sharedPostgres()).newDatabase();

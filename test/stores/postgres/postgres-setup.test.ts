@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import {
@@ -22,8 +22,7 @@ const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 const PAUSED = 'nothing is granted for another';
 
-describe('a database as administrators set it up', function () {
-  this.timeout(30_000);
+describe('a database as administrators set it up', () => {
   let database: TestDatabase;
   const stores: { close(): Promise<void> }[] = [];
 
@@ -162,7 +161,11 @@ describe('a database as administrators set it up', function () {
       // The row lock delays the next registration, and calls that overlap make the pool grow.
       await sql('begin; select from holdfast.state for update');
       for (const message of ['a', 'b']) long.broadcast([message]);
-      await eventually(10_000, 'a heartbeat', async () => (await sql('select from pg_locks where not granted'))[0]);
+      await eventually(
+        PATIENCE_MS,
+        'a heartbeat',
+        async () => (await sql('select from pg_locks where not granted'))[0],
+      );
       const closed = long.close();
       await Promise.race([closed, sql('select pg_sleep(0.1)')]);
       await sql('commit');
@@ -177,7 +180,7 @@ describe('a database as administrators set it up', function () {
       silentMs = 4 * MINUTE_MS;
       expect(await on.extend('a', 'h', token)).to.equal('unknown');
       await eventually(
-        10_000,
+        PATIENCE_MS,
         'an extension',
         async () => (await on.extend('a', 'h', token)) === 'renewed' || undefined,
       );

@@ -12,8 +12,7 @@ import { onConnection } from '../../../server/src/store/postgres/schema/manual-m
 /** Trusts the tests' own connections, and requires a matching client certificate from the server's role. */
 const HBA = ['local all all trust', 'hostssl all holdfast all cert', 'host all postgres all trust', ''].join('\n');
 
-describe('a database that requires mTLS', function () {
-  this.timeout(30_000);
+describe('a database that requires mTLS', () => {
   let authority: CertificateAuthority;
   let stranger: CertificateAuthority;
   let mine: Issued;

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import fc from 'fast-check';
 import { Redis } from 'ioredis';
-import { within } from '#support/deadline.js';
+import { PATIENCE_MS, within } from '#support/deadline.js';
 import { nodeAddress } from '#support/node-address.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { recordOf } from '#support/redlock/admit-nodes.js';
@@ -16,7 +16,6 @@ import { ModelSide } from './conformance-model.js';
 import { hintsChannel, type LoadedScripts, RealSide } from './conformance-redis.js';
 import { type Answer, NODE, type Step } from './conformance-steps.js';
 
-const HINTS_DEADLINE_MS = 5_000;
 /** A machine stall during a call skews the times. It will not recur at the same step, so the sequence is repeated. */
 const STALL_MS = 25;
 const MAX_TRIES = 4;
@@ -126,7 +125,7 @@ export class ConformanceBench {
       this.#ended = resolve;
     });
     await this.redis.client.publish(hintsChannel, this.#end);
-    await within(HINTS_DEADLINE_MS, 'all hints', ended);
+    await within(PATIENCE_MS, 'all hints', ended);
     return this.#hints.slice(0, -1);
   }
 }

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { RealCluster } from '#support/redlock/real-cluster.js';
 import { grantee, hashOf, resource } from '#support/stores/store-entries.js';
 import { tokenOf } from '#support/stores/store-operations.js';
@@ -17,8 +17,7 @@ function known(answer: HoldersAnswer): readonly HolderRecord[] {
   return answer.holders;
 }
 
-describe('reading holders from three Redis nodes', function () {
-  this.timeout(120_000);
+describe('reading holders from three Redis nodes', () => {
   let cluster: RealCluster;
   let store: RedlockStore;
 
@@ -73,8 +72,8 @@ describe('reading holders from three Redis nodes', function () {
     await plant([1, 2], { [KEY]: VALUE });
     await cluster.redis(2).client.flushall();
     expect(await read()).to.include({ kind: 'unknown' });
-    await eventually(5_000, 'a quorum read', async () => (await read('b')).kind === 'known' || undefined);
-    const listed = await eventually(5_000, 'a listing', () =>
+    await eventually(PATIENCE_MS, 'a quorum read', async () => (await read('b')).kind === 'known' || undefined);
+    const listed = await eventually(PATIENCE_MS, 'a listing', () =>
       list()
         .then(known)
         .catch(() => undefined),
@@ -101,7 +100,7 @@ describe('reading holders from three Redis nodes', function () {
     for (const { client } of cluster.redises) {
       await client.del(await client.keys(`${KEY}*`));
       store.extend([{ resource: resource('a'), hash: HOLDER.hash, token, ttlMs: HOLDER.ttlMs }], () => undefined);
-      await eventually(5_000, 'the repair', async () => (await client.get(KEY)) ?? undefined);
+      await eventually(PATIENCE_MS, 'the repair', async () => (await client.get(KEY)) ?? undefined);
     }
     expect(await store.nodes.seal(resource('a'), token)).to.equal('sealed');
     const [held] = known(await read());

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { redisFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
@@ -12,7 +12,6 @@ import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const PAGE = 'docs/operations/redis-nodes.md';
 const QUICK = ['--default-ttl', '1s', '--max-ttl', '1s', '--redis-window', '600ms'];
-const DONE_MS = 40_000;
 
 /** The output of `holdfast ls --nodes --json`. */
 interface Listed {
@@ -21,8 +20,7 @@ interface Listed {
   readonly nodes: readonly { readonly state: string; readonly memory: string }[];
 }
 
-describe('the manual’s procedures for Redis nodes', function () {
-  this.timeout(120_000);
+describe('the manual’s procedures for Redis nodes', () => {
   let redises: readonly RedisServer[];
   const servers: ServerProcess[] = [];
 
@@ -42,7 +40,7 @@ describe('the manual’s procedures for Redis nodes', function () {
   }
 
   const refused = (server: ServerProcess): Promise<unknown> =>
-    eventually(DONE_MS, 'its refusal', () => {
+    eventually(PATIENCE_MS, 'its refusal', () => {
       return server.logs.some(({ event }) => event === 'configuration_conflict') || undefined;
     });
 
@@ -51,7 +49,7 @@ describe('the manual’s procedures for Redis nodes', function () {
   }
 
   const allVote = (server: ServerProcess, count: number): Promise<Listed> =>
-    eventually(DONE_MS, `${count} nodes that vote`, async () => {
+    eventually(PATIENCE_MS, `${count} nodes that vote`, async () => {
       const found = await listed(server);
       const voting = found.nodes.filter(({ state }) => state === 'admitted').length;
       return voting === count && found.quorum === (count >> 1) + 1 ? found : undefined;
@@ -96,7 +94,7 @@ describe('the manual’s procedures for Redis nodes', function () {
     await redis(3).restart({ empty: true });
     expect((await allVote(server, 3)).nodes[2]?.memory).to.not.equal(before.nodes[2]?.memory);
     const moved = await serverOver([1, 2, 4]);
-    await eventually(DONE_MS, 'the other two', async () => (await listed(moved)).generation > 0 || undefined);
+    await eventually(PATIENCE_MS, 'the other two', async () => (await listed(moved)).generation > 0 || undefined);
     await grants(moved);
     await follow('replace', moved);
     await allVote(moved, 3);

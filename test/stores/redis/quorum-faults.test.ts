@@ -14,8 +14,7 @@ const HOUR_MS = 3_600_000;
 const MINORITY = [1, 2];
 const ALL = [1, 2, 3, 4, 5];
 
-describe('the Redis store on five real nodes', function () {
-  this.timeout(60_000);
+describe('the Redis store on five real nodes', () => {
   let cluster: RealCluster;
   let store: RedlockStore;
   const on = new StoreOperations(() => store);

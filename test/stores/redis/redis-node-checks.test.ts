@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nodeAddress } from '#support/node-address.js';
 import { nextValue, nodeEntry } from '#support/redis-entries.js';
 import { NodeRig, SETTINGS } from '#support/redis-node-rig.js';
@@ -67,7 +67,7 @@ describe('checking a Redis node', () => {
     await clock.advance(4_999);
     expect(verifications(node)).to.equal(1);
     await clock.advance(1);
-    await eventually(5_000, 'the second verification', () => verifications(node) === 2 || undefined);
+    await eventually(PATIENCE_MS, 'the second verification', () => verifications(node) === 2 || undefined);
     expect(node.events[1]).to.deep.equal(node.events[0]);
   });
 
@@ -77,7 +77,7 @@ describe('checking a Redis node', () => {
     await redis.client.replicaof('127.0.0.1', '1');
     await redis.client.replicaof('NO', 'ONE');
     await clock.advance(5_000);
-    await eventually(5_000, 'the second verification', () => verifications(node) === 2 || undefined);
+    await eventually(PATIENCE_MS, 'the second verification', () => verifications(node) === 2 || undefined);
     const [before, down, after] = node.events;
     expect(down).to.deep.nested.include({ kind: 'down', 'fault.kind': 'unverified' });
     expect(after).not.to.deep.equal(before);
@@ -88,7 +88,7 @@ describe('checking a Redis node', () => {
     await node.waitForEvent(({ kind }) => kind === 'verified');
     await node.declare();
     // The pause below would hold up the first self-test, and the check behind it.
-    await eventually(5_000, 'the self-test', () => node.node.messagingFault === undefined || undefined);
+    await eventually(PATIENCE_MS, 'the self-test', () => node.node.messagingFault === undefined || undefined);
     await redis.client.config('SET', 'maxmemory-policy', 'volatile-ttl');
     // The node fails the check at once, and shortly afterwards accepts a call that was already sent.
     await redis.client.call('CLIENT', 'PAUSE', '60000', 'WRITE');
@@ -119,7 +119,7 @@ describe('checking a Redis node', () => {
     expect(reply).to.deep.equal({ kind: 'fault', fault });
     await clock.advance(1_000);
     await redis.client.config('SET', 'maxmemory-policy', 'noeviction');
-    await eventually(5_000, 'that it is used again', async () => {
+    await eventually(PATIENCE_MS, 'that it is used again', async () => {
       await clock.advance(1_000);
       return verifications(node) === 2 || undefined;
     });
@@ -129,13 +129,13 @@ describe('checking a Redis node', () => {
   it('times out after three seconds, and reconnects until the node answers', async () => {
     redis.pause();
     const node = await opened();
-    await eventually(5_000, 'that it is given up', async () => {
+    await eventually(PATIENCE_MS, 'that it is given up', async () => {
       await clock.advance(500);
       return node.events.length === 1 || undefined;
     });
     expect((await node.down()).kind).to.equal('timed_out');
     redis.resume();
-    await eventually(5_000, 'that it is verified', async () => {
+    await eventually(PATIENCE_MS, 'that it is verified', async () => {
       await clock.advance(100);
       return verifications(node) === 1 || undefined;
     });

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { bookkeeping, hashOf, nextValue, nodeEntry, TTL_MS, tokenOf } from '#support/redis-entries.js';
 import { NodeRig } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
@@ -107,7 +107,7 @@ describe('a failing Redis node', () => {
     await rm(redis.directory, { recursive: true });
     await redis.client.config('SET', 'save', '3600 1');
     await redis.client.bgsave();
-    await eventually(5_000, 'the background save to fail', async () => {
+    await eventually(PATIENCE_MS, 'the background save to fail', async () => {
       const persistence = await redis.client.info('persistence');
       return persistence.includes('rdb_last_bgsave_status:err') ? true : undefined;
     });

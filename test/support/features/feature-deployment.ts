@@ -1,5 +1,5 @@
 import { type Client, connect } from '@holdfast/client';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { Deployment, type Store } from '../deployment.js';
 import { type CommandRun, type RunningCommand, startHoldfast } from '../holdfast-command.js';
 import { PostgresServer } from '../postgres/postgres-server.js';
@@ -56,7 +56,7 @@ export class FeatureDeployment extends Deployment {
   /** Repeats `load` until one running replica has answered all acquires for `forMs`, and returns its index. */
   async onlyBusyReplica(load: () => Promise<unknown>, forMs: number): Promise<number> {
     const counts = () => Promise.all(this.servers.map((each) => (this.running.includes(each) ? acquiresAt(each) : 0)));
-    return await eventually(60_000, 'all clients to use one replica', async () => {
+    return await eventually(PATIENCE_MS, 'all clients to use one replica', async () => {
       const [before, untilMs] = [await counts(), performance.now() + forMs];
       while (performance.now() < untilMs) await load();
       const busy = (await counts()).flatMap((count, index) => (count === before[index] ? [] : [index]));

@@ -1,7 +1,6 @@
 import type { Store } from '../deployment.js';
 import { FeatureDeployment } from './feature-deployment.js';
 
-const TIMEOUT_MS = 60_000;
 const TITLES: Readonly<Record<Store, string>> = {
   embedded: 'one embedded server',
   postgres: 'three replicas behind nginx on PostgreSQL',
@@ -11,8 +10,7 @@ const TITLES: Readonly<Record<Store, string>> = {
 /** One top-level suite per store. It starts the deployment that the features of all files share. */
 const SUITES = (Object.keys(TITLES) as Store[]).map((store) => {
   const shared = new FeatureDeployment(store);
-  const parent = describe(`${TITLES[store]}:`, function () {
-    this.timeout(TIMEOUT_MS);
+  const parent = describe(`${TITLES[store]}:`, () => {
     before(() => shared.start());
     after(() => shared.stop());
   });
@@ -35,8 +33,7 @@ export function feature(
   const { serverArgs } = options;
   for (const { store, shared, parent } of SUITES) {
     const deployment = serverArgs === undefined ? shared : new FeatureDeployment(store, options.token);
-    const suite = describe(title, function () {
-      this.timeout(TIMEOUT_MS);
+    const suite = describe(title, () => {
       if (serverArgs !== undefined) before(async () => deployment.start(await serverArgs()));
       define(deployment);
       afterEach(() => deployment.closeClients());

@@ -3,12 +3,10 @@ import { once } from 'node:events';
 import { chown, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { freePort } from '../free-port.js';
 import { requireTools } from '../tools.js';
 import { ownerOfClusters, type PostgresServer } from './postgres-server.js';
-
-const READY_MS = 10_000;
 
 /** A PgBouncer in front of a test database, in transaction mode by default. */
 export interface PgBouncer {
@@ -43,7 +41,7 @@ export async function startPgBouncer(
   if (owner.uid !== undefined) await chown(path('pgbouncer.ini'), owner.uid, owner.gid ?? 0);
   const child = spawn('pgbouncer', [path('pgbouncer.ini')], { ...owner, stdio: 'ignore' });
   const ended = once(child, 'exit');
-  await eventually(READY_MS, 'PgBouncer', () => accepts(port));
+  await eventually(PATIENCE_MS, 'PgBouncer', () => accepts(port));
   return {
     port,
     stop: async () => {

@@ -19,12 +19,9 @@ import {
 } from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 import { MIGRATIONS, sqlOf } from '../../../server/src/store/postgres/schema/migrations.js';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { blocksOf, pageText } from '../markdown-blocks.js';
 import { type PostgresServer, TestDatabase } from './postgres-server.js';
-
-/** How long a store may take to be connected, on a loaded machine. */
-const READY_DEADLINE_MS = 10_000;
 
 export type StoreChanges = Partial<OpenPostgresStoreOptions> & {
   /** Port of a pooler in front of the database. */
@@ -47,9 +44,7 @@ export async function newLeaseDatabase(server: PostgresServer): Promise<TestData
 export async function openStoreOn(database: TestDatabase, changes: StoreChanges = {}): Promise<PostgresStore> {
   const { port, ...others } = changes;
   const store = openPostgresStore({ ...defaults(database.url), address: addressOn(database, port), ...others });
-  await eventually(READY_DEADLINE_MS, 'a connection', () =>
-    store.nodes.report()[0]?.version === '' ? undefined : true,
-  );
+  await eventually(PATIENCE_MS, 'a connection', () => (store.nodes.report()[0]?.version === '' ? undefined : true));
   return store;
 }
 
@@ -70,7 +65,7 @@ export function startAdvisoryOn(database: TestDatabase, changes: AdvisoryChanges
 
 export async function openAdvisoryOn(database: TestDatabase, changes: AdvisoryChanges = {}): Promise<AdvisoryStore> {
   const store = startAdvisoryOn(database, changes);
-  await eventually(READY_DEADLINE_MS, 'a connection', () => (store.isReady ? true : undefined));
+  await eventually(PATIENCE_MS, 'a connection', () => (store.isReady ? true : undefined));
   return store;
 }
 

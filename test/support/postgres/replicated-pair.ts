@@ -1,13 +1,12 @@
 import { connect } from '@holdfast/client';
 import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { postgresFlags } from '../deployment.js';
 import { canGrant, startServer } from '../server-process.js';
 import { StoreOperations } from '../stores/store-operations.js';
 import { PostgresServer, type TestDatabase } from './postgres-server.js';
 import { addressOn, newLeaseDatabase, openStoreOn, type StoreChanges } from './postgres-stores.js';
 
-export const PATIENCE_MS = 40_000;
 export const LOSSLESS = '--postgres-lossless-failover';
 /** The whole pause outlasts every test, so a grant after a promotion proves that it has ended early. */
 const MAX_TTL_MS = 600_000;

@@ -7,13 +7,10 @@ import {
   type OpenRedlockStoreOptions,
   openRedlockStore,
 } from '../../../server/src/store/redlock/open-redlock-store.js';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { nodeAddress } from '../node-address.js';
 import { GROUP, RedisGroup } from '../redis-group.js';
 import { type RedisOptions, type RedisServer, startRedisServers } from '../redis-server.js';
-
-/** How long a store may take to be ready to grant, on a loaded machine. */
-const READY_DEADLINE_MS = 10_000;
 
 export type StoreChanges = Partial<Omit<OpenRedlockStoreOptions, 'nodes'>>;
 
@@ -63,7 +60,7 @@ export class RealCluster {
 
   async declareNew(store: RedlockStore): Promise<void> {
     const answers = new Set<string>();
-    await eventually(READY_DEADLINE_MS, 'the declaration of a new cluster', async () => {
+    await eventually(PATIENCE_MS, 'the declaration of a new cluster', async () => {
       const outcome = await store.nodes.declareNew();
       answers.add(JSON.stringify(outcome));
       return outcome.kind === 'done' ? outcome : undefined;
@@ -74,7 +71,7 @@ export class RealCluster {
   }
 
   /** Resolves when the store sees `count` voting nodes. */
-  async admitted(store: RedlockStore, count: number, withinMs = READY_DEADLINE_MS): Promise<void> {
+  async admitted(store: RedlockStore, count: number, withinMs = PATIENCE_MS): Promise<void> {
     await eventually(withinMs, `${count} admitted nodes`, () => {
       const admitted = store.nodes.report().filter(({ state }) => state === 'admitted');
       return admitted.length >= count ? admitted : undefined;

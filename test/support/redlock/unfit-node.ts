@@ -1,5 +1,5 @@
 import { mkdir, rm } from 'node:fs/promises';
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import type { RedisServer } from '../redis-server.js';
 
 /** Conditions that make a node unusable without losing data. */
@@ -18,7 +18,6 @@ export const UNFITNESSES = [
 ] as const;
 export type Unfitness = (typeof UNFITNESSES)[number];
 
-const SAVED_WITHIN_MS = 10_000;
 const MOST_CLIENTS = '10000';
 
 /** Makes a node unusable. The test's own connection stays open. */
@@ -76,7 +75,7 @@ export async function makeFit({ client, directory }: RedisServer, after: Unfitne
 }
 
 async function saved(client: RedisServer['client'], status: 'ok' | 'err'): Promise<void> {
-  await eventually(SAVED_WITHIN_MS, `the last snapshot ${status}`, async () => {
+  await eventually(PATIENCE_MS, `the last snapshot ${status}`, async () => {
     const info = await client.info('persistence');
     return info.includes(`rdb_last_bgsave_status:${status}`) || undefined;
   });

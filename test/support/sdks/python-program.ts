@@ -1,7 +1,7 @@
 import { type ChildProcessWithoutNullStreams, type SpawnOptionsWithoutStdio, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { eventually } from '../deadline.js';
-import { PATIENCE_MS, PYTHON } from './worker.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
+import { PYTHON } from './worker.js';
 
 /** A running Python process, in a process group of its own. */
 export class PythonProgram {

@@ -1,15 +1,12 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { awaitAll, eventually } from '../deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '../deadline.js';
 import { TcpProxy } from '../tcp-proxy.js';
 import { PROGRAMS, SDKS, type Sdk, usesHttp } from './clients.js';
 import type { BackgroundStep, FullJob, Job, Outcome, Step, WorkerEvent } from './protocol.js';
 
 export { PYTHON } from './clients.js';
-
-/** Generous, for a busy machine. Every wait is for an event. */
-export const PATIENCE_MS = 60_000;
 
 /** A server, or a load balancer in front of several. */
 export interface Endpoint {

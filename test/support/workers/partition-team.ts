@@ -1,8 +1,6 @@
-import { eventually } from '../deadline.js';
+import { eventually, PATIENCE_MS } from '../deadline.js';
 import { Actor } from './actor.js';
 import type { PartitionEvent } from './worker-protocol.js';
-
-const BALANCE_MS = 60_000;
 
 export type PartitionWorker = Actor<{ readonly kind: 'leave' }, PartitionEvent>;
 type Report = Extract<PartitionEvent, { kind: 'owns' }>;
@@ -30,7 +28,7 @@ export class PartitionTeam {
   /** Waits until these workers own all partitions, in shares that differ by at most one. Returns their partitions. */
   balanced(workers: readonly PartitionWorker[]): Promise<readonly (readonly string[])[]> {
     const seen = workers.map(({ said }) => said.length);
-    return eventually(BALANCE_MS, `even shares among ${workers.map(({ name }) => name)}`, () => {
+    return eventually(PATIENCE_MS, `even shares among ${workers.map(({ name }) => name)}`, () => {
       const reports = workers.map(({ said }, index) => said.slice(seen[index]).findLast(isReport));
       const shares = reports.map((report) => report?.owned.map(({ partition }) => partition) ?? []);
       const sizes = shares.map(({ length }) => length);

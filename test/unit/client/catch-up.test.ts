@@ -14,8 +14,7 @@ const MINUTE = 60_000;
 const CATCH_UP: CatchUp = { withinMs: 10 * MINUTE, since: new Date(0) };
 const RETRY: CatchUp = { ...CATCH_UP, ifUnknown: 'retry' };
 
-describe('a job', function () {
-  this.timeout(60_000);
+describe('a job', () => {
   let clock: VirtualClock;
   let server: InProcessServer;
   let clients: Client[];

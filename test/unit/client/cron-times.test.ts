@@ -44,8 +44,7 @@ function nestTicks(job: CronJob, fromMs: number, untilMs: number, withinMs: numb
 
 for (const [zone, changes] of Object.entries(CHANGES)) {
   for (const change of changes) {
-    describe(`when the clocks change in ${zone} at ${change}`, function () {
-      this.timeout(60_000);
+    describe(`when the clocks change in ${zone} at ${change}`, () => {
       const { now } = Date;
       afterEach(() => {
         mock.timers.reset();

@@ -15,8 +15,7 @@ const MINUTE_MS = 60_000;
 const CRON = { cron: '* * * * *', timeZone: 'Europe/Berlin' };
 const catchUp = { withinMs: 60 * MINUTE_MS, since: new Date(0) };
 
-describe('schedule', function () {
-  this.timeout(30_000);
+describe('schedule', () => {
   let holdfast: TestServer;
   let client: Client;
   /** The whole minute that lies 30 s before the start of each test. */

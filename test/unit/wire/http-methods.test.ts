@@ -51,8 +51,7 @@ describe(PAGE, () => {
     expect(listed).to.have.members(METHODS.map(({ path }) => path.split('/').at(-1)));
   });
 
-  it('shows what a server answers', async function () {
-    this.timeout(20_000);
+  it('shows what a server answers', async () => {
     const examples = [...page.matchAll(/^### (\w+)$.*?^> ([^\n]+)\n< ([^\n]+)/gms)];
     const isRelease = ([, method]: readonly string[]): number => Number(method === 'Release');
     examples.sort((a, b) => isRelease(a) - isRelease(b));

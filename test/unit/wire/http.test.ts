@@ -11,7 +11,7 @@ import { type Server, startServer } from '@holdfast/server';
 import { expect } from 'chai';
 import { CertificateAuthority } from '#support/certificate-authority.js';
 import { CoreRig } from '#support/core-rig.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type Served, serve } from '#support/wire/served.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
@@ -35,8 +35,7 @@ async function send(url: string, body?: string | Buffer | object, headers: objec
   return { status: response.statusCode, headers: response.headers, content, ...json };
 }
 
-describe('the HTTP listener', function () {
-  this.timeout(20_000);
+describe('the HTTP listener', () => {
   const authority = new CertificateAuthority();
   const start = (name: string, options: object): Promise<Server> =>
     startServer({
@@ -233,7 +232,7 @@ describe('the HTTP listener', function () {
       );
       const waiters = async (test: (waiters: { passedOver?: boolean }[]) => boolean) =>
         test((await send(`${url}/holdfast.v1.AdminService/ExplainResource`, name)).waiters) || undefined;
-      await eventually(5_000, 'two waiters', () => waiters(({ length }) => length === 2));
+      await eventually(PATIENCE_MS, 'two waiters', () => waiters(({ length }) => length === 2));
       abort.abort();
       await gone;
       await eventually(5_000, 'absent waiters', () => waiters((all) => all.every(({ passedOver }) => passedOver)));
@@ -298,7 +297,7 @@ describe('the HTTP listener', function () {
       const waiting = send(url + ACQUIRE, { ...lock('app/door'), waitMs: 60_000 }, bearer(leaver), client);
       const explain = () =>
         send(`${url}/holdfast.v1.AdminService/ExplainResource`, { name: 'app/door' }, bearer(leaver), client);
-      await eventually(5_000, 'the waiter', async () => (await explain()).waiterCount);
+      await eventually(PATIENCE_MS, 'the waiter', async () => (await explain()).waiterCount);
       file('tokens', app.line);
       expect(await waiting).to.include({ status: 401 });
       expect((await watching).content).to.match(/"holder".*"code":"unauthenticated"/s);

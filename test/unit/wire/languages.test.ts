@@ -16,8 +16,7 @@ function blocksBelow(heading: string): readonly Block[] {
   return blocksOf(PAGE, section ?? '');
 }
 
-describe(`${PAGE}: locks in`, function () {
-  this.timeout(120_000);
+describe(`${PAGE}: locks in`, () => {
   let core: RealCore;
   let served: Served;
   const here = (text = ''): string => text.replaceAll('localhost:7420', served.target);

@@ -1,12 +1,10 @@
 import { connect } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { startServer } from '#support/server-process.js';
 
-describe('The error for a configurable limit', function () {
-  this.timeout(60_000);
-
+describe('The error for a configurable limit', () => {
   it('names its flag', async () => {
     const limits = ['--max-sessions', '3', '--max-requests-per-session', '1', '--max-waiters-per-resource', '1'];
     const server = await startServer({ args: ['--http-listen', '127.0.0.1:0', '--max-unary-locks', '1', ...limits] });
@@ -18,7 +16,7 @@ describe('The error for a configurable limit', function () {
       expect(await holder.tryAcquire('b').catch(String)).to.include('--max-requests-per-session');
       waiter.acquire('a').catch(() => undefined);
       await using third = await connect(server.address);
-      const full = await eventually(30_000, 'a full queue', async () => {
+      const full = await eventually(PATIENCE_MS, 'a full queue', async () => {
         const refusal = await third.acquire('a', { waitMs: 50 }).catch(String);
         return String(refusal).includes('too many') ? refusal : undefined;
       });

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import type { MethodCodec } from '../../../server/src/rpc/http/method-codec.js';
 import { readCallBody } from '../../../server/src/rpc/http/request-body.js';
@@ -18,9 +18,9 @@ describe('the body of an HTTP call', () => {
     try {
       call.write(first);
       const [received] = (await once(server, 'request')) as [IncomingMessage];
-      await eventually(10_000, 'the first piece', () => received.readableLength > 0 || undefined);
+      await eventually(PATIENCE_MS, 'the first piece', () => received.readableLength > 0 || undefined);
       call.end(second);
-      await eventually(10_000, 'the second piece', () => received.complete || undefined);
+      await eventually(PATIENCE_MS, 'the second piece', () => received.complete || undefined);
       const unary = { definition: { responseStream: false } } as MethodCodec;
       const body = await readCallBody(received, unary, { maxBytes: 1_000, withinMs: 10_000, clock: systemClock });
       expect(String(body)).to.equal(first + second);

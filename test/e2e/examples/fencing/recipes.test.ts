@@ -13,7 +13,7 @@ import { type ServerProcess, startServer } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
 import { STORES, variablesFor } from './stores.js';
 
-const PATIENCE_MS = 90_000;
+const START_MS = 90_000;
 const FOLDER = join(ROOT, 'build/fencing');
 const RECIPES = documentPages()
   .flatMap((page) => blocksOf(page, pageText(page)))
@@ -44,7 +44,7 @@ const client = {
 `;
 
 describe('the fencing recipes for other stores', function () {
-  this.timeout(2 * PATIENCE_MS);
+  this.timeout(2 * START_MS);
   let server: ServerProcess;
   let tools: string;
 
@@ -95,7 +95,7 @@ describe('the fencing recipes for other stores', function () {
       /** Starts a holder and waits until it is about to read or write. Returns the function that lets it finish. */
       async function stall(place: 'read' | 'write', how: 'frozen' | 'renewing', limitMs = '5000') {
         const { child, ended, output } = node(`${index}.ts`, place, limitMs);
-        expect(await eventually(PATIENCE_MS, 'a holder', () => output() || undefined)).to.equal('reached\n');
+        expect(await eventually(START_MS, 'a holder', () => output() || undefined)).to.equal('reached\n');
         if (how === 'frozen') child.kill('SIGSTOP');
         return (): Promise<string> => {
           child.stdin.write('\n');
@@ -119,7 +119,7 @@ describe('the fencing recipes for other stores', function () {
         const PATH = `${tools}:${process.env['PATH']}`;
         env = { ...variablesFor(await freePort()), HOLDFAST_SERVER: server.address, HOME: home, PATH };
         const { child, output } = start(home, 'sh', '-ec', store.serve);
-        await eventually(PATIENCE_MS, name, async () => {
+        await eventually(START_MS, name, async () => {
           await sleep(1_000);
           expect(child.exitCode, output()).to.equal(null);
           return (await execute(store.create)) === '' || undefined;

@@ -1,9 +1,8 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { requireTools } from '#support/tools.js';
 
-const READY_MS = 5_000;
 /** Number of /30 subnets in 198.18.0.0/15, the range reserved for network tests. */
 const NETS = 2 ** 15;
 const FAR_DEVICE = 'far';
@@ -103,7 +102,7 @@ export class NetworkNamespace {
     // A failed spawn is detected by the missing process id.
     keeper.on('error', () => undefined);
     const network = (pid: number | 'self' = 'self'): string => readlinkSync(`/proc/${pid}/ns/net`);
-    await eventually(READY_MS, 'a network namespace', () => {
+    await eventually(PATIENCE_MS, 'a network namespace', () => {
       if (keeper.exitCode !== null || keeper.pid === undefined) throw new Error('unshare --net failed');
       return network(keeper.pid) !== network() || undefined;
     });

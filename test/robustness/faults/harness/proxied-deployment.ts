@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { awaitAll, eventually } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment, numbered, type ServerConfig } from '#support/deployment.js';
 import { lockKey } from '#support/redlock/node-keys.js';
 import type { ServerProcess } from '#support/server-process.js';
@@ -177,7 +177,7 @@ export class ProxiedDeployment extends Deployment {
 
   /** Resolves when `count` requests in total wait at these servers (default: all). */
   async waiting(count: number, servers = this.servers.map((_, index) => index + 1)): Promise<void> {
-    await eventually(STEP_TIMEOUT_MS, `${count} waiting`, async () => {
+    await eventually(PATIENCE_MS, `${count} waiting`, async () => {
       const waiters = await Promise.all(servers.map((server) => this.metric('holdfast_waiters', server)));
       return waiters.reduce((sum, each) => sum + each, 0) === count ? true : undefined;
     });
@@ -191,7 +191,7 @@ export class ProxiedDeployment extends Deployment {
     const signs = [/^holdfast_node_state\{.*state="admitted"\} 1$/gm, /^holdfast_node_clock_offset_seconds\{/gm];
     const count = this.plan.group ? 1 : this.plan.nodes;
     const hasAll = (text: string): boolean => signs.every((sign) => text.match(sign)?.length === count);
-    await eventually(STEP_TIMEOUT_MS, 'all nodes voting at all servers', async () => {
+    await eventually(PATIENCE_MS, 'all nodes voting at all servers', async () => {
       const texts = await Promise.all(this.servers.map((_, index) => this.metrics(index + 1)));
       return texts.every(hasAll) || undefined;
     });

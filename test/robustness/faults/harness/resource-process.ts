@@ -3,12 +3,11 @@ import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { ResourceAddress } from '#support/client-process.js';
-import { eventually, within } from '#support/deadline.js';
+import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { nodeProgram } from '#support/node-program.js';
 import type { Entry, ResourceReady } from './resource-protocol.js';
 
 const MAIN = fileURLToPath(new URL('./resource-main.ts', import.meta.url));
-const STEP_TIMEOUT_MS = 20_000;
 
 /** The fenced resource and its log of writes. */
 export class ResourceProcess {
@@ -23,7 +22,7 @@ export class ResourceProcess {
     closeSync(openSync(file, 'a'));
     const program = nodeProgram(MAIN);
     const child = fork(program.at(-1) ?? MAIN, [file, mode], { execArgv: program.slice(0, -1) });
-    const [ready] = (await within(STEP_TIMEOUT_MS, 'the resource', once(child, 'message'))) as [ResourceReady];
+    const [ready] = (await within(PATIENCE_MS, 'the resource', once(child, 'message'))) as [ResourceReady];
     return new ResourceProcess(child, file, { host: '127.0.0.1', port: ready.port });
   }
 
@@ -35,7 +34,7 @@ export class ResourceProcess {
 
   /** The entry of one operation. */
   entry(operation: string): Promise<Entry> {
-    return eventually(STEP_TIMEOUT_MS, `the write ${operation}`, () =>
+    return eventually(PATIENCE_MS, `the write ${operation}`, () =>
       this.log.find((entry) => entry.operation === operation),
     );
   }

@@ -4,7 +4,7 @@
  * next fault or check concerns.
  */
 
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import type { Treatment } from '#support/tcp-proxy.js';
 import { WallClock } from '#support/wall-clock.js';
@@ -145,7 +145,7 @@ export async function acquireEverywhere(
 ): Promise<Granted> {
   const grant = await client.acquire(R, ttlMs, STEP_TIMEOUT_MS);
   await eventually(
-    STEP_TIMEOUT_MS,
+    PATIENCE_MS,
     'the lease at every node',
     async () => (await isEverywhere(deployment, grant.token)) || undefined,
   );
@@ -155,7 +155,7 @@ export async function acquireEverywhere(
 /** Reacquires a lease until it is on every node, which shows that no node is still skipped as unresponsive. */
 export async function heldEverywhere(deployment: ProxiedDeployment, name: string): Promise<void> {
   const client = deployment.client(1);
-  await eventually(STEP_TIMEOUT_MS, `${name} at all nodes`, async () => {
+  await eventually(PATIENCE_MS, `${name} at all nodes`, async () => {
     await client.acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
     if ((await deployment.locks(name)).every((value) => value !== null)) return true;
     await client.release(name);

@@ -1,8 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import type { ServerProcess } from '#support/server-process.js';
-import { STEP_TIMEOUT_MS } from '../harness/proxied-deployment.js';
 
 const PRELOADED = new URL('./inspected-process.mjs', import.meta.url).href;
 
@@ -31,7 +30,7 @@ export class Inspector {
     const file = join(this.folder, `${server.pid}.json`);
     rmSync(file, { force: true });
     server.signal('SIGUSR2');
-    return eventually(STEP_TIMEOUT_MS, `the inspection of process ${server.pid}`, () =>
+    return eventually(PATIENCE_MS, `the inspection of process ${server.pid}`, () =>
       existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Inspection) : undefined,
     );
   }

@@ -150,7 +150,7 @@ describe('core: misbehaving clients', () => {
         throw new Error(`seed ${seed}`, { cause: error });
       }
     }
-  }).timeout(120_000);
+  });
 
   it('keeps a waiting session after an empty resume, and accepts its next resume', async () => {
     const rig = new CoreRig();

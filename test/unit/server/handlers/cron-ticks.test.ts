@@ -39,9 +39,7 @@ function ticksAround(cron: string, timeZone: string, atMs: number): number[] {
   return answer.response.ticksMs.map(Number);
 }
 
-describe("the server's ticks of a cron expression", function () {
-  this.timeout(60_000);
-
+describe("the server's ticks of a cron expression", () => {
   for (const [zone, changes] of Object.entries(CHANGES)) {
     for (const change of changes) {
       describe(`when the clocks change in ${zone} at ${change}`, () => {

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { listed } from '#support/listed.js';
 import { CrowdProcess } from '../../harness/crowd-process.js';
 import { ONE_SERVER } from '../../harness/plan.js';
@@ -129,7 +129,7 @@ async function releasedToCrowd(stage: Stage, crowd: CrowdProcess): ReturnType<Pr
   await waitForPushes(deployment, atFirst, 0);
   const before = await costs(deployment);
   await holder.release(R);
-  await eventually(STEP_TIMEOUT_MS, 'a grant', async () => (await crowd.count()).held > 0 || undefined);
+  await eventually(PATIENCE_MS, 'a grant', async () => (await crowd.count()).held > 0 || undefined);
   const bytes = (await costs(deployment)).bytes - before.bytes;
   await waitForPushes(deployment, before, NOTIFIED + 1);
   const received = (await costs(deployment)).unasked - before.unasked;
@@ -146,7 +146,7 @@ async function releasedToCrowd(stage: Stage, crowd: CrowdProcess): ReturnType<Pr
 /** Resolves when the server has pushed `more` additional frames, not counting immediate responses. */
 async function waitForPushes(deployment: ProxiedDeployment, { unasked }: Costs, more: number): Promise<void> {
   await eventually(
-    STEP_TIMEOUT_MS,
+    PATIENCE_MS,
     'the notifications',
     async () => (await costs(deployment)).unasked >= unasked + more || undefined,
   );

@@ -1,5 +1,5 @@
 import { nowUs } from '#support/client-process.js';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { listed } from '#support/listed.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import type { Granted, Participant } from '../../harness/participant.js';
@@ -30,7 +30,7 @@ async function holderGone(stage: Stage, end: (deployment: ProxiedDeployment) => 
   const link = await deployment.startResourceProxy();
   link.treat('up', { kind: 'hold' });
   await holder.write(R, { host: '127.0.0.1', port: Number(link.address.split(':')[1]) }, 'late');
-  await eventually(STEP_TIMEOUT_MS, 'the write on its way', () => link.hasBufferedBytes || undefined);
+  await eventually(PATIENCE_MS, 'the write on its way', () => link.hasBufferedBytes || undefined);
   const onItsWay = link.strand();
   const goneUs = nowUs();
   await end(deployment);
@@ -123,7 +123,7 @@ const A3: ProcessScenario = {
     await Promise.all([late.connect(clientProxy.address), other.connect(deployment.server().address)]);
     clientProxy.treat('down', { kind: 'hold' });
     const granted = late.acquire(R, TTL_MS, 3 * STEP_TIMEOUT_MS);
-    await eventually(STEP_TIMEOUT_MS, 'the grant on its way', async () => {
+    await eventually(PATIENCE_MS, 'the grant on its way', async () => {
       const isGranted = (await listed(deployment.server().address)).some(({ sessionState }) => sessionState === 1);
       return (isGranted && clientProxy.hasBufferedBytes) || undefined;
     });

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { freeAgainMs, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
@@ -32,7 +32,7 @@ const A7: ProcessScenario = {
     const never = endless.section(R, TTL_MS, 'never ends');
     await client.acquire('other', TTL_MS, STEP_TIMEOUT_MS);
     // The server counts a lease before its grant arrives, so ask the client.
-    await eventually(STEP_TIMEOUT_MS, 'the section to begin', async () => endless.has('section_began') || undefined);
+    await eventually(PATIENCE_MS, 'the section to begin', async () => endless.has('section_began') || undefined);
     await deployment.server().kill();
     let isDisposed = false;
     void client.dispose('other').then(

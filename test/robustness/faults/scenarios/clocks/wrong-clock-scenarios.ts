@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import type { LogLine, ServerProcess } from '#support/server-process.js';
 import { guard } from '../../harness/disabled-safeguards.js';
@@ -22,7 +22,7 @@ const LOST_TTL_MS = 12_000;
 /** Resolves to the server's next matching log line. */
 function nextLine(server: ServerProcess, what: string, fits: (line: LogLine) => boolean): Promise<LogLine> {
   const before = server.logs.length;
-  return eventually(STEP_TIMEOUT_MS, what, () => server.logs.slice(before).find(fits));
+  return eventually(PATIENCE_MS, what, () => server.logs.slice(before).find(fits));
 }
 
 const E4: ProcessScenario = {
@@ -85,7 +85,7 @@ async function waitForReadmission(deployment: ProxiedDeployment): Promise<void> 
  */
 async function sendFutureTokenToNodeThree(deployment: ProxiedDeployment): Promise<void> {
   for (const node of [1, 2]) deployment.nodeProxy(1, node).treat('up', { kind: 'swallow' });
-  await eventually(STEP_TIMEOUT_MS, 'a token an hour ahead at node 3', async () => {
+  await eventually(PATIENCE_MS, 'a token an hour ahead at node 3', async () => {
     const words = await deployment.client(1).refusal('ahead', TTL_MS);
     if (words === undefined) throw new Error('a lease was granted by one node instead of a quorum');
     return (await seenMs(deployment, 3)) > Date.now() + HOUR_MS / 2 ? true : undefined;
@@ -140,7 +140,7 @@ const E7: ProcessScenario = {
     // One node's quarantine follows the longest lease that may remain, not the maximum TTL, and is never below 2w.
     stage.check('E7', `admitted after ${seconds(admittedMs)}`, admittedMs >= quarantineOf(0, WINDOW_MS));
     await eventually(
-      STEP_TIMEOUT_MS,
+      PATIENCE_MS,
       'a token taken by node 3',
       async () => (await didNodeThreeVote(deployment)) || undefined,
     );

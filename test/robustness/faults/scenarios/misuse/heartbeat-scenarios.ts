@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { acquire, type FrameKind, WireClient, type WireStream } from '#support/wire/wire-client.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import {
@@ -29,7 +29,7 @@ function heartbeats(from: number, count: number): { readonly id: number; readonl
 
 /** Waits for `count` responses in total. All but the first answer heartbeats. */
 async function answered(stream: WireStream, count: number): Promise<void> {
-  await eventually(STEP_TIMEOUT_MS, `${count} answers`, () => {
+  await eventually(PATIENCE_MS, `${count} answers`, () => {
     if (stream.end !== undefined) throw new Error(`the stream ended: ${JSON.stringify(stream.end)}`);
     return stream.frames.length >= count || undefined;
   });

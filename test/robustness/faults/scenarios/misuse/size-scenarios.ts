@@ -1,7 +1,6 @@
 import { gzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
-import { within } from '#support/deadline.js';
-import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
+import { PATIENCE_MS, within } from '#support/deadline.js';
 import { endOf, framed, RawConnection } from '../../harness/raw-calls.js';
 import type { Control } from '../../harness/stage.js';
 import type { ProcessScenario } from '../scenario.js';
@@ -35,7 +34,7 @@ const NO_LIMIT: Control = {
 async function sendLongHeaders({ id, stage, deployment }: Misused): Promise<void> {
   const connection = new RawConnection(deployment.server().address);
   try {
-    const end = await within(STEP_TIMEOUT_MS, 'the end of a call', endOf(connection.call(LONG_HEADERS).end()));
+    const end = await within(PATIENCE_MS, 'the end of a call', endOf(connection.call(LONG_HEADERS).end()));
     stage.check(id, 'a megabyte of headers was accepted', end.status === undefined);
   } finally {
     connection.destroy();
@@ -57,7 +56,7 @@ async function tooLong(misused: Misused): Promise<string> {
         return endOf(stream);
       });
     const ends = await within(
-      STEP_TIMEOUT_MS,
+      PATIENCE_MS,
       'the end of the calls',
       Promise.all([...calls(LONG_MESSAGES, long), ...calls(BOMBS, bomb, { 'grpc-encoding': 'gzip' })]),
     );

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
@@ -64,11 +64,7 @@ export const D8: ProcessScenario = {
     still.stop();
     clientProxy.deafen();
     const deafMs = performance.now();
-    await eventually(
-      STEP_TIMEOUT_MS,
-      'another connection of the holder',
-      () => clientProxy.asked > before || undefined,
-    );
+    await eventually(PATIENCE_MS, 'another connection of the holder', () => clientProxy.asked > before || undefined);
     const noticedMs = performance.now() - deafMs;
     await holder.acquire('after', BEATEN_TTL_MS, STEP_TIMEOUT_MS);
     stage.check('I11', 'the holder has not come back in time for its lease', await holder.mayWrite(R));
@@ -118,7 +114,7 @@ export const D9: ProcessScenario = {
       const name = `after-${bytes}`;
       for (const node of MAJORITY) deployment.nodeProxy(1, node).treat('down', { kind: 'hold' });
       const refused = other.refusal(name, LASTING_TTL_MS);
-      await eventually(STEP_TIMEOUT_MS, 'answers', async () =>
+      await eventually(PATIENCE_MS, 'answers', async () =>
         (await deployment.locks(name)).every((value) => value !== null) ? true : undefined,
       );
       // Forward part of the buffered reply, then reset the connection.

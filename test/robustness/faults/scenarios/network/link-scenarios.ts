@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import type { Direction } from '#support/tcp-proxy.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
@@ -29,7 +29,7 @@ export const D8B: ProcessScenario = {
       for (const nodeProxy of nodeProxies) nodeProxy.treat('down', { kind: 'hold' });
       const refused = other.refusal(name, LONG_TTL_MS);
       await eventually(
-        STEP_TIMEOUT_MS,
+        PATIENCE_MS,
         'replies',
         async () => (await deployment.locks(name)).every((value) => value !== null) || undefined,
       );
@@ -120,7 +120,7 @@ export const D11: ProcessScenario = {
     let noticedMs = 0;
     const lateMs = await handedOn('forgotten', OFTEN_TTL_MS, async () => {
       const startMs = performance.now();
-      await eventually(STEP_TIMEOUT_MS, 'another connection', () => clientProxy.asked > 1 || undefined);
+      await eventually(PATIENCE_MS, 'another connection', () => clientProxy.asked > 1 || undefined);
       noticedMs = performance.now() - startMs;
     });
     return (figures) =>

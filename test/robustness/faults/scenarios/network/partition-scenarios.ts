@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import type { Treatment } from '#support/tcp-proxy.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
@@ -60,7 +60,7 @@ const HOLD: Treatment = { kind: 'hold' };
 /** Resolves when these links have delivered all buffered requests to their nodes. */
 async function waitForDelivery(deployment: ProxiedDeployment, nodes: readonly number[]): Promise<void> {
   deployment.heal();
-  await eventually(STEP_TIMEOUT_MS, 'links that hold nothing back', () =>
+  await eventually(PATIENCE_MS, 'links that hold nothing back', () =>
     nodes.every((node) => !deployment.nodeProxy(1, node).hasBufferedBytes) ? true : undefined,
   );
 }

@@ -1,6 +1,6 @@
 import { readdirSync, statSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import type { RedisServer } from '#support/redis-server.js';
@@ -30,7 +30,7 @@ const C6: ProcessScenario = {
   play: async (stage) => {
     const { deployment, afterMs, faultAtUs } = await heldByThree(stage, {}, async (before) => {
       await before.redis(3).restart({ empty: true });
-      await eventually(STEP_TIMEOUT_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
+      await eventually(PATIENCE_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
       if (stage.control !== undefined) return admitWithoutQuarantine(before.redises, 'default', 'redis-3');
       const order = ['admin', 'node', 'reset', 'redis-3', '--yes'];
       const { code, stderr } = await runHoldfast(order, { server: before.server(2).address });

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { lockKey } from '#support/redlock/node-keys.js';
 import type { Direction } from '#support/tcp-proxy.js';
 import { guard } from '../../harness/disabled-safeguards.js';
@@ -45,7 +45,7 @@ async function pauseEachNode(stage: Stage, deployment: ProxiedDeployment): Promi
 /** Waits until these nodes have voted on an acquire. The ballot remains whatever the outcome. */
 async function votedFor(deployment: ProxiedDeployment, name: string, nodes: readonly number[]): Promise<void> {
   const ballot = `${lockKey(name)}\0b`;
-  await eventually(STEP_TIMEOUT_MS, `votes of nodes ${nodes} for ${name}`, async () => {
+  await eventually(PATIENCE_MS, `votes of nodes ${nodes} for ${name}`, async () => {
     const there = await Promise.all(nodes.map((number) => deployment.redis(number).client.exists(ballot)));
     return there.every((count) => count === 1) || undefined;
   });

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import type { RedisServer } from '#support/redis-server.js';
 import type { Participant } from '../../harness/participant.js';
 import {
@@ -63,12 +63,12 @@ async function busy({ client }: RedisServer): Promise<() => Promise<void>> {
   const other = client.duplicate({ retryStrategy: () => null });
   other.on('error', () => undefined);
   const script = other.eval('while true do end', 0).catch(() => undefined);
-  await eventually(STEP_TIMEOUT_MS, 'a node that is busy', async () => {
+  await eventually(PATIENCE_MS, 'a node that is busy', async () => {
     const answer = await client.ping().catch((error: unknown) => String(error));
     return /BUSY/.test(answer) ? true : undefined;
   });
   return async () => {
-    await eventually(STEP_TIMEOUT_MS, 'the end of the script', async () =>
+    await eventually(PATIENCE_MS, 'the end of the script', async () =>
       (await client.script('KILL').catch(() => undefined)) === 'OK' ? true : undefined,
     );
     await script;
@@ -201,7 +201,7 @@ export const C19: ProcessScenario = {
 async function refusal(stage: Stage, client: Participant, name: string, words: RegExp): Promise<number> {
   let longestMs = 0;
   let said: string | undefined;
-  await eventually(STEP_TIMEOUT_MS, `a refusal of ${name}`, async () => {
+  await eventually(PATIENCE_MS, `a refusal of ${name}`, async () => {
     const startMs = performance.now();
     said = await client.refusal(name, LASTING_TTL_MS);
     longestMs = Math.max(longestMs, performance.now() - startMs);

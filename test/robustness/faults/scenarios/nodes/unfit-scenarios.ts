@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { makeCertificates, type TestCertificates } from '#support/redis-certificates.js';
 import { startRedis } from '#support/redis-server.js';
@@ -98,7 +98,7 @@ const C13: ProcessScenario = {
     await expectRefusal(stage, deployment, /redis-\d takes no writes because it cannot save them to its disk/);
     const outcome = await holder.release('given');
     stage.check('S6', 'given back where nobody can free it', outcome !== 'released');
-    await eventually(STEP_TIMEOUT_MS, 'the end of the lease at three nodes', async () =>
+    await eventually(PATIENCE_MS, 'the end of the lease at three nodes', async () =>
       (await deployment.locks(R)).slice(0, MAJORITY.length).every((value) => value === null) ? true : undefined,
     );
     const believes = await holder.mayWrite(R);
@@ -140,7 +140,7 @@ const C14: ProcessScenario = {
             .logs.some(({ event, cause }) => event === 'node_down' && /is a replica/.test(String(cause))),
         );
         outMs = performance.now() - startMs;
-        await eventually(STEP_TIMEOUT_MS, 'the copy', async () =>
+        await eventually(PATIENCE_MS, 'the copy', async () =>
           /^master_link_status:up/m.test(await client.info('replication')) ? true : undefined,
         );
         stage.check('C14', 'the copy has a lease that its primary lacks', (await deployment.locks(R))[2] === null);

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -46,7 +46,7 @@ async function sameAt(
   nodes: readonly number[],
   not: readonly unknown[],
 ): Promise<string> {
-  return eventually(STEP_TIMEOUT_MS, `one new value of ${name} at nodes ${nodes}`, async () => {
+  return eventually(PATIENCE_MS, `one new value of ${name} at nodes ${nodes}`, async () => {
     const values = await deployment.locks(name);
     const [value, ...rest] = nodes.map((node) => values[node - 1]);
     const isOne = rest.every((other) => other === value);

@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { redisFlags } from '#support/deployment.js';
 import { nowUs } from '#support/history/events.js';
 import { runHoldfast } from '#support/holdfast-command.js';
@@ -56,7 +56,7 @@ async function untilForgotten(stage: Stage, deployment: ProxiedDeployment): Prom
   stage.overlapAllowedFromUs = nowUs();
   const order = forgotten(deployment, R, '--always', '--yes');
   await eventually(
-    STEP_TIMEOUT_MS,
+    PATIENCE_MS,
     'nodes that have forgotten',
     async () => (await quorumTtlMs(deployment, R)) < 0 || undefined,
   );
@@ -106,7 +106,7 @@ const E3: ProcessScenario = {
     await sleepUntil(nowUs() + KEPT_TTL_MS * 1_000);
     stage.check('I11', 'clocks set back cost the lease', await holder.mayWrite(R));
     await holder.kill();
-    await eventually(STEP_TIMEOUT_MS, 'the end of the lease where clocks are right', async () => {
+    await eventually(PATIENCE_MS, 'the end of the lease where clocks are right', async () => {
       const [, , , fourth, fifth] = await deployment.locks(R);
       return (fourth === null && fifth === null) || undefined;
     });

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import type { ServerProcess } from '#support/server-process.js';
 import { EXIT } from '../../../../../server/src/process/exit-codes.js';
@@ -28,7 +28,7 @@ const HEADER_BYTES = 8_192;
 /** Resolves when the server has made new grants and the contended resource has new writes. */
 async function waitForProgress(deployment: ProxiedDeployment): Promise<void> {
   const before = deployment.resource.log.length;
-  await eventually(STEP_TIMEOUT_MS, `${GRANTS} grants, and ${WRITES} writes`, async () => {
+  await eventually(PATIENCE_MS, `${GRANTS} grants, and ${WRITES} writes`, async () => {
     const granted = /^holdfast_acquires_total\{outcome="granted"\} (\d+)$/m.exec(await deployment.metrics())?.[1];
     return (Number(granted) >= GRANTS && deployment.resource.log.length >= before + WRITES) || undefined;
   });
@@ -70,7 +70,7 @@ async function killRepeatedly(stage: Stage, crowd: CrowdProcess) {
   }
   await crowd.enough();
   await stopWorkloads(stage, deployment);
-  await eventually(STEP_TIMEOUT_MS, 'all back', async () => (await crowd.count()).connected === GATHERERS || undefined);
+  await eventually(PATIENCE_MS, 'all back', async () => (await crowd.count()).connected === GATHERERS || undefined);
   const { gathered, unrisen, lost } = await crowd.count();
   stage.check('I1', `${unrisen} tokens did not rise`, unrisen === 0);
   stage.check('S1', `${lost} of ${gathered} acknowledged leases are lost`, lost === 0);

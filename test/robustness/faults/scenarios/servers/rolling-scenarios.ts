@@ -1,4 +1,4 @@
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
@@ -97,7 +97,7 @@ const B7: ProcessScenario = {
       await deployment.server(number).kill('SIGTERM');
       // The control shows its violation at the first restart.
       if (stage.control !== undefined) {
-        await eventually(STEP_TIMEOUT_MS, 'what the waiter must not get', () => waiter.has('granted') || undefined);
+        await eventually(PATIENCE_MS, 'what the waiter must not get', () => waiter.has('granted') || undefined);
         break;
       }
       await deployment.restart(number);

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import type { LogLine, ServerProcess } from '#support/server-process.js';
 import type { Edit } from '../../../mutants/mutant.js';
@@ -91,7 +91,7 @@ export const STALL_POINTS: readonly Edit[] = [
 
 /** Resolves when the server process is suspended. */
 async function waitUntilSuspended(server: ServerProcess): Promise<void> {
-  await eventually(STEP_TIMEOUT_MS, 'a stalled server', () =>
+  await eventually(PATIENCE_MS, 'a stalled server', () =>
     /\) T /.test(readFileSync(`/proc/${server.pid}/stat`, 'utf8')) ? true : undefined,
   );
 }
@@ -105,7 +105,7 @@ async function overtaken(stage: Stage, deployment: ProxiedDeployment, name: stri
   await waitUntilSuspended(deployment.server(1));
   await other.acquire(name, LASTING_TTL_MS, STEP_TIMEOUT_MS);
   deployment.server(1).signal('SIGCONT');
-  await eventually(STEP_TIMEOUT_MS, 'what becomes of it', async () => {
+  await eventually(PATIENCE_MS, 'what becomes of it', async () => {
     const isWaiting = stage.control === undefined && (await deployment.metric('holdfast_waiters')) === 1;
     return late.has('granted') || isWaiting || undefined;
   });

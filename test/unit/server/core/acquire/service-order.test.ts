@@ -11,9 +11,7 @@ const READ = { isShared: true } as const;
 const PERMIT = { permit: { of: 1 } };
 const SERVER_OF = [0, 0, 0, 0, 1, 1, 2, 1, 2, 0, 2, 2];
 
-describe('core: the order of waiters across servers (L2)', function () {
-  this.timeout(60_000);
-
+describe('core: the order of waiters across servers (L2)', () => {
   let rigs: [CoreRig, CoreRig, CoreRig];
   let clients: ManualClient[];
 

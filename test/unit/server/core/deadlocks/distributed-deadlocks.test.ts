@@ -8,9 +8,7 @@ interface Holder {
   readonly leaseId: string;
 }
 
-describe('distributed deadlocks', function () {
-  this.timeout(60_000);
-
+describe('distributed deadlocks', () => {
   let rigs: CoreRig[];
 
   /** Connects a client to server `at` and acquires a lease. */

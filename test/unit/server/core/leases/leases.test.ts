@@ -236,7 +236,7 @@ describe('core: leases', () => {
       await rig.clock.settle();
     }
     expect(rig.core.sizes()).to.include({ leases: 0, waiters: 0, resources: 0 });
-  }).timeout(20_000);
+  });
 
   it('reports queue positions and their changes in few frames', async () => {
     const rig = new CoreRig();

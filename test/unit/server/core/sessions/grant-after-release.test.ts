@@ -66,9 +66,7 @@ async function framesAfterRelease(rig: CoreRig, steps: readonly Step[]): Promise
   return answer < 0 ? [] : client.heard.slice(answer);
 }
 
-describe('core: a request whose release has been answered', function () {
-  this.timeout(60_000);
-
+describe('core: a request whose release has been answered', () => {
   for (const [where, makeRig] of [
     ['several servers', (): CoreRig => CoreRig.several(2)[0] ?? new CoreRig()],
     ['one server', (): CoreRig => new CoreRig()],

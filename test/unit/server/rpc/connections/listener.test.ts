@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Listener } from '../../../../../server/src/rpc/connections/listener.js';
 
 describe('Listener', () => {
@@ -18,7 +18,7 @@ describe('Listener', () => {
     const { port } = listener.address as { port: number };
     const clients = Array.from({ length: 400 }, () => connect(port, '127.0.0.1').on('error', () => undefined));
     try {
-      await eventually(5_000, 'all connections', () => (passed.length === clients.length ? true : undefined));
+      await eventually(PATIENCE_MS, 'all connections', () => (passed.length === clients.length ? true : undefined));
       expect(passed.indexOf(clients.at(-1)?.localPort)).to.be.within(0, 350);
       expect(passed.indexOf(clients[0]?.localPort)).to.equal(0);
       expect(passedAtEnd, 'the burst lasts until the last group').to.be.at.least(400 - 64);
@@ -46,7 +46,11 @@ describe('Listener', () => {
       expect(listener.nextGroup(), 'before the burst').to.equal(undefined);
       const { port } = listener.address as { port: number };
       for (let count = 0; count < 200; count += 1) connect(port, '127.0.0.1').on('error', () => undefined);
-      await eventually(5_000, 'the end of the burst', () => (passed === 200 && !listener.nextGroup()) || undefined);
+      await eventually(
+        PATIENCE_MS,
+        'the end of the burst',
+        () => (passed === 200 && !listener.nextGroup()) || undefined,
+      );
       expect(await passedAtResume).to.be.within(1, 64);
     } finally {
       await listener.destroy();
@@ -77,7 +81,7 @@ describe('Listener', () => {
       process.cpuUsage = () => ({ user: 0, system: 0 });
       const { port } = listener.address as { port: number };
       for (let count = 0; count < 6; count += 1) connect(port, '127.0.0.1').on('error', () => undefined);
-      await eventually(5_000, 'all connections', () => passed === 6 || undefined);
+      await eventually(PATIENCE_MS, 'all connections', () => passed === 6 || undefined);
       expect(await firstGroup).to.equal(6);
     } finally {
       process.cpuUsage = cpuUsage;

@@ -83,7 +83,7 @@ describe('the dispatcher', () => {
     await rig.pass(1.25);
     expect(outcomes.map(([answer]) => answer)).to.deep.equal(['renewed', 'adopted']);
     for (const [, servedBefore] of outcomes) expect(servedBefore, 'two batches were in flight').to.be.at.most(512);
-  }).timeout(60_000);
+  });
 
   it('reads a lease for its extension before a backlog of other reads (L7)', async () => {
     const { inspection } = server.coordinator;

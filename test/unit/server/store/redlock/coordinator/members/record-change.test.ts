@@ -8,8 +8,7 @@ import { VirtualClock } from '#support/virtual-clock.js';
 import { RedlockStore } from '../../../../../../../server/src/store/redlock/coordinator/redlock-store.js';
 
 describe('while the cluster record changes', () => {
-  it('every acquire is granted, on any server', async function () {
-    this.timeout(30_000);
+  it('every acquire is granted, on any server', async () => {
     const world = new VirtualClock();
     const settings = redlockSettings({ maxTtlMs: 1_000, windowMs: 300 });
     const redises = Array.from({ length: 3 }, (_, index) => new ModelRedis(world, `redis-${index + 1}`));
