@@ -216,7 +216,7 @@ export class GroupFaults {
     const { group, scenario } = this.cluster;
     group.stall(redis);
     return (
-      !scenario.isMixed || redis.keys.get(BOOKKEEPING.groupTtls)?.includes(`"${LONGER * scenario.maxTtlMs}"`) === true
+      !scenario.isMixed || redis.keys.get(BOOKKEEPING.serverTtls)?.includes(`"${LONGER * scenario.maxTtlMs}"`) === true
     );
   }
 

@@ -132,7 +132,8 @@ export class ModelSide {
 }
 
 function realValue(key: string, value: string): string {
-  if (value === WRONG_TYPE || key === BOOKKEEPING.proposal || key === BOOKKEEPING.reachability) return NO_TEXT;
+  const hashes: readonly string[] = [BOOKKEEPING.proposal, BOOKKEEPING.reachability, BOOKKEEPING.serverTtls];
+  if (value === WRONG_TYPE || hashes.includes(key)) return NO_TEXT;
   if (key === BOOKKEEPING.mark) return value.replace(' ', '\u0000');
   if (!key.startsWith(WANT_PREFIX)) return value;
   const wants = JSON.parse(value) as readonly { who: string; seenUs: number }[];
@@ -161,6 +162,7 @@ export function realKey(key: string): string {
     [BOOKKEEPING.highestUs]: keys.lastGrant,
     [BOOKKEEPING.mark]: keys.v1Quarantine,
     [BOOKKEEPING.greatestTtlMs]: keys.maxTtl,
+    [BOOKKEEPING.serverTtls]: keys.serverTtls,
     [BOOKKEEPING.wants]: keys.anyWaiters,
   };
   return names[key] ?? key;

@@ -6,7 +6,10 @@ import { RealCluster } from '#support/redlock/real-cluster.js';
 import { makeFit, makeUnfit } from '#support/redlock/unfit-node.js';
 import { acquireEntry, grantee, hashOf, resource } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
+import type { Clock } from '../../../server/src/core/ports/index.js';
+import { systemClock } from '../../../server/src/process/system-clock.js';
 import type { RedlockStore } from '../../../server/src/store/redlock/coordinator/redlock-store.js';
+import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 
 const TTL_MS = 30_000;
 const WAIT_MS = 15_000;
@@ -91,6 +94,27 @@ describe('the Redis store on five real nodes', () => {
       await extendUntilRepaired(token);
     });
 
+    it('keeps a live lease that the server’s own maximum TTL cannot explain', async () => {
+      const token = await hold('r');
+      const lowered = cluster.open({ maxTtlMs: 1_000 });
+      await cluster.admitted(lowered, ALL.length);
+      expect((await lowered.nodes.forget(resource('r'), false)).kind).to.equal('refused');
+      expect(await on.extend('r', 'r', token, TTL_MS)).to.equal('renewed');
+    });
+
+    it('only shortens a lease that seems too long because the clocks were set back', async () => {
+      await extendUntilRepaired(await hold('r'));
+      const { lastGrant, latestExpiry } = nodeKeys('test');
+      await onNodes(ALL, async ({ client }) => {
+        for (const key of [lastGrant, latestExpiry]) await client.incrby(key, HOUR_MS * 1_000);
+        await client.pexpireat(lockKey('r'), (await client.pexpiretime(lockKey('r'))) + HOUR_MS);
+      });
+      expect((await store.nodes.forget(resource('r'), false)).kind).to.equal('refused');
+      for (const leftMs of await onNodes(ALL, ({ client }) => client.pttl(lockKey('r')))) {
+        expect(leftMs).to.be.within(TTL_MS / 2, 2 * TTL_MS);
+      }
+    });
+
     it('removes a live lease only by force, and then reports it as lost (E3)', async () => {
       const token = await hold('r');
       const refused = await store.nodes.forget(resource('r'), false);
@@ -119,6 +143,49 @@ describe('the Redis store on five real nodes', () => {
       };
       const results = stores.map((each) => eventually(2 * WAIT_MS, 'a grant or a conflict', () => tryAcquire(each)));
       expect(await Promise.all(results)).to.include('conflict');
+    });
+
+    for (const [what, templates] of [
+      ['has changed', ['locks:{ns}:{name}']],
+      ['has changed and changed back', ['locks:{ns}:{name}', 'holdfast:{ns}:lock:{name}']],
+    ] as const) {
+      it(`grants nothing to a retried acquire after the key template ${what}`, async () => {
+        // This server's timers can be held back, so that its retry follows its reading of the new record.
+        let held: (() => void)[] | undefined;
+        const after: Clock['after'] = (ms, due) => systemClock.after(ms, () => (held ? held.push(due) : due()));
+        store = await cluster.openNew({ clock: { ...systemClock, after } });
+        const others = templates.map((keyTemplate) => cluster.open({ keyTemplate }));
+        const generationAt = ({ nodes }: RedlockStore, generation: number) =>
+          eventually(WAIT_MS, 'the record', () => nodes.members.generation === generation || undefined);
+        for (const other of others) await cluster.admitted(other, ALL.length);
+        await hold('warm');
+        held = [];
+        for (const [index, other] of others.entries()) {
+          // A read makes the server notice the previous change.
+          await other.inspection.holders([resource('r')]);
+          await generationAt(other, index + 1);
+          expect((await other.nodes.members.reconfigure([])).kind).to.equal('done');
+          await cluster.admitted(other, ALL.length);
+        }
+        const answer = on.acquire('r', grantee('r', { ttlMs: TTL_MS }));
+        await generationAt(store, others.length + 1);
+        const due = held;
+        held = undefined;
+        for (const run of due) run();
+        expect((await answer).kind).to.equal('unavailable');
+      });
+    }
+
+    it('bootstraps again only after the maximum TTL of a stopped server, which one node remembers', async () => {
+      await cluster.close(await cluster.openNew(short));
+      const raised = cluster.open({ ...short, maxTtlMs: HOUR_MS });
+      await cluster.admitted(raised, ALL.length);
+      await cluster.close(raised);
+      // The fifth node has no lease, as when the other four alone have accepted it.
+      await onNodes([1, 2, 3, 4], ({ client }) => client.flushall());
+      store = cluster.open(short);
+      const leftMs = await eventually(WAIT_MS, 'a quarantine', () => store.nodes.report()[0]?.quarantineLeftMs);
+      expect(leftMs).to.be.above(HOUR_MS);
     });
 
     it('quarantines a wiped node for the longer maximum TTL of a server that has stopped', async () => {

@@ -109,7 +109,9 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
     greatestTtlMs = command.maxTtlMs;
     keys.set(BOOKKEEPING.greatestTtlMs, String(greatestTtlMs));
   }
-  if (isOwnGroup) greatestTtlMs = greatestTtlOfGroup(ctx, command.maxTtlMs, record !== undefined);
+  if (isOwnGroup || command.sentinels === undefined) {
+    greatestTtlMs = Math.max(isOwnGroup ? 0 : greatestTtlMs, recordTtl(ctx, command.maxTtlMs, record !== undefined));
+  }
   const earlierUs = nowUs(ctx) + greatestTtlMs * 1_100 + 10_000_000;
   if (admission !== undefined && earlierUs > latestExpiryUs(ctx)) keys.set(BOOKKEEPING.latestExpiry, String(earlierUs));
   return {
@@ -126,13 +128,16 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   };
 }
 
-/** Records a server's maximum TTL, and returns the greatest one that the group has not forgotten. */
-function greatestTtlOfGroup({ clockUs, keys, settings }: ScriptContext, maxTtlMs: number, mayForget: boolean): number {
-  const polls: Record<string, number> = { ...JSON.parse(keys.get(BOOKKEEPING.groupTtls) ?? '{}'), [maxTtlMs]: clockUs };
+/** Records a server's maximum TTL, and returns the greatest one that the node has not forgotten. */
+function recordTtl({ clockUs, keys, settings }: ScriptContext, maxTtlMs: number, mayForget: boolean): number {
+  const polls: Record<string, number> = {
+    ...JSON.parse(keys.get(BOOKKEEPING.serverTtls) ?? '{}'),
+    [maxTtlMs]: clockUs,
+  };
   const kept = Object.entries(polls).filter(
     ([ttlMs, polledUs]) => !mayForget || (clockUs - polledUs) / 1_000 <= 2 * Number(ttlMs) + settings.stampTtlMs,
   );
-  keys.set(BOOKKEEPING.groupTtls, JSON.stringify(Object.fromEntries(kept)));
+  keys.set(BOOKKEEPING.serverTtls, JSON.stringify(Object.fromEntries(kept)));
   return Math.max(...kept.map(([ttlMs]) => Number(ttlMs)));
 }
 

@@ -28,7 +28,7 @@ export const BOOKKEEPING = {
   highestUs: '\u0000highest moment',
   mark: '\u0000mark',
   greatestTtlMs: '\u0000greatest time to live',
-  groupTtls: '\u0000times to live',
+  serverTtls: '\u0000times to live',
   /** Exists while any lock has a waiter. */
   wants: '\u0000wants',
 } as const;

@@ -467,6 +467,44 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     unseen: 'the servers of a run agree on these settings',
   },
   {
+    id: 'old-key-template-retry',
+    title: 'no round grants under a record that conflicts with the server, or that suspends grants',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/cluster-view.ts',
+        original: 'return mayGrant ?',
+        replacement: 'return true ?',
+      },
+    ],
+    tests: ['test/stores/redis/quorum-faults.test.ts'],
+    test: 'grants nothing to a retried acquire after the key template has changed',
+    unseen: 'the servers of a run agree on these settings',
+  },
+  {
+    id: 'greatest-ttl-script',
+    title: 'a node remembers the maximum TTL of every server (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/poll.lua',
+        original: "if isOwnGroup or sentinels == '' then",
+        replacement: 'if isOwnGroup then',
+      },
+    ],
+    test: 'bootstraps again only after the maximum TTL of a stopped server, which one node remembers',
+  },
+  {
+    id: 'forget-set-back-script',
+    title: 'forget deletes no live lease after the clock was set back (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/forget.lua',
+        original: '(latestExpiry - clock)',
+        replacement: '(latestExpiry - now)',
+      },
+    ],
+    test: 'only shortens a lease that seems too long because the clocks were set back',
+  },
+  {
     id: 'founded-by-all',
     title: 'a bootstrap needs all nodes',
     edits: [

@@ -24,8 +24,8 @@ export interface NodeKeys {
   readonly lastGrant: string;
   /** The greatest maximum TTL of the servers that polled the node before it had a cluster record. */
   readonly maxTtl: string;
-  /** For a group, when a server last polled with each maximum TTL. Unlike `maxTtl`, it outlives a new tag. */
-  readonly groupTtls: string;
+  /** When a server last polled with each maximum TTL. Unlike `maxTtl`, it outlives a new tag. */
+  readonly serverTtls: string;
   /** Exists while any lock has a waiter. */
   readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
@@ -46,7 +46,7 @@ export function nodeKeys(clusterId: string): NodeKeys {
     v1Configuration: key('cfg'),
     lastGrant: key('now'),
     maxTtl: key('ttl'),
-    groupTtls: key('ttls'),
+    serverTtls: key('ttls'),
     anyWaiters: key('want'),
     hints: key('hints'),
   };

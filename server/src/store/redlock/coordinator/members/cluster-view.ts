@@ -41,8 +41,13 @@ export class ClusterView {
     return this.#record;
   }
 
+  /**
+   * The voters for grants. There are none while this server conflicts with the record, or the record suspends grants.
+   * Every round reads them when it is sent, so that also stops a retry, and a call that was queued under an older record.
+   */
   get voterSet(): VoterSet {
-    return this.#voterSet;
+    const mayGrant = this.#conflict === undefined && this.#record?.closedSince === undefined;
+    return mayGrant ? this.#voterSet : { ...this.#voterSet, stamps: {} };
   }
 
   /**

@@ -60,10 +60,7 @@ export interface PollResult {
   readonly record: ClusterRecord | undefined;
   /** The time until every lease that the node has accepted expires, on the node's clock. */
   readonly longestLeaseMs: number;
-  /**
-   * The greatest maximum TTL of the servers that polled the node under this tag before it had a record. For a group,
-   * that of all servers that may have leases on any primary.
-   */
+  /** The greatest maximum TTL of the servers that have polled the node, and whose leases may remain. */
   readonly greatestTtlMs: number;
   /** State written by servers of wire version 1. */
   readonly earlier: V1State;

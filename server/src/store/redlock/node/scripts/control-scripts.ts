@@ -85,7 +85,7 @@ const poll: ControlScript<'poll'> = {
       record: readRecord(details.text()),
       // The time until every lease that this node has accepted has expired.
       longestLeaseMs: details.number(),
-      // A setting: the greatest `maxTtlMs` that servers sent while the node had no record. It bounds any lost lease.
+      // A setting: the greatest `maxTtlMs` of the servers that may have leases. It bounds any lost lease.
       greatestTtlMs: details.number(),
       // What servers of release 0.1.0 have stored on the node.
       earlier: { configuration: readConfiguration(details.text()), admission: admissionOf(details.text()) },

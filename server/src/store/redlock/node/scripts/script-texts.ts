@@ -84,7 +84,7 @@ function declarations(constants: ScriptConstants): string {
     REACHABILITY_KEY: keys.reachability,
     LAST_GRANT_KEY: keys.lastGrant,
     MAX_TTL_KEY: keys.maxTtl,
-    GROUP_TTLS_KEY: keys.groupTtls,
+    SERVER_TTLS_KEY: keys.serverTtls,
     ANY_WAITERS_KEY: keys.anyWaiters,
     HINTS_CHANNEL: keys.hints,
     V1_ADMISSION_KEY: keys.v1Admission,

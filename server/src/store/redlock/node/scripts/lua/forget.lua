@@ -29,6 +29,15 @@ local function forget(key, longerThanMs)
   local remainingMs = call('PTTL', key)
   local limitMs = longerThanMs < 0 and longerThanMs or math.max(longerThanMs, (latestExpiry - now) / 1000)
   local outlasts = remainingMs == -1 or remainingMs > limitMs
+  -- After the clock was set back, a live lease also seems too long, so it is only shortened. A read lock, which begins
+  -- with "~", stays as it is, because its readers have expiries of their own.
+  if outlasts and limitMs > 0 and remainingMs > 0 and remainingMs <= (latestExpiry - clock) / 1000 then
+    outlasts = false
+    if not isWrongType and sub(current, 1, 1) ~= '~' then
+      remainingMs = math.ceil(limitMs)
+      call('PEXPIRE', key, format('%.0f', remainingMs))
+    end
+  end
   -- A key of another type blocks every request. In same-key mode it may be application data, so it takes force.
   if isWrongType then outlasts = not SAME_KEY_MODE or longerThanMs < 0 end
   if outlasts then

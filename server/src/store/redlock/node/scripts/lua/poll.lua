@@ -39,16 +39,17 @@ if not record and tonumber(serverMaxTtl) > maxTtl then
   call('SET', MAX_TTL_KEY, format('%.0f', maxTtl))
 end
 
--- A server with a greater TTL may be cut off with the old primary. So a group forgets a TTL only while it has a record,
--- which shows that the leases of earlier primaries have expired, and long after the last server with that TTL polled.
-if isOwnGroup then
-  call('HSET', GROUP_TTLS_KEY, serverMaxTtl, clockText)
-  local polls = call('HGETALL', GROUP_TTLS_KEY)
-  maxTtl = 0
+-- A server with a greater TTL may have stopped, or be cut off, while its leases last. So a node forgets a TTL only while
+-- it has a record, which shows that lost leases have expired, and long after the last server with that TTL polled.
+if isOwnGroup or sentinels == '' then
+  call('HSET', SERVER_TTLS_KEY, serverMaxTtl, clockText)
+  local polls = call('HGETALL', SERVER_TTLS_KEY)
+  -- On independent nodes, servers up to 0.9.0 write only MAX_TTL_KEY.
+  if isOwnGroup then maxTtl = 0 end
   for i = 1, #polls, 2 do
     local ttl, ageMs = tonumber(polls[i]), (clock - tonumber(polls[i + 1])) / 1000
     if record and ageMs > 2 * ttl + tonumber(MEMBERSHIP_PX) then
-      call('HDEL', GROUP_TTLS_KEY, polls[i])
+      call('HDEL', SERVER_TTLS_KEY, polls[i])
     else
       maxTtl = math.max(maxTtl, ttl)
     end
