@@ -1,10 +1,11 @@
 import { join } from 'node:path';
+import { PATIENCE_MS } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
 import type { Edit } from './mutant.js';
 import { runPatched } from './patched-process.js';
 
 /** The timeout of a run, with room for a loaded machine. */
-const RUN_MS = 180_000;
+const RUN_MS = 600_000;
 
 export interface FailedTest {
   readonly fullTitle: string;
@@ -45,7 +46,7 @@ export async function runMocha(
     edits,
     (path) => [
       join(ROOT, 'node_modules/mocha/bin/mocha.js'),
-      ...['--no-config', '--no-package', '--exit', '--timeout', '10000', '--reporter', 'json'],
+      ...['--no-config', '--no-package', '--exit', '--timeout', String(2 * PATIENCE_MS), '--reporter', 'json'],
       ...['--reporter-option', `output=${path}`, '--grep', grep.source, ...files],
     ],
     limitMs,

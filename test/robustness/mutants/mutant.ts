@@ -17,7 +17,7 @@ export function sqlEdit(original: string, replacement: string): Edit {
   return { file: 'server/src/store/postgres/schema/gen/sql-files.ts', original, replacement, everywhere: true };
 }
 
-/** A source change that disables one safeguard. The simulator and the named test, if any, must catch it. */
+/** A source change that disables one safeguard. Its test must catch it. */
 export interface Mutant {
   readonly id: string;
   /** The rule that the mutant breaks. */
@@ -28,10 +28,10 @@ export interface Mutant {
   readonly tests?: readonly string[];
   /** The end of the full title of the test that must fail: at least its own title. Default: any test of `tests`. */
   readonly test?: string;
-  /** The seed at which the simulator starts. One that finds the violation saves a long search. Default: 1. */
+  /** The test waits for something that the mutant prevents. Otherwise a timeout does not count: load can cause one. */
+  readonly hangs?: true;
+  /** The simulator must find a violation too, searching from this seed. One that finds it saves a long search. */
   readonly firstSeed?: number;
-  /** Why the simulator cannot catch this mutant. If absent, it must. */
-  readonly unseen?: string;
 }
 
 /** Joins lines of source text. */

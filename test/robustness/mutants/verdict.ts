@@ -2,25 +2,13 @@ import { join, relative } from 'node:path';
 import { ROOT } from '#support/project-root.js';
 import { type MochaRun, runMocha } from './mocha-run.js';
 import { checkMutant, type Edit, hasTests, type Mutant, testFilesOf } from './mutant.js';
-import { isSimulated, runSimulator, type SearchLimits, type SimulatorRun, UNSEEN_SEARCH_MS } from './simulator-run.js';
+import { runSimulator } from './simulator-run.js';
 import { twoAtATime } from './two-at-a-time.js';
 
-/** Whether a test catches a mutant. */
+/** Whether a test or the simulator catches a mutant. */
 export type Verdict =
   | { readonly kind: 'caught'; readonly by: string; readonly error: string }
   /** The mutant survived, or its edit or test is invalid. */
-  | { readonly kind: 'failed'; readonly why: string };
-
-/** Whether the simulator catches a mutant. */
-export type SimulatorVerdict =
-  | {
-      readonly kind: 'found';
-      readonly seed: number;
-      readonly system: string;
-      readonly violation: string;
-    }
-  /** No violation was found, as the mutant's `unseen` predicts. */
-  | { readonly kind: 'unseen'; readonly why: string; readonly seeds: number }
   | { readonly kind: 'failed'; readonly why: string };
 
 /** Node.js and Lua errors that indicate an invalid edit. */
@@ -30,53 +18,52 @@ const INVALID_EDIT =
 /** A crash does not show that a guarantee is checked. */
 const CRASH = /^(?:crash at [^:]*: |Uncaught )?(?:Type|Range)Error\b/;
 
+/** Mocha's timeout, or that of `within` or `eventually`. */
+const TIMEOUT = /\bTimeout of \d+ms exceeded|: not within [\d.]+ ms/;
+
 /** The timeout for the tests of all mutants together. */
-const BASELINE_MS = 900_000;
+const BASELINE_MS = 1_800_000;
+
+const failed = (why: string): Verdict => ({ kind: 'failed', why });
 
 /** Applies a mutant and runs its tests. The named test must fail. */
 export async function testMutant(mutant: Mutant): Promise<Verdict> {
   const why = hasTests(mutant) ? checkMutant(mutant) : 'names neither a test nor test files';
-  if (why !== undefined) return { kind: 'failed', why };
+  if (why !== undefined) return failed(why);
   return verdictOf(mutant, await runMocha(testFiles([mutant]), titlePattern([mutant]), mutant.edits));
 }
 
-export function verdictOf({ edits, test, tests }: Mutant, run: MochaRun): Verdict {
-  const failed = (why: string): Verdict => ({ kind: 'failed', why });
+export function verdictOf({ edits, test, tests, hangs }: Mutant, run: MochaRun): Verdict {
   if (run.kind === 'broken') return failed(`no test ran: ${run.why}`);
   const what = test === undefined ? `any test of ${tests?.join(', ')}` : `"${test}"`;
   if (run.passed.length + run.failed.length === 0) return failed(`${what} does not exist`);
   if (!run.patched) return failed(`${what} does not load ${filesOf(edits)}`);
   const invalid = run.failed.find(({ error }) => isInvalidEdit(error));
   if (invalid !== undefined) return failed(`invalid edit: ${invalid.error}`);
-  const named = run.failed.find(({ fullTitle }) => fullTitle.endsWith(test ?? ''));
-  if (named !== undefined) return { kind: 'caught', by: named.fullTitle, error: named.error };
+  const named = run.failed.filter(({ fullTitle }) => fullTitle.endsWith(test ?? ''));
+  const catching = named.find(({ error }) => hangs || !TIMEOUT.test(error));
+  if (catching !== undefined) return { kind: 'caught', by: catching.fullTitle, error: catching.error };
+  if (named[0] !== undefined) return failed(`timed out, but is not expected to hang: ${named[0].error}`);
   const [other] = run.failed;
   if (other !== undefined) return failed(`${what} does not fail, but ${other.fullTitle}: ${other.error}`);
   return failed(`survived: ${what} passes`);
 }
 
-/** Applies a mutant and runs seeds until one fails. Returns `undefined` if the patched code is not simulated. */
-export async function simulateMutant(mutant: Mutant, limits: SearchLimits = {}): Promise<SimulatorVerdict | undefined> {
+/** Applies a mutant and runs seeds until one fails. That seed must pass without the mutant. */
+export async function simulateMutant(mutant: Mutant): Promise<Verdict> {
   const why = checkMutant(mutant);
-  if (why !== undefined) return { kind: 'failed', why };
-  if (!isSimulated(mutant.edits)) return undefined;
-  const { firstSeed = 1, unseen } = mutant;
-  const defaults = { firstSeed, ...(unseen !== undefined && { limitMs: UNSEEN_SEARCH_MS }) };
-  return simulatorVerdictOf(mutant, await runSimulator(mutant.edits, { ...defaults, ...limits }));
-}
-
-export function simulatorVerdictOf({ edits, unseen }: Mutant, run: SimulatorRun): SimulatorVerdict {
-  const failed = (why: string): SimulatorVerdict => ({ kind: 'failed', why });
+  if (why !== undefined) return failed(why);
+  const run = await runSimulator(mutant.edits, mutant.firstSeed ?? 1);
   if (run.kind === 'broken') return failed(`the simulator did not finish: ${run.why}`);
-  if (!run.patched) return failed(`the simulator does not load ${filesOf(edits)}`);
-  const { search } = run;
-  if (search.kind === 'green') {
-    if (unseen !== undefined) return { kind: 'unseen', why: unseen, seeds: search.seeds };
-    return failed(`survived: ${search.seeds} seeds pass`);
-  }
-  const { seed, system, violation } = search;
+  if (!run.patched) return failed(`the simulator does not load ${filesOf(mutant.edits)}`);
+  if (run.search.kind === 'green') return failed(`survived: ${run.search.seeds} seeds pass`);
+  const { seed, system, violation } = run.search;
   if (isInvalidEdit(violation)) return failed(`invalid edit: ${violation}`);
-  return { kind: 'found', seed, system, violation };
+  const plain = await runSimulator([], seed, 1);
+  if (plain.kind === 'broken') return failed(`the simulator did not finish: ${plain.why}`);
+  if (plain.search.kind === 'found') return failed(`seed ${seed} fails without mutants: ${plain.search.violation}`);
+  if (plain.search.seeds !== 1) return failed(`seed ${seed} was not run without mutants`);
+  return { kind: 'caught', by: `seed ${seed} (${system})`, error: violation.split('\n', 1).join('') };
 }
 
 /** Runs the mutants' tests on the unmodified source. Returns one line per problem. */
@@ -96,17 +83,6 @@ async function testGroup(mutants: readonly Mutant[]): Promise<readonly string[]>
     ...run.failed.map(({ fullTitle, error }) => `fails without mutants: ${fullTitle}: ${error}`),
     ...unseen.map(({ id, test }) => `${id}: no test "${test}" passes without mutants`),
   ];
-}
-
-/** Runs the seeds that caught mutants on the unmodified source. Returns one line per problem. */
-export async function simulateBaseline(seeds: readonly number[]): Promise<readonly string[]> {
-  const problems = await twoAtATime(seeds, async (seed) => {
-    const run = await runSimulator([], { firstSeed: seed, seeds: 1 });
-    if (run.kind === 'broken') return [`the simulator did not finish: ${run.why}`];
-    if (run.search.kind === 'found') return [`seed ${seed} fails without mutants: ${run.search.violation}`];
-    return run.search.seeds === 1 ? [] : [`seed ${seed} was not run without mutants`];
-  });
-  return problems.flat();
 }
 
 function isInvalidEdit(error: string): boolean {

@@ -27,7 +27,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reconnects on GOAWAY before the connection closes',
-    unseen: 'the simulated network has no graceful close, and a session resumes in time after an abrupt one',
   },
   {
     id: 'client-grant-anchor',
@@ -40,6 +39,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
           'new Deadline({ monotonicMs: this.ctx.clock.nowMs(), wallMs: this.ctx.clock.wallMs() }, validity.durationMs)',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'client-replaced-secrets',
@@ -52,7 +52,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps every secret until two TTLs after the server confirms one (S6)',
-    unseen: 'needs two server changes within one TTL, each with a different node unreachable: one seed in thousands',
   },
   {
     id: 'client-suspended',
@@ -89,6 +88,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
         replacement: lines('    this.#epoch += 1;', '    this.#lastId = this.#offeredId = 0;', ''),
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'older-permit-holder',
@@ -101,14 +101,12 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'includes readers and permit holders',
-    unseen: 'servers read the newest holder from the store before they notify',
   },
   {
     id: 'watch-newest-holder',
     title: 'a watcher never sees an older holder after a newer one, even from a stale server',
     edits: [{ file: 'client/src/watching/name-watch-state.ts', original: 'if (!isNew) continue;', replacement: '' }],
     test: 'never returns to an older holder reported by another server (S2)',
-    unseen: 'servers read the newest holder from the store before they notify',
   },
   {
     id: 'client-interval-before-resumed',
@@ -121,6 +119,5 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'suit the leases from `Opened` on, so that a server that freezes before `Resumed` is left in time',
-    unseen: 'losing a lease to two frozen servers violates no guarantee',
   },
 ];

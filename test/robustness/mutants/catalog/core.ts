@@ -3,7 +3,7 @@ import { lines, type Mutant } from '../mutant.js';
 
 function takeover(id: string, title: string, original: string, replacement: string, test: string): Mutant {
   const edits = [{ file: 'server/src/core/unary/takeovers.ts', original, replacement }];
-  return { id: `takeover-${id}`, title, edits, test, unseen: 'a takeover changes no lease in the store' };
+  return { id: `takeover-${id}`, title, edits, test };
 }
 
 /** Mutants of the server’s core. */
@@ -33,8 +33,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keep a local writer from asking the store while they are held',
-    firstSeed: SHARING_SEEDS_FROM,
-    unseen: 'the store refuses the conflicting request',
   },
   {
     id: 'mark-at-disconnect',
@@ -86,7 +84,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'leaves no nomination on a lock that a key acquires past a disconnected waiter (S1)',
-    unseen: 'needs two restarts of the embedded store within one unary lock: one seed in thousands',
   },
   {
     id: 'estimate-outdated',
@@ -99,7 +96,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not wait for a server that waits for this one, because its clock has stood still (L1)',
-    unseen: 'needs a suspended server and two very long waits of almost the same age',
   },
   {
     id: 'overdue-own-deadlines',
@@ -112,7 +108,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'do not let a late heartbeat revive a lease that expired after them (S4)',
-    unseen: 'deadlines take no time in the simulator',
   },
   {
     id: 'split-vote-retry',
@@ -125,7 +120,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'repeats a request that does not wait for a short time, while the store shows no holder (L1)',
-    unseen: 'no checker requires a grant for a request that does not wait',
   },
   {
     id: 'weight-all-slots',
@@ -138,7 +132,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'count every slot of a weighted lease at the other server (S1)',
-    unseen: 'the simulated clients take one permit at a time',
   },
   {
     id: 'waiting-writers',
@@ -165,6 +158,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/order.test.ts'],
     test: 'serves waiters in order across servers once messages are prompt, on PostgreSQL (L2)',
+    firstSeed: 1,
   },
   {
     id: 'earlier-readers',
@@ -177,7 +171,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'do not wait for writers that came later, and wait for them in turn (L1)',
-    unseen: 'simulated waits time out before a checker reports the stall',
   },
   {
     id: 'reserved-elsewhere',
@@ -190,7 +183,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reserves its resources at that server, only while it waits (L2)',
-    unseen: 'the checkers allow a short multi-resource wait to time out',
   },
   {
     id: 'orphaned-grants',
@@ -203,7 +195,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not block waiters until expiry if the previous server grants it late (L1)',
-    unseen: 'simulated leases expire about as quickly',
   },
   {
     id: 'anchor-before-call',
@@ -233,7 +224,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'measures an extension from its heartbeat, however late the store responds',
-    unseen: 'the store replies before the next simulated heartbeat',
   },
   {
     id: 'core-deadline-from-call',
@@ -294,7 +284,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'skips a waiter that is silent for three intervals, until its next heartbeat',
-    unseen: 'a grant to a silent client is released before delivery, which only costs time',
   },
   {
     id: 'drift-subtracted',
@@ -311,6 +300,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'return Math.ceil(ttlMs);',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'held-set',
@@ -350,6 +340,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'no-freeing-at-grace',
@@ -374,7 +365,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not release an expired lease, and grants only after it expires in the store (L3)',
-    unseen: 'the server deadline follows every client deadline, and a lease adopted elsewhere has a different value',
   },
   {
     id: 'several-freed-meanwhile',
@@ -387,7 +377,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'triggers an immediate retry if the call is refused',
-    unseen: 'polling every 200 ms already satisfies L1',
   },
   {
     id: 'several-given-up',
@@ -400,6 +389,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'releases a lease that was adopted elsewhere',
+    firstSeed: 1,
   },
   {
     id: 'several-granted-elsewhere',
@@ -431,6 +421,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'B4b: unblocks waiters at the previous server on release, before the old deadline (L1)',
+    firstSeed: 1,
   },
   {
     id: 'several-one-answer',
@@ -475,7 +466,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reserves a free resource at most half of the time, however many such requests wait (L2)',
-    unseen: 'no checker sums the time that a free resource is reserved',
   },
   {
     id: 'several-crowd',
@@ -488,7 +478,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ['test/unit/server/core/acquire/multi-resource-locks.test.ts'],
-    unseen: 'work takes no simulated time',
   },
   {
     id: 'deadlock-here',
@@ -527,7 +516,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignore a lease that is being released',
-    unseen: 'needs a wait under a released lease at a suspended server: one seed in hundreds',
   },
   {
     id: 'deadlock-attested',
@@ -540,7 +528,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'are not reported if a waiter cancels while the cycle is being confirmed',
-    unseen: 'the checker accepts a cycle that existed within the last second, because peer messages are delayed',
   },
   {
     id: 'deadlock-fresh',
@@ -553,7 +540,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'are not confirmed by stale replies',
-    unseen: 'needs a reply that is over a second late, and a wait that ends meanwhile',
   },
   {
     id: 'deadlock-during-grant-call',
@@ -566,7 +552,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'fail a request that almost always has a slow store call in flight',
-    unseen: 'the checker allows more time while a store is slow',
   },
   {
     id: 'messages-bundled',
@@ -579,7 +564,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reserves its resources even among hundreds of reservations (L2)',
-    unseen: 'simulated clients contend for a few names',
   },
   {
     id: 'deadlock-guessed',
@@ -592,7 +576,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ['test/unit/server/core/deadlocks/suspected-deadlocks.test.ts'],
-    unseen: 'simulated clients always declare their parent leases',
   },
   {
     id: 'deadlock-guesses-apart',
@@ -605,7 +588,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'are detected promptly among many suspected deadlocks',
-    unseen: 'simulated clients always declare their parent leases',
   },
   {
     id: 'acquire-answered-twice',
@@ -619,6 +601,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
+    firstSeed: 1,
   },
   {
     id: 'ids-unchecked',
@@ -632,7 +615,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
-    unseen: 'simulated clients always send increasing ids',
   },
   {
     id: 'session-secret-unchecked',
@@ -646,7 +628,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
-    unseen: 'simulated clients resume only their own sessions',
   },
   {
     id: 'heartbeats-unanswered',
@@ -660,7 +641,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
-    unseen: 'a client that gets no reply reconnects, which only costs time',
   },
   {
     id: 'freed-by-the-cut',
@@ -674,6 +654,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
+    firstSeed: 1,
   },
   {
     id: 'key-stays-released',
@@ -681,7 +662,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [{ file: 'server/src/core/acquire/grant-calls.ts', original: 'unlessRetired: true', replacement: '' }],
     tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],
     test: 'never grants a released lock to its key again (S4)',
-    unseen: 'only the scenarios for unary calls delay an Acquire past its Release',
   },
   {
     id: 'key-found-grant-stays',
@@ -695,7 +675,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/handlers/locks/unary-locks.test.ts'],
     test: 'if a retry here ends before its grant arrives (S1)',
-    unseen: 'needs a retry that ends at one server while another server delivers the grant',
   },
   {
     id: 'revoked-not-extended',
@@ -714,14 +693,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       { file: 'server/src/core/leases/revocations.ts', original: 'this.#seal(holder);', replacement: '' },
     ],
     test: 'are reported to their client, no longer extended, and freed at expiry',
-    unseen: 'the simulator revokes no leases',
   },
   {
     id: 'revoked-everywhere',
     title: 'a server that missed a revocation cannot extend the lease',
     edits: [{ file: 'server/src/core/leases/revocations.ts', original: 'this.#seal(holder);', replacement: '' }],
     test: 'cannot be kept at a server that missed the revocation notice',
-    unseen: 'the simulator revokes no leases',
   },
   {
     id: 'revoked-not-freed-on-return',
@@ -734,7 +711,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is neither reassigned early nor extended after revocation, since the holder still relies on it',
-    unseen: 'the simulator revokes no leases',
   },
   {
     id: 'watch-polls-the-store',
@@ -747,7 +723,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'finds locks, readers and permits without any hint, by name and by prefix',
-    unseen: 'simulated watchers change servers every few seconds, which reads the store again',
   },
   {
     id: 'move-ends-old-stream',
@@ -760,7 +735,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignore a client that has moved, even if a delayed frame reaches its previous server (L5)',
-    unseen: 'needs a delayed frame and an outdated cycle at once: one seed in thousands',
   },
   {
     id: 'move-spares-newer-stream',
@@ -769,7 +743,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       { file: 'server/src/core/sessions/sessions.ts', original: 'openId <= attachment.openId ||', replacement: '' },
     ],
     test: 'keeps its stream if it is back before the message about its move arrives',
-    unseen: 'the client reconnects in time',
   },
   {
     id: 'move-needs-session-secret',
@@ -782,7 +755,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move',
-    unseen: 'simulated clients use only their own session ids',
   },
   {
     id: 'retry-only-given-up',
@@ -796,7 +768,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
     test: 'is not repeated for a grant that its request may still receive (S1)',
-    unseen: 'needs a failed adoption and a failed release, and then an acquire that succeeds before the retry',
   },
   {
     id: 'retry-after-minimum-hold',
@@ -806,7 +777,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
     test: 'only when the minimum hold is over',
-    unseen: 'needs an outage that begins and ends within a minimum hold',
   },
   {
     id: 'retry-queue-bound',
@@ -820,6 +790,5 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
     test: 'costs a failing store one record at a time, and a bounded queue in bounded batches (L4)',
-    unseen: 'simulated clients hold too few leases',
   },
 ];

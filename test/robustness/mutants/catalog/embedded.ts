@@ -6,7 +6,7 @@ const DEFERRED_LOG = 'server/src/store/embedded/log/deferred-log.ts';
 /** A mutant of `--defer-flush`. */
 function deferring(id: string, title: string, edit: Edit, more: Omit<Mutant, 'id' | 'title' | 'edits'>): Mutant {
   const tests = ['test/unit/server/store/embedded/deferred-flush.test.ts'];
-  return { id, title: `${title} (--defer-flush)`, edits: [edit], firstSeed: DEFERRING_SEEDS_FROM, tests, ...more };
+  return { id, title: `${title} (--defer-flush)`, edits: [edit], tests, ...more };
 }
 
 /** Mutants of the embedded store. */
@@ -22,7 +22,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not bring back an expired reader beside the writer that followed it (S1)',
-    unseen: 'simulated tables are so small that the sweep almost always removes the reader in the same commit',
   },
   {
     id: 'embedded-shared',
@@ -53,6 +52,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'return commit > 0;',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'lapse-before-grant',
@@ -99,7 +99,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       original: 'paused ?? entryProblem(request)',
       replacement: 'entryProblem(request)',
     },
-    { test: 'ends all leases after a crash and pauses without the option (S1, S4)' },
+    { test: 'ends all leases after a crash and pauses without the option (S1, S4)', firstSeed: DEFERRING_SEEDS_FROM },
   ),
   deferring(
     'deferred-limits-first',
@@ -123,26 +123,28 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     { file: DEFERRED_LOG, original: 'of state.nominees)', replacement: 'of state.nominees.slice(0, 0))' },
     {
       test: "flushes a nominee's longer TTL before it hands off (S1)",
-      unseen: 'it needs a crash during the one flush that follows the first hand-off with a much longer TTL',
     },
   ),
   deferring(
     'deferred-ceiling',
     'the stored token is a ceiling',
     { file: DEFERRED_LOG, original: 'lastToken: limits.tokenCeiling,', replacement: 'lastToken: this.#lastToken,' },
-    { test: 'continues above every token after a crash that sets the clock back (S2)' },
+    {
+      test: 'continues above every token after a crash that sets the clock back (S2)',
+      firstSeed: DEFERRING_SEEDS_FROM,
+    },
   ),
   deferring(
     'deferred-stale-leases',
     'no stored lease survives a crash',
     { file: DEFERRED_LOG, original: '{ ...this.#deletions,', replacement: '{ changes: [], sessions: [],' },
-    { test: 'ends all leases after a crash and pauses with the option (S1, S4)' },
+    { test: 'ends all leases after a crash and pauses with the option (S1, S4)', firstSeed: DEFERRING_SEEDS_FROM },
   ),
   deferring(
     'deferred-stop-in-pause',
     'a clean stop does not end a pause',
     { file: DEFERRED_LOG, original: 'if (this.#flushed === undefined) return;', replacement: '' },
-    { test: 'begins the pause again after a clean stop or a crash within it (S1)' },
+    { test: 'begins the pause again after a clean stop or a crash within it (S1)', firstSeed: DEFERRING_SEEDS_FROM },
   ),
   deferring(
     'deferred-format',

@@ -12,9 +12,9 @@ const KEEPS = 'keep every kind of replicated lease through the pause, but only o
 const DELIVERS = 'resume a lease during the pause at a server that has just started, but deliver no grant';
 const TAKES_OVER = 'take over a plain node only after its servers have stopped, and with a full pause';
 const FAILOVER_TESTS = ['test/unit/server/store/redlock/coordinator/group/failover.test.ts'];
-const SAME_LIST = 'all simulated servers list the same, distinct Sentinels';
 
-const MUTANTS: readonly Mutant[] = [
+/** Mutants of the rules for a Redis with Sentinel. */
+export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-majority',
     firstSeed: SENTINEL_SEEDS_FROM + 10,
@@ -27,28 +27,24 @@ const MUTANTS: readonly Mutant[] = [
     title: 'a Sentinel counts once',
     edits: [{ file: WATCH, original: '.add(sentinelId)', replacement: '.add({})' }],
     test: 'counts a Sentinel that is listed twice once',
-    unseen: SAME_LIST,
   },
   {
     id: 'group-process',
     title: 'the Sentinels confirm the process, not only its address',
     edits: [{ file: WATCH, original: '[identity ?? each.identity,', replacement: '[each.identity,' }],
     test: 'use no process at the primary’s address that the Sentinels do not know',
-    unseen: 'a simulated address leads to one process at a time',
   },
   {
     id: 'group-leader-address',
     title: 'the address comes from GET-MASTER-ADDR-BY-NAME',
     edits: [{ file: WATCH, original: 'const { host, port } = address;', replacement: 'const { host, port } = after;' }],
     test: 'takes the new address from a Sentinel that still leads the failover',
-    unseen: 'one leader is no majority, so the failover is only noticed later',
   },
   {
     id: 'group-equal-epochs',
     title: 'an address counts only between two equal epochs',
     edits: [{ file: WATCH, original: '  if (before.epoch !== after.epoch) return undefined;\n', replacement: '' }],
     test: 'ignores replies between which the epoch changed',
-    unseen: 'a simulated Sentinel answers all commands at once',
   },
   {
     id: 'group-confirmation-ends',
@@ -62,7 +58,6 @@ const MUTANTS: readonly Mutant[] = [
     title: 'a confirmation counts from its question',
     edits: [{ file: WATCH, original: 'answer, question.askedMs)', replacement: 'answer, this.clock.nowMs())' }],
     test: 'counts a confirmation from the oldest question of its majority',
-    unseen: 'it takes slow answers of most Sentinels across a failover, and the margins hide the rest',
   },
   {
     id: 'group-late-reply',
@@ -71,14 +66,12 @@ const MUTANTS: readonly Mutant[] = [
       { file: NODE, original: '      if (!this.#isConfirmed(link)) return answered(UNCONFIRMED);\n', replacement: '' },
     ],
     test: 'do not count a reply that arrives after the confirmation has ended',
-    unseen: 'the primary also refuses late calls',
   },
   {
     id: 'group-late-call',
     title: 'a primary runs no call after its confirmation',
     edits: [{ file: NODE, original: '{ ...batch, notAfterUs: this.#notAfterUs(link) }', replacement: 'batch' }],
     test: 'do not let a delayed call extend a lease on an old primary',
-    unseen: 'it takes a delayed extension, a failover back, and a caller that extends an expired lock',
   },
   {
     id: 'group-late-call-script',
@@ -120,7 +113,6 @@ const MUTANTS: readonly Mutant[] = [
     title: 'that wait allows for a new primary whose clock is behind',
     edits: [{ file: SYNC, original: ' + settings.group.clockLagMs', replacement: '' }],
     test: KEEPS,
-    unseen: 'only a caller that extends an expired lock would notice',
   },
   {
     id: 'group-no-delivery',
@@ -133,7 +125,6 @@ const MUTANTS: readonly Mutant[] = [
       },
     ],
     test: DELIVERS,
-    unseen: 'it takes an undone grant whose request is still open after the failover',
   },
   {
     id: 'group-greatest-ttl-script',
@@ -146,14 +137,12 @@ const MUTANTS: readonly Mutant[] = [
     title: 'a server tells a new primary the greatest TTL',
     edits: [{ file: SYNC, original: 'ids.length === 0 ? this.#greatestTtlMs : 0', replacement: '0' }],
     test: 'pause for the TTL of a cut-off server, which only another server has seen',
-    unseen: 'a simulated new primary always has that TTL',
   },
   {
     id: 'group-mark',
     title: 'the record of a group conflicts with servers that know no groups',
     edits: [{ file: VIEW, original: "' (on Redis with Sentinel)'", replacement: "''" }],
     test: 'store a key template that no plain server has',
-    unseen: SAME_LIST,
   },
   {
     id: 'group-other-list',
@@ -161,7 +150,6 @@ const MUTANTS: readonly Mutant[] = [
     edits: [{ file: SYNC, original: ' && !seenByOthers.includes(SETTINGS_MATCH)', replacement: '' }],
     tests: FAILOVER_TESTS,
     test: TAKES_OVER,
-    unseen: SAME_LIST,
   },
   {
     id: 'group-takeover-pause',
@@ -169,9 +157,5 @@ const MUTANTS: readonly Mutant[] = [
     edits: [{ file: VIEW, original: 'return isForeign ? undefined : record;', replacement: 'return record;' }],
     tests: FAILOVER_TESTS,
     test: TAKES_OVER,
-    unseen: SAME_LIST,
   },
 ];
-
-/** Mutants of the rules for a Redis with Sentinel. */
-export const GROUP_MUTANTS = MUTANTS.map((mutant): Mutant => ({ firstSeed: SENTINEL_SEEDS_FROM, ...mutant }));

@@ -42,6 +42,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'adopt-owner-model',
@@ -69,6 +70,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'swaps the secret on a quorum, so the old secret’s server loses the lease (B4b)',
+    firstSeed: 1,
   },
   {
     id: 'all-adopted-model',
@@ -82,7 +84,6 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'of a multi-resource lock is atomic per node, and is completed key by key',
-    unseen: 'a node rarely has only part of a lease when its client resumes',
   },
   {
     id: 'all-or-none-model',
@@ -147,6 +148,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'mine-by-hash-model',
@@ -174,6 +176,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never shortens an expiry (S3)',
+    firstSeed: 1,
   },
   {
     id: 'node-time-model',
@@ -198,6 +201,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'touches no other token of the same secret',
+    firstSeed: 1,
   },
   {
     id: 'repair-at-ballot-model',
@@ -206,7 +210,6 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       { file: 'test/support/redlock/model-operations.ts', original: 'ballot !== entry.ballot || ', replacement: '' },
     ],
     test: 'repairs nothing if the lock has changed since the node’s vote',
-    unseen: 'a node rarely accepts another lease in the round trip before a repair',
   },
   {
     id: 'tombstone-model',
@@ -232,7 +235,6 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'accepts rising tokens within its window, one holder at a time',
-    unseen: 'such a token matters only if the node then loses its ballot',
   },
   {
     id: 'window-low-model',
@@ -244,6 +246,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'window-model',
@@ -259,6 +262,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'accepts rising tokens within its window, one holder at a time',
+    firstSeed: 1,
   },
   {
     id: 'member-model',
@@ -275,6 +279,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'this.#voterSet.stamps[id] !== undefined',
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'agreement-promise-model',
@@ -287,6 +292,5 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is not accepted below the promised proposal number',
-    unseen: 'servers seldom change the record at the same moment',
   },
 ];

@@ -1,7 +1,7 @@
 import type { Edit, Mutant } from '../mutant.js';
 
 function overload(id: string, title: string, edit: Edit, test: string): Mutant {
-  return { id: `overload-${id}`, title, edits: [edit], test, unseen: 'simulated servers are never short of time' };
+  return { id: `overload-${id}`, title, edits: [edit], test };
 }
 
 /** Mutants of the rules that put holders first (L7). */

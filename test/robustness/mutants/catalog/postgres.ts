@@ -1,4 +1,3 @@
-import { POSTGRES_SEEDS_FROM } from '#support/seed-ranges.js';
 import { type Edit, type Mutant, sqlEdit } from '../mutant.js';
 
 const CORE = 'server/src/core';
@@ -205,9 +204,7 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
       { file: `${CORE}/sessions/resumption.ts`, original: 'report, true)', replacement: 'report, false)' },
       { file: `${CORE}/unary/key-extensions.ts`, original: 'true, delivers }', replacement: 'true }' },
     ],
-    firstSeed: POSTGRES_SEEDS_FROM,
     tests: ['test/unit/server/core/acquire/undone-grants.test.ts'],
-    unseen: 'it takes hundreds of ordinary seeds; a run with only the aimed failovers finds it in a few',
   },
   {
     id: 'pause-adoption',

@@ -13,6 +13,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is deleted from a node that accepts after the decision',
+    firstSeed: 1,
   },
   {
     id: 'spare-earlier',
@@ -25,7 +26,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps values that may have a quorum, and reports the lease once all nodes answer',
-    unseen: 'needs a retry at another server that cannot reach two of the nodes',
   },
   {
     id: 'earlier-not-refused',
@@ -38,7 +38,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'waits for all nodes before reporting another holder, if the caller may hold the lock',
-    unseen: 'needs a retry at another server that cannot reach a node of the lease',
   },
   {
     id: 'abort-silent',
@@ -77,7 +76,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is finished by later extensions at nodes it has not reached',
-    unseen: 'a quorum already has the new secret, so another node must also lose its data',
   },
   {
     id: 'expired-stamp',
@@ -90,7 +88,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not renew a stamp that a clock jump expired while the verdict is pending (S1)',
-    unseen: 'the checkers allow overlapping holders after a clock jump',
   },
   {
     id: 'clock-moved',
@@ -103,7 +100,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'revokes the vote of a node whose clock jumped ahead and back',
-    unseen: 'the checkers excuse the effects of a node’s clock jump, which a newly connected server cannot detect',
   },
   {
     id: 'deadline-from-call',
@@ -129,7 +125,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing in a hand-off',
-    unseen: 'the core also counts from its store call and rejects expired grants',
   },
   {
     id: 'deadline-second-round',
@@ -142,7 +137,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing on a retry, which also counts from the first call',
-    unseen: 'the core also counts from its store call and rejects expired grants',
   },
   {
     id: 'distinct-identities',
@@ -155,7 +149,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'refuses two addresses of one Redis',
-    unseen: 'a grant rarely depends on the duplicate vote',
   },
   {
     id: 'far-ballot',
@@ -220,6 +213,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'needs a quorum of accepts: three of five, not two',
+    firstSeed: 1,
   },
   {
     id: 'older-secret-counted',
@@ -232,6 +226,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'deletes an older secret’s minority values, and does not count them',
+    firstSeed: 1,
   },
   {
     id: 'older-secret-in-part',
@@ -244,7 +239,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not report an older secret’s partial lock as its own',
-    unseen: 'a partly adopted lease is lost and requested again',
   },
   {
     id: 'own-suspicion',
@@ -287,6 +281,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is quarantined after a wipe or restart, even with its data',
+    firstSeed: 1,
   },
   {
     id: 'quarantine-window',
@@ -379,6 +374,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'unknown-not-renewed',
@@ -390,6 +386,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: "this.ports.answered({ kind: 'renewed' })",
       },
     ],
+    firstSeed: 1,
   },
   {
     id: 'validity-after-quorum',
@@ -425,7 +422,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'starts its quarantines when a quorum stores it',
-    unseen: 'the other nodes record it within a few round trips',
   },
   {
     id: 'agreement-accepted',
@@ -438,7 +434,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'stays the chosen one for later proposers',
-    unseen: 'servers seldom change the record at the same moment',
   },
   {
     id: 'founded-as-before',
@@ -451,7 +446,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'bootstraps again with new settings only if no server has the old ones',
-    unseen: 'the servers of a run agree on these settings',
   },
   {
     id: 'old-key-template',
@@ -464,7 +458,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'lets a server with the old key template extend nothing, so that its leases expire',
-    unseen: 'the servers of a run agree on these settings',
   },
   {
     id: 'old-key-template-retry',
@@ -515,6 +508,5 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not bootstrap if a node stops answering during the proposal',
-    unseen: 'a node is rarely silent for exactly the round trips of a bootstrap',
   },
 ];

@@ -14,7 +14,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in messages',
-    unseen: 'simulated frames are objects, not bytes',
   },
   {
     id: 'names-decoded-lossily',
@@ -35,7 +34,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/wire/misuse.test.ts'],
     test: 'for a secret that is not 16 bytes, which is not shown',
-    unseen: 'simulated frames are objects, not bytes',
   },
   {
     id: 'unsafe-ids',
@@ -49,7 +47,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/wire/misuse.test.ts'],
     test: 'for a request id beyond 2^53 - 1',
-    unseen: 'simulated frames are objects, not bytes',
   },
   {
     id: 'decoding-throws',
@@ -68,7 +65,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/rpc/lease/frame-decoder.test.ts'],
     test: 'answers any bytes with frames or a refusal, never with an exception',
-    unseen: 'simulated frames are objects, not bytes',
   },
   {
     id: 'headers-unlimited',
@@ -113,7 +109,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/server/handlers/caller.test.ts'],
     test: 'is lost if acquired by billing and resumed by reports',
-    unseen: 'simulated clients have no identities',
   },
   {
     id: 'streams-outlive-their-token',
@@ -151,7 +146,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'loses waits that new permissions forbid, and keeps its leases',
-    unseen: 'simulated clients have no identities',
   },
   {
     id: 'permission-of-returning-clients',
@@ -164,7 +158,6 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is refused forbidden requests on resume, and keeps its leases',
-    unseen: 'simulated clients have no identities',
   },
   {
     id: 'passwords-printed',
