@@ -247,8 +247,8 @@ export class ModelStore implements LeaseStore, ModelServer {
   }
 
   *storedLeases(): Iterable<StoredLease> {
-    for (const kept of this.#kept.values()) {
-      if (this.#live(kept.resource) !== undefined) {
+    for (const [key, kept] of this.#kept) {
+      if (this.#live(key) !== undefined) {
         yield { ...kept, remainingMs: kept.expiresAtMs - this.clock.nowMs() };
       }
     }

@@ -7,6 +7,8 @@ export class RestartableServer {
   readonly embedded = new EmbeddedInMemory('by hand');
   readonly clock = this.embedded.clock;
   readonly #random = new CountingRandom();
+  /** A change takes effect at the next restart. */
+  settings = SETTINGS;
   core = this.#start();
   #clients = 0;
 
@@ -36,6 +38,6 @@ export class RestartableServer {
 
   #start(): ServerCore {
     const { store, clock } = this.embedded;
-    return new ServerCore(SETTINGS, { store, clock, random: this.#random, telemetry: new RecordedTelemetry() });
+    return new ServerCore(this.settings, { store, clock, random: this.#random, telemetry: new RecordedTelemetry() });
   }
 }

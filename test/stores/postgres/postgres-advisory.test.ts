@@ -10,6 +10,7 @@ import { StoreOperations } from '#support/stores/store-operations.js';
 import { permitOwnerKey, permitsKey, slotKey } from '../../../server/src/core/names.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import type { AdvisoryStore } from '../../../server/src/store/postgres/advisory/advisory-store.js';
+import { SessionLocks } from '../../../server/src/store/postgres/advisory/session-locks.js';
 import { Connection, type ConnectionOptions } from '../../../server/src/store/postgres/connection/connection.js';
 import { refusePooler } from '../../../server/src/store/postgres/connection/pooler-probe.js';
 
@@ -99,6 +100,24 @@ describe('leases with advisory locks', () => {
       'select name, slot, client_name, pid is not null as locked from holdfast.locks where slot = 1',
     );
     expect(rows).to.deep.equal([{ name: 'api', slot: 1, client_name: 'client p', locked: true }]);
+  });
+
+  it('keep the advisory lock if a late undo names another hash or another token (S1)', async () => {
+    const here = await open();
+    const token = await here.granted('a', grantee('provisional', LONG));
+    // The repeated acquire waits for the lock session, so the adoption overtakes it.
+    const { take } = SessionLocks.prototype;
+    const adopted = Promise.resolve().then(() => here.adopt('a', ['provisional'], token, grantee('stable', LONG)));
+    SessionLocks.prototype.take = function (...call) {
+      SessionLocks.prototype.take = take;
+      void adopted.then(() => this.take(...call));
+    };
+    expect(await here.acquire('a', grantee('other', LONG), ['provisional'])).to.include({ kind: 'mine' });
+    expect(await here.releaseLease('a', 'provisional', token)).to.equal('gone');
+    expect(await here.release('a', 'provisional')).to.equal('gone');
+    expect(await here.releaseLease('a', 'stable', token - 1n)).to.equal('gone');
+    expect(await here.extend('a', 'stable', token)).to.equal('renewed');
+    expect(await tryLock("holdfast.lock_key('a')")).to.equal(false);
   });
 
   it('keep the advisory lock throughout a hand-off', async () => {

@@ -12,7 +12,7 @@ export const RETRY_BATCH = 500;
 interface Retry {
   readonly entry: ReleaseEntry;
   readonly fromMs: number;
-  /** When the record has certainly expired. */
+  /** When to give up, and leave the record to expire. */
   readonly untilMs: number;
 }
 
@@ -20,8 +20,8 @@ interface Retry {
  * Repeats the releases that the store has not confirmed, so that a short outage does not leave a lock taken for a TTL.
  * The client has had its answer, and no session or queue waits for a retry. A retry only deletes: it never hands off.
  *
- * Add only records under hashes that no client will rely on again. A request that still waits can receive its undone
- * grant once more, under the same hash and token, and a retry would then delete a lease that has a holder (S1).
+ * Add only a hash and token that no client will rely on again (S1). A request whose grant was undone keeps its hash, so
+ * its records must name the token.
  */
 export class ReleaseRetries {
   /** In the order of their next tries. A retry stays here during its store call. */

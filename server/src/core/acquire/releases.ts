@@ -47,7 +47,7 @@ export class Releases {
     // A lease that is released within its minimum hold keeps its resources taken for `keptMs` more.
     const keptMs = this.minimumHold.leftMs(holder);
     // Choose all successors first, so that single-resource waiters do not overtake a multi-resource one.
-    const successors = keptMs > 0 ? NO_REQUESTS : this.#successorsOf(holder);
+    const successors = keptMs > 0 || holder.isUndone ? NO_REQUESTS : this.#successorsOf(holder);
     const { ownerKey, places } = holder;
     holder.transitionTo('releasing');
     this.ctx.timers.cancel(holder.deadline);

@@ -215,7 +215,15 @@ export class Scheduler {
 
   /** Denies a request whose wait has expired. A store call in flight finishes first, and its grant is delivered. */
   expireWait(request: LeaseRequest): void {
-    if (request.state === 'waiting') this.deny(request, 'wait_expired');
+    if (request.state !== 'waiting') return;
+    const { deadline, replaces } = request;
+    if (replaces === undefined) this.deny(request, 'wait_expired');
+    // A request must not be denied because of its own undelivered grant, so it gets a chance after the undo.
+    else if (replaces.callsInFlight > 0) this.#ctx.timers.set(deadline, this.#ctx.nowMs() + STORE_RETRY_MS);
+    else {
+      request.replaces = undefined;
+      this.#giveChance(request);
+    }
   }
 
   /** Restarts the wait of a resumed request and sends its queue position again. */

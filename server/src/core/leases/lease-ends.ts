@@ -14,7 +14,7 @@ import {
 } from '../model/lease-request.js';
 import { isPending } from '../model/request-state.js';
 import type { Attachment } from '../model/session.js';
-import { type RequestId, sealedHash } from '../names.js';
+import { queueKey, type RequestId, sealedHash } from '../names.js';
 import type { LeaseEnd, ReleaseAnswer, ReleaseEntry } from '../ports/index.js';
 
 /**
@@ -55,8 +55,8 @@ export class LeaseEnds {
       case 'unadopted': {
         const ended = request.state === 'lapsed' ? 'expired' : end;
         const done = (answer: ReleaseAnswer): void => this.#onFreed(request, ended, answer);
-        // `expired`: the grant was not delivered, and its request starts over. A unary caller retries by itself.
-        if (end === 'expired' || request.owner.rules.isUnary) this.scheduler.releases.free(request, done);
+        // A unary caller retries by itself.
+        if (request.owner.rules.isUnary) this.scheduler.releases.free(request, done);
         else this.scheduler.releases.freeWithRetries(request, done);
         return;
       }
@@ -129,7 +129,7 @@ export class LeaseEnds {
     for (const { requestId, lease } of unlisted.awaited) {
       // The client never received this grant, so it is released, but the request stays ahead of later arrivals.
       const request = session.requests.get(requestId);
-      if (request?.places.some(({ resource }) => resource.key === lease.resource)) {
+      if (request?.places.some(({ resource }) => resource.key === queueKey(lease.resource))) {
         this.scheduler.restorePlace(request, lease.token);
       }
       this.freeStored({ ...lease, hashes: [lease.hash] });

@@ -5,7 +5,7 @@ import { type Hash, type ResourceKey, slotKey } from '../names.js';
 import { type HolderRecord, holdersOf } from '../ports/inspection.js';
 import { Deadline } from '../structures/timer-queue.js';
 
-/** Delays the first sweep, so that a request at the front of its queue can adopt its grant and keep the token. */
+/** Delays the first sweep, because a request at the front of its queue replaces its grant by itself. */
 const FIRST_PAUSE_MS = 100;
 /** The pause between sweeps doubles up to this limit. */
 const LONGEST_PAUSE_MS = 800;

@@ -223,12 +223,16 @@ export class Resumption {
     this.#adopt(reply, request, report, true);
   }
 
-  /** Releases a lease that can no longer be delivered, and queues its request again. */
+  /** Undoes a grant that can no longer be delivered, and returns its request to its old place in the queue. */
   #startOver(reply: ResumeReply, known: LeaseRequest, entry: OpenEntry): void {
     reply.session.requests.delete(known.id);
+    known.isUndone = true;
+    known.replaces = undefined;
     if (known.state === 'adopting') this.#leaseEnds.remove(known, 'displaced');
     else this.#leaseEnds.releaseRequest(known, 'expired');
     const request = this.#requests.create(reply.session, entry.requestId, entry.request);
+    request.replaces = known;
+    request.queuedSinceMs = Math.min(request.queuedSinceMs, known.queuedSinceMs);
     reply.session.requests.set(request.id, request);
     this.#enqueue(request);
   }

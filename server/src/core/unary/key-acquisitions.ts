@@ -146,7 +146,7 @@ export class KeyAcquisitions {
     // `earlier` finds a key that had a lease in the embedded store before the server restarted.
     const mayHold = known ? !isPending(known.request) : this.ctx.ports.store.sessions?.earlier(lock.id) !== undefined;
     if (mayHold) {
-      const extended = await extensions.extend(lock, terms);
+      const extended = await extensions.extend(lock, terms, 'acquire');
       if (!isLost(extended)) return extended;
       if (known !== undefined) grants.drop(known);
       if (released.has(lock.id) || owners.get(lock.id) !== undefined) return undefined;
@@ -271,13 +271,13 @@ export class KeyAcquisitions {
       case 'granted': {
         if (!this.#isShared || end.timing.fromMs >= joinedAtMs) return heldLock(request, end.timing);
         // The grant predates this call, perhaps by a whole suspend of the machine. Extend it for a safe deadline (S3).
-        const extended = await this.parts.extensions.extend(lock, terms);
+        const extended = await this.parts.extensions.extend(lock, terms, 'acquire');
         return isLost(extended) ? undefined : extended;
       }
       case 'found':
       case 'other': {
         // The store shows that the key already has a lease, of this kind (`found`) or of another (`other`).
-        const extended = await this.parts.extensions.extendFound(lock, terms, end);
+        const extended = await this.parts.extensions.extendFound(lock, terms, 'acquire', end);
         return isLost(extended) ? undefined : extended;
       }
       case 'denied': {
@@ -306,7 +306,7 @@ export class KeyAcquisitions {
     const found = await this.parts.stored.find(lock);
     if (found.kind === 'unknown' && ifUnknown !== undefined) return { failure: ifUnknown };
     if (found.kind !== 'none') {
-      const extended = await this.parts.extensions.extendFound(lock, terms, found);
+      const extended = await this.parts.extensions.extendFound(lock, terms, 'acquire', found);
       if (!isLost(extended)) return extended;
     } else if (found.orphanToken !== undefined && lock.ownerKey !== undefined) {
       // A permit's slot is gone, but its `ownerKey` record remains, and would keep the key from getting another permit.

@@ -19,6 +19,9 @@ import { type HeldLock, hashesOf, keysOf, type Outcome, type UnaryLock } from '.
 const UNCONFIRMED = { failure: storeUnavailable('the lock was not confirmed') };
 const GONE = { failure: LOST };
 
+/** The call that asks for the extension. A repeated `Acquire` extends the lease that its key already has. */
+type Method = 'acquire' | 'extend';
+
 /**
  * Restarts the TTL of unary locks, with the settings (terms) of their `Acquire`. The caller has no session, only a lock
  * key, and may call any server. A lease that has a record here is extended directly. Any other is looked up in the
@@ -45,7 +48,7 @@ export class KeyExtensions {
   }
 
   /** Extends a lock, whichever server granted it. The terms of the `caller` apply only if the store has none. */
-  async extend(lock: UnaryLock, caller: HolderTerms): Promise<Outcome<HeldLock>> {
+  async extend(lock: UnaryLock, caller: HolderTerms, method: Method): Promise<Outcome<HeldLock>> {
     const owner = this.owners.get(lock.id);
     if (owner?.request.lease !== undefined) {
       const outcome = await this.#extendOwn(owner, lock, caller);
@@ -55,38 +58,32 @@ export class KeyExtensions {
     // The result of an earlier search saves reading the store again.
     const remembered = owner === undefined ? this.#remembered.take(lock) : undefined;
     if (remembered !== undefined) {
-      const outcome = await this.#extendStored(lock, caller, remembered);
+      const outcome = await this.extendFound(lock, caller, method, remembered);
       // Only a fresh read may refuse the caller, because the key may have a newer lease.
       if (!('failure' in outcome) || outcome === UNCONFIRMED) return outcome;
     }
     const found = await this.stored.find(lock);
     // Another call has restored the lease meanwhile.
-    if (!this.#isShared && this.owners.get(lock.id) !== owner) return await this.extend(lock, caller);
-    return await this.#extendStored(lock, caller, found);
+    if (!this.#isShared && this.owners.get(lock.id) !== owner) return await this.extend(lock, caller, method);
+    return await this.extendFound(lock, caller, method, found);
   }
 
   /**
-   * Extends the lease that an `Acquire` has found. The call may be a delayed copy whose key was released, and a failover
-   * may have lost that release. A server that has started since the lease was last written cannot have heard of it.
+   * Extends the lease that a search has found. Every answer that rests on a search must come from here, where the rule
+   * for undone grants is applied. On a shared store, only `Takeovers` creates a request for the lease.
    */
-  extendFound(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
-    if (found.kind !== 'found') return this.#extendStored(lock, caller, found);
-    const { holdLeastMs = 0, ttlMs = this.ctx.settings.limits.maxTtlMs } = found.terms ?? {};
-    const writtenAtMs = found.readAtMs + found.remainingMs - coverMs(Math.max(ttlMs, holdLeastMs), this.ctx.settings);
-    return this.#extendStored(lock, caller, writtenAtMs < this.#startedAtMs ? { ...found, mayBeUndone: true } : found);
-  }
-
-  /** Extends the lease that a search has found. On a shared store, only `Takeovers` creates a request for it. */
-  async #extendStored(lock: UnaryLock, caller: HolderTerms, found: Search): Promise<Outcome<HeldLock>> {
+  async extendFound(lock: UnaryLock, caller: HolderTerms, method: Method, found: Search): Promise<Outcome<HeldLock>> {
     if (found.kind === 'unknown') return { failure: storeUnavailable(found.message) };
     // `other`: the key holds these names in another mode, or with another semaphore limit.
     if (found.kind === 'other') return { failure: otherUse(lock, found.lock.use) };
     if (found.kind === 'none') return GONE;
     const conflict = nameConflict(caller, found.terms);
     if (conflict !== undefined) return { failure: conflict };
+    const mayBeUndone = found.mayBeUndone || (method === 'acquire' && this.#mayPredateStart(found));
     const known = this.owners.get(lock.id)?.request;
     if (found.isRevoked || (known?.lease?.token === found.token && known.revokedUntilMs !== undefined)) {
-      return this.#remainderOf(found);
+      // Only an adoption lets the store rule out that the grant was undone, and a revoked lease cannot be adopted.
+      return mayBeUndone ? GONE : this.#remainderOf(found);
     }
     const { limits, maxHoldMs = Infinity } = this.ctx.settings;
     const terms = found.terms ?? caller;
@@ -98,8 +95,22 @@ export class KeyExtensions {
     const heldMs = heldMsOf(found, this.ctx.clock);
     const durationMs = Math.min(ttlMs, Math.min(terms.maxHoldMs ?? Infinity, maxHoldMs) - heldMs);
     if (durationMs <= 0) return GONE;
-    if (this.#isShared) return await this.#adoptInStore(lock, { ...terms, ttlMs }, found, durationMs);
-    return await this.#restore(lock, { ...terms, ttlMs }, found);
+    if (!this.#isShared) return await this.#restore(lock, { ...terms, ttlMs }, found);
+    const outcome = await this.#adoptInStore(lock, { ...terms, ttlMs }, { ...found, mayBeUndone }, durationMs);
+    if (outcome !== undefined) return outcome;
+    // A revocation may have come between the search and the adoption.
+    const again = await this.stored.find(lock);
+    const isRevoked = again.kind === 'found' && again.token === found.token && again.isRevoked;
+    return isRevoked ? await this.extendFound(lock, caller, method, again) : GONE;
+  }
+
+  /**
+   * Whether the lease may have been last written before this server started. The server then cannot have heard of a
+   * release that a failover has lost, and an `Acquire` may be a delayed copy whose key was released.
+   */
+  #mayPredateStart({ readAtMs, remainingMs, terms }: StoredLock): boolean {
+    const { holdLeastMs = 0, ttlMs = Infinity } = terms ?? {};
+    return readAtMs + remainingMs - coverMs(Math.max(ttlMs, holdLeastMs), this.ctx.settings) < this.#startedAtMs;
   }
 
   /** Extends a lease that has a record here, in one store call. Returns `undefined` if it does not hold any more. */
@@ -135,14 +146,15 @@ export class KeyExtensions {
 
   /**
    * Extends a lease on a shared store by adopting it. A new grant is stored under a provisional hash, which the
-   * granting server may still delete. Adoption moves it to the key's stable hash, where that cannot happen.
+   * granting server may still delete. Adoption moves it to the key's stable hash, where that cannot happen. Returns
+   * `undefined` if the store refuses a key that was not released.
    */
   async #adoptInStore(
     lock: UnaryLock,
     terms: HolderTerms,
     found: StoredLock,
     durationMs: number,
-  ): Promise<Outcome<HeldLock>> {
+  ): Promise<Outcome<HeldLock> | undefined> {
     const { leaseId, mayBeUndone: delivers, slots, token } = found;
     const { clientName, value } = terms;
     const ttlMs = Math.ceil(durationMs);
@@ -177,9 +189,7 @@ export class KeyExtensions {
       }
       return GONE;
     }
-    // A revocation may have come between the search and the adoption.
-    const again = await this.stored.find(lock);
-    return again.kind === 'found' && again.token === token && again.isRevoked ? this.#remainderOf(again) : GONE;
+    return undefined;
   }
 
   /** Recreates the request for a lease from before a restart. A store's only server must know every holder. */
@@ -187,6 +197,11 @@ export class KeyExtensions {
     const owner = this.owners.restore(lock, terms, found.slots);
     const { request } = owner;
     this.adoptions.present(request, { ...found, heldMs: heldMsOf(found, this.ctx.clock) });
+    // The caller may still rely on a validity from before `--max-ttl` was lowered, so the lease must not lapse sooner.
+    if ((found.terms?.ttlMs ?? 0) > request.ttlMs) {
+      const storeMs = found.readAtMs + found.remainingMs;
+      request.raiseDeadlines({ clientMs: 0, serverMs: found.readAtMs + this.#leftMs(found), storeMs });
+    }
     const adopted = new Promise<Outcome<HeldLock>>((resolve) => {
       const report = (adoption: Adoption): void => {
         this.#adopting.delete(owner);
@@ -202,12 +217,16 @@ export class KeyExtensions {
   }
 
   /** Returns the validity that a revoked lease has left. */
-  #remainderOf({ leaseId, readAtMs, remainingMs, slots, token }: StoredLock): Outcome<HeldLock> {
-    const { clockMarginMs, clockRateDrift } = this.ctx.settings;
-    // The store keeps a record longer than the lease lasts, to allow for clock error. Take that allowance off again.
-    const leftMs = Math.max(0, (remainingMs - clockMarginMs) / (1 + clockRateDrift));
-    const { durationMs } = this.#timing(readAtMs, leftMs).validity;
+  #remainderOf(found: StoredLock): Outcome<HeldLock> {
+    const { leaseId, readAtMs, slots, token } = found;
+    const { durationMs } = this.#timing(readAtMs, this.#leftMs(found)).validity;
     return durationMs === 0 ? GONE : { leaseId, token, slots, fromMs: readAtMs, durationMs, isRevoked: true };
+  }
+
+  /** Returns how long a lease lasts from its read. The store keeps the record longer, to allow for clock error. */
+  #leftMs({ remainingMs }: StoredLock): number {
+    const { clockMarginMs, clockRateDrift } = this.ctx.settings;
+    return Math.max(0, (remainingMs - clockMarginMs) / (1 + clockRateDrift));
   }
 
   /** Computes a validity that counts from the store call, because a unary caller sends no frames to count from. */

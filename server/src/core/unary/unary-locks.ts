@@ -92,7 +92,7 @@ export class UnaryLocks {
   /** Restarts the TTL. The terms of the `caller` apply only if the store has none for the lease. */
   async extend(lock: UnaryLock, caller: HolderTerms): Promise<Outcome<HeldLock>> {
     this.#runOverdue(lock);
-    const result = this.#isReleased(lock) ? undefined : await this.#extensions.extend(lock, caller);
+    const result = this.#isReleased(lock) ? undefined : await this.#extensions.extend(lock, caller, 'extend');
     return result === undefined || this.#isReleased(lock) ? { failure: LOST } : result;
   }
 

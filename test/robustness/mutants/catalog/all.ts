@@ -16,11 +16,13 @@ import { POSTGRES_MUTANTS } from './postgres.js';
 import { REDIS_SCRIPTS_MUTANTS } from './redis-scripts.js';
 import { REDLOCK_MUTANTS } from './redlock.js';
 import { RPC_AND_CONFIG_MUTANTS } from './rpc-and-config.js';
+import { UNDONE_GRANTS_MUTANTS } from './undone-grants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   ...ADMIN_MUTANTS,
   ...CLIENT_MUTANTS,
   ...CORE_MUTANTS,
+  ...UNDONE_GRANTS_MUTANTS,
   ...EMBEDDED_MUTANTS,
   ...REDLOCK_MUTANTS,
   ...REDIS_SCRIPTS_MUTANTS,

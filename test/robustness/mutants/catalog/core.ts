@@ -757,19 +757,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     test: 'keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move',
   },
   {
-    id: 'retry-only-given-up',
-    title: 'a release is repeated only if no request can receive that grant again',
-    edits: [
-      {
-        file: 'server/src/core/leases/lease-ends.ts',
-        original: "end === 'expired' || request.owner",
-        replacement: 'request.owner',
-      },
-    ],
-    tests: ['test/unit/server/core/acquire/release-retries.test.ts'],
-    test: 'is not repeated for a grant that its request may still receive (S1)',
-  },
-  {
     id: 'retry-after-minimum-hold',
     title: 'a repeated release waits for the end of the minimum hold',
     edits: [

@@ -82,22 +82,6 @@ describe('core: a release that the store does not confirm', () => {
     expect(waiter.answer('granted', waiting).tokens).to.not.deep.equal(holder.answer('granted', id).tokens);
   });
 
-  it('is not repeated for a grant that its request may still receive (S1)', async () => {
-    const { rig, clock, holder, id } = await holdIntoOutage();
-    holder.cut();
-    holder.open(true);
-    const again = request('r', { waitMs: 60_000, hash: hash('h2'), earlierHashes: [hash('h1')] });
-    holder.resume([{ stage: 'open', requestId: id, request: again }]);
-    await clock.settle();
-    const recover = failOnlyReleases(rig);
-    await clock.advance(1_000);
-    const [first, second] = holder.all('granted');
-    expect(second?.tokens).to.deep.equal(first?.tokens);
-    recover();
-    await clock.advance(1_000);
-    expect(stored(rig)).to.equal(1);
-  });
-
   for (const how of ['Release', 'a resume'] as const) {
     it(`is repeated after ${how} only when the minimum hold is over`, async () => {
       const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];

@@ -507,7 +507,7 @@ describe('core: a grant that was not delivered before its client moved', () => {
     expect(waiter.all('granted')).to.have.length(1);
   });
 
-  it('stays with a request that was first in the queue and adopted it (S1)', async () => {
+  it('is replaced by a new grant for a request that was first in the queue (S1)', async () => {
     const { clock, first, move, mover, waiter } = await begin();
     const id = mover.acquire('r', { ...WAITS, hash: hash('h1') });
     await clock.settle();
@@ -515,7 +515,9 @@ describe('core: a grant that was not delivered before its client moved', () => {
     move(id, {});
     waiter.acquire('r', WAITS);
     await clock.advance(2_000);
-    expect([...first.store.storedLeases()][0]).to.include({ hash: hash('h2'), token });
+    const [stored] = first.store.storedLeases();
+    expect(stored).to.include({ hash: hash('h2'), token: mover.all('granted').at(-1)?.tokens[0] });
+    expect(stored?.token).to.not.equal(token);
   });
 
   it('counts a lost lease once, at the server that renewed it last', async () => {

@@ -1,9 +1,10 @@
 import { LeaseInfo_SessionState } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { AdminRig } from '#support/admin-rig.js';
-import { hash, ManualClient, request } from '#support/core-rig.js';
+import { hash, ManualClient, request, SETTINGS } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
 import { resource } from '#support/stores/store-entries.js';
+import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import type { ResumeEntry } from '../../../../../server/src/core/frames.js';
 import type { SessionId } from '../../../../../server/src/core/names.js';
 
@@ -209,6 +210,53 @@ describe('core: a contended resource after a restart', () => {
     await server.clock.advance(60_000);
     await server.embedded.granted('other', 'somebody');
     expect([...known.keys()]).to.deep.equal([]);
+  });
+});
+
+describe('core: a request whose grant was lost in a restart', () => {
+  const KINDS = {
+    'a tick': { holdLeastMs: 20_000 },
+    'a read lock': { isShared: true },
+    'a permit': { permit: { of: 1 } },
+    'two names': { names: ['hot', 'other'] },
+  } as const;
+  for (const [kind, use] of Object.entries(KINDS)) {
+    it(`gets a new token before a later waiter: ${kind} (L2)`, async () => {
+      const server = new RestartableServer();
+      const client = server.client('client');
+      const requestId = client.acquire('hot', { ...use, hash: hash('own') });
+      await server.settle();
+      const lost = client.answer('granted', requestId);
+      server.crash();
+      const rival = server.client('rival');
+      rival.acquire('hot', { ...use, isShared: false, waitMs: 60_000, hash: hash('rival') });
+      await server.clock.advance(100);
+      const repeated = request('hot', { ...use, hash: hash('newer'), earlierHashes: [hash('own')] });
+      resumeSession(client, { stage: 'open', requestId, request: repeated });
+      await server.settle();
+      expect(client.answer('granted', requestId).tokens).to.not.deep.equal(lost.tokens);
+      expect(rival.all('granted')).to.deep.equal([]);
+    });
+  }
+});
+
+describe('core: a unary lock after a restart with a lower --max-ttl', () => {
+  it('lasts as long as its caller was first told (S3)', async () => {
+    const server = new RestartableServer();
+    const call = async (method: 'acquire' | 'extend', key: string): Promise<string> => {
+      const answer = new UnaryLockCaller(server.core, server.clock)[method]('job', key);
+      await server.settle();
+      return await answer;
+    };
+    const token = await call('acquire', 'key');
+    server.settings = { ...SETTINGS, limits: { ...SETTINGS.limits, maxTtlMs: 5_000, defaultTtlMs: 5_000 } };
+    server.crash();
+    // The answer to this extension is lost, and a delayed copy of the Acquire arrives just after its TTL.
+    await call('extend', 'key');
+    await server.clock.advance(5_010);
+    expect(await call('acquire', 'key')).to.equal(token);
+    await server.clock.advance(20_000);
+    expect(await call('acquire', 'rival')).to.equal('HELD');
   });
 });
 

@@ -99,7 +99,7 @@ describe('core: sessions and resume', () => {
     expect(client.answer('granted', id).tokens).to.deep.equal([token]);
   });
 
-  it('adopts a grant that a crashed server left behind (retry carries the earlier secret)', async () => {
+  it('replaces a grant that a crashed server left behind (retry carries the earlier secret)', async () => {
     const rig = new CoreRig();
     const client = await rig.client('a');
     const id = client.acquire('r', { waitMs: 5_000, hash: hash('s1') });
@@ -116,7 +116,7 @@ describe('core: sessions and resume', () => {
       },
     ]);
     await rig.clock.settle();
-    expect(client.answer('granted', id).tokens).to.deep.equal([token]);
+    expect(client.answer('granted', id).tokens).to.not.deep.equal([token]);
     expect([...rig.store.storedLeases()][0]).to.include({ hash: hash('s2') });
   });
 

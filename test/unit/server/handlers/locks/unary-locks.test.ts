@@ -2,10 +2,11 @@ import { expect } from 'chai';
 import { CoreRig } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
 import { describeLocks } from '#support/stores/lock-contract.js';
-import { resource } from '#support/stores/store-entries.js';
+import { claims, resource } from '#support/stores/store-entries.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import type { VirtualClock } from '#support/virtual-clock.js';
 import { permitOf, SHARED } from '../../../../../server/src/core/model/lock-kind.js';
+import { sealedHash } from '../../../../../server/src/core/names.js';
 
 /** Advances the clock until the call is answered. */
 async function answeredBy<Answer>(clock: VirtualClock, answer: Promise<Answer>): Promise<Answer> {
@@ -150,6 +151,32 @@ describe('UnaryLocks', () => {
       await clock.advance(31_000);
       expect(await answered(other.acquire(permit, 'k1'))).to.match(/^\d+ 0$/);
     });
+
+    for (const when of ['before the search', 'between the search and the adoption'] as const) {
+      for (const grant of ['a provisional grant', 'a lease older than the server'] as const) {
+        it(`does not deliver the remainder of ${grant} that is revoked ${when} (S1)`, async () => {
+          const [first = new CoreRig(), second = new CoreRig()] = CoreRig.several(2);
+          clock = first.clock;
+          if (grant === 'a provisional grant') {
+            first.store.adopt = (_, respond) => respond(0, { kind: 'unknown', message: 'it was not heard' });
+          }
+          await answered(new UnaryLockCaller(first.core, clock).acquire('a', 'k1'));
+          await clock.advance(1_000);
+          const rig = grant === 'a provisional grant' ? second : new CoreRig({}, first, 3);
+          const [lease = expect.fail('nothing was granted')] = first.store.storedLeases();
+          const grantee = { ...lease, hash: sealedHash(lease.hash), ttlMs: 1, terms: 'ttl=30000' };
+          const sealing = { claims: claims('a'), presented: [lease.hash], token: lease.token, grantee };
+          const adopt = rig.store.adopt.bind(rig.store);
+          const seal = (): void => adopt([sealing], () => undefined);
+          if (when === 'before the search') seal();
+          rig.store.adopt = (...call) => {
+            seal();
+            adopt(...call);
+          };
+          expect(await answered(new UnaryLockCaller(rig.core, clock).acquire('a', 'k1'))).to.equal('HELD');
+        });
+      }
+    }
 
     describe('that exchange no messages', () => {
       let rigs: readonly CoreRig[];
