@@ -1,7 +1,5 @@
-/** `make run STORE=postgres`, `redlock` or `sentinel`: runs a server on a temporary store. Ctrl-C ends both. */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
+import { Child } from '#support/child.js';
 import { Deployment } from '#support/deployment.js';
 import { ROOT } from '#support/project-root.js';
 import { STORES } from './stores.js';
@@ -10,14 +8,12 @@ const BUILT_SERVER = join(ROOT, 'server/dist/main.js');
 const [store, ...args] = process.argv.slice(2);
 
 // The store and the server have process groups of their own, so that on Ctrl-C the server can be stopped first.
-const redis = () => ({ detached: true });
-const group = store === 'sentinel' ? { redis, sentinel: redis() } : undefined;
-const config = store === 'postgres' ? STORES.postgres : { ...STORES.redlock, redis, group };
+const group = store === 'sentinel' ? {} : undefined;
+const config = store === 'postgres' ? STORES.postgres : { ...STORES.redlock, group };
 const deployment = new Deployment({ ...config, args });
-let server: ReturnType<typeof spawn> | undefined;
-process.on('exit', () => server?.kill('SIGKILL'));
+let server: Child | undefined;
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  process.on(signal, () => (server ? server.kill(signal === 'SIGHUP' ? 'SIGTERM' : signal) : process.exit(1)));
+  process.on(signal, () => (server ? server.signal(signal === 'SIGHUP' ? 'SIGTERM' : signal) : process.exit(1)));
 }
 
 try {
@@ -43,7 +39,7 @@ try {
   process.exit(1);
 }
 const command = ['--no-memory-reducer', BUILT_SERVER, '--log-format', 'pretty', ...deployment.flags()];
-server = spawn(process.execPath, command, { cwd: ROOT, stdio: 'inherit', detached: true });
-const [code] = (await once(server, 'exit')) as [number | null];
+server = new Child([process.execPath, ...command], { cwd: ROOT, stdio: 'inherit' });
+const { code } = await server.ended;
 await deployment.stop();
 process.exit(code ?? 1);

@@ -1,14 +1,10 @@
-import { type ChildProcess, fork, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { ClientState, ConnectOptions, LeaseState, ReleaseOutcome } from '@holdfast/client';
-import { within } from './deadline.js';
+import { Child, type NodeLaunch } from './child.js';
+import { PATIENCE_MS } from './deadline.js';
 import type { Collections } from './garbage.js';
-import { nodeProgram } from './node-program.js';
 
 const MAIN = fileURLToPath(new URL('./client-main.ts', import.meta.url));
-const EVENT_DEADLINE_MS = 20_000;
 
 /** Server addresses, as passed to `connect`. */
 type Targets = string | readonly string[];
@@ -147,42 +143,26 @@ export function nowUs(): number {
 }
 
 /** Extra options for spawning a process. */
-export interface Launch {
-  readonly env?: Readonly<Record<string, string>>;
-  readonly nodeArgs?: readonly string[];
-  /** A wrapper command that execs Node.js. */
-  readonly inside?: readonly string[];
+export interface Launch extends NodeLaunch {
   /** A client in another language, which exchanges commands and events as JSON lines on its standard streams. */
   readonly executable?: string;
 }
 
 /** A client of the real library in a process of its own, which can be killed, stopped and stalled. */
 export class ClientProcess {
-  readonly #child: ChildProcess;
+  readonly #child: Child;
   readonly #events: ClientEvent[] = [];
-  readonly #watchers = new Set<() => void>();
   #listener: (event: ClientEvent) => void = () => undefined;
 
-  private constructor({ env, nodeArgs = [], inside = [], executable }: Launch) {
-    if (executable !== undefined) {
-      const child = spawn(executable, { stdio: ['pipe', 'pipe', 'inherit'], env: { ...process.env, ...env } });
-      createInterface({ input: child.stdout }).on('line', (line) => this.#receive(JSON.parse(line)));
-      // Writing fails once the process has ended, which `crash` reports.
-      child.stdin.on('error', () => undefined);
-      this.#child = child;
-      return;
+  private constructor({ executable, ...launch }: Launch) {
+    if (executable === undefined) {
+      this.#child = Child.fork(MAIN, [], launch);
+      this.#child.process.on('message', (event: ClientEvent) => this.#receive(event));
+    } else {
+      const env = { ...process.env, ...launch.env };
+      this.#child = new Child([executable], { stdio: ['pipe', 'pipe', 'inherit'], env });
+      this.#child.onLine('stdout', (line) => this.#receive(JSON.parse(line)));
     }
-    const program = nodeProgram(MAIN, nodeArgs);
-    const [execPath = '', ...execArgv] = [...inside, process.execPath, ...program.slice(0, -1)];
-    this.#child = fork(program.at(-1) ?? MAIN, {
-      execPath,
-      execArgv,
-      stdio: 'inherit',
-      // Unlike JSON, this serialization preserves a TTL of NaN.
-      serialization: 'advanced',
-      env: { ...process.env, ...env },
-    });
-    this.#child.on('message', (event: ClientEvent) => this.#receive(event));
   }
 
   /** Starts a process and connects it. */
@@ -206,7 +186,7 @@ export class ClientProcess {
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#child.pid;
   }
 
   /** Subscribes to all future events. */
@@ -224,14 +204,21 @@ export class ClientProcess {
 
   /** Sends a command without waiting. */
   send(order: ClientCommand): void {
-    if (this.#child.stdin === null) this.#child.send(order);
-    else this.#child.stdin.write(`${JSON.stringify(order)}\n`);
+    this.#child.send(order);
   }
 
-  /** Resolves to the next event of a kind. Rejects if a command fails. */
+  /** Resolves to the next event of a kind. Rejects if a command fails or the process ends. */
   next<K extends ClientEvent['kind']>(kind: K, waitMs = 0): Promise<EventOf<K>> {
     const since = this.#events.length;
-    return within(EVENT_DEADLINE_MS + waitMs, `${kind} from client ${this.pid}`, this.#find(kind, since));
+    const find = (): EventOf<K> | undefined => {
+      const event = this.#events.slice(since).find((each) => each.kind === kind || each.kind === 'failed');
+      if (event?.kind !== 'failed' || kind === 'failed') return event as EventOf<K> | undefined;
+      throw new Error(`${event.order} failed: ${event.error}: ${event.message}`);
+    };
+    const event = this.#child.until(`${kind} from client ${this.pid}`, find, PATIENCE_MS + waitMs);
+    // A scenario may kill a client whose answer it no longer awaits.
+    event.catch(() => undefined);
+    return event;
   }
 
   /** Whether an event of a kind has come. */
@@ -250,54 +237,27 @@ export class ClientProcess {
   }
 
   signal(name: NodeJS.Signals): void {
-    this.#child.kill(name);
+    this.#child.signal(name);
   }
 
   /** Resolves when the process is gone. */
   get ended(): Promise<unknown> {
-    return this.#child.exitCode === null && this.#child.signalCode === null
-      ? once(this.#child, 'exit')
-      : Promise.resolve();
+    return this.#child.ended;
   }
 
   /** The exit code or signal of a process that has ended neither normally nor by `kill`. */
   get crash(): number | string | undefined {
-    const { exitCode, signalCode } = this.#child;
+    const { exitCode, signalCode } = this.#child.process;
     return signalCode === 'SIGKILL' ? undefined : exitCode || signalCode || undefined;
   }
 
   /** Ends the process, whatever state it is in. */
-  async kill(): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
-    const gone = once(this.#child, 'exit');
-    this.#child.kill('SIGKILL');
-    await gone;
+  kill(): Promise<void> {
+    return this.#child.kill();
   }
 
   #receive(event: ClientEvent): void {
     this.#events.push(event);
     this.#listener(event);
-    for (const check of this.#watchers) check();
-  }
-
-  #find<K extends ClientEvent['kind']>(kind: K, since: number): Promise<EventOf<K>> {
-    return new Promise((resolve, reject) => {
-      const check = (): void => {
-        for (const event of this.#events.slice(since)) {
-          if (event.kind === kind) {
-            this.#watchers.delete(check);
-            resolve(event as EventOf<K>);
-            return;
-          }
-          if (event.kind === 'failed') {
-            this.#watchers.delete(check);
-            reject(new Error(`${event.order} failed: ${event.error}: ${event.message}`));
-            return;
-          }
-        }
-      };
-      this.#watchers.add(check);
-      check();
-    });
   }
 }

@@ -1,9 +1,8 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Child } from './child.js';
 import { eventually, PATIENCE_MS } from './deadline.js';
 import { freePort } from './free-port.js';
 import { requireTools } from './tools.js';
@@ -29,19 +28,14 @@ export async function startNginx(
   const http = httpUrls.length === 0 ? '' : httpBalancer(httpAddress, httpUrls);
   await writeFile(join(directory, 'nginx.conf'), configuration(address, upstreams, http));
   const args = ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'];
-  const child = spawn('nginx', args, { stdio: ['ignore', 'ignore', 'inherit'] });
-  const closed = once(child, 'close');
-  const kill = (): void => void child.kill('SIGKILL');
-  process.once('exit', kill);
+  const child = new Child(['nginx', ...args], { stdio: ['ignore', 'ignore', 'inherit'] });
   // nginx writes its pid file after it has bound its port.
   await eventually(PATIENCE_MS, 'nginx to listen', () => existsSync(join(directory, 'nginx.pid')) || undefined);
   return {
     address,
     httpUrl: `http://${httpAddress}`,
     async stop() {
-      process.off('exit', kill);
-      kill();
-      await closed;
+      await child.kill();
       await rm(directory, { recursive: true });
     },
   };

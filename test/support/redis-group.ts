@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { awaitAll, eventually } from './deadline.js';
+import { awaitAll, eventually, within } from './deadline.js';
 import { freePort } from './free-port.js';
 import { type RedisOptions, type RedisServer, startRedis } from './redis-server.js';
 import { TcpProxy } from './tcp-proxy.js';
@@ -9,6 +9,7 @@ export const GROUP = 'main';
 /** Redis and Sentinel connect from this loopback address, so that a relay can tell them from Holdfast's servers. */
 const PEER_SOURCE = '127.0.0.2';
 const WITHIN_MS = 90_000;
+const ANSWER_MS = 5_000;
 const SIZE = 3;
 
 export interface GroupConfig {
@@ -72,9 +73,7 @@ export class RedisGroup {
   async failOver(): Promise<RedisServer> {
     const old = await this.primary();
     // A Sentinel refuses until it has recent news of a replica.
-    await eventually(WITHIN_MS, 'the start of a failover', () =>
-      this.sentinels[0]?.client.call('SENTINEL', 'FAILOVER', GROUP).catch(() => undefined),
-    );
+    await eventually(WITHIN_MS, 'the start of a failover', () => askSentinel(this.sentinels[0], 'FAILOVER'));
     return this.primary(old);
   }
 
@@ -101,11 +100,11 @@ export class RedisGroup {
   }
 
   #named(): Promise<readonly (RedisServer | undefined)[]> {
-    const ask = async ({ client }: RedisServer): Promise<RedisServer | undefined> => {
-      const [, port] = (await client.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', GROUP)) as readonly string[];
+    const ask = async (sentinel: RedisServer): Promise<RedisServer | undefined> => {
+      const [, port] = ((await askSentinel(sentinel, 'GET-MASTER-ADDR-BY-NAME')) ?? []) as readonly string[];
       return this.redises[this.#ports.indexOf(Number(port))];
     };
-    return Promise.all(this.sentinels.map((sentinel) => (sentinel.isRunning ? ask(sentinel) : undefined)));
+    return Promise.all(this.sentinels.map(ask));
   }
 
   async #startRedises(): Promise<void> {
@@ -180,6 +179,12 @@ export class RedisGroup {
     this.#parts.push(part);
     return part;
   }
+}
+
+/** Resolves to `undefined` if the Sentinel refuses or is killed. A call that its restart interrupts never settles. */
+async function askSentinel(sentinel: RedisServer | undefined, command: string): Promise<unknown> {
+  if (!sentinel?.isRunning) return undefined;
+  return within(ANSWER_MS, command, sentinel.client.call('SENTINEL', command, GROUP)).catch(() => undefined);
 }
 
 function freePorts(): Promise<number[]> {

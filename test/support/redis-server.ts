@@ -1,20 +1,17 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
+import { Child } from './child.js';
+import { eventually, PATIENCE_MS } from './deadline.js';
 import { freePort } from './free-port.js';
 import { requireRedis } from './provide-redis.js';
 import type { TestCertificates } from './redis-certificates.js';
 
-/** Generous: a loaded machine starts several at once. */
-const READY_DEADLINE_MS = 10_000;
 const STOP_DEADLINE_MS = 5_000;
 /** Another process may take a free port before Redis binds it. */
 const START_ATTEMPTS = 3;
-const KEPT_OUTPUT_CHARACTERS = 4_000;
 const CONFIG_FILE = 'redis.conf';
 
 export interface RedisOptions {
@@ -32,8 +29,6 @@ export interface RedisOptions {
   readonly port?: number;
   /** Variables besides those of the tests' process. */
   readonly env?: Readonly<Record<string, string>>;
-  /** Runs in a process group of its own, out of reach of Ctrl-C. */
-  readonly detached?: boolean;
 }
 
 /** A Redis process on a free loopback port. Persistence is off by default. */
@@ -58,10 +53,8 @@ export interface RedisServer {
   stop(): Promise<void>;
 }
 
-const living = new Set<ChildProcess>();
 const directories = new Set<string>();
 process.on('exit', () => {
-  for (const child of living) child.kill('SIGKILL');
   for (const directory of directories) rmSync(directory, { recursive: true, force: true });
 });
 
@@ -99,8 +92,7 @@ async function startOne(options: RedisOptions): Promise<RedisServer> {
 
 class RunningRedis implements RedisServer {
   readonly url: string;
-  output = '';
-  #child: ChildProcess | undefined;
+  #child: Child | undefined;
   #client: Redis | undefined;
 
   constructor(
@@ -116,7 +108,11 @@ class RunningRedis implements RedisServer {
   }
 
   get isRunning(): boolean {
-    return this.#child !== undefined && living.has(this.#child);
+    return this.#child?.isRunning ?? false;
+  }
+
+  get output(): string {
+    return this.#child?.output ?? '';
   }
 
   get client(): Redis {
@@ -124,46 +120,31 @@ class RunningRedis implements RedisServer {
     return this.#client;
   }
 
+  /** Resolves once Redis answers and has loaded its data. */
   async start(): Promise<void> {
-    const child = spawn('redis-server', this.#arguments(), {
-      cwd: this.directory,
-      detached: this.options.detached ?? false,
-      stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, ...this.options.env },
-    });
-    living.add(child);
-    this.#child = child;
-    const ended = once(child, 'exit').then(([code, signal]) => {
-      living.delete(child);
+    const env = { ...process.env, ...this.options.env };
+    this.#child = new Child(['redis-server', ...this.#arguments()], { cwd: this.directory, env });
+    const ended = this.#child.ended.then(({ code, signal }) => {
       throw new Error(`redis-server ended with ${code ?? signal}:\n${this.output}`);
     });
-    ended.catch(() => undefined);
-    const take = (chunk: string): void => {
-      this.output = (this.output + chunk).slice(-KEPT_OUTPUT_CHARACTERS);
-    };
-    child.stdout?.setEncoding('utf8').on('data', take);
-    child.stderr?.setEncoding('utf8').on('data', take);
-    await Promise.race([this.#ready(), ended]);
+    const client = connect(this.url, this.options);
+    try {
+      await eventually(PATIENCE_MS, this.url, () => Promise.race([ended, client.ping().catch(() => undefined)]));
+    } finally {
+      client.disconnect();
+    }
   }
 
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    const child = this.#child;
-    if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
-    const ended = once(child, 'exit');
-    child.kill(signal);
-    // This also ends a suspended process.
-    if (signal !== 'SIGKILL') child.kill('SIGCONT');
-    const overdue = setTimeout(() => child.kill('SIGKILL'), STOP_DEADLINE_MS);
-    await ended;
-    clearTimeout(overdue);
+    await (signal === 'SIGKILL' ? this.#child?.kill() : this.#child?.stop(STOP_DEADLINE_MS, signal));
   }
 
   pause(): void {
-    this.#child?.kill('SIGSTOP');
+    this.#child?.signal('SIGSTOP');
   }
 
   resume(): void {
-    this.#child?.kill('SIGCONT');
+    this.#child?.signal('SIGCONT');
   }
 
   async restart(options: { readonly empty?: boolean } = {}): Promise<void> {
@@ -199,22 +180,6 @@ class RunningRedis implements RedisServer {
     ];
     const flags = directives.flatMap(([name = '', ...values]) => [`--${name}`, ...values]);
     return [...(file ? [join(this.directory, CONFIG_FILE)] : []), ...flags, ...(isSentinel ? ['--sentinel'] : [])];
-  }
-
-  /** Connects a client once Redis answers and has loaded its data. */
-  async #ready(): Promise<void> {
-    const endMs = performance.now() + READY_DEADLINE_MS;
-    const client = connect(this.url, this.options);
-    try {
-      for (;;) {
-        const answer = await client.ping().catch((error: unknown) => error);
-        if (answer === 'PONG') return;
-        if (performance.now() > endMs) throw new Error(`redis-server is not ready: ${answer}\n${this.output}`);
-        await new Promise((resolve) => setTimeout(resolve, 10));
-      }
-    } finally {
-      client.disconnect();
-    }
   }
 
   #disconnect(): void {

@@ -1,6 +1,4 @@
 import { execFile } from 'node:child_process';
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 import { setTimeout as elapsed } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { type Client, connect, type Lease } from '@holdfast/client';
@@ -36,7 +34,7 @@ interface Load {
 export async function startGoHolders(url: string, clients: number, locks: number): Promise<Load> {
   const { child, ready } = spawnServer(GO_HOLDER, [url, String(clients), String(locks)], /^lost (\d+)$/);
   const load = { lost: Number((await ready)[1]), close: () => stopped(child) };
-  createInterface(child.stdout as Readable).on('line', (line) => {
+  child.onLine('stdout', (line) => {
     load.lost = Number(line.split(' ')[1]);
   });
   return load;

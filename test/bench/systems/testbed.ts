@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { Deployment, type DeploymentConfig } from '../../support/deployment.js';
 import { onSlowDisk } from '../../support/slow-disk.js';
 import { dataDirectory, removeDirectory, spawnServer, stopped } from './children.js';
@@ -35,12 +34,11 @@ export class Testbed {
     const index = this.servers.length;
     const start = (): Promise<RegExpExecArray> => {
       const server = spawnServer(program, rest, ready, { ...Object.fromEntries(inherited), ...env });
-      this.servers[index] = server.child.pid ?? 0;
+      this.servers[index] = server.child.pid;
       this.onStop(() => stopped(server.child));
       if (index > 0) return server.ready;
       this.killFirstServer = async () => {
-        server.child.kill('SIGKILL');
-        await once(server.child, 'exit');
+        await server.child.kill();
         return start;
       };
       return server.ready;

@@ -9,7 +9,7 @@ describe('the process group of a command', () => {
   it('counts as gone when only zombies remain', async () => {
     const group = new OwnSession('NAME=value');
     // The parent never reaps its child, like PID 1 in a container without an init process.
-    const parent = spawn('sh', ['-c', "setsid sh -c 'echo $$; read -r line <&3' & exec sleep 60"], {
+    const parent = spawn('sh', ['-c', "setsid sh -c 'echo $$; read -r line <&3' & exec sleep 600"], {
       stdio: ['ignore', 'pipe', 'inherit', 'pipe'],
     });
     try {
@@ -27,7 +27,7 @@ describe('the process group of a command', () => {
   it('is killed even if its parent dies before reporting the process id', async () => {
     const mark = `HOLDFAST_LEASE_ID=${randomUUID()}`;
     const env = { ...process.env, HOLDFAST_LEASE_ID: mark.slice(mark.indexOf('=') + 1) };
-    const command = spawn('sh', ['-c', 'echo ready; sleep 60'], {
+    const command = spawn('sh', ['-c', 'echo ready; sleep 600'], {
       env,
       detached: true,
       stdio: ['ignore', 'pipe', 'ignore'],

@@ -129,7 +129,7 @@ describe('holdfast run, when the lease cannot be kept,', () => {
   });
 
   it('lets the command handle SIGTERM, and still exits with 76', async () => {
-    const script = "trap 'echo tidied; exit 0' TERM; echo ready; sleep 60 & wait";
+    const script = "trap 'echo tidied; exit 0' TERM; echo ready; sleep 600 & wait";
     // Long enough for a heavily loaded machine.
     const times = ['--ttl', `${2 * TTL_MS}ms`, '--kill-after', '2s'];
     const running = startHoldfast(['run', 'kept', ...times, '--', 'sh', '-c', script], { server: server.address });

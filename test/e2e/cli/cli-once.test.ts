@@ -29,7 +29,7 @@ describe('holdfast once', () => {
       .filter((line) => line === what).length;
 
   it('does not repeat a killed run until an operator settles its outcome', async () => {
-    const script = `echo report >> ${log}; echo begun; exec sleep 30`;
+    const script = `echo report >> ${log}; echo begun; exec sleep 600`;
     const killed = startHoldfast(['once', 'report', '--ttl', '1s', '--', 'sh', '-c', script], {
       server: server.address,
     });
@@ -55,7 +55,7 @@ describe('holdfast once', () => {
   });
 
   it('refuses to settle a run in progress', async () => {
-    const working = startHoldfast(['once', 'busy', '--', 'sh', '-c', 'echo begun; exec sleep 30'], {
+    const working = startHoldfast(['once', 'busy', '--', 'sh', '-c', 'echo begun; exec sleep 600'], {
       server: server.address,
     });
     await working.wrote('begun');
@@ -122,7 +122,7 @@ describe('holdfast once', () => {
   });
 
   it('points explain and revoke from a running key to its lock', async () => {
-    const working = startHoldfast(['once', 'stuck', '--', 'sh', '-c', 'echo begun; exec sleep 30'], {
+    const working = startHoldfast(['once', 'stuck', '--', 'sh', '-c', 'echo begun; exec sleep 600'], {
       server: server.address,
     });
     await working.wrote('begun');
@@ -146,7 +146,7 @@ describe('holdfast once', () => {
   });
 
   it('stops a command at --max-hold, and keeps the digits of the result with which its key is settled', async () => {
-    const hung = await holdfast('once', 'hung', '--max-hold', '2s', '--', 'sleep', '30');
+    const hung = await holdfast('once', 'hung', '--max-hold', '2s', '--', 'sleep', '600');
     expect(hung.code).to.equal(76);
     expect(hung.stderr).to.include('maximum hold reached').and.include('outcome unknown');
     expect((await holdfast('intents', 'settle', 'hung', '--done', '{"id": 1234567890123456789}')).code).to.equal(0);

@@ -76,7 +76,7 @@ describe('holdfast run signal handling', () => {
   });
 
   it('kills the command when it dies of a signal that cannot be forwarded', async () => {
-    const running = start('killed', 'sh', '-c', "trap '' TERM HUP; sleep 60 & echo ready; sleep 60");
+    const running = start('killed', 'sh', '-c', "trap '' TERM HUP; sleep 600 & echo ready; sleep 600");
     await running.wrote('ready');
     running.signal('SIGKILL');
     // The output closes only when the last process that could write to it has exited.

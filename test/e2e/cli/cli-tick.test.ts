@@ -74,7 +74,7 @@ describe('holdfast tick', () => {
   });
 
   it('leaves the outcome unknown after a signal, even if the command exits with 0', async () => {
-    const evicted = start('evicted', "trap 'exit 0' TERM; echo begun; sleep 30 & wait", ['--if-unknown', 'retry']);
+    const evicted = start('evicted', "trap 'exit 0' TERM; echo begun; sleep 600 & wait", ['--if-unknown', 'retry']);
     await evicted.wrote('begun');
     evicted.signal('SIGTERM');
     expect(await evicted.ended).to.include({ code: 79, stdout: 'begun\n' });
@@ -94,7 +94,7 @@ describe('holdfast tick', () => {
     ];
     expect(await codes('killed', 'kill -KILL $$')).to.deep.equal([137, 79]);
     expect(await codes('step', 'exit 137')).to.deep.equal([137, 79]);
-    expect(await codes('hung', 'sleep 30', '--max-hold', '2s', '--if-unknown', 'retry')).to.deep.equal([76, 79]);
+    expect(await codes('hung', 'sleep 600', '--max-hold', '2s', '--if-unknown', 'retry')).to.deep.equal([76, 79]);
   });
 
   it('leaves the tick owed if its command cannot start', async () => {

@@ -37,7 +37,7 @@ feature('locks that outlive a process', (deployment) => {
     const text = lock.handOff();
     // This keeps the lock while the command starts, however slowly.
     const running = await locks.restore(text).using(async (kept) => {
-      const started = step(text, name, '--', 'sh', '-c', 'echo "token $HOLDFAST_TOKEN"; exec sleep 60');
+      const started = step(text, name, '--', 'sh', '-c', 'echo "token $HOLDFAST_TOKEN"; exec sleep 600');
       await started.wrote(`token ${token}`);
       kept.handOff();
       return started;
@@ -57,7 +57,7 @@ feature('locks that outlive a process', (deployment) => {
       step('', name, '--', 'echo', 'ran').ended,
     ]);
     for (const run of misused) expect(run).to.include({ code: 64, stdout: '' }).and.not.satisfy(leaksHandle);
-    const running = step(text, name, '--namespace', 'default', '--', 'sh', '-c', 'echo started; exec sleep 60');
+    const running = step(text, name, '--namespace', 'default', '--', 'sh', '-c', 'echo started; exec sleep 600');
     await running.wrote('started');
     await deployment.cli('revoke', name, '--yes');
     expect(await running.ended).to.include({ code: 76 });

@@ -54,7 +54,7 @@ feature('holdfast run', (deployment) => {
   });
 
   it('stops the command at --max-hold', async () => {
-    const { code, stderr } = await deployment.cli('run', 'run/hung', '--max-hold', '2s', '--', 'sleep', '60');
+    const { code, stderr } = await deployment.cli('run', 'run/hung', '--max-hold', '2s', '--', 'sleep', '600');
     expect([code, stderr.includes('maximum hold reached')], stderr).to.deep.equal([76, true]);
   });
 });

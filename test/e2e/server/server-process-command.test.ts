@@ -4,7 +4,8 @@ import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { type LogLine, runServer, type ServerRun, startServer } from '#support/server-process.js';
+import type { ProcessRun } from '#support/child.js';
+import { type LogLine, runServer, startServer } from '#support/server-process.js';
 
 describe('holdfast-server exit codes and output', () => {
   let folder: string;
@@ -24,10 +25,10 @@ describe('holdfast-server exit codes and output', () => {
     await rm(folder, { recursive: true });
   });
 
-  const run = (...args: readonly string[]): Promise<ServerRun> => runServer({ args });
+  const run = (...args: readonly string[]): Promise<ProcessRun> => runServer({ args });
 
   /** Returns the last log message, which must be a single fatal line. */
-  function refusal({ stderr }: ServerRun): string {
+  function refusal({ stderr }: ProcessRun): string {
     const lines = stderr.trimEnd().split('\n');
     expect(lines).to.have.lengthOf(1);
     const line = JSON.parse(lines[0] ?? '') as LogLine;

@@ -1,11 +1,9 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { pathToFileURL } from 'node:url';
+import { Child } from '#support/child.js';
 import { ROOT } from '#support/project-root.js';
 import type { Edit } from './mutant.js';
 
@@ -60,9 +58,8 @@ export async function runPatched(
 
 async function run(mutant: string, args: readonly string[], limitMs: number): Promise<string> {
   const patching = pathToFileURL(join(import.meta.dirname, 'patch-on-load.mjs')).href;
-  const child = spawn(process.execPath, [...PREFER_SOURCES, ...args], {
+  const child = new Child([process.execPath, ...PREFER_SOURCES, ...args], {
     cwd: join(ROOT, 'test'),
-    stdio: ['ignore', 'ignore', 'pipe'],
     env: {
       ...process.env,
       ...SOURCES_EVERYWHERE,
@@ -70,8 +67,9 @@ async function run(mutant: string, args: readonly string[], limitMs: number): Pr
       NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} --import=${patching}`,
     },
   });
-  const overdue = setTimeout(() => child.kill('SIGKILL'), limitMs);
-  const [errors, [code, signal]] = await Promise.all([text(child.stderr), once(child, 'close')]);
-  clearTimeout(overdue);
-  return `${errors}\nthe process ended with ${code ?? signal}`;
+  const end = await child.exits(limitMs).then(
+    ({ code, signal }) => `ended with ${code ?? signal}`,
+    () => `was killed after ${limitMs} ms`,
+  );
+  return `${child.stderr}\nthe process ${end}`;
 }

@@ -1,7 +1,5 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { Child } from '#support/child.js';
 import { nodeProgram } from '#support/node-program.js';
 
 const GRANTER = fileURLToPath(new URL('embedded-granter.ts', import.meta.url));
@@ -17,71 +15,48 @@ export interface AcknowledgedGrants {
 
 /** Runs `embedded-granter.ts` in a child process and collects its complete output lines. */
 export class GranterProcess {
-  static readonly #living = new Set<GranterProcess>();
+  static readonly #started: Child[] = [];
   readonly lines: string[] = [];
-  readonly #child: ChildProcess;
-  readonly #closed: Promise<unknown>;
-  #complaint = '';
-  #onLine: () => void = () => undefined;
+  readonly #child: Child;
 
   /** `wrapper` is a command and arguments to start Node with. */
   constructor(args: readonly string[], wrapper: readonly string[] = []) {
-    const [command = process.execPath, ...rest] = [...wrapper, process.execPath, ...nodeProgram(GRANTER), ...args];
-    this.#child = spawn(command, rest, { stdio: ['pipe', 'pipe', 'pipe'] });
-    GranterProcess.#living.add(this);
-    this.#closed = once(this.#child, 'close').then(() => GranterProcess.#living.delete(this));
-    const { stdout, stderr } = this.#child;
-    if (stdout === null || stderr === null) throw new Error('the child has no standard output');
-    stderr.setEncoding('utf8').on('data', (text: string) => {
-      this.#complaint += text;
-    });
-    createInterface({ input: stdout }).on('line', (line) => {
-      this.lines.push(line);
-      this.#onLine();
-    });
+    this.#child = new Child([...wrapper, process.execPath, ...nodeProgram(GRANTER), ...args], { stdio: 'pipe' });
+    this.#child.onLine('stdout', (line) => this.lines.push(line));
+    GranterProcess.#started.push(this.#child);
   }
 
   /** Kills processes left by a failed test. */
   static async killAll(): Promise<void> {
-    await Promise.all([...GranterProcess.#living].map((granter) => granter.kill()));
+    await Promise.all(GranterProcess.#started.splice(0).map((granter) => granter.kill()));
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#child.pid;
   }
 
   /** Resolves after `count` output lines. Rejects if the process exits first. */
   async said(count: number): Promise<void> {
-    const enough = new Promise<void>((resolve) => {
-      this.#onLine = () => {
-        if (this.lines.length >= count) resolve();
-      };
-      this.#onLine();
-    });
-    const ended = this.#closed.then(() => {
-      if (this.lines.length < count) throw new Error(`the granter ended after: ${this.lines.slice(-3).join(' | ')}`);
-    });
-    await Promise.race([enough, ended]);
+    await this.#child.until(`${count} lines of the granter`, () => this.lines.length >= count || undefined);
   }
 
   /** Returns the process's standard error. */
   complaint(): string {
-    return this.#complaint;
+    return this.#child.stderr;
   }
 
   signal(name: NodeJS.Signals): void {
-    this.#child.kill(name);
+    this.#child.signal(name);
   }
 
   /** Resolves to the exit code or signal, after all output has been read. */
   async ended(): Promise<number | NodeJS.Signals | null> {
-    await this.#closed;
-    return this.#child.exitCode ?? this.#child.signalCode;
+    const { code, signal } = await this.#child.exits();
+    return code ?? signal;
   }
 
-  async kill(): Promise<void> {
-    this.signal('SIGKILL');
-    await this.#closed;
+  kill(): Promise<void> {
+    return this.#child.kill();
   }
 
   acknowledged(): AcknowledgedGrants {

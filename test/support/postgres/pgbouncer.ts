@@ -1,8 +1,8 @@
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chown, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
+import { Child } from '../child.js';
 import { eventually, PATIENCE_MS } from '../deadline.js';
 import { freePort } from '../free-port.js';
 import { requireTools } from '../tools.js';
@@ -39,16 +39,9 @@ export async function startPgBouncer(
   await writeFile(path('pgbouncer.ini'), ['[databases]', databases, '[pgbouncer]', ...lines, ''].join('\n'));
   const owner = ownerOfClusters();
   if (owner.uid !== undefined) await chown(path('pgbouncer.ini'), owner.uid, owner.gid ?? 0);
-  const child = spawn('pgbouncer', [path('pgbouncer.ini')], { ...owner, stdio: 'ignore' });
-  const ended = once(child, 'exit');
+  const child = new Child(['pgbouncer', path('pgbouncer.ini')], owner);
   await eventually(PATIENCE_MS, 'PgBouncer', () => accepts(port));
-  return {
-    port,
-    stop: async () => {
-      child.kill('SIGKILL');
-      await ended;
-    },
-  };
+  return { port, stop: () => child.kill() };
 }
 
 async function accepts(port: number): Promise<true | undefined> {

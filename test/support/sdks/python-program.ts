@@ -1,25 +1,15 @@
-import { type ChildProcessWithoutNullStreams, type SpawnOptionsWithoutStdio, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import type { SpawnOptionsWithoutStdio } from 'node:child_process';
+import { Child } from '../child.js';
 import { eventually, PATIENCE_MS } from '../deadline.js';
 import { PYTHON } from './worker.js';
 
 /** A running Python process, in a process group of its own. */
-export class PythonProgram {
-  static readonly #living = new Set<PythonProgram>();
-  /** Everything that the program has printed to both streams. */
-  output = '';
-  readonly #child: ChildProcessWithoutNullStreams;
-  readonly #closed: Promise<unknown>;
+export class PythonProgram extends Child {
+  static readonly #started: PythonProgram[] = [];
 
   constructor(args: readonly string[], options: SpawnOptionsWithoutStdio = {}, python = PYTHON) {
-    this.#child = spawn(python, ['-u', ...args], { ...options, detached: true });
-    for (const stream of [this.#child.stdout, this.#child.stderr]) {
-      stream.setEncoding('utf8').on('data', (text: string) => {
-        this.output += text;
-      });
-    }
-    PythonProgram.#living.add(this);
-    this.#closed = once(this.#child, 'close').then(() => PythonProgram.#living.delete(this));
+    super([python, '-u', ...args], { ...options, stdio: 'pipe' });
+    PythonProgram.#started.push(this);
   }
 
   /** Runs source code that gets `holdfast`, and `client` for these servers. */
@@ -28,33 +18,24 @@ export class PythonProgram {
   }
 
   static async killAll(): Promise<void> {
-    await Promise.all([...PythonProgram.#living].map((program) => program.kill()));
-  }
-
-  async kill(): Promise<void> {
-    try {
-      process.kill(-(this.#child.pid as number), 'SIGKILL');
-    } catch {
-      // The group has just exited.
-    }
-    await this.#closed;
+    await Promise.all(PythonProgram.#started.splice(0).map((program) => program.kill()));
   }
 
   /** Resolves when the output matches, and rejects if the program exits first. */
   prints(pattern: RegExp): Promise<RegExpExecArray> {
     return eventually(PATIENCE_MS, `Python to print ${pattern}`, () => {
       const match = pattern.exec(this.output);
-      if (match === null && !PythonProgram.#living.has(this)) throw new Error(`no ${pattern} in: ${this.output}`);
+      if (match === null && this.hasEnded) throw new Error(`no ${pattern} in: ${this.output}`);
       return match ?? undefined;
     });
   }
 
   /** Ends the program's input, or sends it a signal. Resolves to its output if it then exits cleanly. */
   async finish(signal?: NodeJS.Signals): Promise<string> {
-    if (signal === undefined) this.#child.stdin.end();
-    else this.#child.kill(signal);
-    await this.#closed;
-    if (this.#child.exitCode !== 0 || this.output.includes('Traceback')) throw new Error(this.output);
+    if (signal === undefined) this.process.stdin?.end();
+    else this.signal(signal);
+    const { code } = await this.exits();
+    if (code !== 0 || this.output.includes('Traceback')) throw new Error(this.output);
     return this.output;
   }
 }

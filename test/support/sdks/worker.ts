@@ -1,6 +1,4 @@
-import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
+import { Child } from '../child.js';
 import { awaitAll, eventually, PATIENCE_MS } from '../deadline.js';
 import { TcpProxy } from '../tcp-proxy.js';
 import { PROGRAMS, SDKS, type Sdk, usesHttp } from './clients.js';
@@ -26,11 +24,9 @@ export async function proxyFor(sdk: Sdk, server: Endpoint): Promise<{ proxy: Tcp
 
 /** A process that runs one job with one SDK. */
 export class Worker {
-  static readonly #living = new Set<Worker>();
-  readonly #child: ChildProcessWithoutNullStreams;
-  readonly #closed: Promise<unknown>;
+  static readonly #started: Child[] = [];
+  readonly #child: Child;
   readonly #events: WorkerEvent[] = [];
-  #output = '';
 
   constructor(
     readonly sdk: Sdk,
@@ -40,30 +36,21 @@ export class Worker {
   ) {
     const servers = endpoints.map(({ address, httpUrl }) => (usesHttp(sdk) ? httpUrl : address));
     const fullJob: FullJob = { sdk, servers, command: 'hold', names: [], name: sdk, ttl: 60, wait: 80, ...job };
-    const [program, ...args] = PROGRAMS[sdk].command;
-    this.#child = spawn(program, [...args, JSON.stringify(fullJob)], {
+    this.#child = new Child([...PROGRAMS[sdk].command, JSON.stringify(fullJob)], {
       env: { ...process.env, ...PROGRAMS[sdk].env, ...env },
+      stdio: 'pipe',
     });
-    this.#child.stdin.on('error', () => undefined);
-    this.#child.stderr.on('data', (chunk) => {
-      this.#output += chunk;
-    });
-    createInterface(this.#child.stdout).on('line', (line) => {
-      this.#output += `${line}\n`;
-      this.#events.push(JSON.parse(line));
-    });
-    Worker.#living.add(this);
-    this.#closed = once(this.#child, 'close').then(() => Worker.#living.delete(this));
+    this.#child.onLine('stdout', (line) => this.#events.push(JSON.parse(line)));
+    Worker.#started.push(this.#child);
   }
 
   static async killAll(): Promise<void> {
-    for (const worker of Worker.#living) worker.signal('SIGKILL');
-    await Promise.all([...Worker.#living].map((worker) => worker.#closed));
+    await Promise.all(Worker.#started.splice(0).map((child) => child.kill()));
   }
 
   /** Everything that the worker has printed, for assertion messages. */
   get output(): string {
-    return `${this.sdk}: ${this.#output.slice(-4_000)}`;
+    return `${this.sdk}: ${this.#child.output.slice(-4_000)}`;
   }
 
   /** Resolves to the next event of this kind that no earlier call has returned. `job` is the name of a background job. */
@@ -71,7 +58,7 @@ export class Worker {
     return eventually(PATIENCE_MS, `${this.sdk} to report ${kind}`, () => {
       const index = this.#events.findIndex(({ event, name }) => event === kind && name === job);
       if (index >= 0) return this.#events.splice(index, 1)[0];
-      if (!Worker.#living.has(this)) throw new Error(`no event ${kind} from ${this.output}`);
+      if (this.#child.hasEnded) throw new Error(`no event ${kind} from ${this.output}`);
       return undefined;
     });
   }
@@ -82,7 +69,7 @@ export class Worker {
   }
 
   send(step: Step | BackgroundStep): void {
-    this.#child.stdin.write(`${JSON.stringify(step)}\n`);
+    this.#child.send(step);
   }
 
   /** Sends a step, and resolves to the worker's answer. */
@@ -107,20 +94,20 @@ export class Worker {
   /** Waits for the process to exit, and rejects unless its job had this outcome. */
   async ends(expected: Outcome): Promise<WorkerEvent> {
     const ended = await this.next('ended');
-    await this.#closed;
-    if (ended.outcome !== expected || this.#child.exitCode !== 0 || this.#output.includes('Traceback'))
+    const { code } = await this.#child.exits();
+    if (ended.outcome !== expected || code !== 0 || this.#child.output.includes('Traceback'))
       throw new Error(`expected the outcome ${expected} from ${this.output}`);
     return ended;
   }
 
   /** Ends the work under the lease, and rejects unless the job has this outcome. */
   async finish(expected: Outcome = 'ok'): Promise<void> {
-    this.#child.stdin.end();
+    this.#child.process.stdin?.end();
     await this.ends(expected);
   }
 
   signal(name: NodeJS.Signals): void {
-    this.#child.kill(name);
+    this.#child.signal(name);
   }
 }
 

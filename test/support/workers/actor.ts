@@ -1,10 +1,5 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { within } from '../deadline.js';
-import { nodeProgram } from '../node-program.js';
-
-const EVENT_DEADLINE_MS = 15_000;
+import { Child } from '../child.js';
 
 /** An IPC message from a child process. */
 export interface Said {
@@ -13,17 +8,10 @@ export interface Said {
 
 type Of<E extends Said, K extends E['kind']> = Extract<E, { kind: K }>;
 
-const living = new Set<ChildProcess>();
-process.on('exit', () => {
-  for (const child of living) killGroup(child);
-});
-
 /** A demo process that leads its own process group, receives commands and emits events. */
 export class Actor<Order extends object, Event extends Said> {
-  readonly #child: ChildProcess;
+  readonly #child: Child;
   readonly #said: Event[] = [];
-  readonly #listeners = new Set<() => void>();
-  readonly #ended: Promise<unknown>;
 
   /** `file` is a module whose first event is `ready`. */
   constructor(
@@ -31,22 +19,12 @@ export class Actor<Order extends object, Event extends Said> {
     file: URL,
     args: readonly string[],
   ) {
-    const program = nodeProgram(fileURLToPath(file));
-    this.#child = fork(program.at(-1) ?? '', args, {
-      execArgv: program.slice(0, -1),
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-      detached: true,
-    });
-    living.add(this.#child);
-    this.#ended = once(this.#child, 'exit').then(() => living.delete(this.#child));
-    this.#child.on('message', (event: Event) => {
-      this.#said.push(event);
-      for (const check of [...this.#listeners]) check();
-    });
+    this.#child = Child.fork(fileURLToPath(file), args);
+    this.#child.process.on('message', (event: Event) => this.#said.push(event));
   }
 
   get pid(): number {
-    return this.#child.pid ?? 0;
+    return this.#child.pid;
   }
 
   /** All events so far. */
@@ -70,37 +48,23 @@ export class Actor<Order extends object, Event extends Said> {
   next<K extends Event['kind']>(kind: K, fits: (event: Of<Event, K>) => boolean = () => true): Promise<Of<Event, K>> {
     const since = this.#said.length;
     const isIt = (event: Event): event is Of<Event, K> => event.kind === kind && fits(event as Of<Event, K>);
-    const found = new Promise<Of<Event, K>>((resolve, reject) => {
-      const check = (): void => {
-        const said = this.#said.slice(since);
-        const event = said.find(isIt);
-        const failure = said.find((each) => each.kind === 'failed');
-        if (event === undefined && failure === undefined) return;
-        this.#listeners.delete(check);
-        if (event !== undefined) resolve(event);
-        else reject(new Error(`${this.name}: ${JSON.stringify(failure)}`));
-      };
-      this.#listeners.add(check);
-      void this.#ended.then(() => reject(new Error(`${this.name} ended before it said ${kind}`)));
+    const event = this.#child.until(`${kind} from ${this.name}`, () => {
+      const said = this.#said.slice(since);
+      const failure = said.find((each) => each.kind === 'failed');
+      if (failure !== undefined && !said.some(isIt)) throw new Error(`${this.name}: ${JSON.stringify(failure)}`);
+      return said.find(isIt);
     });
-    const event = within(EVENT_DEADLINE_MS, `${kind} from ${this.name}`, found);
     // If the caller fails before awaiting this, its own error should be the one reported.
     event.catch(() => undefined);
     return event;
   }
 
   signal(name: 'SIGSTOP' | 'SIGCONT'): void {
-    this.#child.kill(name);
+    this.#child.signal(name);
   }
 
   /** Ends the process and its group, whatever state it is in. */
-  async kill(): Promise<void> {
-    killGroup(this.#child);
-    await this.#ended;
+  kill(): Promise<void> {
+    return this.#child.kill();
   }
-}
-
-function killGroup({ pid, exitCode, signalCode }: ChildProcess): void {
-  if (pid === undefined || exitCode !== null || signalCode !== null) return;
-  process.kill(-pid, 'SIGKILL');
 }

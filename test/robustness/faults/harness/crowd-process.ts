@@ -1,23 +1,16 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { ConnectOptions } from '@holdfast/client';
-import { within } from '#support/deadline.js';
-import { nodeProgram } from '#support/node-program.js';
+import { Child } from '#support/child.js';
 import type { CrowdCommand, CrowdCount, CrowdEvent, Line, LineMove } from './crowd-protocol.js';
 
 const MAIN = fileURLToPath(new URL('./crowd-main.ts', import.meta.url));
-/** Generous: a loaded machine connects some hundred clients a second. */
-const ANSWER_MS = 60_000;
 
 /** Many clients in one process, for scale scenarios. They are not recorded in the history. */
 export class CrowdProcess {
-  private constructor(private readonly child: ChildProcess) {}
+  private constructor(private readonly child: Child) {}
 
   static async start(): Promise<CrowdProcess> {
-    const program = nodeProgram(MAIN);
-    const child = fork(program.at(-1) ?? MAIN, { execArgv: program.slice(0, -1) });
-    const crowd = new CrowdProcess(child);
+    const crowd = new CrowdProcess(Child.fork(MAIN));
     await crowd.#answer();
     return crowd;
   }
@@ -64,11 +57,8 @@ export class CrowdProcess {
     return answer;
   }
 
-  async kill(): Promise<void> {
-    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
-    const gone = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
-    await gone;
+  kill(): Promise<void> {
+    return this.child.kill();
   }
 
   #request(order: CrowdCommand): Promise<CrowdEvent> {
@@ -78,7 +68,7 @@ export class CrowdProcess {
   }
 
   async #answer(): Promise<CrowdEvent> {
-    const [event] = (await within(ANSWER_MS, 'an answer of the crowd', once(this.child, 'message'))) as [CrowdEvent];
+    const event = await this.child.nextMessage<CrowdEvent>('an answer of the crowd');
     if (event.kind === 'failed') throw new Error(`the crowd failed: ${event.why}`);
     return event;
   }

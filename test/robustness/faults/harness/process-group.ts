@@ -1,8 +1,7 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Child } from '#support/child.js';
 import { removeMemoryCgroup } from './memory-cgroup.js';
 import { removeVethPairs } from './network-namespace.js';
 
@@ -11,7 +10,7 @@ const FROM_SOURCES = ['--import', 'tsx', '-C', '@holdfast/source'];
 
 /** Runs programs one at a time, each in a process group that is killed as a whole, including on Ctrl-C. */
 export class ProcessGroup<Message> {
-  #running: ChildProcess | undefined;
+  #running: Child | undefined;
   /** The temporary directory of all spawned processes, emptied after each group. */
   readonly #temporary = mkdtempSync(join(tmpdir(), 'holdfast-faults-'));
 
@@ -30,23 +29,19 @@ export class ProcessGroup<Message> {
   /** Resolves when the group has exited or was killed after `limitMs`. */
   async run(main: string, args: readonly string[], limitMs: number, hear: (message: Message) => void): Promise<void> {
     const env = { ...process.env, TMPDIR: this.#temporary };
-    const child = fork(main, args, { execArgv: FROM_SOURCES, detached: true, env });
-    this.#running = child;
-    child.on('message', hear);
-    const overdue = setTimeout(() => this.#end(), limitMs);
-    await once(child, 'exit');
-    clearTimeout(overdue);
+    this.#running = new Child([process.execPath, ...FROM_SOURCES, main, ...args], {
+      env,
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+    });
+    this.#running.process.on('message', hear);
+    await this.#running.exits(limitMs).catch((error: Error) => console.error(error.message));
     this.#end();
   }
 
   #end(): void {
     const pid = this.#running?.pid;
     if (pid !== undefined) {
-      try {
-        process.kill(-pid, 'SIGKILL');
-      } catch {
-        // The group has already exited.
-      }
+      void this.#running?.kill();
       removeVethPairs(pid);
       removeMemoryCgroup(pid);
     }
@@ -54,7 +49,7 @@ export class ProcessGroup<Message> {
       const path = join(this.#temporary, name);
       if (name.startsWith('holdfast-postgres-')) stopPostgres(path);
       // Without the cache of tsx, every scenario would compile all sources again.
-      if (!name.startsWith('tsx-')) rmSync(path, { recursive: true, force: true });
+      if (!name.startsWith('tsx-')) rmSync(path, { recursive: true, force: true, maxRetries: 5 });
     }
   }
 }

@@ -1,10 +1,8 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { Child } from '#support/child.js';
 import type { ResourceAddress } from '#support/client-process.js';
-import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
-import { nodeProgram } from '#support/node-program.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import type { Entry, ResourceReady } from './resource-protocol.js';
 
 const MAIN = fileURLToPath(new URL('./resource-main.ts', import.meta.url));
@@ -12,7 +10,7 @@ const MAIN = fileURLToPath(new URL('./resource-main.ts', import.meta.url));
 /** The fenced resource and its log of writes. */
 export class ResourceProcess {
   private constructor(
-    private readonly child: ChildProcess,
+    private readonly child: Child,
     readonly file: string,
     readonly address: ResourceAddress,
   ) {}
@@ -20,9 +18,8 @@ export class ResourceProcess {
   /** Starts the resource. In `unfenced` mode it accepts any token and logs the resulting violations. */
   static async start(file: string, mode: 'fenced' | 'unfenced'): Promise<ResourceProcess> {
     closeSync(openSync(file, 'a'));
-    const program = nodeProgram(MAIN);
-    const child = fork(program.at(-1) ?? MAIN, [file, mode], { execArgv: program.slice(0, -1) });
-    const [ready] = (await within(PATIENCE_MS, 'the resource', once(child, 'message'))) as [ResourceReady];
+    const child = Child.fork(MAIN, [file, mode]);
+    const ready = await child.nextMessage<ResourceReady>('the resource');
     return new ResourceProcess(child, file, { host: '127.0.0.1', port: ready.port });
   }
 
@@ -39,10 +36,7 @@ export class ResourceProcess {
     );
   }
 
-  async stop(): Promise<void> {
-    if (this.child.exitCode !== null) return;
-    const gone = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
-    await gone;
+  stop(): Promise<void> {
+    return this.child.kill();
   }
 }

@@ -12,7 +12,8 @@ import { type Scenario, type ScenarioResult, seconds } from './scenario.js';
 
 const MAIN = fileURLToPath(new URL('./scenario-main.ts', import.meta.url));
 const FOLDER = join(ROOT, 'build/faults');
-const LIMIT_MS = 320_000;
+/** For a scenario and up to three runs of its control. */
+const LIMIT_MS = 600_000;
 const selection = process.env['ROWS'] ?? '';
 const group = new ProcessGroup<ScenarioResult>();
 

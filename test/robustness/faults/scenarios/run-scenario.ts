@@ -27,12 +27,9 @@ export async function play(scenario: ProcessScenario, folder: string, control?: 
   }
 }
 
-/** Some tests take over a minute on a loaded machine. */
-const TESTS_MS = 150_000;
-
 /** Runs the tests of a scenario. Each failure counts as a violation. */
 export async function runTests(scenario: SuiteScenario, control?: Control): Promise<Outcome> {
-  const { crashes, files, grep = new RegExp(`\\b${scenario.id}: `), id, limitMs = TESTS_MS } = scenario;
+  const { crashes, files, grep = new RegExp(`\\b${scenario.id}: `), id, limitMs } = scenario;
   // The tests inherit this variable. Each scenario has its own process.
   if (crashes !== undefined) process.env['CRASHES'] ??= String(crashes);
   const run = await runMocha(files, grep, control?.edits ?? [], limitMs);

@@ -1,4 +1,4 @@
-/** Runs one scenario and its control in their own process group. Arguments: id, folder. */
+/** Runs one scenario and then its control, in their own process group. Arguments: id, folder. */
 import { join } from 'node:path';
 import type { Control } from '../harness/stage.js';
 import { findScenario } from './catalog.js';
@@ -19,14 +19,9 @@ async function run(id: string, folder: string): Promise<ScenarioResult> {
   const once = (control?: Control, inFolder = folder) =>
     scenario.kind === 'played' ? play(scenario, inFolder, control) : runTests(scenario, control);
   const { control } = scenario;
-  const isMeasured = scenario.kind === 'played' && scenario.controlRuns === 'afterwards';
-  const beside = isMeasured ? undefined : settled(once(control));
-  const plain = await settled(once());
-  // Let the control stop its processes, whatever the scenario's result.
-  await beside;
-  const { violations, figure } = plain();
+  const { violations, figure } = await once();
   if (violations.length > 0) return { kind: 'broken', why: shown(violations), tookMs: tookMs() };
-  let found = summarizeControl(control, (await (beside ?? settled(once(control))))().violations);
+  let found = summarizeControl(control, (await once(control)).violations);
   for (let runs = 1; typeof found === 'string' && runs < CONTROL_RUNS; runs += 1) {
     found = summarizeControl(control, (await once(control, join(folder, `repeat-${runs}`))).violations);
   }
@@ -34,17 +29,6 @@ async function run(id: string, folder: string): Promise<ScenarioResult> {
   return { kind: 'held', figure, control: found, tookMs: tookMs() };
 }
 
-/** Captures a promise's outcome, so that awaiting it later causes no unhandled rejection. */
-async function settled<T>(promise: Promise<T>): Promise<() => T> {
-  const [outcome] = await Promise.allSettled([promise]);
-  return () => {
-    if (outcome.status === 'rejected') throw outcome.reason;
-    return outcome.value;
-  };
-}
-
-// Kill the whole process group when the parent exits.
-process.on('disconnect', () => process.kill(0, 'SIGKILL'));
 const [id = '', folder = ''] = process.argv.slice(2);
 let result: ScenarioResult;
 try {

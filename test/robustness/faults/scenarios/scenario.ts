@@ -14,8 +14,6 @@ export type Scenario = { readonly id: string; readonly title: string } & (
       readonly store?: Plan['store'];
       /** The control run, which must produce violations. */
       readonly control: Control;
-      /** Default: concurrently. Use `afterwards` if the scenario measures machine resources. */
-      readonly controlRuns?: 'beside' | 'afterwards';
       readonly limitMs?: number;
       /** Returns why the scenario cannot run on this machine, or `undefined` if it can. */
       readonly impossible?: () => Promise<string | undefined>;

@@ -19,8 +19,6 @@ const CONTROLS: Readonly<Record<StoreName, SoakControl>> = {
   },
 };
 
-// Kill the whole process group when the parent exits.
-process.on('disconnect', () => process.kill(0, 'SIGKILL'));
 const [named = '', seed = '1', minutes = '1', folder = '', as = ''] = process.argv.slice(2);
 const store: StoreName = Object.hasOwn(CONTROLS, named) ? (named as StoreName) : 'redlock';
 const send = (event: SoakEvent, then: () => void = () => undefined): void => {

@@ -1,8 +1,6 @@
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
+import { Child } from '#support/child.js';
 import type { Launch } from '#support/client-process.js';
-import { nodeProgram } from '#support/node-program.js';
 import type { Reply, Request, WorkerSettings } from './requests.js';
 
 const MAIN = fileURLToPath(new URL('./worker-main.ts', import.meta.url));
@@ -13,26 +11,22 @@ const STEP_TIMEOUT_MS = 12_000;
 export class WorkerProcess {
   readonly #asked = new Map<string, (reply: Reply | undefined) => void>();
 
-  private constructor(private readonly child: ChildProcess) {
-    child.on('message', (reply: Reply) => this.#settle(reply.key, reply));
-    child.once('exit', () => {
+  private constructor(private readonly child: Child) {
+    child.process.on('message', (reply: Reply) => this.#settle(reply.key, reply));
+    child.process.once('exit', () => {
       for (const key of [...this.#asked.keys()]) this.#settle(key, undefined);
     });
   }
 
-  static async start(settings: WorkerSettings, { env, nodeArgs = [] }: Launch): Promise<WorkerProcess> {
-    const program = nodeProgram(MAIN, nodeArgs);
-    const child = fork(program.at(-1) ?? MAIN, [JSON.stringify(settings)], {
-      execArgv: program.slice(0, -1),
-      stdio: 'inherit',
-      env: { ...process.env, ...env },
-    });
-    await Promise.race([once(child, 'message'), once(child, 'exit')]);
+  static async start(settings: WorkerSettings, launch: Launch): Promise<WorkerProcess> {
+    const child = Child.fork(MAIN, [JSON.stringify(settings)], launch);
+    // A worker may die of a fault while it starts, which `isAlive` reports.
+    await Promise.race([child.ended, child.nextMessage('a worker')]);
     return new WorkerProcess(child);
   }
 
   get isAlive(): boolean {
-    return this.child.exitCode === null && this.child.signalCode === null;
+    return this.child.isRunning;
   }
 
   /** Resolves to `undefined` if the worker dies or times out. Allows one request per key at a time. */
@@ -44,19 +38,16 @@ export class WorkerProcess {
         clearTimeout(overdue);
         resolve(reply);
       });
-      this.child.send(request, () => undefined);
+      this.child.send(request);
     });
   }
 
   signal(name: NodeJS.Signals): void {
-    this.child.kill(name);
+    this.child.signal(name);
   }
 
-  async kill(): Promise<void> {
-    if (!this.isAlive) return;
-    const gone = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
-    await gone;
+  kill(): Promise<void> {
+    return this.child.kill();
   }
 
   #settle(key: string, reply: Reply | undefined): void {

@@ -471,7 +471,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/stores/redis/quorum-faults.test.ts'],
     test: 'grants nothing to a retried acquire after the key template has changed',
-    unseen: 'the servers of a run agree on these settings',
   },
   {
     id: 'greatest-ttl-script',

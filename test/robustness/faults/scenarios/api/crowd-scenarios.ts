@@ -224,8 +224,6 @@ const J15: ProcessScenario = {
   id: 'J15',
   title: `${WAITERS} waiters on one lock, ${NAMES} names, and a flood of ${FLOOD} names`,
   kind: 'played',
-  controlRuns: 'afterwards',
-  limitMs: 180_000,
   control: {
     without: 'the per-session request limit',
     edits: [

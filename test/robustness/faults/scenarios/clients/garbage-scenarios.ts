@@ -15,7 +15,6 @@ export const A6: ProcessScenario = {
   id: 'A6',
   title: `clients churn ${LIVE_MB} MB of heap each while holding ${SHORT_TTL_MS} ms leases`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, clientLaunch: { nodeArgs: HEAP } });

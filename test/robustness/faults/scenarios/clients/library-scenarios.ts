@@ -61,7 +61,6 @@ const A11: ProcessScenario = {
   id: 'A11',
   title: `a client with ${HOARD} leases, which waits for one more, is killed`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: {
     without: 'removing disconnected waiters from the queues',
     edits: guard('dead-session-waiter'),

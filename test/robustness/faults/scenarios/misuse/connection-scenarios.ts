@@ -84,7 +84,6 @@ const H13: ProcessScenario = {
   id: 'H13',
   title: `${CONNECTIONS} connections, ${AT_ONCE} at a time, to a server limited to ${CAP}`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_CAP,
   play: misuse('H13', {
     // These connections ignore pings, so keepalive would close them and free capacity.

@@ -1,6 +1,6 @@
 import { connect } from '@holdfast/client';
+import type { ProcessEnd } from '#support/child.js';
 import { eventually } from '#support/deadline.js';
-import type { ProcessEnd } from '#support/server-process.js';
 import { WireClient } from '#support/wire/wire-client.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { ProcessMonitor } from '../../harness/process-monitor.js';

@@ -40,7 +40,6 @@ const H2: ProcessScenario = {
   id: 'H2',
   title: `${OPENED} streams opened and cancelled at once`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_END,
   play: misuse('H2', { maxGrowthMb: MAX_GROWTH_MB, play: runStreamStorm }),
 };

@@ -66,7 +66,6 @@ const D10: ProcessScenario = {
   id: 'D10',
   title: `${LOSSES.join(', ')} % of packets lost on every link of servers and clients; ${SLOW_BITS / 1_000} kbit/s for clients`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_OWN_CLOCK,
   impossible: () => NetworkNamespace.impossible(),
   play: async (stage) => {

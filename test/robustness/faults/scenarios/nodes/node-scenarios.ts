@@ -166,7 +166,6 @@ const C20: ProcessScenario = {
   title: 'five nodes each up for a second and down for a second, at random, for two minutes',
   kind: 'played',
   control: NO_MAJORITY,
-  limitMs: 420_000,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
     skewNodeLatencies(deployment);

@@ -84,7 +84,6 @@ export const C16: ProcessScenario = {
   id: 'C16',
   title: `two nodes have ${FAR_MS} ms latency, then sleep, then one runs an endless script; then three sleep`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: ALL_ANSWER,
   play: async (stage) => {
     const redis = { directives: [['enable-debug-command', 'yes']] };

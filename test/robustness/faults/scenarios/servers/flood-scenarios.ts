@@ -31,7 +31,6 @@ export const B8: ProcessScenario = {
   id: 'B8',
   title: `${FLOODERS * FLOOD_EACH} requests at once for one resource, at a server in ${MEMORY_LIMIT_MB} MB`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_LIMIT,
   play: async (stage) => {
     const cgroup = MemoryCgroup.make(MEMORY_LIMIT_MB * 2 ** 20);

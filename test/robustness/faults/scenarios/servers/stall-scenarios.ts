@@ -24,7 +24,6 @@ const C25: ProcessScenario = {
   id: 'C25',
   title: `a server stalls for 150 ms, ${STALLS} times, with node replies in its buffers`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: {
     without: 'the allowance for replies that are read late',
     edits: [

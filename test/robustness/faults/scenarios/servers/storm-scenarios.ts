@@ -32,7 +32,6 @@ export const D13: ProcessScenario = {
   id: 'D13',
   title: `the server of ${CLIENTS} clients is killed, each of which holds a lease, and comes back`,
   kind: 'played',
-  controlRuns: 'afterwards',
   control: NO_HOLDER_CHECK,
   play: async (stage) => {
     const crowd = await CrowdProcess.start();
