@@ -1,4 +1,4 @@
--- The schema holdfast at version 21: its tables, views, functions and triggers.
+-- The schema holdfast at version 22: its tables, views, functions and triggers.
 -- Generated from server/sql by scripts/current-schema.mjs, for reading. To install it, run holdfast-server migrate.
 
 create schema if not exists holdfast;
@@ -136,6 +136,8 @@ comment on column holdfast.state.longest_ms is 'The TTL ceiling: no lease that m
 comment on column holdfast.state.resumes_at is 'Nothing is granted before.';
 alter table holdfast.state add column if not exists epoch bigint not null default 0;
 comment on column holdfast.state.epoch is 'Raised by accept_restore(). A higher epoch outranks any timeline.';
+alter table holdfast.state add column if not exists replaced_at timestamptz;
+comment on column holdfast.state.replaced_at is 'When the identity last changed.';
 
 create unlogged table if not exists holdfast.wants (
   namespace text collate "C" not null,
@@ -366,7 +368,8 @@ begin
       where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
       order by 1, 2
       on conflict do nothing;
-    -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call.
+    -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call, and so
+    -- does a row that a purge has just deleted.
     locked := array(
       select array[l.namespace, l.name]::text from holdfast.leases l
       join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
@@ -380,9 +383,9 @@ begin
       c_names := names[firsts[n]:firsts[n] + sizes[n] - 1];
       select c.claim, l.* into other
         from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+        left join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
         where (l.expires_at > now and l.hash is distinct from readers)
-          or array[l.namespace, l.name]::text <> all (locked)
+          or array[c.namespace, c.name]::text <> all (locked)
         order by c.claim limit 1;
       if found then
         return query select n::bigint, 'held', other.claim::integer, other.token, other.hash, other.lease_id,
@@ -605,28 +608,36 @@ as $function$
 declare
   withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
   entries constant integer := cardinality(names);
+  places tid[];
+  now timestamptz;
   written integer;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
+  -- Locking takes a statement of its own. One that also updated would miss a row that had changed since its snapshot,
+  -- and adopt only a part of the lease.
+  places := array(
+    select (
+      select l.ctid from holdfast.leases l
+      where l.namespace = b.namespace and l.name = b.name and b.bid <> all (withheld)
+        and l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()
+      for update skip locked)
+    from unnest(bids, namespaces, names, presented, tokens) with ordinality
+      b(bid, namespace, name, presented, token, entry)
+    order by b.entry);
+  now := clock_timestamp();
   return query
-    with locked as materialized (
-      select b.*, l.ctid as place
-      from unnest(
-        bids, sizes, namespaces, names, presented, tokens, hashes, lease_ids, session_ids, client_names, ttls, covers
-      ) b(bid, size, namespace, name, presented, token, hash, lease_id, session_id, client_name, ttl_ms, cover_ms)
-      join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      where l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()
-        and b.bid <> all (withheld)
-      for update of l skip locked
-    ), now as materialized (select clock_timestamp() as time, count(*) from locked), counted as materialized (
-      select b.*, count(*) over (partition by b.bid) as found from locked b
+    with counted as materialized (
+      select b.*, count(b.place) over (partition by b.bid) as found
+      from unnest(bids, sizes, places, hashes, lease_ids, session_ids, client_names, ttls, covers)
+        b(bid, size, place, hash, lease_id, session_id, client_name, ttl_ms, cover_ms)
     )
     update holdfast.leases l set
-      expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms'),
+      expires_at = greatest(l.expires_at, now + b.cover_ms * interval '1 ms'),
       hash = b.hash, ttl_ms = b.ttl_ms,
       lease_id = b.lease_id, session_id = b.session_id, client_name = b.client_name
-    from counted b, now
+    from counted b
     where l.ctid = b.place and b.found = b.size
     returning b.bid, 'adopted', l.token;
   get diagnostics written = row_count;
@@ -694,11 +705,9 @@ declare
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with there as materialized (
@@ -831,6 +840,8 @@ create or replace function holdfast.count_commit(server_id text, in_lane integer
 returns void language plpgsql volatile as $function$
 begin
   perform set_config('synchronous_commit', 'on', true), set_config('client_min_messages', 'warning', true);
+  -- Only servers with --postgres-lossless-failover count the commits that change leases.
+  perform set_config('holdfast.lossless', 'on', true);
   insert into holdfast.commits as c (server, lane, count, written_at)
     values (server_id, in_lane, case when acknowledged = 0 then next else 0 end, clock_timestamp())
     on conflict (server, lane) do update set
@@ -880,6 +891,7 @@ declare
   written integer;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
   return query
     update holdfast.leases l set expires_at = greatest(l.expires_at, begun + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
@@ -937,11 +949,9 @@ declare
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with extended as (
@@ -1022,6 +1032,8 @@ begin
 end
 $function$;
 
+-- Ends a lease if longest_ms is 0. Otherwise only shortens it to the TTL ceiling: its holder may rely on it for that
+-- long, whatever the caller's own limit is and however the clock has moved.
 create or replace function holdfast.forget(
   namespaces text[],
   names text[],
@@ -1045,12 +1057,16 @@ begin
   select l.expires_at into ends from holdfast.leases l
     where l.namespace = namespaces[entries] and l.name = names[entries] for update;
   now := clock_timestamp();
-  if ends > now + longest_ms * interval '1 ms' then
+  if ends > now and longest_ms = 0 then
     update holdfast.leases l set
       expires_at = '-infinity', hash = null, lease_id = null, session_id = null, client_name = null
       where l.namespace = namespaces[entries] and l.name = names[entries];
     return query select true, 0::double precision;
   elsif ends > now then
+    ends := least(ends, now + (select s.longest_ms from holdfast.state s) * interval '1 ms');
+    update holdfast.leases l set expires_at = ends where l.namespace = namespaces[entries] and l.name = names[entries];
+    update holdfast.shares s set expires_at = ends
+      where s.namespace = namespaces[entries] and s.name = names[entries] and s.expires_at > ends;
     return query select false, extract(epoch from ends - now)::double precision * 1000;
   end if;
 end
@@ -1137,11 +1153,9 @@ begin
     return next;
   end if;
   if written < entries then
+    -- A row that the next holder has already is lost too: it may expire too soon, or an undo may be on its way.
     return query
-      select b.entry, case when l.hash = b.hash and l.expires_at > clock_timestamp() then 'granted' else 'lost' end,
-        l.token, true, exists (
-        select from holdfast.wants w
-        where w.namespace = l.namespace and w.name = l.name and w.server <> hand_off.server and w.until > clock_timestamp())
+      select b.entry, 'lost', l.token, true, false
       from unnest(namespaces, names, from_hashes, from_tokens, hashes) with ordinality
         b(namespace, name, from_hash, from_token, hash, entry)
       left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
@@ -1461,6 +1475,29 @@ begin
 end
 $function$;
 
+-- Locks the rows of the names. Returns the names, with null for each that had no row: such a row can appear at any
+-- moment, and the caller's later statements must not act on it.
+create or replace function holdfast.lock_names(namespaces text[], names text[]) returns text[]
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+declare
+  locked constant text[] := array(
+    select array[l.namespace, l.name]::text from holdfast.leases l
+    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
+      on l.namespace = c.namespace and l.name = c.name
+    order by l.namespace, l.name for update of l);
+begin
+  return array(
+    select case when array[c.namespace, c.name]::text = any (locked) then c.name end
+    from unnest(namespaces, names) with ordinality c(namespace, name, place) order by c.place);
+end
+$function$;
+
 -- The longest lease in this database. It can only keep the ceiling up: a promoted standby may lack rows.
 create or replace function holdfast.longest_stored_ms() returns double precision language sql volatile as $function$
   select coalesce(max(greatest(ttl_ms, extract(epoch from expires_at - clock_timestamp()) * 1000)), 0)
@@ -1485,6 +1522,13 @@ begin
     set longest_ms = least(longest_ms, ceiling_ms), resumes_at = least(resumes_at, holdfast.pause_end(ceiling_ms))
     returning longest_ms into ceiling_ms;
   return ceiling_ms * interval '1 ms';
+end
+$function$;
+
+create or replace function holdfast.note_replacement() returns trigger language plpgsql volatile as $function$
+begin
+  new.replaced_at := clock_timestamp();
+  return new;
 end
 $function$;
 
@@ -1642,10 +1686,7 @@ declare
 begin
   perform set_config('synchronous_commit', 'on', true);
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with released as (
@@ -1670,6 +1711,37 @@ begin
     session_id = case when o.ends is not null then l.session_id end,
     client_name = case when o.ends is not null then l.client_name end
     from left_over o where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
+end
+$function$;
+
+-- Fails the calling statement, and so undoes its writes, if the clock has passed the deadline. Otherwise returns true.
+create or replace function holdfast.require_in_time(deadline_ms double precision) returns boolean
+language plpgsql volatile as $function$
+begin
+  if date_part('epoch', clock_timestamp()) * 1000 > deadline_ms then
+    raise exception 'database too slow: the call ran after its deadline; check its load and clock';
+  end if;
+  return true;
+end
+$function$;
+
+-- Fails an extension or adoption while servers may still grant on the old primary: until 3 s after a heartbeat has
+-- found this one, as in pause_end(). It raises an error, because servers would take any other answer for a lost lease.
+create or replace function holdfast.require_sole_primary() returns void language plpgsql volatile as $function$
+declare
+  pause_ms double precision;
+begin
+  if current_setting('holdfast.lossless', true) = 'on' then
+    return;
+  end if;
+  pause_ms := holdfast.hindrance('infinity', 0, '0/0');
+  -- The range has two ends, so that a clock that is set back cannot prolong the wait without limit.
+  if pause_ms is null or pause_ms > 0 and exists (
+    select from holdfast.state s
+    where clock_timestamp() between s.replaced_at - interval '3 s' and s.replaced_at + interval '3 s'
+  ) then
+    raise exception 'database failover: no lease is extended while the old primary may still be in use';
+  end if;
 end
 $function$;
 
@@ -1710,6 +1782,35 @@ begin
     select k.entry::integer from unnest(ids) with ordinality k(id, entry)
     join holdfast.released_keys r on r.id = k.id
     where (r.until > clock_timestamp()) is true;
+end
+$function$;
+
+-- Keeps every server from extending a revoked lease, by zeroing the start of its hash: no secret has such a hash. On a
+-- read lock, seals the readers whose tokens are in the range. Returns whether there was such a lease.
+create or replace function holdfast.seal(of_namespace text, of_name text, newest bigint, oldest bigint) returns boolean
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+declare
+  last_token bigint;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+
+  -- The hash that marks a read lock is all zeros, so it stays.
+  update holdfast.leases l set hash = ('00000000' || substr(l.hash::text, 9))::uuid
+    where l.namespace = of_namespace and l.name = of_name and l.expires_at > clock_timestamp()
+      and (l.token = newest or l.hash = '00000000-0000-0000-0000-000000000000')
+    returning l.token into last_token;
+  if not found then
+    return false;
+  end if;
+  update holdfast.shares s set hash = ('00000000' || substr(s.hash::text, 9))::uuid
+    where s.namespace = of_namespace and s.name = of_name and s.token between oldest and newest;
+  return found or last_token = newest;
 end
 $function$;
 
@@ -1859,3 +1960,6 @@ create or replace trigger keep_whole_pause before insert on holdfast.promotion
 
 create or replace trigger keep_witness before delete on holdfast.servers
   for each row execute function holdfast.keep_witness();
+
+create or replace trigger note_replacement before update on holdfast.state
+  for each row when (old.identity <> new.identity) execute function holdfast.note_replacement();

@@ -20,7 +20,6 @@ const TRAITS = {
     onlyNamespace: undefined,
   },
   tokensRiseStoreWide: true,
-  repeatsAnswers: true,
   expirySlackMs: TTL_MS * CLOCK_RATE_DRIFT + CLOCK_MARGIN_MS,
 };
 

@@ -98,13 +98,12 @@ export function describeHandOff(subject: Subject): void {
       }
     });
 
-    it('grants one lease when retried, with the same result if the store guarantees that (S6)', async () => {
+    it('grants one lease when retried, and reports only the grant that it wrote (S3, S6)', async () => {
       const first = await on.granted('a', grantee('h'));
       const from = { secret: 'h', token: first };
       const second = await on.handedOff('a', from, grantee('n'));
       const again = await on.handOff('a', from, grantee('n'));
-      if (subject.factory.repeatsAnswers) expect(again).to.include({ kind: 'granted', token: second });
-      else expect(again).to.deep.equal({ kind: 'lost' });
+      expect(again).to.deep.equal({ kind: 'lost' });
       expect(await on.handOff('a', from, grantee('m'))).to.include({ kind: 'lost' });
       expect(await on.extend('a', 'n', second)).to.equal('renewed');
     });

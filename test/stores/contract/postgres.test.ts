@@ -170,7 +170,6 @@ function factory(
       ...changes,
     },
     tokensRiseStoreWide: false,
-    repeatsAnswers: true,
     expirySlackMs: TTL_MS * TERMS.clockRateDrift + TERMS.clockMarginMs,
     open: async () => {
       let store = await start();

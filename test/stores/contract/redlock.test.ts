@@ -30,7 +30,6 @@ describe('the redlock store on real nodes', () => {
           onlyNamespace: undefined,
         },
         tokensRiseStoreWide: false,
-        repeatsAnswers: false,
         expirySlackMs: TTL_MS * CLOCK_RATE_DRIFT + CLOCK_MARGIN_MS,
         open: () => open(cluster),
       });

@@ -18,8 +18,6 @@ export interface StoreFactory {
   readonly capabilities: StoreCapabilities;
   /** Tokens increase with every grant, across all resources. */
   readonly tokensRiseStoreWide: boolean;
-  /** A retry with the same secrets gets the same result. */
-  readonly repeatsAnswers: boolean;
   /** How long after `ttlMs` a lease may still block its resource. */
   readonly expirySlackMs: number;
   open(): Promise<StoreUnderTest>;

@@ -1,16 +1,19 @@
 import { expect } from 'chai';
 import { sharedPostgres, TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { acquireEntry, adoptEntry, claims, grantee, hashOf, TTL_MS } from '#support/stores/store-entries.js';
+import { acquireEntry, adoptEntry, claims, grantee, hashOf, resource, TTL_MS } from '#support/stores/store-entries.js';
 import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { Clock } from '../../../server/src/core/ports/index.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
+import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
 /** The maximum TTL, which is also how long grants pause after possible data loss. */
 const MAX_TTL_MS = 30_000;
 /** A failover adds the time that servers may need to notice it. */
 const DETECTION_MS = 3_000;
+const EXPIRIES = `select expires_at from holdfast.leases where name = 'a'
+  union all select expires_at from holdfast.shares`;
 
 describe('PostgreSQL data-loss detection', () => {
   let database: TestDatabase;
@@ -31,6 +34,9 @@ describe('PostgreSQL data-loss detection', () => {
     stores.push(store);
     return new StoreOperations(() => store);
   }
+
+  const passDetection = () =>
+    database.client.query(`update holdfast.state set replaced_at = replaced_at - interval '${DETECTION_MS} ms'`);
 
   /** A process whose clocks can be set back, which looks like a database whose clock was set ahead. */
   function shiftedClocks() {
@@ -91,10 +97,69 @@ describe('PostgreSQL data-loss detection', () => {
       expect(await adopt('1', true)).to.equal('adopted');
       await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
       // No heartbeat has started the pause yet.
-      expect(await adopt('2', true)).to.equal('lost');
+      expect(await adopt('2', true)).to.equal('unknown');
       expectPause(await acquire());
+      await passDetection();
       expect([await adopt('1', true), await adopt('2', true)]).to.deep.equal(['lost', 'lost']);
       expect(await adopt('2', false)).to.equal('adopted');
+    });
+
+    /** Grants the lock, and returns a function that extends and then resumes it. */
+    async function hold({ batch }: StoreOperations) {
+      const token = tokenOf((await batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0]);
+      const shared = wanted[0]?.mode === 'shared' && { mode: 'shared' as const };
+      const entry = { resource: resource('a'), hash: hashOf('1'), token, ttlMs: MAX_TTL_MS, ...shared };
+      return async () => [
+        (await batch.extend([entry]))[0],
+        (await batch.adopt([{ ...adoptEntry('a', ['1'], token, grantee('1')), claims: wanted }]))[0]?.kind,
+      ];
+    }
+
+    it(`${kind} is not extended or resumed while the old primary may be in use (S1)`, async () => {
+      const here = await open();
+      const keep = await hold(here);
+      await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
+      await passDetection();
+      expect(await keep(), 'before a heartbeat').to.deep.equal(['unknown', 'unknown']);
+      expectPause(await here.acquire('c', grantee('x')));
+      expect(await keep()).to.deep.equal(['unknown', 'unknown']);
+      await passDetection();
+      expect(await keep()).to.deep.equal(['renewed', 'adopted']);
+    });
+
+    it(`${kind} is extended at once after a failover that was declared lossless`, async () => {
+      const keep = await hold(await open({ serverId: 'counting', commits: new CommitCounter('counting') }));
+      await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
+      expect(await keep()).to.deep.equal(['renewed', 'adopted']);
+    });
+
+    it(`${kind} is neither lengthened nor lost by a late call (S1, S6)`, async () => {
+      const { shift, clock, sinceBootMs } = shiftedClocks();
+      // Without timers, no heartbeat notices the shift.
+      const keep = await hold(
+        await open({ sinceBootMs, clock: { ...clock, after: () => ({ cancel: () => undefined }) } }),
+      );
+      const expiries = async () => (await database.client.query(EXPIRIES)).rows;
+      const before = await expiries();
+      shift.awakeMs = 2 * DETECTION_MS;
+      expect(await keep()).to.deep.equal(['unknown', 'unknown']);
+      expect(await expiries()).to.deep.equal(before);
+      shift.awakeMs = 0;
+      expect(await keep()).to.deep.equal(['renewed', 'adopted']);
+    });
+
+    it(`${kind} is only shortened to the TTL ceiling by forget, whatever the server's own limit (S1)`, async () => {
+      await hold(await open());
+      await open({ maxTtlMs: 1_000 });
+      // The clock was set back by an hour.
+      await database.age(-3_600_000);
+      const forget = (always: boolean) => stores[1]?.nodes.forget(resource('a'), always);
+      const message = 'a may be an active lease: it expires within 31 s';
+      expect(await forget(false)).to.deep.equal({ kind: 'refused', message });
+      for (const { expires_at } of (await database.client.query(EXPIRIES)).rows) {
+        expect(expires_at - Date.now()).to.be.within(MAX_TTL_MS / 2, 31_000);
+      }
+      expect(await forget(true)).to.include({ kind: 'done' });
     });
   }
 
@@ -122,6 +187,9 @@ describe('PostgreSQL data-loss detection', () => {
       };
       expect(await adopt('2', '2', '1')).to.equal('adopted');
       await database.client.query('select holdfast.accept_restore()');
+      await database.client.query(`select holdfast.pulse(1, '0/0', false)`);
+      expect(await adopt('2', '2', '1').catch(String)).to.include('the old primary may still be in use');
+      await passDetection();
       expect(await adopt('3', '3', '2')).to.equal('lost');
       expect(await adopt('2', '2', '1')).to.equal('adopted');
       expect(await adopt('3', '2', '3')).to.equal('adopted');

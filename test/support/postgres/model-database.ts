@@ -238,9 +238,7 @@ export class ModelDatabase {
     const row = this.#row(resource);
     const wanted = this.#isWanted(resource, server);
     if (row.hash !== from.hash || row.token !== from.token) {
-      if (pause !== undefined && row.hash === to.hash) return pause;
-      const isDone = row.hash === to.hash && this.#stands(row);
-      return isDone ? { kind: 'granted', token: row.token, previous: 'released', wanted } : { kind: 'lost' };
+      return pause !== undefined && row.hash === to.hash ? pause : { kind: 'lost' };
     }
     if (pause !== undefined) return pause;
     const token = this.#nextToken([row]);

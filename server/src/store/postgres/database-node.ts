@@ -19,17 +19,6 @@ const READ_LEASE = `select token, extract(epoch from expires_at - clock_timestam
       where s.namespace = l.namespace and s.name = l.name and s.expires_at > clock_timestamp()) end
   from holdfast.leases l
   where namespace = $1 and name = $2 and expires_at > clock_timestamp()`;
-const SEALED = "hash = ('00000000' || substr(hash::text, 9))::uuid";
-/**
- * Seals a lease that an operator has revoked: zeroes the start of its hash, as `sealedHash` does. No secret has that
- * hash, so no server can extend the lease. On a read lock, seals the readers with tokens from $4 to $3.
- */
-const SEAL = `with shares as (
-    update holdfast.shares set ${SEALED} where namespace = $1 and name = $2 and token between $4 and $3
-  )
-  update holdfast.leases set ${SEALED}
-  where namespace = $1 and name = $2 and token = $3 and expires_at > clock_timestamp()
-  returning set_config('synchronous_commit', 'on', true)`;
 
 export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
@@ -41,8 +30,6 @@ export interface DatabaseNodeOptions {
   readonly ask: (call: SqlCall) => Promise<readonly Row[]>;
   /** The address for display. */
   readonly address: string;
-  /** The longest that a lease of this server can last. */
-  readonly longestMs: number;
 }
 
 interface Pause {
@@ -130,23 +117,24 @@ export class DatabaseNode implements StoreNodes {
     return blockingSessions(this.options.ask, resource, this.options.lockKeys).catch(() => []);
   }
 
-  /** Keeps all servers from extending a revoked lease; see `SEAL`. Returns `gone` if the lease has already ended. */
+  /** Keeps all servers from extending a revoked lease. Returns `gone` if the lease has already ended. */
   async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {
     const { namespace, name } = keyParts(resource);
     try {
-      const rows = await this.options.ask({ text: SEAL, values: [namespace, name, String(token), String(oldest)] });
-      return rows.length > 0 ? 'sealed' : 'gone';
+      const [row] = await this.options.ask(callOf('seal', [namespace, name, String(token), String(oldest)]));
+      return row?.[0] === 't' ? 'sealed' : 'gone';
     } catch {
       return 'unknown';
     }
   }
 
-  /** Deletes a lock that outlasts any lease that this server could grant, or any lock with `always`. */
+  /** Deletes a lock with `always`. Otherwise shortens it to the TTL ceiling, and reports that it remains. */
   async forget(resource: ResourceKey, always: boolean): Promise<NodesOutcome> {
     const { name } = keyParts(resource);
-    const longestMs = always ? 0 : this.options.longestMs;
     try {
-      const [row] = await this.options.ask(callOf('forget', [...resourceColumns([resource]), String(longestMs)]));
+      const [row] = await this.options.ask(
+        callOf('forget', [...resourceColumns([resource]), always ? '0' : 'infinity']),
+      );
       if (row === undefined) return { kind: 'refused', message: `nobody holds ${name}` };
       const [forgotten, leftMs] = row;
       if (forgotten === 't') return { kind: 'done', message: `${name} was forgotten` };

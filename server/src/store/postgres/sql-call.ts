@@ -76,6 +76,11 @@ export function variantOf(call: SqlCall, name: string, value: string, change: (t
   };
 }
 
+/** Adds a WHERE clause to the text of a call that has none. */
+export function withCondition(text: string, condition: string): string {
+  return text.replace(/ group by |$/, (rest) => ` where ${condition}${rest}`);
+}
+
 function invocation(name: string, values: readonly string[]): string {
   return `holdfast.${name}(${values.map((_, index) => `$${index + 1}`).join(', ')})`;
 }

@@ -173,11 +173,6 @@ export function handedOff({ holder, durableAfter }: HeldRow, previous: 'released
   return { answer: { kind: 'granted', token: holder.token, previous, wanted: false }, durableAfter };
 }
 
-/** Whether both the lease id and the secret hash match. */
-export function isSameLease(record: LeaseRecord, grantee: Grantee): boolean {
-  return record.hash === grantee.hash && record.leaseId === grantee.leaseId;
-}
-
 /** Whether the lease id or the secret hash matches. The record may have an older secret. */
 export function sharesIdOrHash(record: LeaseRecord, grantee: Grantee): boolean {
   return record.hash === grantee.hash || record.leaseId === grantee.leaseId;

@@ -29,7 +29,6 @@ import {
   greatestGranted,
   type HeldRow,
   handedOff,
-  isSameLease,
   matchesGrantee,
   NO_NOMINEES,
   NO_RECORDS,
@@ -209,11 +208,6 @@ export class LeaseTable {
   }
 
   handOff(request: HandOffEntry, commit: number): Step<HandOffAnswer> {
-    const found = this.#rows.get(request.resource);
-    // The new holder already has the lease, so this request is a retry.
-    if (found?.kind === 'held' && isSameLease(found.holder, request.to) && !this.#rows.isExpired(found)) {
-      return handedOff(found, 'released');
-    }
     const row = this.#provenBy(request.resource, request.from);
     if (row === undefined) return atOnce({ kind: 'lost' });
     // A waiter that is no nominee gets an ordinary grant.

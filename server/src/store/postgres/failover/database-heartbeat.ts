@@ -112,10 +112,14 @@ export class DatabaseHeartbeat {
    * transaction. `delayMs` is how long the call may take to reach the database.
    */
   grantParameters(delayMs = 0): readonly string[] {
-    const { clock, longestMs } = this.options;
     // The database refuses a call that starts after `latestMs`. While a jump is unreported, 0 makes it refuse all.
-    const latestMs = this.#stepped ? 0 : this.#clock.latestMs(clock.nowMs() + delayMs);
-    return [String(latestMs), String(longestMs), this.#known.flushed];
+    const latestMs = this.#stepped ? 0 : this.latestMs(delayMs);
+    return [String(latestMs), String(this.options.longestMs), this.#known.flushed];
+  }
+
+  /** Returns the latest time that the database's clock is expected to show in `delayMs`. */
+  latestMs(delayMs: number): number {
+    return this.#clock.latestMs(this.options.clock.nowMs() + delayMs);
   }
 
   /** Whether no jump of the database's clock was noticed since that time. */

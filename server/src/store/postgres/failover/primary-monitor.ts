@@ -9,10 +9,10 @@ const INTERVAL_MS = 500;
 /** A host that takes longer counts as unreachable in that round. Its late answer is still used. */
 const ROUND_TIMEOUT_MS = 1_000;
 /**
- * Calls may be sent only within this time of the start of the last completed round of host checks. The pause in
- * granting after a failover (`holdfast.pause_end`) allows 3 s for it, which leaves room for clock drift.
+ * Calls may be sent and take effect only within this time of the start of the last completed round of host checks. The
+ * pause in granting after a failover (`holdfast.pause_end`) allows 3 s for it, which leaves room for clock drift.
  */
-const DETECTION_MS = 2_700;
+export const DETECTION_MS = 2_700;
 
 const ACCEPT = 'run "select holdfast.accept_restore()"';
 const SUPERSEDED = `superseded primary: this server has seen a newer one; after a deliberate restore, ${ACCEPT} there`;
@@ -61,11 +61,16 @@ export class PrimaryMonitor {
     void this.#checkHosts();
   }
 
-  /** Whether the hosts were checked recently enough to send a call. The wall clock reveals a suspended machine. */
+  /** Whether the hosts were checked recently enough to send a call. */
   get isFresh(): boolean {
-    if (this.#probes.size === 0 || this.#closed) return true;
+    return this.freshForMs >= 0;
+  }
+
+  /** For how much longer the last check of the hosts counts. The wall clock reveals a suspended machine. */
+  get freshForMs(): number {
+    if (this.#probes.size === 0 || this.#closed) return Number.POSITIVE_INFINITY;
     const { clock } = this.options;
-    return Math.max(clock.nowMs() - this.#checkedAt.nowMs, clock.wallMs() - this.#checkedAt.wallMs) <= DETECTION_MS;
+    return DETECTION_MS - Math.max(clock.nowMs() - this.#checkedAt.nowMs, clock.wallMs() - this.#checkedAt.wallMs);
   }
 
   /** Describes the writable hosts if there are several. */

@@ -3,7 +3,7 @@ import type { AdoptAnswer, AdoptEntry } from '../../../core/ports/index.js';
 import { callOf, plainArray, textArray } from '../sql-call.js';
 import { claimed, resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';
-import { LONG_RETRY_MS, type Operation } from './operation.js';
+import { inTime, LONG_RETRY_MS, type Operation } from './operation.js';
 import { unlessRetired } from './retirement.js';
 
 /**
@@ -39,7 +39,7 @@ export const adoptOperation = (name: 'adopt_leases' | 'adopt_shares'): Operation
       ...rest,
     ]);
     // Adds the check for released keys, if any request asks for it.
-    return unlessRetired(requests, call);
+    return unlessRetired(requests, inTime(call, caller));
   },
   answer: ([, outcome, token]) => {
     if (outcome === 'adopted') return { kind: 'adopted', token: BigInt(token ?? 0) };

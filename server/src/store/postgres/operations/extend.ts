@@ -3,7 +3,7 @@ import { coverMs } from '../../../core/expiry-rule.js';
 import type { ExtendAnswer, ExtendEntry } from '../../../core/ports/index.js';
 import { callForMany, compacted, plainArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
-import { type Operation, SHORT_RETRY_MS } from './operation.js';
+import { inTime, type Operation, SHORT_RETRY_MS } from './operation.js';
 
 /**
  * Extends exclusive leases, or read locks with `extend_shared`, by calling the SQL function of that name. A lease is
@@ -17,7 +17,7 @@ export const extendOperation = (name: 'extend' | 'extend_shared' = 'extend'): Op
     // `compacted` sends one value for a column of equal values, which only the SQL function `extend` understands.
     const compact = name === 'extend' ? compacted : uncompacted;
     // `coverMs` adds the allowance for clock error. The last two arguments group the rows and put `renewed` first.
-    return callForMany(
+    const call = callForMany(
       name,
       [
         ...resourceColumns(
@@ -31,6 +31,7 @@ export const extendOperation = (name: 'extend' | 'extend_shared' = 'extend'): Op
       'outcome',
       'outcome desc',
     );
+    return inTime(call, caller);
   },
   answer: ([, outcome]) => (outcome === 'renewed' ? 'renewed' : 'lost'),
   busyPausesMs: SHORT_RETRY_MS,

@@ -9,8 +9,8 @@ import { retiring } from './retirement.js';
 /**
  * Passes released locks straight to their next waiters. If a lock's row still has the secret hash and token of `from`,
  * the SQL function `hand_off` grants it to `to` with a new token, even if the old lease has expired (`previous` is then
- * `gone`). Otherwise the answer is `lost`, unless `to` already holds the lock, as after a retry. `wanted` reports that
- * another server has waiters too.
+ * `gone`). Otherwise the answer is `lost`, even if `to` already holds the lock. `wanted` reports that another server
+ * has waiters too.
  */
 export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
   resources: ({ resource }) => [resource],

@@ -1,6 +1,6 @@
 import type { ExpiryRule } from '../../../core/expiry-rule.js';
 import type { ResourceKey } from '../../../core/names.js';
-import type { Row, SqlCall } from '../sql-call.js';
+import { type Row, type SqlCall, variantOf, withCondition } from '../sql-call.js';
 
 /** The calling server's parameters, common to all operations. */
 export interface Caller extends ExpiryRule {
@@ -11,6 +11,18 @@ export interface Caller extends ExpiryRule {
    * fails, the function grants nothing. `delayMs` lets the call start that much later.
    */
   grantParameters(delayMs?: number): readonly string[];
+  /** Returns the latest time on the database's clock at which an extension or adoption that is sent now may run. */
+  extensionDeadlineMs(): number;
+}
+
+/**
+ * Makes an extension or adoption fail without effect if it runs late. On an old primary, it could otherwise keep a lease
+ * beyond the pause of the new one, and a return to the old primary would revive that lease.
+ */
+export function inTime(call: SqlCall, caller: Caller): SqlCall {
+  // PostgreSQL checks the condition after the function has ended, so the time spent waiting for locks counts too.
+  const condition = `holdfast.require_in_time($${call.values.length + 1})`;
+  return variantOf(call, 'timed', String(caller.extensionDeadlineMs()), (text) => withCondition(text, condition));
 }
 
 /** The SQL implementation of one `LeaseStore` operation. */

@@ -1,6 +1,6 @@
 import type { AdoptEntry, Retirement } from '../../../core/ports/index.js';
 import { RETIRED_MS } from '../../../core/ports/store.js';
-import { plainArray, type SqlCall, variantOf } from '../sql-call.js';
+import { plainArray, type SqlCall, variantOf, withCondition } from '../sql-call.js';
 
 /**
  * Makes a release or hand-off also retire the lock keys of its requests, in the same transaction. A lock key proves
@@ -11,9 +11,9 @@ export function retiring(requests: readonly Retirement[], call: SqlCall): SqlCal
   // `retires` is the id of the request's lock key, if there is one.
   const ids = requests.flatMap(({ retires }) => retires ?? []);
   if (ids.length === 0) return call;
-  const condition = `where (select holdfast.retire_keys($${call.values.length + 1}, ${RETIRED_MS}))`;
-  // The WHERE clause exists only to run `retire_keys`. It goes before any GROUP BY, or else at the end.
-  return variantOf(call, 'retiring', plainArray(ids), (text) => text.replace(/ group by |$/, ` ${condition}$&`));
+  const condition = `(select holdfast.retire_keys($${call.values.length + 1}, ${RETIRED_MS}))`;
+  // The WHERE clause exists only to run `retire_keys`.
+  return variantOf(call, 'retiring', plainArray(ids), (text) => withCondition(text, condition));
 }
 
 /** Puts a row with the outcome `retired` before the other rows of each adoption whose lock key is retired. */
