@@ -192,10 +192,75 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
   ),
 ];
 
+function inRace(id: string, title: string, test: string, ...edits: readonly Edit[]): Mutant {
+  return { id, title, edits, tests: ['test/sweep/sql-races.test.ts'], test: `for leases that are ${test}` };
+}
+
+const OLD_PRIMARY = 'is not extended or resumed while the old primary may be in use (S1)';
+
+/** Mutants of the rules in server/sql/README.md. */
+const FUNCTION_MUTANTS: readonly Mutant[] = [
+  inRace(
+    'postgres-purged-reader',
+    'a reader is not granted a row that was purged',
+    'idle, beside an open transaction',
+    sqlEdit('claim)\n        left join', 'claim) join'),
+  ),
+  inRace(
+    'postgres-unlocked-row',
+    'a reader’s release leaves a row that it has not locked',
+    'absent, with a commit at any step',
+    sqlEdit('names := holdfast.lock_names(', 'perform holdfast.lock_names('),
+  ),
+  inRace(
+    'postgres-hand-off-replay',
+    'a hand-off grants only a row that it wrote',
+    'held, beside an open transaction',
+    sqlEdit(
+      "select b.entry, 'lost', l.token",
+      "select b.entry, case when l.hash = b.hash then 'granted' else 'lost' end, l.token",
+    ),
+  ),
+  inRace(
+    'postgres-partial-adoption',
+    'an adoption writes all rows of its lease',
+    'held, with a commit at any step',
+    sqlEdit('for update skip locked)\n    from unnest', ') from unnest'),
+  ),
+  inRace(
+    'postgres-forget',
+    'forget keeps a lease that exceeds the caller’s limit',
+    'held, beside an open transaction',
+    sqlEdit('ends > now and longest_ms = 0', 'ends > now'),
+  ),
+  {
+    id: 'postgres-old-primary',
+    title: 'no lease is lengthened while the old primary may be in use',
+    edits: [sqlEdit('new.replaced_at := clock_timestamp();', '')],
+    tests: DATA_LOSS,
+    test: OLD_PRIMARY,
+  },
+  {
+    id: 'postgres-unnoticed-primary',
+    title: 'no lease is lengthened before a heartbeat has found the new primary',
+    edits: [sqlEdit('pause_ms is null or ', '')],
+    tests: DATA_LOSS,
+    test: OLD_PRIMARY,
+  },
+  {
+    id: 'postgres-late-extension',
+    title: 'a late call lengthens no lease',
+    edits: [sqlEdit('* 1000 > deadline_ms', '< 0')],
+    tests: DATA_LOSS,
+    test: 'is neither lengthened nor lost by a late call (S1, S6)',
+  },
+];
+
 /** Mutants of the store on PostgreSQL. */
 export const POSTGRES_MUTANTS: readonly Mutant[] = [
   ...SHORT_PAUSE_MUTANTS,
   ...SILENT_SERVER_MUTANTS,
+  ...FUNCTION_MUTANTS,
   {
     id: 'pause-delivery',
     title: 'the core tells the store which adoptions would deliver a grant',
@@ -388,8 +453,8 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     ],
   ),
   inSql('postgres-adopt-token', 'a lease is adopted by its token', [
-    'where l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
-    'where l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
+    'and l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
+    'and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
   ]),
   inSql('postgres-release-token', 'a release frees the lease of its token', [
     ' and (b.token is null or l.token = b.token)',

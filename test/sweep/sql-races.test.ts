@@ -1,0 +1,145 @@
+import { isDeepStrictEqual } from 'node:util';
+import { expect } from 'chai';
+import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
+import { newLeaseDatabase } from '#support/postgres/postgres-stores.js';
+import { INTENTS } from './races/intents.js';
+import { CEILING_MS, LEASES } from './races/leases.js';
+import { RaceTrack } from './races/race-track.js';
+import type { Outcome, Subject } from './races/subject.js';
+
+const IS_NIGHTLY = process.env['SWEEP'] === 'nightly';
+/** Replays one race, as a failure prints it. */
+const REPLAY = process.env['RACE']?.split(',');
+const SUBJECTS: Record<string, Subject> = { leases: LEASES, intents: INTENTS };
+const WRITES =
+  /(update|insert\s+into|delete\s+from|merge\s+into|truncate)\s+holdfast\.(leases|shares|floors|intents)\b/;
+
+/** The names of the call that is stopped, the one that commits meanwhile, and the one that stays open. */
+type Entrants = readonly [stopped: string, committed: string, open: string];
+
+describe('races of the SQL functions', function () {
+  this.timeout(IS_NIGHTLY ? 1_800_000 : 300_000);
+  let database: TestDatabase;
+  let track: RaceTrack;
+  let writers: { name: string; source: string }[];
+
+  before(async () => {
+    database = await newLeaseDatabase(await sharedPostgres());
+    await database.client.query(`update holdfast.state set longest_ms = ${CEILING_MS}`);
+    const functions = `select proname as name, prosrc as source from pg_proc where pronamespace = 'holdfast'::regnamespace`;
+    writers = (await database.client.query(functions)).rows.filter(({ source }) => WRITES.test(source));
+    track = await RaceTrack.open(
+      database,
+      writers.map(({ name }) => name),
+    );
+  });
+  after(async () => {
+    await track.close();
+    await database.stop();
+  });
+
+  /** Returns the ways to run calls from one starting state. */
+  function startingFrom(subjectName: string, state: string) {
+    const { tables, states, calls, contents, check } = SUBJECTS[subjectName];
+    const fill = tables.map((table) => `delete from holdfast.${table};`).join('') + states[state];
+    let runs = 0;
+    const reset = async () => {
+      runs += 1;
+      if (runs % 100 === 0) await database.client.query(`vacuum ${tables.map((table) => `holdfast.${table}`)}`);
+      await database.client.query(fill);
+    };
+    const read = async () => (await database.client.query({ name: subjectName, text: contents })).rows;
+    const serial = new Map<string, Outcome>();
+
+    async function inTurn(names: Entrants, places: readonly number[]): Promise<Outcome> {
+      const key = places.map((place) => place + names[place]).join();
+      if (!serial.has(key)) {
+        await reset();
+        const answers = await track.inTurn(places.map((place) => calls[names[place]](place).sql));
+        serial.set(key, { results: names.map((_, place) => answers[places.indexOf(place)]), rows: await read() });
+      }
+      return serial.get(key);
+    }
+
+    /** Returns the calls that change a row, from the state itself or after another call. */
+    async function changing(first = ''): Promise<string[]> {
+      const places = first === '' ? [] : [1];
+      const found: string[] = [];
+      for (const name of Object.keys(calls)) {
+        const [before, after] = [
+          await inTurn(['', first, ''], places),
+          await inTurn(['', first, name], [...places, 2]),
+        ];
+        if (!isDeepStrictEqual(before.rows, after.rows)) found.push(name);
+      }
+      return found;
+    }
+
+    async function race(step: number, names: Entrants) {
+      const entrants = names.map((name, place) => calls[name]?.(place));
+      try {
+        await reset();
+        const run = await track.race(
+          step,
+          entrants.map((call) => call?.sql),
+        );
+        if (run) await check(entrants, { ...run, rows: await read() }, (places) => inTurn(names, places));
+        return run;
+      } catch (error) {
+        const replay = `RACE='${[subjectName, state, step, ...names]}' make test TESTS=sweep/sql-races.test.ts`;
+        throw new Error(`${error.message}\nreplay: ${replay}`, { cause: error });
+      }
+    }
+    return { changing, race };
+  }
+
+  if (REPLAY !== undefined) {
+    const [subjectName, state, step, ...names] = REPLAY;
+    it(`replay ${REPLAY}`, async () => {
+      expect(await startingFrom(subjectName, state).race(Number(step), names), 'the step').to.not.equal(undefined);
+    });
+    return;
+  }
+
+  it('include every function that writes leases or idempotency records', () => {
+    const texts = Object.values(SUBJECTS).flatMap(({ calls }) => Object.values(calls).map((call) => call(0).sql.text));
+    const isCalled = ({ name }) => texts.some((text) => text.includes(`holdfast.${name}(`));
+    texts.push(...writers.filter(isCalled).map(({ source }) => source));
+    expect(writers).to.have.length.above(15);
+    expect(writers.filter((writer) => !isCalled(writer)).map(({ name }) => name)).to.deep.equal([]);
+  });
+
+  for (const [subjectName, { states, calls }] of Object.entries(SUBJECTS)) {
+    const names = Object.keys(calls);
+    for (const state of Object.keys(states)) {
+      const { changing, race } = startingFrom(subjectName, state);
+
+      it(`keep the guarantees for ${subjectName} that are ${state}, beside an open transaction`, async () => {
+        for (const stopped of names) {
+          for (const open of names) await race(0, [stopped, '', open]);
+        }
+      });
+
+      // Before a merge, only the main states have steps, and only absent rows, which no call can lock, a third call.
+      if (!IS_NIGHTLY && !['absent', 'held', 'read twice', 'begun'].includes(state)) continue;
+      const hasThird = IS_NIGHTLY || state === 'absent';
+      it(`keep the guarantees for ${subjectName} that are ${state}, with a commit at any step`, async () => {
+        let lastStep = 0;
+        for (const committed of await changing()) {
+          const thirds = hasThird ? await changing(committed) : [];
+          for (const stopped of names) {
+            for (let step = 1; ; step += 1) {
+              const run = await race(step, [stopped, committed, '']);
+              if (run === undefined) break;
+              lastStep = Math.max(lastStep, step);
+              for (const open of thirds) await race(step, [stopped, committed, open]);
+              // The stopped call keeps its locks, so the other would wait at every later step too.
+              if (run.secondWaited) break;
+            }
+          }
+        }
+        expect(lastStep, 'steps in the functions').to.be.above(1);
+      });
+    }
+  }
+});
