@@ -24,7 +24,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build run test test-quick test-stores test-simulation test-e2e
-.PHONY: test-robustness test-packaging test-integration test-features test-operations test-console test-sdks test-overload
+.PHONY: test-robustness test-packaging test-console test-sdks test-overload
 .PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
@@ -105,15 +105,6 @@ test-robustness: tools build ## run a selection of the fault scenarios and incid
 test-packaging: tools build ## pack the npm packages, and use them outside the checkout
 	@scripts/test packaging
 
-test-integration: tools build ### run the quick folders of test-e2e, with test-robustness and test-packaging
-	@scripts/test integration robustness packaging
-
-test-features: tools build ### run only the features of test-e2e
-	@scripts/test features
-
-test-operations: tools build ### run only the operations, examples, upgrades and jobs of test-e2e
-	@scripts/build-releases && scripts/test operations
-
 test-sdks: tools $(INSTALLED) ## check the Python and Go SDKs and run them against real servers; installs their toolchains
 	@scripts/build
 	@scripts/test-sdks
@@ -181,7 +172,7 @@ model: $(INSTALLED) ### search the quorum protocol with spin, and with one rule 
 
 ##@ Static checks
 
-lint: $(INSTALLED) ## check types, style, protocol and generated code
+lint: $(INSTALLED) ## check types, style, compatibility and generated code
 	@scripts/lint
 
 fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf

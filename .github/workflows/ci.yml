@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -11,7 +12,8 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    # Above the limits of .ci/run, which names what overran.
+    timeout-minutes: 50
     strategy:
       fail-fast: false
       matrix:

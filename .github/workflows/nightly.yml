@@ -11,11 +11,13 @@ permissions:
 jobs:
   suite:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    # Above the limits of .ci/nightly, which names what overran.
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        suite: [faults, mutants, seeds, random, upgrades, fuzz, soak, model, install, incidents, overload, failover,
+        suite: [faults, mutants, mutant-seeds, seeds-0, seeds-1, seeds-2, seeds-3, seeds-4,
+                random, upgrades, sdks, fuzz, soak, model, install, incidents, overload, failover,
                 fencing, image-node, newest-node, newest-libraries, sentinel, audit]
     container:
       image: node:20-bookworm

@@ -3,8 +3,9 @@ import { requireTools } from '#support/tools.js';
 import { INCIDENTS } from './incidents/catalog.js';
 import { staged } from './incidents/play.js';
 
-/** Only the fastest incidents run here. `make incident NAME=all` runs all of them. */
-const PLAYED = ['dead-holder', 'limit-full'];
+/** By default, only the fastest incidents run. INCIDENTS is `all`, or names with commas between them. */
+const SELECTION = process.env['INCIDENTS'] || 'dead-holder,limit-full';
+const NAMES = SELECTION === 'all' ? INCIDENTS.map(({ name }) => name) : SELECTION.split(',');
 
 describe('incident response', function () {
   this.timeout(300_000);
@@ -13,7 +14,9 @@ describe('incident response', function () {
     requireTools('promtool');
   });
 
-  for (const incident of INCIDENTS.filter(({ name }) => PLAYED.includes(name))) {
+  for (const name of NAMES) {
+    const incident = INCIDENTS.find((each) => each.name === name);
+    if (incident === undefined) throw new RangeError(`unknown incident: ${name}`);
     it(`one command names the cause of ${incident.name}, and its alert fires`, async () => {
       const { alerts, output } = await staged(incident, (_scene, observe) => observe());
       if (incident.alert !== undefined) expect(alerts).to.include(incident.alert);

@@ -9,7 +9,7 @@ import { play } from './faults/scenarios/run-scenario.js';
 const CHOSEN = ['B9', 'C5', 'C11', 'C12', 'C13', 'C14', 'C15', 'D5', 'E3', 'J12', 'B1-postgres'];
 const FOLDER = join(ROOT, 'build/faults-chosen');
 
-describe('faults, with real processes', () => {
+describe('faults, with real processes (timed)', () => {
   after(() => rm(FOLDER, { recursive: true, force: true }));
 
   for (const id of CHOSEN) {

@@ -11,6 +11,9 @@ const found: string[] = [];
 let testStart: ReadonlySet<object> = suiteStart;
 let running = 'loading';
 
+// Without this, a run that overran would skip the exit handlers, which stop PostgreSQL and remove its files.
+process.once('SIGTERM', () => process.exit(1));
+
 // Rejections already seen. Mocha's own listener keeps Node.js from exiting and re-emits each of them.
 const rejected = new WeakSet<Promise<unknown>>();
 process.on('unhandledRejection', (reason, promise) => {

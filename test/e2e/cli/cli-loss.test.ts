@@ -101,7 +101,7 @@ describe('holdfast run, when the lease cannot be kept,', () => {
     expect(ended, ended.stderr).to.include({ code: 69 });
   });
 
-  it('stops the whole process group before another client can acquire the lease', async () => {
+  it('stops the whole process group before another client can acquire the lease (timed)', async () => {
     const running = start('--kill-after', '500ms');
     await bothWork();
     const deadlineMs = await freshDeadlineMs();
@@ -144,7 +144,7 @@ describe('holdfast run, when the lease cannot be kept,', () => {
     expect(stderr).to.not.include('killed');
   });
 
-  it('kills the command immediately after being suspended past the lease deadline', async () => {
+  it('kills the command immediately after being suspended past the lease deadline (timed)', async () => {
     const running = start();
     await bothWork();
     running.signal('SIGSTOP');

@@ -45,7 +45,7 @@ for (const [store, config] of STORES) {
       return Promise.all([ask(one, a, b), ask(two, b, a)]);
     }
 
-    it('are detected within a second, and one client receives the cycle (L5)', async () => {
+    it('are detected within a second, and one client receives the cycle (L5) (timed)', async () => {
       const [a, b] = await Promise.all([one.acquire('a'), two.acquire('b')]);
       const startedMs = performance.now();
       const outcomes = await crossed(a, b);
@@ -60,7 +60,7 @@ for (const [store, config] of STORES) {
       ]);
     });
 
-    it('have one victim each when many long cycles form at once (L5)', async () => {
+    it('have one victim each when many long cycles form at once (L5) (timed)', async () => {
       const [CYCLES, LENGTH] = [5, 20];
       const victimsOf = async (_: unknown, cycleIndex: number): Promise<readonly number[]> => {
         const name = (at: number): string => `Stühle/${cycleIndex}/${at % LENGTH}`;

@@ -1,12 +1,9 @@
-/**
- * `make incident`: lists the practice incidents. NAME= stages one and suggests commands; Enter reveals the cause.
- * NAME=all checks the alert and diagnostic command of each.
- */
+/** `make incident`: lists the practice incidents. NAME= stages one and suggests commands; Enter reveals the cause. */
 import { createInterface } from 'node:readline';
 import { requireTools } from '#support/tools.js';
 import { INCIDENTS } from './catalog.js';
 import type { Incident } from './incident.js';
-import { type Symptoms, staged } from './play.js';
+import { staged } from './play.js';
 
 const say = (text = ''): boolean => process.stdout.write(`${text}\n`);
 
@@ -36,25 +33,9 @@ async function practise(incident: Incident): Promise<void> {
   });
 }
 
-function verdict({ alert, cause }: Incident, { alerts, output }: Symptoms): string {
-  if (alert !== undefined && !alerts.includes(alert)) return `${alert} does not fire, but ${alerts.join(', ')}`;
-  return cause.test(output) ? 'as it should be' : `the cause is not in:\n${output}`;
-}
-
-async function playAll(): Promise<number> {
-  let failed = 0;
-  for (const incident of INCIDENTS) {
-    const found = await staged(incident, async (_scene, observe) => verdict(incident, await observe())).catch(String);
-    if (found !== 'as it should be') failed += 1;
-    say(`${incident.name}: ${found}`);
-  }
-  return failed === 0 ? 0 : 1;
-}
-
 requireTools('promtool');
 const [name = ''] = process.argv.slice(2);
 const chosen = INCIDENTS.find((incident) => incident.name === name);
-if (name === 'all') process.exit(await playAll());
-else if (chosen !== undefined) await practise(chosen);
-else say(`make incident NAME=…, or NAME=all; there are ${INCIDENTS.map((incident) => incident.name).join(', ')}`);
+if (chosen !== undefined) await practise(chosen);
+else say(`make incident NAME=…; there are ${INCIDENTS.map((incident) => incident.name).join(', ')}`);
 process.exit(name === '' || chosen !== undefined ? 0 : 1);

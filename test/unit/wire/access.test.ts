@@ -87,7 +87,7 @@ describe('A connecting client', () => {
       expect(warnings).to.deep.equal([]);
     });
 
-    it('fails fast with the cause of a TLS mismatch', async () => {
+    it('fails fast with the cause of a TLS mismatch (timed)', async () => {
       const target = await served({ certificates: certificates() });
       const plain = await served({});
       const cases: readonly (readonly [string, ConnectOptions, RegExp])[] = [
