@@ -1,9 +1,9 @@
 import { ListLeasesRequest, type ListLeasesResponse } from '@holdfast/protocol';
 import type { Permissions } from '../../server/src/access/permissions.js';
-import { grantProblem } from '../../server/src/core/grant-problem.js';
+import { grantProblem } from '../../server/src/core/diagnostics/grant-problem.js';
+import type { Symptom } from '../../server/src/core/diagnostics/symptom.js';
 import type { StoreNodes } from '../../server/src/core/ports/index.js';
 import type { ServerCoreApi } from '../../server/src/core/session-api.js';
-import type { Symptom } from '../../server/src/core/symptom.js';
 import { adminHandlers } from '../../server/src/handlers/admin/admin-handlers.js';
 import { Replicas } from '../../server/src/handlers/admin/replicas.js';
 import { Authorizer } from '../../server/src/handlers/authorizer.js';

@@ -1,4 +1,4 @@
-import { MAX_NAME_BYTES } from '../core/entry-limits.js';
+import { MAX_NAME_BYTES } from '../core/storage/entry-limits.js';
 import { metricGroups } from './metric-groups.js';
 import { postgresUrl } from './postgres-values.js';
 import { clusterId, keyTemplate, redisNodes, redisSentinels, sentinelGroup } from './redis-values.js';

@@ -1,6 +1,6 @@
+import { RECENT_MS } from './diagnostics/recent-problems.js';
 import type { Failure } from './failure.js';
 import type { Clock } from './ports/index.js';
-import { RECENT_MS } from './recent-problems.js';
 import { tooMany } from './sessions/stream-failures.js';
 
 /**

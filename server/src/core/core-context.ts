@@ -1,9 +1,10 @@
 import { Admission } from './admission.js';
 import type { CoreSettings } from './core-settings.js';
+import { LeaseHistory } from './diagnostics/lease-history.js';
+import { groupOutcome } from './diagnostics/lock-groups.js';
+import { RecentProblems } from './diagnostics/recent-problems.js';
 import type { Failure } from './failure.js';
 import { invariant } from './invariant.js';
-import { LeaseHistory } from './lease-history.js';
-import { groupOutcome } from './lock-groups.js';
 import { Marks } from './marks.js';
 import type { LeaseRequest, Resource, ResourceTable, Session } from './model/lease-request.js';
 import { Quotas } from './model/quotas.js';
@@ -13,8 +14,7 @@ import type { Deadlines } from './model/validity.js';
 import { type ResourceKey, resourceParts, type SessionId, slotOf } from './names.js';
 import { PeerChannel } from './peers/peer-channel.js';
 import type { AcquireOutcome, Clock, CorePorts, Telemetry } from './ports/index.js';
-import { RecentProblems } from './recent-problems.js';
-import { StoreBatcher } from './store-batcher.js';
+import { StoreBatcher } from './storage/store-batcher.js';
 import { TimerQueue } from './structures/timer-queue.js';
 
 /**

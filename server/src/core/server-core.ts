@@ -3,7 +3,9 @@ import { RequestFactory } from './acquire/request-factory.js';
 import { Scheduler } from './acquire/scheduler.js';
 import type { Admission } from './admission.js';
 import { CoreContext } from './core-context.js';
-import type { NameHistory } from './lease-history.js';
+import type { NameHistory } from './diagnostics/lease-history.js';
+import { groupSizes } from './diagnostics/lock-groups.js';
+import type { RecentProblems } from './diagnostics/recent-problems.js';
 import { Adoptions } from './leases/adoptions.js';
 import { Extensions } from './leases/extensions.js';
 import { LeaseEnds } from './leases/lease-ends.js';
@@ -11,7 +13,6 @@ import { firstLease, leaseFinder } from './leases/listing.js';
 import { namesakes } from './leases/namesakes.js';
 import { type OldestLeases, oldestLeases } from './leases/oldest-leases.js';
 import { Revocations } from './leases/revocations.js';
-import { groupSizes } from './lock-groups.js';
 import type { LeaseRequest } from './model/lease-request.js';
 import type { Quotas } from './model/quotas.js';
 import { isPending } from './model/request-state.js';
@@ -21,7 +22,6 @@ import type { CorePorts, CoreSizes, GroupSizes, LeaseInspection, LockGroup } fro
 import { type Explanation, explain } from './queues/explanation.js';
 import { listQueues, type QueuePage } from './queues/queue-listing.js';
 import { WaitQueues } from './queues/wait-queues.js';
-import type { RecentProblems } from './recent-problems.js';
 import type {
   CoreSettings,
   LeaseDescription,
@@ -38,7 +38,7 @@ import { listSessions, type SessionPage } from './sessions/session-listing.js';
 import { Sessions } from './sessions/sessions.js';
 import { draining } from './sessions/stream-failures.js';
 import { type CoreParts, CoreStreamHandler } from './sessions/stream-handler.js';
-import { StoreNotifications } from './store-notifications.js';
+import { StoreNotifications } from './storage/store-notifications.js';
 import { UnaryLocks } from './unary/unary-locks.js';
 import { Watches } from './watching/watches.js';
 

@@ -1,6 +1,7 @@
 import type { Admission } from './admission.js';
 import type { CoreSettings } from './core-settings.js';
-import type { NameHistory } from './lease-history.js';
+import type { NameHistory } from './diagnostics/lease-history.js';
+import type { RecentProblems } from './diagnostics/recent-problems.js';
 import type { ListedLease } from './leases/listing.js';
 import type { OldestLeases } from './leases/oldest-leases.js';
 import type { Revocations } from './leases/revocations.js';
@@ -11,7 +12,6 @@ import type { LeaseInspection } from './ports/inspection.js';
 import type { StreamHandler, StreamPort } from './ports/stream.js';
 import type { Explanation } from './queues/explanation.js';
 import type { QueuePage } from './queues/queue-listing.js';
-import type { RecentProblems } from './recent-problems.js';
 import type { SessionPage } from './sessions/session-listing.js';
 import type { UnaryLocksApi } from './unary/unary-locks.js';
 import type { WatchesApi } from './watching/watches.js';

@@ -1,9 +1,9 @@
 import { flagOf } from '../config/options.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { addressText, type ListenAddress } from '../config/values.js';
+import type { Symptom } from '../core/diagnostics/symptom.js';
 import type { Clock, LeaseStore } from '../core/ports/index.js';
 import { ServerCore } from '../core/server-core.js';
-import type { Symptom } from '../core/symptom.js';
 import { uuidV7 } from '../core/uuid.js';
 import type { Intent } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';

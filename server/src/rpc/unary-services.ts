@@ -6,7 +6,7 @@ import {
   ScheduleServiceService,
 } from '@holdfast/protocol';
 import type { Permissions } from '../access/permissions.js';
-import { grantProblem } from '../core/grant-problem.js';
+import { grantProblem } from '../core/diagnostics/grant-problem.js';
 import type { Quotas } from '../core/model/quotas.js';
 import type { Clock, Random, StoreNodes } from '../core/ports/index.js';
 import type { LeaseInspection } from '../core/ports/inspection.js';

@@ -12,9 +12,9 @@ import {
   TTL_MS,
 } from '#support/stores/store-entries.js';
 import { expectRising } from '#support/stores/store-operations.js';
-import { MAX_RESOURCE_BYTES } from '../../../server/src/core/entry-limits.js';
 import { sealedHash } from '../../../server/src/core/names.js';
 import type { Grantee, StoredLease } from '../../../server/src/core/ports/index.js';
+import { MAX_RESOURCE_BYTES } from '../../../server/src/core/storage/entry-limits.js';
 import { describeInspection } from './inspection-contract.js';
 import { describeAdopt, describeHandOff, describeNomination } from './lease-transfer-contract.js';
 import { describeFreeSlots } from './semaphore-contract.js';

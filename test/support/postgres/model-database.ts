@@ -1,4 +1,3 @@
-import { coverMs, type ExpiryRule } from '../../../server/src/core/expiry-rule.js';
 import { type Hash, type ResourceKey, sharedKey } from '../../../server/src/core/names.js';
 import type {
   AcquireAnswer,
@@ -16,6 +15,7 @@ import type {
   StoredLease,
 } from '../../../server/src/core/ports/index.js';
 import { RETIRED_MS } from '../../../server/src/core/ports/store.js';
+import { coverMs, type ExpiryRule } from '../../../server/src/core/storage/expiry-rule.js';
 import { claimed } from '../../../server/src/store/postgres/operations/claimed-resources.js';
 
 /** Minimum retry delay after a denial. */

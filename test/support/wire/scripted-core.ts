@@ -1,6 +1,6 @@
 import { Admission } from '../../../server/src/core/admission.js';
+import type { NameHistory } from '../../../server/src/core/diagnostics/lease-history.js';
 import type { ClientFrame, Limits, ServerFrame } from '../../../server/src/core/frames.js';
-import type { NameHistory } from '../../../server/src/core/lease-history.js';
 import { MemoryInspection } from '../../../server/src/core/leases/memory-inspection.js';
 import { type ResourceKey, resourceKey } from '../../../server/src/core/names.js';
 import { PeerChannel } from '../../../server/src/core/peers/peer-channel.js';

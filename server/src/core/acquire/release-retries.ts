@@ -2,7 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { storeExpiry } from '../model/validity.js';
 import type { ReleaseEntry } from '../ports/index.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { STORE_RETRY_MS } from '../timing.js';
+import { STORE_RETRY_MS } from '../time/timing.js';
 
 /** The limit on queued records. Further records are left to expire. */
 export const MAX_RETRIES = 20_000;

@@ -5,7 +5,7 @@ import type { SessionId } from '../names.js';
 import type { LockPolicies } from '../policies/lock-policies.js';
 import type { ReleaseAnswer } from '../ports/index.js';
 import type { ServiceOrder } from '../queues/service-order.js';
-import { YIELD_MS } from '../timing.js';
+import { YIELD_MS } from '../time/timing.js';
 import type { GrantCalls } from './grant-calls.js';
 import type { ReleaseRetries } from './release-retries.js';
 

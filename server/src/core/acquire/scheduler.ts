@@ -9,7 +9,7 @@ import { isPending } from '../model/request-state.js';
 import type { ResourceKey } from '../names.js';
 import { LockPolicies } from '../policies/lock-policies.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
-import { STORE_RETRY_MS, UNDECIDED_MS } from '../timing.js';
+import { STORE_RETRY_MS, UNDECIDED_MS } from '../time/timing.js';
 import { AdoptionCalls } from './adoption-calls.js';
 import { GrantCalls } from './grant-calls.js';
 import { ReleaseRetries } from './release-retries.js';

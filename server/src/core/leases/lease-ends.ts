@@ -1,9 +1,9 @@
 import type { Scheduler } from '../acquire/scheduler.js';
 import type { CoreContext } from '../core-context.js';
+import type { PastLease } from '../diagnostics/lease-history.js';
+import { reportGroupEnd } from '../diagnostics/lock-groups.js';
 import type { LostReason, ReleasedOutcome } from '../frames.js';
 import { invariant } from '../invariant.js';
-import type { PastLease } from '../lease-history.js';
-import { reportGroupEnd } from '../lock-groups.js';
 import {
   type LeaseRequest,
   NO_LISTENERS,

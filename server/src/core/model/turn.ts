@@ -1,4 +1,4 @@
-import { TURN_MS } from '../timing.js';
+import { TURN_MS } from '../time/timing.js';
 
 /** The limit on the hand-offs in one turn. */
 const MAX_HAND_OFFS = 8;

@@ -1,8 +1,8 @@
-import { backOffMs } from '../backoff.js';
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
+import { backOffMs } from '../time/backoff.js';
 import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
 
 /**

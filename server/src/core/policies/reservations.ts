@@ -4,7 +4,7 @@ import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { RESOURCE_RESERVED } from '../peers/topics.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { ANNOUNCE_EVERY_MS } from '../timing.js';
+import { ANNOUNCE_EVERY_MS } from '../time/timing.js';
 import type { LockPolicy } from './lock-policy.js';
 
 const NO_REQUESTS: ReadonlySet<LeaseRequest> = new Set();

@@ -1,5 +1,4 @@
 import { limitMismatch } from '../acquire/request-check.js';
-import { backOffMs } from '../backoff.js';
 import type { CoreContext } from '../core-context.js';
 import type { Failure } from '../failure.js';
 import { invariant } from '../invariant.js';
@@ -8,6 +7,7 @@ import { resourceParts } from '../names.js';
 import { SEMAPHORE_LIMIT, type SemaphoreLimit } from '../peers/topics.js';
 import type { SlotsAnswer } from '../ports/index.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
+import { backOffMs } from '../time/backoff.js';
 import type { LockPolicy, SchedulerActions } from './lock-policy.js';
 
 /** Servers compare the limits that their clients use at the store's first refusal, and then once per this many. */

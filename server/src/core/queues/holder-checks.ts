@@ -1,9 +1,9 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import type { HoldersAnswer } from '../ports/inspection.js';
-import { StoreReader } from '../store-reader.js';
+import { StoreReader } from '../storage/store-reader.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { REREAD_MS } from '../timing.js';
+import { REREAD_MS } from '../time/timing.js';
 
 interface Check {
   /** When the last answered read began, and how many holders it found. */

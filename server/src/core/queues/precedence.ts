@@ -4,7 +4,7 @@ import type { ResourceKey } from '../names.js';
 import type { Topic } from '../peers/topic.js';
 import type { PriorityWaiter } from '../peers/topics.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { SILENCE_MS } from '../timing.js';
+import { SILENCE_MS } from '../time/timing.js';
 import { goesBefore, type Margin } from './seniority.js';
 
 export interface AnnouncedWaiter {

@@ -1,4 +1,4 @@
-import { SLACK_MS, TIE_MS } from '../timing.js';
+import { SLACK_MS, TIE_MS } from '../time/timing.js';
 
 /**
  * By how much a waiter must be older than a request to go before it. docs/internals/scheduling.md shows each margin in

@@ -2,7 +2,7 @@ import type { CoreContext } from '../core-context.js';
 import { invariant } from '../invariant.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
-import { FIRST_POLL_MS } from '../timing.js';
+import { FIRST_POLL_MS } from '../time/timing.js';
 import { goesBefore } from './seniority.js';
 import { ServiceOrder } from './service-order.js';
 

@@ -9,7 +9,7 @@ import type { SessionId } from '../names.js';
 import type { WaitQueues } from '../queues/wait-queues.js';
 import { draining } from '../sessions/stream-failures.js';
 import { Deadline } from '../structures/timer-queue.js';
-import { EXPECTED_MS } from '../timing.js';
+import { EXPECTED_MS } from '../time/timing.js';
 import { type CallEnd, KeyCall } from './key-call.js';
 import { heldLock, type KeyExtensions } from './key-extensions.js';
 import type { KeyOwner } from './key-owner.js';

@@ -1,12 +1,12 @@
 import type { AdoptionCalls } from '../acquire/adoption-calls.js';
 import { type CoreContext, storeUnavailable } from '../core-context.js';
-import { coverMs } from '../expiry-rule.js';
 import type { Adoption, Adoptions } from '../leases/adoptions.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest } from '../model/lease-request.js';
 import { isSameUse } from '../model/lock-kind.js';
 import { anchoredValidity, type GrantTiming } from '../model/validity.js';
 import type { AdoptAnswer, Claim, ExtendAnswer } from '../ports/index.js';
+import { coverMs } from '../storage/expiry-rule.js';
 import { encodeTerms, type HolderTerms } from './holder-terms.js';
 import type { KeyOwner } from './key-owner.js';
 import type { KeyOwners } from './key-owners.js';

@@ -1,5 +1,5 @@
 import type { CoreContext } from '../core-context.js';
-import type { PastLease } from '../lease-history.js';
+import type { PastLease } from '../diagnostics/lease-history.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { MinimumHold } from '../leases/minimum-hold.js';
 import { SHARED } from '../model/lock-kind.js';

@@ -3,7 +3,7 @@ import { type Hash, type LeaseId, type ResourceKey, sealedHash, slotOf } from '.
 import type { Clock } from '../ports/clock.js';
 import type { HolderRecord, HoldersAnswer, UnknownHolders } from '../ports/inspection.js';
 import type { SessionMemory } from '../ports/store.js';
-import { StoreReader } from '../store-reader.js';
+import { StoreReader } from '../storage/store-reader.js';
 import { uuidV7 } from '../uuid.js';
 import { decodeTerms, type HolderTerms } from './holder-terms.js';
 import { hashesOf, type UnaryLock } from './unary-lock.js';

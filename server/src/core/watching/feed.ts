@@ -3,7 +3,7 @@ import { isPermit, permitsKey, type ResourceKey, resourceKey, resourceParts } fr
 import type { HolderRecord, HoldersAnswer } from '../ports/index.js';
 import { positionOf } from '../ports/inspection.js';
 import { isUnreachable } from '../sessions/store-outage.js';
-import type { StoreReader } from '../store-reader.js';
+import type { StoreReader } from '../storage/store-reader.js';
 import { HolderCache } from './holder-cache.js';
 import { currentReport, leaseKey, type ReportedHolder, type WatchedHolder } from './holder-state.js';
 import { ReadQueue } from './read-queue.js';

@@ -1,10 +1,10 @@
 import type { CoreContext } from '../core-context.js';
-import type { HolderName } from '../holder-text.js';
 import { listed } from '../leases/listing.js';
 import { NO_SESSION } from '../leases/minimum-hold.js';
 import { type ResourceKey, type SessionId, sharedKey } from '../names.js';
 import type { HolderRecord } from '../ports/index.js';
 import { positionOf } from '../ports/inspection.js';
+import type { HolderName } from '../storage/holder-text.js';
 
 /** What a watch tells its client about a lock, a semaphore slot or one reader's lease. */
 export interface HolderState {

@@ -1,7 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import type { ResourceKey } from '../names.js';
 import type { HoldersAnswer } from '../ports/index.js';
-import { KEYS_PER_READ, type StoreReader, takeFirst } from '../store-reader.js';
+import { KEYS_PER_READ, type StoreReader, takeFirst } from '../storage/store-reader.js';
 import { Deadline } from '../structures/timer-queue.js';
 
 /** Changes within this time are merged, so that a busy name costs little more than a quiet one. */

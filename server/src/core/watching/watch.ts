@@ -1,7 +1,7 @@
 import type { Failure } from '../failure.js';
 import type { ResourceKey } from '../names.js';
 import { tooMany } from '../sessions/stream-failures.js';
-import { takeFirst } from '../store-reader.js';
+import { takeFirst } from '../storage/store-reader.js';
 import type { HolderState } from './holder-state.js';
 
 /** A caller that falls this many changes behind has to resynchronise. */

@@ -1,7 +1,7 @@
 import type { CoreContext } from '../core-context.js';
 import { queueKey, type ResourceKey } from '../names.js';
 import { WATCH_HINTS, type WatchHint } from '../peers/compatibility.js';
-import { StoreReader } from '../store-reader.js';
+import { StoreReader } from '../storage/store-reader.js';
 import { Deadline } from '../structures/timer-queue.js';
 import { Feed, TICK_MS } from './feed.js';
 import { HintPublisher } from './hint-publisher.js';

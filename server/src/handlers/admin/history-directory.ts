@@ -1,5 +1,5 @@
 import { type EndedLease, ExplainResourceRequest, LeaseHistory, type LeaseInfo } from '@holdfast/protocol';
-import { HISTORY_PER_NAME, type PastLease } from '../../core/lease-history.js';
+import { HISTORY_PER_NAME, type PastLease } from '../../core/diagnostics/lease-history.js';
 import { resourceKey } from '../../core/names.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { uint64 } from '../wire-integers.js';

@@ -6,8 +6,8 @@ import {
   type ReplaceNodeRequest,
   type ResetNodeRequest,
 } from '@holdfast/protocol';
+import { grantProblem } from '../../core/diagnostics/grant-problem.js';
 import { printable } from '../../core/failure.js';
-import { grantProblem } from '../../core/grant-problem.js';
 import type { ResourceKey } from '../../core/names.js';
 import type { NodeReport, NodesOutcome, StoreNodes } from '../../core/ports/index.js';
 import type { Answer } from '../handler.js';

@@ -1,6 +1,6 @@
 // Describes the obstacles that `holdfast explain` shows: the reasons, other than a holder, why requests wait.
 import { type LeaseInfo, LockMode, type WaiterInfo } from '@holdfast/protocol';
-import { canGrant } from '../../core/grant-problem.js';
+import { canGrant } from '../../core/diagnostics/grant-problem.js';
 import type { NodeLock, StoreBlocker, StoreNodes } from '../../core/ports/nodes.js';
 
 const UNEXPLAINED =

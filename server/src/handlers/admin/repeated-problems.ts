@@ -1,11 +1,11 @@
 import { DiagnoseRequest } from '@holdfast/protocol';
+import { RECENT_MS } from '../../core/diagnostics/recent-problems.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { printable } from '../../core/failure.js';
 import { resourceParts } from '../../core/names.js';
 import { arrayOf, isNumber, isString, objectOf } from '../../core/peers/shapes.js';
-import { RECENT_MS } from '../../core/recent-problems.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../core/sessions/sessions.js';
-import type { Symptom } from '../../core/symptom.js';
 import { jsonCodec } from './json-codec.js';
 import type { Gather, Replicas } from './replicas.js';
 

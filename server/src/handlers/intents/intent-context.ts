@@ -1,4 +1,4 @@
-import type { RecentProblems } from '../../core/recent-problems.js';
+import type { RecentProblems } from '../../core/diagnostics/recent-problems.js';
 import type { Intent } from '../../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../../idempotency/intent-store.js';
 import type { Authorizer } from '../authorizer.js';

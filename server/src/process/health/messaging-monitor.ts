@@ -1,5 +1,5 @@
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { Clock, LeaseStore, Timer } from '../../core/ports/index.js';
-import type { Symptom } from '../../core/symptom.js';
 import type { Logger } from '../../telemetry/logger.js';
 import type { Reading } from '../../telemetry/metric-table.js';
 

@@ -1,4 +1,4 @@
-import { grantProblem } from '../../core/grant-problem.js';
+import { grantProblem } from '../../core/diagnostics/grant-problem.js';
 import type { NodeReport, StoreNodes } from '../../core/ports/index.js';
 
 /**

@@ -1,4 +1,4 @@
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { StartupPause } from '../stores/store-descriptor.js';
 
 /** What a server can do with its store. */

@@ -1,6 +1,6 @@
 import { flagOf } from '../../config/options.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 
 /**
  * Reports each connection string with `sslmode=verify-ca` and no CA file. That mode checks no host name, and Node.js

@@ -1,7 +1,7 @@
 import { rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { EmbeddedConfig, ServerConfig } from '../../config/server-config.js';
-import { coverMs } from '../../core/expiry-rule.js';
+import { coverMs } from '../../core/storage/expiry-rule.js';
 import type { StoreNotice } from '../../store/embedded/open-embedded-store.js';
 import { StoreRefusedError } from '../../store/embedded/store-refused-error.js';
 import type { Logger } from '../../telemetry/logger.js';

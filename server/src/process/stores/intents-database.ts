@@ -1,7 +1,7 @@
 import { flagOf } from '../../config/options.js';
 import type { PostgresSetting } from '../../config/postgres-values.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
 import type { OpenPostgresIntentsOptions } from '../../store/postgres/intents/open-postgres-intents.js';
 import type { Logger } from '../../telemetry/logger.js';

@@ -1,6 +1,6 @@
 import { flagOf } from '../../config/options.js';
 import type { PostgresConfig, ServerConfig } from '../../config/server-config.js';
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { OpenAdvisoryStoreOptions } from '../../store/postgres/advisory/open-advisory-store.js';
 import { EXIT, StartRefused } from '../exit-codes.js';
 import { postgresOptions } from './postgres-options.js';

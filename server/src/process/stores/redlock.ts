@@ -1,5 +1,5 @@
 import type { RedlockConfig, ServerConfig } from '../../config/server-config.js';
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { MembershipEvent } from '../../store/redlock/open-redlock-store.js';
 import type { Logger } from '../../telemetry/logger.js';
 import { NodeMetrics } from '../../telemetry/node-metrics.js';

@@ -1,5 +1,5 @@
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { Clock, LeaseStore } from '../../core/ports/index.js';
-import type { Symptom } from '../../core/symptom.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
 import type { CoreMetrics } from '../../telemetry/core-metrics.js';
 import type { Logger } from '../../telemetry/logger.js';

@@ -1,7 +1,7 @@
-import { readHolderText } from '../../core/holder-text.js';
 import { keyParts, type ResourceKey } from '../../core/names.js';
 import type { NodeLock, NodeReport, NodesOutcome, StoreNodes } from '../../core/ports/index.js';
 import type { CommitStall, StoreBlocker } from '../../core/ports/nodes.js';
+import { readHolderText } from '../../core/storage/holder-text.js';
 import type { LockKeyKind } from './advisory/lock-key.js';
 import { blockingSessions } from './blocking-sessions.js';
 import type { CommitProbe } from './commit-probe.js';

@@ -1,5 +1,5 @@
-import { coverMs } from '../../core/expiry-rule.js';
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
+import { coverMs } from '../../core/storage/expiry-rule.js';
 import type { Connection } from './connection/connection.js';
 import { connectionError } from './connection/connection-error.js';
 import { isPooled } from './connection/pooler-probe.js';

@@ -1,4 +1,3 @@
-import { readHolderText } from '../../core/holder-text.js';
 import {
   type Hash,
   keyParts,
@@ -17,6 +16,7 @@ import type {
   UnknownHolders,
 } from '../../core/ports/index.js';
 import { storedSlot } from '../../core/ports/inspection.js';
+import { readHolderText } from '../../core/storage/holder-text.js';
 import { CallQueue } from './call-queue.js';
 import { connectionError } from './connection/connection-error.js';
 import { resourceColumns } from './operations/claimed-resources.js';

@@ -1,4 +1,4 @@
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { type ClusterRecord, tagEnd, tagOf, termOf } from './coordinator/members/cluster-record.js';
 import { ClusterView } from './coordinator/members/cluster-view.js';
 import { quarantineMs, type RedlockSettings } from './coordinator/settings.js';

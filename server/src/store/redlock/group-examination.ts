@@ -1,4 +1,4 @@
-import type { Symptom } from '../../core/symptom.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { assessCluster, type ClusterExamination } from './cluster-examination.js';
 import { confirmationOf, type Opinion, opinionOf } from './coordinator/group/primary-watch.js';
 import { type HostPort, hostPortText } from './coordinator/nodes/node-state.js';

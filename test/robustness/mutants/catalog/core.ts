@@ -151,7 +151,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'a waiter is not overtaken at another server',
     edits: [
       {
-        file: 'server/src/core/timing.ts',
+        file: 'server/src/core/time/timing.ts',
         original: 'const SLACK_MS = 50;',
         replacement: 'const SLACK_MS = 5_000;',
       },
@@ -230,7 +230,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'the server’s deadline counts from the call to its store',
     edits: [
       {
-        file: 'server/src/core/store-batcher.ts',
+        file: 'server/src/core/storage/store-batcher.ts',
         original: 'done(answer, calledAtMs);',
         replacement: 'done(answer, clock.nowMs());',
       },
@@ -251,7 +251,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'a late grant is refused by the store or by the core, which both count from the call',
     edits: [
       {
-        file: 'server/src/core/store-batcher.ts',
+        file: 'server/src/core/storage/store-batcher.ts',
         original: 'done(answer, calledAtMs);',
         replacement: 'done(answer, clock.nowMs());',
       },

@@ -1,5 +1,5 @@
 import { statfs } from 'node:fs/promises';
-import type { Symptom } from '../../../core/symptom.js';
+import type { Symptom } from '../../../core/diagnostics/symptom.js';
 import { remoteFileSystem } from './data-directory.js';
 
 const MIN_FREE_BYTES = 256 * 1_024 * 1_024;

@@ -1,4 +1,3 @@
-import type { ExpiryRule } from '../../../core/expiry-rule.js';
 import { invariant } from '../../../core/invariant.js';
 import { type Hash, type ResourceKey, sharedKey, slotKeys } from '../../../core/names.js';
 import type {
@@ -21,6 +20,7 @@ import type {
   SlotQuery,
   StoredLease,
 } from '../../../core/ports/index.js';
+import type { ExpiryRule } from '../../../core/storage/expiry-rule.js';
 import type { LeaseRecord, LogContents } from '../log/commit-log.js';
 import type { Drained } from '../log/group-commit.js';
 import {

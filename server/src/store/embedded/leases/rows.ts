@@ -1,6 +1,6 @@
-import type { ExpiryRule } from '../../../core/expiry-rule.js';
 import { type ResourceKey, resourceOfShared } from '../../../core/names.js';
 import type { Clock } from '../../../core/ports/index.js';
+import type { ExpiryRule } from '../../../core/storage/expiry-rule.js';
 import { type Cell, type CellMap, OrderedKeys, OrderedMap } from '../../../core/structures/cell-map.js';
 import type { LogBatch, LogContents } from '../log/commit-log.js';
 import {

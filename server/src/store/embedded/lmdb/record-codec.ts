@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
-import { holderText, readHolderText } from '../../../core/holder-text.js';
 import type { Hash, LeaseId, SessionId } from '../../../core/names.js';
+import { holderText, readHolderText } from '../../../core/storage/holder-text.js';
 import type { DurableResource, LeaseRecord, SessionRecord } from '../log/commit-log.js';
 
 const U16_BYTES = 2;

@@ -1,4 +1,4 @@
-import type { Symptom } from '../../../core/symptom.js';
+import type { Symptom } from '../../../core/diagnostics/symptom.js';
 import type { Connection } from '../connection/connection.js';
 import { BEGIN } from '../schema/migrate.js';
 

@@ -1,4 +1,4 @@
-import { coverMs } from '../../../core/expiry-rule.js';
+import { coverMs } from '../../../core/storage/expiry-rule.js';
 import { refusePooler } from '../connection/pooler-probe.js';
 import { checkRequirements, UnusableDatabaseError } from '../connection/requirements.js';
 import { type OpenPostgresStoreOptions, openPostgresStore } from '../open-postgres-store.js';

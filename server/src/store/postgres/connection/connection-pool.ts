@@ -1,5 +1,5 @@
-import { reconnectDelayMs } from '../../../core/backoff.js';
 import type { Clock, Random, Timer } from '../../../core/ports/index.js';
+import { reconnectDelayMs } from '../../../core/time/backoff.js';
 import { AbandonedBackends } from './abandoned-backends.js';
 import type { PostgresAddress, PostgresHost } from './address.js';
 import { Connection } from './connection.js';

@@ -1,5 +1,5 @@
-import { granteeProblem, hashesProblem, resourcesProblem } from '../../../core/entry-limits.js';
 import type { AdoptAnswer, AdoptEntry } from '../../../core/ports/index.js';
+import { granteeProblem, hashesProblem, resourcesProblem } from '../../../core/storage/entry-limits.js';
 import { callOf, plainArray, textArray } from '../sql-call.js';
 import { claimed, resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';

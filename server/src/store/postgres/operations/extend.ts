@@ -1,6 +1,6 @@
-import { hashesProblem, resourcesProblem, ttlProblem } from '../../../core/entry-limits.js';
-import { coverMs } from '../../../core/expiry-rule.js';
 import type { ExtendAnswer, ExtendEntry } from '../../../core/ports/index.js';
+import { hashesProblem, resourcesProblem, ttlProblem } from '../../../core/storage/entry-limits.js';
+import { coverMs } from '../../../core/storage/expiry-rule.js';
 import { callForMany, compacted, plainArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { inTime, type Operation, SHORT_RETRY_MS } from './operation.js';

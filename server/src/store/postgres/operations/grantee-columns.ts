@@ -1,6 +1,6 @@
-import { coverMs, type ExpiryRule } from '../../../core/expiry-rule.js';
-import { holderText } from '../../../core/holder-text.js';
 import type { Grantee } from '../../../core/ports/index.js';
+import { coverMs, type ExpiryRule } from '../../../core/storage/expiry-rule.js';
+import { holderText } from '../../../core/storage/holder-text.js';
 import { type Compaction, plainArray, textArray, uncompacted } from '../sql-call.js';
 
 /**

@@ -1,5 +1,5 @@
-import { granteeProblem, hashesProblem, resourcesProblem } from '../../../core/entry-limits.js';
 import type { HandOffAnswer, HandOffEntry } from '../../../core/ports/index.js';
+import { granteeProblem, hashesProblem, resourcesProblem } from '../../../core/storage/entry-limits.js';
 import { callOf, plainArray } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';

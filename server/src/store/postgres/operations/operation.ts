@@ -1,5 +1,5 @@
-import type { ExpiryRule } from '../../../core/expiry-rule.js';
 import type { ResourceKey } from '../../../core/names.js';
+import type { ExpiryRule } from '../../../core/storage/expiry-rule.js';
 import { type Row, type SqlCall, variantOf, withCondition } from '../sql-call.js';
 
 /** The calling server's parameters, common to all operations. */

@@ -1,6 +1,6 @@
-import { hashesProblem, resourcesProblem } from '../../../core/entry-limits.js';
 import type { ResourceKey } from '../../../core/names.js';
 import type { ReleaseAnswer, ReleaseEntry } from '../../../core/ports/index.js';
+import { hashesProblem, resourcesProblem } from '../../../core/storage/entry-limits.js';
 import { callForMany, callOf, compacted, plainArray, textArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';

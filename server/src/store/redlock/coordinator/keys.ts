@@ -1,6 +1,6 @@
-import { MAX_RESOURCE_BYTES } from '../../../core/entry-limits.js';
 import { keyParts, type ResourceKey, resourceKey } from '../../../core/names.js';
 import type { Claim } from '../../../core/ports/index.js';
+import { MAX_RESOURCE_BYTES } from '../../../core/storage/entry-limits.js';
 import type { LeaseLocks } from './nodes/redis-node.js';
 
 const NAME = '{name}';

@@ -1,6 +1,6 @@
+import type { Symptom } from '../../../core/diagnostics/symptom.js';
 import { resourceKey } from '../../../core/names.js';
 import type { Clock } from '../../../core/ports/index.js';
-import type { Symptom } from '../../../core/symptom.js';
 import { LockKeys } from '../coordinator/keys.js';
 import type { ClusterRecord } from '../coordinator/members/cluster-record.js';
 import type { HostPort } from '../coordinator/nodes/node-state.js';

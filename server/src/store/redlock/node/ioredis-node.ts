@@ -1,6 +1,6 @@
-import { reconnectDelayMs } from '../../../core/backoff.js';
 import type { Clock, Random, Timer } from '../../../core/ports/index.js';
-import { replyTimeout } from '../../../core/reply-timeout.js';
+import { reconnectDelayMs } from '../../../core/time/backoff.js';
+import { replyTimeout } from '../../../core/time/reply-timeout.js';
 import {
   type BatchOperation,
   type BatchReply,

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { CoreRig, hash, ManualClient, request } from '#support/core-rig.js';
 import type { AcquireRequest } from '../../../../../server/src/core/frames.js';
 import type { ReleaseEntry } from '../../../../../server/src/core/ports/index.js';
-import { STORE_RETRY_MS } from '../../../../../server/src/core/timing.js';
+import { STORE_RETRY_MS } from '../../../../../server/src/core/time/timing.js';
 
 const ANSWER_MS = 10;
 const WAIT = { waitMs: 50_000 };

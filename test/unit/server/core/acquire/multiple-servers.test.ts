@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { CoreRig, type ManualClient } from '#support/core-rig.js';
 import { resource } from '#support/stores/store-entries.js';
-import { UNDECIDED_MS } from '../../../../../server/src/core/timing.js';
+import { UNDECIDED_MS } from '../../../../../server/src/core/time/timing.js';
 
 /** Records the grant order across all servers. */
 class Turns {

@@ -3,7 +3,7 @@ import { CoreRig, hash, request } from '#support/core-rig.js';
 import { MAX_RETRIES, RETRY_BATCH } from '../../../../../server/src/core/acquire/release-retries.js';
 import type { AcquireRequest } from '../../../../../server/src/core/frames.js';
 import type { ReleaseEntry } from '../../../../../server/src/core/ports/index.js';
-import { STORE_RETRY_MS } from '../../../../../server/src/core/timing.js';
+import { STORE_RETRY_MS } from '../../../../../server/src/core/time/timing.js';
 
 const stored = ({ store }: CoreRig): number => [...store.storedLeases()].length;
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
-import { backOffMs } from '../../../../../server/src/core/backoff.js';
 import { Turn } from '../../../../../server/src/core/model/turn.js';
+import { backOffMs } from '../../../../../server/src/core/time/backoff.js';
 
 describe('a turn of local hand-offs', () => {
   it('is over after eight', () => {

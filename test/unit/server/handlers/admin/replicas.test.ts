@@ -10,7 +10,7 @@ import {
   HISTORY_RINGS,
   LeaseHistory,
   type PastLease,
-} from '../../../../../server/src/core/lease-history.js';
+} from '../../../../../server/src/core/diagnostics/lease-history.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
 import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-directory.js';
 

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../../core/ports/index.js';
-import { replyTimeout } from '../../../../core/reply-timeout.js';
+import { replyTimeout } from '../../../../core/time/reply-timeout.js';
 import type { NodeQueue, QueuedNodeCall } from '../nodes/node-queue.js';
 import type { BatchOperation, BatchReply, NodeBatch, NodeFault } from '../nodes/redis-node.js';
 import type { Voters } from '../voters.js';

@@ -1,7 +1,7 @@
 import { MAX_PERMITS } from '../../../../core/model/lock-kind.js';
 import { type Hash, isPermit, queueKey, type ResourceKey, slotKey } from '../../../../core/names.js';
 import { type HolderRecord, storedSlot, type UnknownHolders } from '../../../../core/ports/inspection.js';
-import { takeFirst } from '../../../../core/store-reader.js';
+import { takeFirst } from '../../../../core/storage/store-reader.js';
 import type { LockKeys } from '../keys.js';
 import { MAX_ENTRIES, type NodeLease, type ReadEntry } from '../nodes/redis-node.js';
 import type { VoterSet } from '../voters.js';

@@ -1,7 +1,7 @@
-import { holderText, readHolderText } from '../../../../core/holder-text.js';
 import type { LeaseId, SessionId } from '../../../../core/names.js';
 import type { Grantee } from '../../../../core/ports/index.js';
 import type { HolderDetails } from '../../../../core/ports/inspection.js';
+import { holderText, readHolderText } from '../../../../core/storage/holder-text.js';
 
 /**
  * Encodes what the Redis nodes store about a lease's holder. `holderText` packs the client's name, the lock's settings

@@ -1,5 +1,5 @@
 import type { UnknownHolders } from '../../../../core/ports/inspection.js';
-import { replyTimeout } from '../../../../core/reply-timeout.js';
+import { replyTimeout } from '../../../../core/time/reply-timeout.js';
 import type { RoundPorts } from '../calls/round.js';
 import type { NodeQueue } from '../nodes/node-queue.js';
 import type { BatchOperations } from '../nodes/redis-node.js';

@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../../../core/ports/index.js';
-import { replyTimeout } from '../../../../core/reply-timeout.js';
+import { replyTimeout } from '../../../../core/time/reply-timeout.js';
 import type { ControlCommand, ControlReply, RedisNode } from './redis-node.js';
 
 export type ControlCallback = (reply: ControlReply, sentMs: number, receivedMs: number) => void;

@@ -1,5 +1,5 @@
 import type { Clock } from '../../../../core/ports/index.js';
-import { replyTimeout } from '../../../../core/reply-timeout.js';
+import { replyTimeout } from '../../../../core/time/reply-timeout.js';
 import { batchLength } from '../calls/batch-size.js';
 import type { Voters } from '../voters.js';
 import {

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { reconnectDelayMs } from '../../../../../../server/src/core/backoff.js';
+import { reconnectDelayMs } from '../../../../../../server/src/core/time/backoff.js';
 import { nodeFault } from '../../../../../../server/src/store/redlock/node/node-fault.js';
 import { inspect } from '../../../../../../server/src/store/redlock/node/node-info.js';
 import { lockPattern } from '../../../../../../server/src/store/redlock/node/node-keys.js';

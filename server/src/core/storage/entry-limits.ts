@@ -1,5 +1,5 @@
-import type { Hash, ResourceKey } from './names.js';
-import type { Claim, Grantee } from './ports/index.js';
+import type { Hash, ResourceKey } from '../names.js';
+import type { Claim, Grantee } from '../ports/index.js';
 
 /** The highest value of `--max-name-bytes`. */
 export const MAX_NAME_BYTES = 1_024;

@@ -1,6 +1,6 @@
-import { invariant } from './invariant.js';
-import type { LeaseRequest, Resource } from './model/lease-request.js';
-import { SHARED } from './model/lock-kind.js';
+import { invariant } from '../invariant.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { SHARED } from '../model/lock-kind.js';
 import type {
   AcquireAnswer,
   AcquireEntry,
@@ -16,7 +16,7 @@ import type {
   ReleaseAnswer,
   ReleaseEntry,
   StoreOperation,
-} from './ports/index.js';
+} from '../ports/index.js';
 
 /** Receives an entry's answer, and the time just before the store was called, from which a lease's TTL counts. */
 type Done<Answer> = (answer: Answer, calledAtMs: number) => void;

@@ -1,7 +1,7 @@
-import type { Failure, FailureReason } from './failure.js';
-import type { LeaseRequest, Resource } from './model/lease-request.js';
-import { baseKey, isTickLock, type ResourceKey } from './names.js';
-import type { Clock, CoreEvent } from './ports/index.js';
+import type { Failure, FailureReason } from '../failure.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
+import { baseKey, isTickLock, type ResourceKey } from '../names.js';
+import type { Clock, CoreEvent } from '../ports/index.js';
 
 /** How long a problem is reported after it last occurred. */
 export const RECENT_MS = 600_000;

@@ -1,4 +1,4 @@
-import type { NodeReport, StoreNodes } from './ports/nodes.js';
+import type { NodeReport, StoreNodes } from '../ports/nodes.js';
 
 /** Whether a node of the store, such as one Redis process, accepts new leases. `admitted` means that it may vote. */
 export function canGrant({ isFull, state }: NodeReport): boolean {

@@ -1,6 +1,6 @@
 // The scheduler's times. Servers that share a store announce their waiters to each other, so that the oldest goes
 // first. The times depend on each other and on the guarantees L1 (prompt grants) and L2 (fairness); see the
-// inequalities in test/unit/server/core/timing.test.ts. Servers of different releases must agree on the first two.
+// inequalities in test/unit/server/core/time/timing.test.ts. Servers of different releases must agree on the first two.
 
 /** How often a server repeats its announcements. One may be lost without ending the announcement. */
 export const ANNOUNCE_EVERY_MS = 150;

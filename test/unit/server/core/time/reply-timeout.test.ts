@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
-import { replyTimeout } from '../../../../server/src/core/reply-timeout.js';
+import { replyTimeout } from '../../../../../server/src/core/time/reply-timeout.js';
 
 describe('a reply timeout', () => {
   function started() {

@@ -1,6 +1,6 @@
-import type { LockKind } from './model/lock-kind.js';
-import { baseKey, type ResourceKey, type SessionId } from './names.js';
-import type { Clock, LeaseEnd } from './ports/index.js';
+import type { LockKind } from '../model/lock-kind.js';
+import { baseKey, type ResourceKey, type SessionId } from '../names.js';
+import type { Clock, LeaseEnd } from '../ports/index.js';
 
 /** How many ended leases are kept for one name, at most. */
 export const HISTORY_PER_NAME = 10;

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import { CoreRig } from '#support/core-rig.js';
 import { releaseEntry } from '#support/stores/store-entries.js';
-import { InvariantViolation } from '../../../../server/src/core/invariant.js';
-import type { Answered, ReleaseAnswer, ReleaseEntry } from '../../../../server/src/core/ports/store.js';
-import { StoreBatcher } from '../../../../server/src/core/store-batcher.js';
+import { InvariantViolation } from '../../../../../server/src/core/invariant.js';
+import type { Answered, ReleaseAnswer, ReleaseEntry } from '../../../../../server/src/core/ports/store.js';
+import { StoreBatcher } from '../../../../../server/src/core/storage/store-batcher.js';
 
 /** A batcher over a store whose releases are answered by hand. */
 class Batched {

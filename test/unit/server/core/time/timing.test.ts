@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import * as times from '../../../../server/src/core/timing.js';
+import * as times from '../../../../../server/src/core/time/timing.js';
 
 /** The bounds of L1 and L2 in docs/reference/guarantees.md. */
 const L1_MS = 200;

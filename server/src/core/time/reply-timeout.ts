@@ -1,4 +1,4 @@
-import type { Clock, Timer } from './ports/clock.js';
+import type { Clock, Timer } from '../ports/clock.js';
 
 /** A stall of any length uses up only one of this many parts of a timeout. */
 const PARTS = 4;

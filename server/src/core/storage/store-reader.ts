@@ -1,5 +1,5 @@
-import type { ResourceKey } from './names.js';
-import type { Clock, HoldersAnswer, LeaseInspection } from './ports/index.js';
+import type { ResourceKey } from '../names.js';
+import type { Clock, HoldersAnswer, LeaseInspection } from '../ports/index.js';
 
 export const KEYS_PER_READ = 200;
 
