@@ -23,7 +23,7 @@ import type {
 } from '../../../server/src/core/ports/index.js';
 import { MAX_CLAIMS } from '../../../server/src/core/ports/store.js';
 import { claimed } from '../../../server/src/store/postgres/operations/claimed-resources.js';
-import { ResourceSequencer } from '../../../server/src/store/postgres/operations/resource-sequencer.js';
+import { ResourceTurns } from '../../../server/src/store/postgres/operations/resource-turns.js';
 import type { ModelDatabase } from './model-database.js';
 
 const UNANSWERED = 'the database has not answered';
@@ -61,7 +61,7 @@ export class ModelPostgresStore implements LeaseStore {
     list: (query) => this.#inspect((rows) => rows.list(query)),
   };
   listener: StoreListener | undefined;
-  readonly #turns = new ResourceSequencer();
+  readonly #turns = new ResourceTurns();
 
   constructor(
     private readonly serverId: string,

@@ -22,7 +22,7 @@ export const OVERLOAD_MUTANTS: readonly Mutant[] = [
     'followed',
     'an acquire that an extension waits for goes first on PostgreSQL',
     {
-      file: 'server/src/store/postgres/operations/resource-sequencer.ts',
+      file: 'server/src/store/postgres/operations/resource-turns.ts',
       original: 'before.onFollowed?.();',
       replacement: '',
     },

@@ -407,7 +407,7 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
   {
     id: 'postgres-turns',
     title: 'one server’s calls for a resource run in order',
-    edits: [{ file: `${STORE}/operations/resource-sequencer.ts`, original: 'turn.waitsFor += 1;', replacement: '' }],
+    edits: [{ file: `${STORE}/operations/resource-turns.ts`, original: 'turn.waitsFor += 1;', replacement: '' }],
     test: "apply one server's operations on a resource in order",
   },
   {

@@ -2,7 +2,7 @@ import { keyParts, slotKeys } from '../../../core/names.js';
 import type { SlotQuery, SlotsAnswer } from '../../../core/ports/index.js';
 import { connectionError } from '../connection/connection-error.js';
 import type { Row, SqlCall } from '../sql-call.js';
-import type { ResourceSequencer, Turn } from './resource-sequencer.js';
+import type { ResourceTurns, Turn } from './resource-turns.js';
 
 /** Slot names append digits to the semaphore's name, and digits sort between '0' and ':'. */
 const TAKEN = `select string_agg(substr(name, length($2) + 1), ',') from holdfast.leases
@@ -25,7 +25,7 @@ const REGISTER_WAITER = `insert into holdfast.wants (namespace, name, server, un
 export async function findFreeSlots(
   { of, semaphore, waits }: SlotQuery,
   serverId: string,
-  sequencer: ResourceSequencer,
+  turns: ResourceTurns,
   { ask, askUrgently }: Record<'ask' | 'askUrgently', (call: SqlCall) => Promise<readonly Row[]>>,
 ): Promise<SlotsAnswer> {
   const { name, namespace } = keyParts(semaphore);
@@ -37,7 +37,7 @@ export async function findFreeSlots(
     if (slots.length === 0 && waits) {
       // Wait for this server's other calls on the slots. They lock `wants` rows in another order, and could deadlock.
       await new Promise<void>((begin) => {
-        turn = sequencer.enter(slotKeys(semaphore, of), begin);
+        turn = turns.enter(slotKeys(semaphore, of), begin);
       });
       // Urgent, because this server's extensions of these slots are queued behind this call.
       await askUrgently({ text: REGISTER_WAITER, values: [namespace, name, String(of), serverId] });
@@ -46,6 +46,6 @@ export async function findFreeSlots(
   } catch (error) {
     return { kind: 'unavailable', message: connectionError(error).message };
   } finally {
-    if (turn !== undefined) sequencer.leave(turn);
+    if (turn !== undefined) turns.leave(turn);
   }
 }

@@ -3,7 +3,7 @@ import { type CallSource, type PendingCall, QUEUE_FULL } from '../call-queue.js'
 import { STEP_MS } from '../failover/database-clock.js';
 import { numbersIn, type Row } from '../sql-call.js';
 import type { Caller, Operation } from './operation.js';
-import type { ResourceSequencer, Turn } from './resource-sequencer.js';
+import type { ResourceTurns, Turn } from './resource-turns.js';
 
 /** Maximum requests per call. Splitting lets the database run one batch while the server handles another's results. */
 const MAX_BATCH = 128;
@@ -25,7 +25,7 @@ interface Entry<Request, Answer> {
 
 export interface OperationQueuePorts {
   readonly caller: Caller;
-  readonly sequencer: ResourceSequencer;
+  readonly turns: ResourceTurns;
   readonly nowMs: () => number;
   /** The longest that a call may take to reach the database. */
   readonly deadlineMs: number;
@@ -39,7 +39,7 @@ export interface OperationQueuePorts {
 
 /**
  * Queues the requests of one operation of the PostgreSQL store, such as acquire, and hands them to the `Dispatcher` in
- * batches. A request becomes ready when the `sequencer` gives it its turn on its resources.
+ * batches. A request becomes ready when it gets its turn on its resources.
  *
  * A request that gets no result row had no effect, for one of three reasons:
  *
@@ -76,7 +76,7 @@ export class OperationQueue<Request, Answer> implements CallSource {
     const entry: Entry<Request, Answer> = { request, index, answered, turn: undefined, tries: 0, timesBusy: 0 };
     // The first callback runs when the request's turn comes, the second when a later request starts to wait for it. A
     // request with such `followers` is hurried.
-    entry.turn = this.ports.sequencer.enter(
+    entry.turn = this.ports.turns.enter(
       this.operation.resources(request),
       () => void (entry.turn?.followers === undefined ? this.#ready : this.#hurried).add(entry),
       () => void (this.#ready.delete(entry) && this.#hurried.add(entry)),
@@ -190,7 +190,7 @@ export class OperationQueue<Request, Answer> implements CallSource {
   /** Delivers results. Entries without a result stay pending. */
   #answer(entries: readonly Entry<Request, Answer>[], answers: readonly (Answer | undefined)[]): void {
     for (const [index, { turn }] of entries.entries()) {
-      if (turn !== undefined && answers[index] !== undefined) this.ports.sequencer.leave(turn);
+      if (turn !== undefined && answers[index] !== undefined) this.ports.turns.leave(turn);
     }
     for (const [at, { index, answered }] of entries.entries()) {
       const answer = answers[at];

@@ -16,7 +16,7 @@ export interface Turn {
  * Runs this server's operations on each resource one at a time, in FIFO order. Calls use several connections, and would
  * otherwise skip rows that another call of the same server has locked.
  */
-export class ResourceSequencer {
+export class ResourceTurns {
   /** The newest operation on each resource. */
   readonly #last = new CellMap<ResourceKey, Turn>();
 
