@@ -48,6 +48,8 @@ export class GroupFaults {
     { name: 'failOver', weight: 2, inject: (random) => this.#mayChange() && this.#failOver(random) },
     { name: 'split', weight: 2, inject: (random) => this.#mayChange() && this.#split(random) },
     { name: 'failBack', weight: 1, inject: (random) => this.#mayChange() && this.#failBack(random) },
+    { name: 'forgetFailover', weight: 1, inject: (random) => this.#mayChange() && this.#forgetFailover(random) },
+    { name: 'restartSentinel', weight: 1, inject: (random) => this.#restartSentinel(random) },
     {
       name: 'restartPrimary',
       weight: 0.5,
@@ -73,6 +75,9 @@ export class GroupFaults {
       }
       for (const redis of this.#stopped) this.#start(redis, 'kept');
       for (const redis of group.redises) group.follow(redis);
+      for (const sentinel of group.sentinels) {
+        if (sentinel.primary !== group.primary) sentinel.restart(group.epoch, group.primary);
+      }
       group.announce();
       for (const server of servers) for (const peer of this.#peers) server.route(peer, {});
     };
@@ -187,6 +192,50 @@ export class GroupFaults {
     return true;
   }
 
+  /** Restarts a Sentinel with its file, or from a template that names any Redis. */
+  #restartSentinel(random: SeededRandom): boolean {
+    const { group, scenario, world } = this.cluster;
+    // The cluster must not be declared new on two primaries.
+    if (world.nowMs < FIRST_CHANGE_MS) return false;
+    const sentinel = random.pick(group.sentinels);
+    if (!scenario.isMixed && random.chance(0.5)) sentinel.restart(0, random.pick(group.redises));
+    else sentinel.restart();
+    world.note('world', `${sentinel.id} restarts, and names ${sentinel.primary.address} in epoch ${sentinel.epoch}`);
+    this.#later(anyScale(random, 2_000), () => sentinel.restart(group.epoch, group.primary));
+    return true;
+  }
+
+  /**
+   * Fails over while one server is cut off from the Sentinels. Those then restart with the old term, just after the
+   * failover or after its pause, and may keep changing sides. Each server hears them only while they name its primary.
+   */
+  #forgetFailover(random: SeededRandom): boolean {
+    const { group, pauseMs, scenario, servers, world } = this.cluster;
+    const [stray, old, to] = [random.pick(servers), { ...group }, this.#successor(random)];
+    if (!this.#knowsGreatestTtl(to) || !this.#knowsGreatestTtl(old.primary)) return false;
+    group.promote(to);
+    const next = { ...group };
+    const majority = group.sentinels.slice(random.pick([0, group.sentinels.length >> 1]));
+    const name = (side: typeof old): void => {
+      world.note('world', `most Sentinels restart, and name ${side.primary.address} in epoch ${side.epoch}`);
+      for (const sentinel of majority) sentinel.restart(side.epoch, side.primary);
+      for (const server of servers) {
+        this.#splitOff.add(server);
+        for (const sentinel of majority) server.route(sentinel, { isRefused: (server === stray) !== (side === old) });
+      }
+    };
+    const turnMs = random.pick([random.between(0.3, 1.2) * scenario.confirmedMs, pauseMs + random.between(0, 800)]);
+    const turns = 2 * random.pick([1, Math.ceil(pauseMs / turnMs)]);
+    for (let turn = 0; turn < turns; turn += 1) this.#later(turn * turnMs, () => name(turn % 2 === 0 ? next : old));
+    this.#later(turns * turnMs, () => {
+      this.#splitOff.clear();
+      for (const server of servers) for (const peer of this.#peers) server.route(peer, {});
+      for (const redis of group.redises) group.follow(redis);
+      group.announce();
+    });
+    return true;
+  }
+
   #successor(random: SeededRandom): ModelRedis {
     const { group } = this.cluster;
     return random.pick(group.redises.filter((redis) => redis !== group.primary));
@@ -199,10 +248,7 @@ export class GroupFaults {
     group.promote(to);
     const { epoch } = group;
     world.note('world', `${to.address} is the primary of epoch ${epoch}`);
-    const leader = random.pick(sentinels);
-    const from = leader.primary;
-    leader.learn(epoch, to);
-    leader.leadsFrom = from;
+    random.pick(sentinels).lead(epoch, to);
     for (const sentinel of sentinels) {
       const learnsMs = anyScale(random, random.pick([20, 20, 2_000]));
       this.#later(learnsMs, () => sentinel.learn(epoch, to));

@@ -20,6 +20,8 @@ export type Peer = ModelRedis | ModelSentinel;
 /** The faults on the way from a server to a Redis or a Sentinel. They survive a restart of the server. */
 export interface Route {
   isCut?: boolean;
+  /** For a Sentinel: questions fail at once. */
+  isRefused?: boolean;
   /** The longest delay of a request, and of a reply. */
   requestMs?: number;
   replyMs?: number;
@@ -112,6 +114,7 @@ export class GroupServer implements SimServer {
   #linkTo(sentinel: ModelSentinel): ModelSentinelLink {
     const link = new ModelSentinelLink(sentinel.id, sentinel, this.parts.world, this.#newInbox());
     link.delayMs = () => (this.#routes.get(sentinel)?.isCut ? undefined : this.#delayMs(sentinel, 'replyMs'));
+    link.isRefused = () => this.#routes.get(sentinel)?.isRefused === true;
     return link;
   }
 

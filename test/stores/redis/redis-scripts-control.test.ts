@@ -110,6 +110,36 @@ describe('the control scripts of a Redis node', () => {
       expect(outcome).to.include({ record: undefined, greatestTtlMs: 60_000 });
     });
 
+    async function nonceAfter(nonce: string, changed: Parameters<typeof poll>[1]): Promise<string | undefined> {
+      const { status } = await poll(nonce, { tag: tagIn('1-a', nonce), sentinels: SENTINELS, ...changed });
+      return tagOf(status.stamp)?.split('@')[0];
+    }
+
+    it('retag a primary whose last confirmation is too old, however recently it was polled', async () => {
+      const { clockUs } = (await pollIn('1-a', 'one')).status;
+      await redis.client.set(bookkeeping('tenure'), `${tagIn('1-a', 'one')} 1 `);
+      for (const agoS of [600, 900]) await nonceAfter('two', { confirmedUs: clockUs - agoS * 1e6 });
+      expect(await nonceAfter('three', { confirmedWithinMs: 800_000 })).to.equal('one');
+      expect(await nonceAfter('four', { confirmedWithinMs: 500_000 })).to.equal('four');
+      expect(await nonceAfter('five', { confirmedWithinMs: 500_000 })).to.equal('four');
+    });
+
+    it('take the last poll for the confirmation of a tag that only servers of 0.9.0 have used', async () => {
+      const { clockUs, stamp } = (await pollIn('1-a', 'one')).status;
+      for (const [agoS, nonce] of [[1, 'one'], [200, 'two']] as const) {
+        await redis.client.del(bookkeeping('tenure'));
+        await redis.client.set(bookkeeping('memory'), `${clockUs - agoS * 1e6} ${stamp}`);
+        expect(await nonceAfter('two', { confirmedWithinMs: 100_000 })).to.equal(nonce);
+      }
+    });
+
+    it('report the first key template of each tag', async () => {
+      for (const [term, keyTemplate, first] of [['1-a', undefined, ''], ['1-a', 'a', 'a'], ['1-a', 'b', 'a'], ['2-a', 'b', 'b']] as const) {
+        const { outcome } = await poll('one', { tag: tagIn(term, 'one'), sentinels: SENTINELS, keyTemplate });
+        expect(outcome).to.include({ keyTemplate: first });
+      }
+    });
+
     it('keep the greatest TTL through a new tag, and forget an old one only while they have a record', async () => {
       const greatest = async (term: string) => (await pollIn(term, 'two')).outcome;
       await pollIn('1-a', 'one');

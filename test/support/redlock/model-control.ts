@@ -81,6 +81,7 @@ const NOTHING_FOUND: PollResult = {
   earlier: { configuration: undefined, admission: 'none' },
   seenByOthers: [],
   otherDatabase: undefined,
+  keyTemplate: '',
 };
 
 const promotionOf = (tag: NodeTag): string => tag.split('/')[1] ?? '';
@@ -97,7 +98,8 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   if (there !== undefined && promotion !== '' && promotionOf(there) !== promotion) there = undefined;
   const stored = there && readRecord(keys.get(BOOKKEEPING.record) ?? '');
   const isOwnGroup = command.sentinels !== undefined && (!stored || stored.terms.sentinels === command.sentinels);
-  if (there === undefined || (isOwnGroup && termOf(there) !== termOf(command.tag))) {
+  const tenure = isOwnGroup ? renewTenure(ctx, command, there) : undefined;
+  if (there === undefined || (tenure !== undefined && tenure.tag !== there)) {
     there = command.tag;
     for (const name of ['record', 'proposal', 'reachability'] as const) keys.delete(BOOKKEEPING[name]);
     if (!isVoter) keys.delete(BOOKKEEPING.greatestTtlMs);
@@ -125,7 +127,32 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
     },
     seenByOthers: reachabilityOfOthers(ctx, command),
     otherDatabase: undefined,
+    keyTemplate: tenure?.keyTemplate ?? '',
   };
+}
+
+interface StoredTenure {
+  readonly tag: NodeTag;
+  readonly atUs: number;
+  readonly keyTemplate: string;
+}
+
+/** Records the confirmation of a group's primary, under a new tag if the term has changed or there was a break. */
+function renewTenure(
+  { clockUs, keys }: ScriptContext,
+  command: Extract<ControlCommand, { kind: 'poll' }>,
+  tag: NodeTag | undefined,
+): StoredTenure {
+  const { confirmedUs = 0, confirmedWithinMs = Infinity, keyTemplate = '' } = command;
+  const stored: StoredTenure = JSON.parse(keys.get(BOOKKEEPING.tenure) ?? '{}');
+  const renewedUs = Number.parseInt(keys.get(BOOKKEEPING.memory) ?? '0', 10);
+  const last = stored.tag === tag ? stored : { atUs: renewedUs, keyTemplate: '' };
+  const isKept = tag !== undefined && termOf(tag) === termOf(command.tag) && clockUs - last.atUs <= confirmedWithinMs * 1_000;
+  const tenure = isKept
+    ? { tag, atUs: Math.min(clockUs, Math.max(last.atUs, confirmedUs)), keyTemplate: last.keyTemplate || keyTemplate }
+    : { tag: command.tag, atUs: clockUs, keyTemplate };
+  keys.set(BOOKKEEPING.tenure, JSON.stringify(tenure));
+  return tenure;
 }
 
 /** Records a server's maximum TTL, and returns the greatest one that the node has not forgotten. */

@@ -11,6 +11,7 @@ import { ModelRedis, type ModelRedisOptions } from './model-redis.js';
 export const GROUP = 'main';
 const PORT = 6379;
 const REPLICA: NodeFault = { kind: 'read_only', message: 'is a replica' };
+const REFUSED: SentinelAnswer = { kind: 'fault', fault: { kind: 'unreachable', message: 'refused the connection' } };
 
 /** What one Sentinel believes. */
 export class ModelSentinel {
@@ -19,28 +20,47 @@ export class ModelSentinel {
   identity: string;
   /** The old primary, while this Sentinel leads a failover and the other replicas have not followed yet. */
   leadsFrom: ModelRedis | undefined;
+  /** When the Sentinel started, or last changed the address that `MASTER` shows. */
+  #resetMs: number;
 
   constructor(
     readonly id: string,
     public primary: ModelRedis,
+    private readonly world: Pick<Clock, 'nowMs'>,
   ) {
     this.identity = primary.identity;
+    this.#resetMs = world.nowMs();
   }
 
   /** Adopts a configuration if it is newer. */
   learn(epoch: number, primary: ModelRedis): void {
     if (epoch <= this.epoch) return;
+    if (primary === this.primary) this.epoch = epoch;
+    else this.restart(epoch, primary);
+  }
+
+  /** Promotes a replica. `MASTER` shows the old primary until `refresh`. */
+  lead(epoch: number, primary: ModelRedis): void {
+    if (this.leadsFrom !== undefined) this.refresh();
+    [this.epoch, this.primary, this.leadsFrom] = [epoch, primary, this.primary];
+  }
+
+  /** Starts with a configuration, which may be an old one. By default, the Sentinel has kept its file. */
+  restart(epoch = this.epoch, primary = this.primary): void {
     [this.epoch, this.primary, this.identity, this.leadsFrom] = [epoch, primary, '', undefined];
+    this.#resetMs = this.world.nowMs();
   }
 
   refresh(): void {
-    [this.identity, this.leadsFrom] = [this.primary.identity, undefined];
+    if (this.leadsFrom !== undefined) this.restart();
+    this.identity = this.primary.identity;
   }
 
   replies(): SentinelReplies {
     const shown = this.leadsFrom ?? this.primary;
     const identity = this.leadsFrom?.identity ?? this.identity;
-    const master = { host: shown.address, port: PORT, epoch: String(this.epoch), identity };
+    const ageMs = Math.floor(this.world.nowMs() - this.#resetMs);
+    const master = { host: shown.address, port: PORT, epoch: String(this.epoch), identity, ageMs };
     const address = { host: this.primary.address, port: PORT };
     return { kind: 'replies', id: this.id, before: master, address, after: master };
   }
@@ -50,6 +70,8 @@ export class ModelSentinel {
 export class ModelSentinelLink implements Sentinel {
   /** The delay of a question or an answer, or `undefined` if it is lost. */
   delayMs: () => number | undefined = () => 0.25;
+  /** Whether a question fails at once. */
+  isRefused: () => boolean = () => false;
 
   constructor(
     readonly name: string,
@@ -60,7 +82,7 @@ export class ModelSentinelLink implements Sentinel {
 
   ask(answered: (answer: SentinelAnswer) => void): void {
     this.#send(() => {
-      const replies = this.sentinel.replies();
+      const replies = this.isRefused() ? REFUSED : this.sentinel.replies();
       this.#send(() => this.inbox(() => answered(replies)));
     });
   }
@@ -93,7 +115,7 @@ export class ModelGroup {
       (address, index) => new ModelRedis(world, GROUP, { ...options(), address, life: 1_000 * (index + 1) }),
     );
     this.primary = this.at({ host: 'a' });
-    this.sentinels = Array.from({ length: sentinels }, (_, index) => new ModelSentinel(`s${index + 1}`, this.primary));
+    this.sentinels = Array.from({ length: sentinels }, (_, index) => new ModelSentinel(`s${index + 1}`, this.primary, world));
     for (const redis of this.redises) this.follow(redis);
   }
 

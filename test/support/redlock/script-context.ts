@@ -29,6 +29,7 @@ export const BOOKKEEPING = {
   mark: '\u0000mark',
   greatestTtlMs: '\u0000greatest time to live',
   serverTtls: '\u0000times to live',
+  tenure: '\u0000tenure',
   /** Exists while any lock has a waiter. */
   wants: '\u0000wants',
 } as const;

@@ -82,7 +82,10 @@ function readMaster(reply: unknown): MasterEntry | undefined {
   const fields = readFields(reply);
   const address = readAddress(fields.get('ip'), fields.get('port'));
   const [epoch = '', identity] = [fields.get('config-epoch'), fields.get('runid')];
-  return address && /^\d+$/.test(epoch) && identity !== undefined ? { ...address, epoch, identity } : undefined;
+  // The age is negative if the Sentinel's clock was set back.
+  const ageMs = Math.max(0, Number(fields.get('role-reported-time')));
+  const isValid = /^\d+$/.test(epoch) && identity !== undefined && Number.isFinite(ageMs);
+  return address && isValid ? { ...address, epoch, identity, ageMs } : undefined;
 }
 
 function readAddress(host: unknown, portText: unknown): HostPort | undefined {

@@ -26,6 +26,8 @@ export interface NodeKeys {
   readonly maxTtl: string;
   /** When a server last polled with each maximum TTL. Unlike `maxTtl`, it outlives a new tag. */
   readonly serverTtls: string;
+  /** For a group: the tag, the time of its last confirmation, and the key template that is in use during its pause. */
+  readonly tenure: string;
   /** Exists while any lock has a waiter. */
   readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
@@ -47,6 +49,7 @@ export function nodeKeys(clusterId: string): NodeKeys {
     lastGrant: key('now'),
     maxTtl: key('ttl'),
     serverTtls: key('ttls'),
+    tenure: key('tenure'),
     anyWaiters: key('want'),
     hints: key('hints'),
   };

@@ -1,4 +1,3 @@
-import type { Clock } from '../../../../core/ports/index.js';
 import { hostPortText, type Primary } from '../nodes/node-state.js';
 import type {
   BatchOperation,
@@ -12,16 +11,13 @@ import type {
   NodeListener,
   RedisNode,
 } from '../nodes/redis-node.js';
-import { PrimaryWatch, type Sentinel } from './primary-watch.js';
+import { type Confirmation, PrimaryWatch, type Sentinel, type WatchTiming } from './primary-watch.js';
+import { Tenure } from './tenure.js';
 
-export interface GroupNodePorts {
-  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
+export interface GroupNodePorts extends WatchTiming {
   readonly sentinels: readonly Sentinel[];
   /** Creates an unopened node for a primary's address. */
   readonly nodeAt: (primary: Primary) => RedisNode;
-  /** How long a Sentinel's answer counts (T). */
-  readonly confirmedMs: number;
-  readonly clockRateDrift: number;
 }
 
 /** The use of one confirmed primary. */
@@ -30,8 +26,9 @@ interface Link {
   readonly node: RedisNode;
   /** The `run_id` of the connected process, once it has been verified. */
   identity?: string | undefined;
-  /** When the confirmation of that process ends. */
-  untilMs: number;
+  readonly tenure: Tenure;
+  /** Whether a poll has compared the tenure with the last confirmation of the primary's tag. */
+  isTagChecked: boolean;
   /** The primary's clock in its latest reply. */
   reading?: { readonly clockUs: number; readonly receivedMs: number };
 }
@@ -47,7 +44,8 @@ const UNCONFIRMED = {
  *
  * An old primary may keep running, and does not know that it was replaced. So a call is sent, run and counted only
  * while the Sentinels confirm its primary. Each term (epoch and address) appears as a new process, with data that may
- * be incomplete: a failover can return to a primary that never noticed its absence.
+ * be incomplete: a failover can return to a primary that never noticed its absence. Sentinels that forget can even
+ * return to its term, so the first poll of each tenure also replaces a tag whose confirmations have a break.
  */
 export class GroupNode implements RedisNode {
   readonly #watch: PrimaryWatch;
@@ -61,7 +59,7 @@ export class GroupNode implements RedisNode {
     readonly id: NodeId,
     private readonly ports: GroupNodePorts,
   ) {
-    this.#watch = new PrimaryWatch(ports.sentinels, ports.confirmedMs, ports.clock, () => this.#follow());
+    this.#watch = new PrimaryWatch(ports.sentinels, ports, () => this.#follow());
   }
 
   open(listener: NodeListener): void {
@@ -79,7 +77,19 @@ export class GroupNode implements RedisNode {
   command(command: ControlCommand, answered: (reply: ControlReply) => void): void {
     const link = this.#link;
     if (!this.#isConfirmed(link)) answered(UNCONFIRMED);
+    else if (command.kind === 'poll') this.#poll(link, command, this.#counted(link, answered));
     else link.node.command(command, this.#counted(link, answered));
+  }
+
+  #poll(link: Link, poll: Extract<ControlCommand, { kind: 'poll' }>, answered: (reply: ControlReply) => void): void {
+    const { clock, clockRateDrift, confirmedMs } = this.ports;
+    const confirmedUs = Math.max(0, this.#notAfterUs(link) - confirmedMs * 1_000);
+    const withinMs = Math.floor((clock.nowMs() - link.tenure.sinceMs + confirmedMs) * (1 - clockRateDrift));
+    link.node.command({ ...poll, confirmedUs, confirmedWithinMs: link.isTagChecked ? undefined : withinMs }, (reply) => {
+      // A poll that leaves the stamp empty has checked nothing.
+      if (reply.kind === 'done' && reply.status.stamp !== '') link.isTagChecked = true;
+      answered(reply);
+    });
   }
 
   get messagingFault(): string | undefined {
@@ -105,7 +115,7 @@ export class GroupNode implements RedisNode {
   }
 
   #isConfirmed(link: Link | undefined): link is Link {
-    return link !== undefined && link === this.#link && this.ports.clock.nowMs() < link.untilMs;
+    return link !== undefined && link === this.#link && this.ports.clock.nowMs() < link.tenure.untilMs;
   }
 
   /** Wraps a callback, so that a reply counts only if its primary is still confirmed. */
@@ -125,8 +135,8 @@ export class GroupNode implements RedisNode {
    * Returns a time on the primary's clock that is not after the end of the confirmation. Without it, a delayed call
    * could keep a lease on an old primary beyond the pause, and a failover back would revive that lease.
    */
-  #notAfterUs({ reading, untilMs }: Link): number {
-    if (reading === undefined) return 0;
+  #notAfterUs({ reading, tenure: { untilMs }, isTagChecked }: Link): number {
+    if (reading === undefined || !isTagChecked) return 0;
     return reading.clockUs + Math.floor((untilMs - reading.receivedMs) * (1 - this.ports.clockRateDrift) * 1_000);
   }
 
@@ -134,7 +144,7 @@ export class GroupNode implements RedisNode {
   #follow(): void {
     const link = this.#link;
     if (link !== undefined && this.#reconfirm(link)) return;
-    const confirmation = this.#watch.confirmation();
+    const [confirmation] = this.#watch.confirmations();
     const isStarting = link === undefined && this.ports.clock.nowMs() < this.#openedMs + this.ports.confirmedMs;
     if (confirmation === undefined && !isStarting) {
       this.#down({ kind: 'unreachable', message: `${UNCONFIRMED.fault.message} (${this.#watch.statuses()})` });
@@ -142,19 +152,18 @@ export class GroupNode implements RedisNode {
       this.#down({ kind: 'unverified', message: `is switching to the primary ${hostPortText(confirmation.primary)}` });
     }
     void this.#leave();
-    if (confirmation !== undefined) this.#join(confirmation.primary, confirmation.untilMs);
+    if (confirmation !== undefined) this.#join(confirmation);
   }
 
-  /** Updates the end of the link's confirmation. Returns false if there is none. */
-  #reconfirm(link: Link): boolean {
-    const confirmation = this.#watch.confirmation(link.identity);
-    if (confirmation?.primary.term !== link.primary.term) return false;
-    link.untilMs = confirmation.untilMs;
-    return true;
+  /** Continues the link's tenure. Returns false if that has ended. */
+  #reconfirm({ identity, primary, tenure }: Link): boolean {
+    return tenure.renew(this.#watch.confirmations(identity).filter((each) => each.primary.term === primary.term));
   }
 
-  #join(primary: Primary, untilMs: number): void {
-    const link: Link = { primary, node: this.ports.nodeAt(primary), untilMs };
+  #join(confirmation: Confirmation): void {
+    const { primary } = confirmation;
+    const tenure = new Tenure(confirmation, this.ports);
+    const link: Link = { primary, node: this.ports.nodeAt(primary), tenure, isTagChecked: false };
     this.#link = link;
     link.node.open({
       verified: (facts) => (link === this.#link ? this.#verified(link, facts) : undefined),
@@ -174,7 +183,7 @@ export class GroupNode implements RedisNode {
     }
     this.#reported = undefined;
     // The vote that servers of release 0.1.0 have given the process says nothing about failovers.
-    return this.#listener?.verified({ ...facts, v1Identity: '', primary: link.primary });
+    return this.#listener?.verified({ ...facts, v1Identity: '', tenure: link.tenure, primary: link.primary });
   }
 
   #down(fault: NodeFault): void {

@@ -10,6 +10,8 @@ export interface MasterEntry extends HostPort {
   readonly epoch: string;
   /** The primary's `run_id`. Empty for up to ten seconds after a failover. */
   readonly identity: string;
+  /** The `role-reported-time`. A restart of the Sentinel, a reset and a change of the address all set it to zero. */
+  readonly ageMs: number;
 }
 
 /** A Sentinel's replies to `MYID`, `MASTER`, `GET-MASTER-ADDR-BY-NAME` and `MASTER`, sent in that order. */
@@ -33,9 +35,18 @@ export interface Sentinel {
   disconnect(): void;
 }
 
+export interface WatchTiming {
+  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
+  /** How long a Sentinel's answer counts (T). */
+  readonly confirmedMs: number;
+  readonly clockRateDrift: number;
+}
+
+/** What one majority has said. Times are on this server's monotonic clock. */
 export interface Confirmation {
   readonly primary: Primary;
-  /** On this server's monotonic clock. */
+  /** Since when each Sentinel of the majority has named the primary without a break. */
+  readonly sinceMs: number;
   readonly untilMs: number;
 }
 
@@ -53,12 +64,17 @@ export interface Opinion {
  * Reads a Sentinel's replies. While a Sentinel leads a failover, its `MASTER` pairs the new epoch with the old primary,
  * so the address must come from the other command. Returns `undefined` if the epoch changed between the commands.
  */
-export function opinionOf({ id, before, address, after }: SentinelReplies, untilMs: number): Opinion | undefined {
+export function opinionOf(replies: SentinelReplies, untilMs: number): Opinion | undefined {
+  const { id, before, address, after } = replies;
   if (before.epoch !== after.epoch) return undefined;
   const { host, port } = address;
-  const identity = host === after.host && port === after.port ? after.identity : '';
+  const identity = isLeading(replies) ? '' : after.identity;
   const term = encodeURIComponent(`${after.epoch}-${host}-${port}`);
   return { sentinelId: id, primary: { host, port, term }, identity, untilMs };
+}
+
+function isLeading({ address, after }: SentinelReplies): boolean {
+  return address.host !== after.host || address.port !== after.port;
 }
 
 /**
@@ -68,7 +84,7 @@ export function opinionOf({ id, before, address, after }: SentinelReplies, until
 export function confirmationOf(
   opinions: readonly (Opinion | undefined)[],
   identity?: string,
-): Confirmation | undefined {
+): Omit<Confirmation, 'sinceMs'> | undefined {
   const fitting = opinions
     .flatMap((each) => (each !== undefined && [identity ?? each.identity, ''].includes(each.identity) ? each : []))
     .sort((one, other) => other.untilMs - one.untilMs);
@@ -87,6 +103,8 @@ interface Watched {
   /** The open question. */
   question?: { readonly askedMs: number } | undefined;
   opinion?: Opinion | undefined;
+  /** Since when the Sentinel has had that opinion. */
+  sinceMs: number;
   /** The outcome of the last question, as a phrase that follows the Sentinel's name. */
   status: string;
 }
@@ -94,8 +112,8 @@ interface Watched {
 /**
  * Keeps asking all Sentinels for the primary of their group.
  *
- * An opinion counts for `confirmedMs` from when it was asked for. Majorities intersect, and a Sentinel never returns to
- * an earlier epoch. So `confirmedMs` after one server has confirmed a new primary, no server confirms the old one.
+ * An opinion counts for `confirmedMs` from when it was asked for. Majorities intersect, so while a majority names a new
+ * primary, no server gets a new confirmation of the old one.
  */
 export class PrimaryWatch {
   readonly #watched: readonly Watched[];
@@ -103,19 +121,27 @@ export class PrimaryWatch {
 
   constructor(
     sentinels: readonly Sentinel[],
-    private readonly confirmedMs: number,
-    private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
+    private readonly timing: WatchTiming,
     /** Called after each answer, and regularly without one. */
     private readonly changed: () => void,
   ) {
-    this.#watched = sentinels.map((sentinel) => ({ sentinel, status: 'has not answered yet' }));
+    this.#watched = sentinels.map((sentinel) => ({ sentinel, sinceMs: Infinity, status: 'has not answered yet' }));
   }
 
-  /** Returns the current confirmation, if any. `identity` is the `run_id` of the process that must be the primary. */
-  confirmation(identity?: string): Confirmation | undefined {
-    const opinions = this.#watched.map(({ opinion }) => opinion);
-    const confirmation = confirmationOf(opinions, identity);
-    return confirmation !== undefined && this.clock.nowMs() < confirmation.untilMs ? confirmation : undefined;
+  /**
+   * Returns the current confirmations, which all have one term, with the earliest start first. There can be several,
+   * because the majority that has named the primary longest need not be the one that answered last. `identity` is the
+   * `run_id` of the process that must be the primary.
+   */
+  confirmations(identity?: string): readonly Confirmation[] {
+    const starts = this.#watched.flatMap(({ opinion, sinceMs }) => (opinion === undefined ? [] : sinceMs));
+    return starts
+      .sort((one, other) => one - other)
+      .flatMap((sinceMs) => {
+        const opinions = this.#watched.map((each) => (each.sinceMs <= sinceMs ? each.opinion : undefined));
+        const found = confirmationOf(opinions, identity);
+        return found !== undefined && this.timing.clock.nowMs() < found.untilMs ? { ...found, sinceMs } : [];
+      });
   }
 
   /** Lists what each Sentinel last said: "s1 names 10.0.0.1:6379 in epoch 3, s2 refused the connection". */
@@ -124,7 +150,7 @@ export class PrimaryWatch {
   }
 
   start(): void {
-    this.#timer = this.clock.after(this.confirmedMs / QUESTIONS_PER_CONFIRMATION, () => {
+    this.#timer = this.timing.clock.after(this.timing.confirmedMs / QUESTIONS_PER_CONFIRMATION, () => {
       this.start();
       this.changed();
     });
@@ -140,9 +166,9 @@ export class PrimaryWatch {
   }
 
   #ask(watched: Watched): void {
-    const question = { askedMs: this.clock.nowMs() };
+    const question = { askedMs: this.timing.clock.nowMs() };
     const open = watched.question;
-    if (open !== undefined && question.askedMs < open.askedMs + this.confirmedMs) return;
+    if (open !== undefined && question.askedMs < open.askedMs + this.timing.confirmedMs) return;
     watched.question = question;
     if (open !== undefined) {
       watched.status = 'does not answer';
@@ -157,8 +183,19 @@ export class PrimaryWatch {
     });
   }
 
+  #namedSinceMs({ opinion: previous, sinceMs }: Watched, replies: SentinelReplies, opinion?: Opinion): number {
+    const { clock, clockRateDrift, confirmedMs } = this.timing;
+    const resetMs = clock.nowMs() - replies.after.ageMs * (1 - clockRateDrift);
+    if (!isLeading(replies)) return resetMs;
+    // A leader's age is still that of the old primary. It only shows that nothing was forgotten since the last question.
+    const isSame = previous !== undefined && previous.primary.term === opinion?.primary.term;
+    return isSame && resetMs <= previous.untilMs - confirmedMs ? sinceMs : clock.nowMs();
+  }
+
   #record(watched: Watched, replies: SentinelReplies, askedMs: number): void {
-    watched.opinion = opinionOf(replies, askedMs + this.confirmedMs);
+    const opinion = opinionOf(replies, askedMs + this.timing.confirmedMs);
+    watched.sinceMs = this.#namedSinceMs(watched, replies, opinion);
+    watched.opinion = opinion;
     const { id, address, after } = replies;
     const twin = this.#watched.find((other) => other.opinion?.sentinelId === id) ?? watched;
     watched.status =

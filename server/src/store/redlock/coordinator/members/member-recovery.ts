@@ -97,7 +97,7 @@ export class MemberRecovery {
 
   /** Proposes a bootstrap record, which all nodes must accept. Returns true if it was chosen. */
   async bootstrap(): Promise<boolean> {
-    const { view, medianUs } = this.ports;
+    const { view, medianUs, settings } = this.ports;
     const nodes = this.#bootstrapNodes();
     // An unread record may come from another server's bootstrap. Proposing now could make the nodes accept that record
     // as its own successor.
@@ -109,7 +109,10 @@ export class MemberRecovery {
       if (entry !== undefined) seats[member.node.id] = entry;
     }
     if (Object.keys(seats).length < nodes.length || nowUs === undefined) return false;
-    const record = bootstrapRecord(view, seats, nowUs, this.#newKey());
+    const first = bootstrapRecord(view, seats, nowUs, this.#newKey());
+    // A group's leases are extended during its pause. If that was under other keys, grants must wait for them.
+    const hasOtherKeys = settings.group !== undefined && nodes[0]?.tracker.lastPoll?.keyTemplate !== settings.keyTemplate;
+    const record = hasOtherKeys ? { ...first, closedSince: first.generation } : first;
     // Ignore an accepted bootstrap record whose tags are mostly lost, or Paxos would propose it forever.
     const isLost = (other: ClusterRecord): boolean =>
       isNewer(record, other) &&

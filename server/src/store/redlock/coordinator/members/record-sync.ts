@@ -79,7 +79,9 @@ export class RecordSync {
     const { clock, members, settings } = this.ports;
     const [member] = members;
     if (settings.group === undefined || member === undefined || this.view.conflict() !== undefined) return undefined;
-    const { stamp, sinceMs } = member.tracker;
+    const { lastPoll, stamp, sinceMs } = member.tracker;
+    // No record says which keys are in use, so the first server to poll decides.
+    if (lastPoll?.keyTemplate !== settings.keyTemplate) return undefined;
     if (stamp === undefined || recordKeyOf(stamp) !== '' || !member.connected) return undefined;
     if (clock.nowMs() < sinceMs + overlapMs(settings) + settings.group.clockLagMs) return undefined;
     return { ...this.voterSet, stamps: { [member.node.id]: stamp }, isPaused: true };
@@ -173,7 +175,9 @@ export class RecordSync {
     const ids = sees.map(({ node }) => node.id);
     // Only a new tag gets the remembered value, so that the group can forget the TTL of a server that is gone.
     const maxTtlMs = Math.max(settings.maxTtlMs, ids.length === 0 ? this.#greatestTtlMs : 0);
-    return { maxTtlMs, server: this.#server, sees: [...ids, ...follows], sentinels: settings.group?.sentinels };
+    const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
+    const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
+    return { maxTtlMs, server: this.#server, sees: [...ids, ...follows], ...group };
   }
 
   /** Returns an `install` command for a voting member that does not store the current record yet. */
@@ -206,9 +210,12 @@ export class RecordSync {
   }
 
   /** Remembers the group's greatest TTL. Takes the group over, with a full pause, if its other servers have stopped. */
-  #onGroupPolled(member: Member, { greatestTtlMs, seenByOthers }: PollResult, receivedMs: number): void {
+  #onGroupPolled(member: Member, { greatestTtlMs, record, seenByOthers }: PollResult, receivedMs: number): void {
     const isIntact = this.view.holds(member.node.id, member.tracker.stamp);
     this.#greatestTtlMs = isIntact ? greatestTtlMs : Math.max(this.#greatestTtlMs, greatestTtlMs);
+    // Another primary has had a later bootstrap. A server of 0.9.0 can keep this one's tag after the Sentinels forgot that.
+    const isSuperseded = record !== undefined && record.foundedUs < (this.view.record?.foundedUs ?? 0);
+    if (isSuperseded && !this.view.isForeign) member.distrust();
     const isAbandoned = this.view.isForeign && !seenByOthers.includes(SETTINGS_MATCH);
     this.#abandonedSinceMs = isAbandoned ? (this.#abandonedSinceMs ?? receivedMs) : undefined;
     if (receivedMs >= (this.#abandonedSinceMs ?? receivedMs) + ABANDONED_MS) member.distrust();

@@ -15,7 +15,7 @@ const MAX_KNOWN = 16;
 /** What a server reports in each poll: its longest TTL, its id, and the voting members that it reaches (`sees`). */
 export type PollReport = Pick<
   Extract<ControlCommand, { readonly kind: 'poll' }>,
-  'maxTtlMs' | 'server' | 'sees' | 'sentinels'
+  'maxTtlMs' | 'server' | 'sees' | 'sentinels' | 'keyTemplate'
 >;
 
 /**
@@ -60,9 +60,13 @@ export class TagTracker {
     return this.tag === undefined ? undefined : this.#stamp;
   }
 
-  /** When this server first saw the current tag; infinity if there is none. */
+  /**
+   * When waits for lost leases begin: when this server first saw the current tag, or later if another primary of a group
+   * may have been confirmed since. Infinity if there is no tag.
+   */
   get sinceMs(): number {
-    return this.tag === undefined ? Number.POSITIVE_INFINITY : this.#sinceMs;
+    if (this.tag === undefined) return Number.POSITIVE_INFINITY;
+    return Math.max(this.#sinceMs, this.#facts?.tenure?.waitsFromMs() ?? this.#sinceMs);
   }
 
   get lastPoll(): PollResult | undefined {

@@ -26,6 +26,12 @@ export type ControlCommand =
       readonly skipIfExpired?: boolean;
       /** Set for a group, as in `GroupSettings`. */
       readonly sentinels?: string | undefined;
+      /** For a group, when this server last asked for a confirmation that it got, on the primary's clock. */
+      readonly confirmedUs?: number;
+      /** For a group, replaces a tag whose last confirmation is older than this. */
+      readonly confirmedWithinMs?: number | undefined;
+      /** For a group, the key template under which this server would extend leases during a pause. */
+      readonly keyTemplate?: string | undefined;
     }
   /** Assigns a new tag, because the node may have lost data. */
   | { readonly kind: 'retag'; readonly tag: NodeTag }
@@ -68,6 +74,8 @@ export interface PollResult {
   readonly seenByOthers: readonly NodeId[];
   /** Another database of the same Redis that has a record of this cluster. */
   readonly otherDatabase: number | undefined;
+  /** For a group, the first `keyTemplate` that a poll has sent under this tag. Otherwise empty. */
+  readonly keyTemplate: string;
 }
 
 export interface V1State {

@@ -73,4 +73,6 @@ export interface NodeFacts {
   readonly hasReplicas: boolean;
   /** Set if the node is a group: the primary that its Sentinels confirm. */
   readonly primary?: Primary;
+  /** For a group, gives the time from which waits for its other primaries count. */
+  readonly tenure?: { waitsFromMs(): number };
 }

@@ -65,7 +65,7 @@ const pulse: ControlScript<'pulse'> = {
  */
 const poll: ControlScript<'poll'> = {
   name: 'poll',
-  args: ({ tag, v1Identity, maxTtlMs, server, sees, skipIfExpired, sentinels }) => [
+  args: ({ tag, v1Identity, maxTtlMs, server, sees, skipIfExpired, sentinels, ...group }) => [
     // Used only if the node has no valid tag.
     tag,
     String(Math.ceil(maxTtlMs)),
@@ -78,6 +78,9 @@ const poll: ControlScript<'poll'> = {
     skipIfExpired === true ? '1' : '0',
     // For a group, the text by which the script recognises a record with this server's Sentinels.
     sentinels === undefined ? '' : `"sentinels":${JSON.stringify(sentinels)}`,
+    String(group.confirmedUs ?? 0),
+    String(group.confirmedWithinMs ?? ''),
+    group.keyTemplate ?? '',
   ],
   outcome(details) {
     return {
@@ -92,6 +95,7 @@ const poll: ControlScript<'poll'> = {
       seenByOthers: details.text().split(' ').filter(Boolean),
       // Another database of this Redis that has a record of the same cluster. Its servers would not see these locks.
       otherDatabase: details.numberIfAny(),
+      keyTemplate: details.text(),
     };
   },
 };

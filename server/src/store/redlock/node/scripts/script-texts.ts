@@ -85,6 +85,7 @@ function declarations(constants: ScriptConstants): string {
     LAST_GRANT_KEY: keys.lastGrant,
     MAX_TTL_KEY: keys.maxTtl,
     SERVER_TTLS_KEY: keys.serverTtls,
+    TENURE_KEY: keys.tenure,
     ANY_WAITERS_KEY: keys.anyWaiters,
     HINTS_CHANNEL: keys.hints,
     V1_ADMISSION_KEY: keys.v1Admission,

@@ -1,17 +1,18 @@
 -- The membership poll. Renews the node's stamp, tags data that is new, and returns the node's view of the cluster.
 --#include lib/membership
 local newTag, serverMaxTtl, v1Identity, server, reachableNodes, leaveExpired, sentinels = unpack(ARGV)
+local serverConfirmedAt, confirmedWithinMs, serverTemplate = tonumber(ARGV[8]), tonumber(ARGV[9]), ARGV[10]
 -- Servers report the nodes that they can reach every two seconds.
 local REACHABILITY_MS = 5000
 
 local function promotionOf(tag) return string.match(tag, '^[^/]*/([^/]*)/') end
 local function termOf(tag) return string.match(tag, '@([^/]*)') end
 
+local renewedAt, text = string.match(call('GET', MEMBERSHIP_BACKUP_KEY) or '', '^(%d+) (.*)$')
 -- Restore a stamp that expired because no server was running. If it expired early, the clock jumped: leave it lost.
 if membership == '' then
-  local renewedAt, text = string.match(call('GET', MEMBERSHIP_BACKUP_KEY) or '', '^(%d+) (.*)$')
   if renewedAt and clock >= tonumber(renewedAt) + tonumber(MEMBERSHIP_PX) * 1000 then
-    if leaveExpired == '1' then return { status(), '', '0', '0', '', 'none', '', '' } end
+    if leaveExpired == '1' then return { status(), '', '0', '0', '', 'none', '', '', '' } end
     membership = text
   end
 end
@@ -25,6 +26,18 @@ if tag and promotionOf(newTag) ~= '' and promotionOf(tag) ~= promotionOf(newTag)
 -- cluster that has other Sentinels, or none.
 local isOwnGroup = sentinels ~= '' and (not tag or find(call('GET', RECORD_KEY) or sentinels, sentinels, 1, true))
 if tag and isOwnGroup and termOf(tag) ~= termOf(newTag) then tag = nil end
+
+-- Sentinels that have forgotten a failover name the old term again. So a tag also ends if its confirmations have a break.
+local keyTemplate = ''
+if isOwnGroup then
+  local confirmedTag, confirmedAt, template = string.match(call('GET', TENURE_KEY) or '', '^(%S+) (%d+) (.*)$')
+  -- Servers of 0.9.0 record no confirmations, but poll only while they have one.
+  if not tag or confirmedTag ~= tag then confirmedAt, template = renewedAt or 0, '' end
+  if confirmedWithinMs and clock - confirmedAt > confirmedWithinMs * 1000 then tag = nil end
+  confirmedAt = tag and math.min(clock, math.max(confirmedAt, serverConfirmedAt)) or clock
+  keyTemplate = tag and template ~= '' and template or serverTemplate
+  call('SET', TENURE_KEY, (tag or newTag) .. format(' %.0f ', confirmedAt) .. keyTemplate)
+end
 if not tag then
   tag = newTag
   call('DEL', RECORD_KEY, PROPOSAL_KEY, REACHABILITY_KEY)
@@ -86,5 +99,6 @@ return {
   call('GET', V1_CONFIGURATION_KEY) or '',
   isV1Voter and 'voter' or v1Admission and 'present' or 'none',
   table.concat(reachedByOthers, ' '),
-  otherDatabase()
+  otherDatabase(),
+  keyTemplate
 }

@@ -54,8 +54,11 @@ describe('servers on a Redis with Sentinel', () => {
     const cutSentinels = (): void => {
       for (const link of sentinels) link.delayMs = () => undefined;
     };
+    const refuseSentinels = (isRefused: boolean): void => {
+      for (const link of sentinels) link.isRefused = () => isRefused;
+    };
     const problem = () => store.nodes.blockingReason();
-    return { clock, cutSentinels, events, node, nodes, problem, store, on: new StoreOperations(() => store) };
+    return { clock, cutSentinels, events, node, nodes, problem, refuseSentinels, store, on: new StoreOperations(() => store) };
   }
 
   async function during<Result>(work: Promise<Result>, forMs = 10): Promise<Result> {
@@ -175,6 +178,108 @@ describe('servers on a Redis with Sentinel', () => {
     const late = start();
     await world.advance(500);
     expect((await during(late.on.acquire('x', holder('two')))).kind).to.equal('unavailable');
+  });
+
+  describe('whose Sentinels forget', () => {
+    function restartAll(epoch: number, host: string): void {
+      for (const sentinel of group.sentinels) sentinel.restart(epoch, at(host));
+    }
+
+    it('pause on an old primary that is named in its old term again, and then all grant', async () => {
+      const second = start();
+      first.refuseSentinels(true);
+      await failOver('b');
+      await world.advance(PAUSE_MS + 500);
+      await during(second.on.granted('x', holder('one')));
+      second.refuseSentinels(true);
+      restartAll(0, 'a');
+      first.refuseSentinels(false);
+      await world.advance(1_000);
+      expect((await during(first.on.acquire('x', holder('two')))).kind).to.equal('unavailable');
+      second.refuseSentinels(false);
+      await world.advance(PAUSE_MS + 1_000);
+      expect([first.problem(), second.problem()]).to.deep.equal([undefined, undefined]);
+    });
+
+    it('neither extend nor grant on a new primary while the old one keeps being confirmed', async () => {
+      const token = await during(first.on.granted('x', holder('one')));
+      const second = start();
+      group.promote(at('b'));
+      for (let turn = 0; turn < (2 * PAUSE_MS) / 1_000; turn += 1) {
+        const isOld = turn % 2 === 1;
+        restartAll(isOld ? 0 : 1, isOld ? 'a' : 'b');
+        first.refuseSentinels(!isOld);
+        second.refuseSentinels(isOld);
+        await world.advance(1_000);
+        expect(first.problem()).to.equal(undefined);
+        expect(await during(second.on.extend('x', 'one', token))).to.equal('unknown');
+        expect((await during(second.on.acquire('y', holder('two')))).kind).to.equal('unavailable');
+      }
+    });
+
+    it('extend nothing on the strength of answers from the first T of a failover', async () => {
+      const token = await during(first.on.granted('x', holder('one')));
+      await failOver('b');
+      await world.advance(T - 1_000);
+      first.refuseSentinels(true);
+      await world.advance(2_200);
+      expect(first.store.nodes.report()[0]).to.include({ state: 'quarantined' });
+      expect(await during(first.on.extend('x', 'one', token))).to.equal('unknown');
+    });
+
+    it('replace a tag that a server of 0.9.0 has kept on a superseded primary', async () => {
+      await failOver('b');
+      await world.advance(PAUSE_MS + 500);
+      restartAll(0, 'a');
+      const { clockUs, keys } = at('a');
+      const before = keys.get(BOOKKEEPING.stamp);
+      keys.delete(BOOKKEEPING.tenure);
+      keys.set(BOOKKEEPING.memory, `${clockUs} ${before}`);
+      await world.advance(1_000);
+      expect(keys.get(BOOKKEEPING.stamp)).to.not.equal(before);
+      await world.advance(PAUSE_MS + 500);
+      expect(first.problem()).to.equal(undefined);
+    });
+
+    for (const apartMs of [1, 700, 10_000]) {
+      it(`do not pause when they restart ${apartMs} ms apart, also at a server that starts then`, async () => {
+        await world.advance(60_000);
+        for (const sentinel of group.sentinels) {
+          await world.advance(apartMs);
+          sentinel.restart();
+        }
+        const late = start();
+        await world.advance(T);
+        expect([first.problem(), late.problem()]).to.deep.equal([undefined, undefined]);
+        expect(first.events.map(({ kind }) => kind)).to.not.include('node_down');
+      });
+    }
+
+    it('pause after a time without servers only if most Sentinels have restarted in it', async () => {
+      await world.advance(10_000);
+      for (const restarts of [1, 2]) {
+        void first.store.close();
+        await world.advance(30_000);
+        for (const sentinel of group.sentinels.slice(0, restarts)) sentinel.restart();
+        first = start();
+        await world.advance(T);
+        expect(first.problem() !== undefined, `paused after ${restarts}`).to.equal(restarts === 2);
+      }
+    });
+  });
+
+  it('grant under another key template only after the leases that were extended during the pause', async () => {
+    const token = await during(first.on.granted('x', holder('one')));
+    await failOver('b');
+    const changed = start({ keyTemplate: 'locks:{ns}:{name}' });
+    await world.advance(15_000);
+    expect(await during(first.on.extend('x', 'one', token, TTL_MS))).to.equal('renewed');
+    expect(changed.store.nodes.canExtend()).to.equal(false);
+    void first.store.close();
+    await world.advance(TTL_MS - 100);
+    expect((await during(changed.on.acquire('x', holder('two')))).kind).to.equal('unavailable');
+    await world.advance(5_000);
+    expect((await during(changed.on.granted('x', holder('two')))) > token).to.equal(true);
   });
 
   it('use no process at the primary’s address that the Sentinels do not know', async () => {

@@ -6,7 +6,7 @@ import { PrimaryWatch } from '../../../../../../../server/src/store/redlock/coor
 const T = 3_000;
 
 function says(id: string, host: string, epoch: number, identity = `run-${host}`) {
-  const master = { host, port: 6379, epoch: String(epoch), identity };
+  const master = { host, port: 6379, epoch: String(epoch), identity, ageMs: 60_000 };
   return { kind: 'replies' as const, id, before: master, address: { host, port: 6379 }, after: master };
 }
 
@@ -18,10 +18,10 @@ async function watching(...replies: (ReturnType<typeof says> | undefined)[]) {
     link.delayMs = () => replies[at] && 1;
     return link;
   });
-  const watch = new PrimaryWatch(links, T, clock, () => undefined);
+  const watch = new PrimaryWatch(links, { clock, confirmedMs: T, clockRateDrift: 0 }, () => undefined);
   watch.start();
   await clock.advance(10);
-  return { clock, links, replies, watch, host: (identity?: string) => watch.confirmation(identity)?.primary.host };
+  return { clock, links, replies, watch, host: (identity?: string) => watch.confirmations(identity)[0]?.primary.host };
 }
 
 describe('the watch of a group’s primary', () => {
@@ -48,6 +48,14 @@ describe('the watch of a group’s primary', () => {
   it('takes the new address from a Sentinel that still leads the failover', async () => {
     const leader = { ...says('1', 'a', 1), address: { host: 'b', port: 6379 } };
     expect((await watching(leader, says('2', 'b', 1), undefined)).host('run-b')).to.equal('b');
+  });
+
+  it('does not take a leader’s age for that of the new primary', async () => {
+    const leader = { ...says('1', 'a', 1), address: { host: 'b', port: 6379 } };
+    const { clock, watch } = await watching(leader, says('2', 'b', 1), undefined);
+    const startMs = clock.nowMs();
+    await clock.advance(2 * T);
+    expect(watch.confirmations()[0]?.sinceMs).to.be.closeTo(startMs, 10);
   });
 
   it('ignores replies between which the epoch changed', async () => {
