@@ -90,8 +90,9 @@ export class RedisGroup {
     });
   }
 
-  async restartSentinel(sentinel: RedisServer): Promise<void> {
-    await sentinel.restart();
+  /** With `fromTemplate`, the Sentinel gets its first file again, and so forgets every failover. */
+  async restartSentinel(sentinel: RedisServer, { fromTemplate = false } = {}): Promise<void> {
+    await sentinel.restart({ fromTemplate });
     await this.#hurry(sentinel);
   }
 

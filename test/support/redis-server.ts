@@ -49,7 +49,7 @@ export interface RedisServer {
   pause(): void;
   resume(): void;
   /** Restarts on the same port and data directory. Kills the process first if it still runs. */
-  restart(options?: { readonly empty?: boolean }): Promise<void>;
+  restart(options?: { readonly empty?: boolean; readonly fromTemplate?: boolean }): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -147,9 +147,10 @@ class RunningRedis implements RedisServer {
     this.#child?.signal('SIGCONT');
   }
 
-  async restart(options: { readonly empty?: boolean } = {}): Promise<void> {
+  async restart(options: { readonly empty?: boolean; readonly fromTemplate?: boolean } = {}): Promise<void> {
     await this.kill();
     this.#disconnect();
+    if (options.fromTemplate) writeFileSync(join(this.directory, CONFIG_FILE), `${this.options.file?.join('\n')}\n`);
     if (options.empty === true) {
       await rm(join(this.directory, 'data'), { recursive: true, force: true });
       await rm(join(this.directory, 'dump.rdb'), { force: true });

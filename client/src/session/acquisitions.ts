@@ -168,7 +168,7 @@ export class Acquisitions {
     const receivedAtMs = this.ctx.clock.nowMs();
     this.#settle(acquisition);
     // If the denial has no details, report the last queue status instead.
-    const last = holder === undefined && position === 0 ? view : { holder, position, receivedAtMs };
+    const last = holder === undefined && position === 0 && !storeProblem ? view : { holder, position, receivedAtMs };
     acquisition.sink.denied({ ...last, suspectedDeadlock, storeProblem });
   }
 

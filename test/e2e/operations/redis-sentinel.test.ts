@@ -13,10 +13,11 @@ import { pageText } from '#support/markdown-blocks.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { RedisGroup } from '#support/redis-group.js';
 import { startRedis } from '#support/redis-server.js';
-import { V0_8 } from '#support/releases.js';
+import { V0_8, V0_9 } from '#support/releases.js';
 import { ANY_PORTS, canGrant, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { WallClock } from '#support/wall-clock.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
+import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 
 /** Makes a pause last about seven seconds. */
 const SHORT = ['--max-ttl', '3s', '--default-ttl', '3s', '--redis-window', '1s'];
@@ -113,6 +114,25 @@ describe('Redis with Sentinel', function () {
     await nextToken(server);
   });
 
+  it('joins a server of 0.9.0 without a pause, also when the Sentinels restart one at a time', async () => {
+    const deployment = await deploy({ args: SHORT });
+    const { group } = deployment;
+    const old = await started(V0_9.startServer({ args: [...deployment.flags(), ...SHORT] }));
+    await declareNewCluster(old.address);
+    await nextToken(old);
+    const stamp = () => deployment.redis(1).client.get(nodeKeys('default').membership);
+    const before = await stamp();
+    const server = await deployment.launch();
+    await nextToken(server);
+    for (const sentinel of group.sentinels) await group.restartSentinel(sentinel, { fromTemplate: true });
+    // The servers may use the old Sentinels' answers for three more seconds.
+    await elapsed(3_000);
+    for (const each of [server, old, await deployment.launch()]) await nextToken(each);
+    expect(await stamp())
+      .to.be.a('string')
+      .and.equal(before);
+  });
+
   it('has separate credentials and TLS files for Sentinels, and rereads them', async () => {
     const [tls, next] = [makeCertificates(), makeCertificates()];
     cleanUps.push(tls.remove, next.remove);
@@ -202,7 +222,13 @@ describe('Redis with Sentinel', function () {
     expect(mixed.stderr).to.include('no majority of the Sentinels');
 
     await group.sentinels[2]?.client.call('ACL', 'SETUSER', 'default', '-sentinel|myid');
+    await group.redises[1]?.client.config('SET', 'maxmemory-policy', 'volatile-lru');
+    await lagging?.client.call('ACL', 'SETUSER', 'default', '-pexpire');
     const denied = await checkGroup(urls);
+    expect(denied.stdout).to.include(
+      `replica 127.0.0.1:${group.redises[1]?.port}: has the eviction policy volatile-lru`,
+    );
+    expect(denied.stdout).to.include(`replica 127.0.0.1:${lagging?.port}: denies this user the command pexpire`);
     expect(denied.code).to.equal(0);
     expect(denied.stdout).to.include('the ACL must allow the command sentinel myid');
   });

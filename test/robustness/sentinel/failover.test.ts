@@ -117,6 +117,26 @@ describe('a Redis group under faults', function () {
     expect(await old.client.info('replication')).to.match(/master_replid2:0{40}/);
   });
 
+  it('has one holder, and no stuck server, when the Sentinels forget a failover', async () => {
+    await deploy('12s', 1);
+    const { group } = deployment;
+    const { relays, ...config } = await relayed();
+    const cutOff = await deployment.addServer(config);
+    const old = await group.primary();
+    const links = [...relays, ...Object.values(group.relaysOf(old))];
+    for (const link of links) link.cut(true);
+    await group.primary(old);
+    const held = await take(deployment.server(1), 'held');
+    // Only the server that knows nothing of the other primary may poll the old one at first.
+    deployment.server(1).signal('SIGSTOP');
+    await Promise.all(group.sentinels.map((sentinel) => sentinel.kill()));
+    for (const link of links) link.heal();
+    await Promise.all(group.sentinels.map((sentinel) => group.restartSentinel(sentinel, { fromTemplate: true })));
+    await succeed(held, cutOff, 'held').finally(() => deployment.server(1).signal('SIGCONT'));
+    await take(deployment.server(1), 'free');
+    expect(await group.primary()).to.equal(old);
+  });
+
   it('changes the list of Sentinels once the servers with the old list have stopped', async () => {
     await deploy('8s', 1);
     const list = deployment.urls.map((url, index) => `other-${index}=${url}`).join();

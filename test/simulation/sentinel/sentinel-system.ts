@@ -47,7 +47,12 @@ function scenarioFor(random: SeededRandom): SentinelScenario {
     sentinels: random.pick([3, 3, 5]),
     servers: random.pick([2, 2, 3]),
     meanFaultEveryMs: random.pick([100, 200, 400]),
-    faultWeights: random.pick([{ failOver: 6 }, { split: 10 }, { failBack: 20 }, { forgetFailover: 20 }] as Scenario['faultWeights'][]),
+    faultWeights: random.pick([
+      { failOver: 6 },
+      { split: 10 },
+      { failBack: 20 },
+      { forgetFailover: 20 },
+    ] as Scenario['faultWeights'][]),
     graceMs: random.pick([1_500, 5_000]),
     grants: 1_000,
     resources: names(random.pick([1, 2, 4])),

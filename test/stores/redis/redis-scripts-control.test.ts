@@ -126,7 +126,10 @@ describe('the control scripts of a Redis node', () => {
 
     it('take the last poll for the confirmation of a tag that only servers of 0.9.0 have used', async () => {
       const { clockUs, stamp } = (await pollIn('1-a', 'one')).status;
-      for (const [agoS, nonce] of [[1, 'one'], [200, 'two']] as const) {
+      for (const [agoS, nonce] of [
+        [1, 'one'],
+        [200, 'two'],
+      ] as const) {
         await redis.client.del(bookkeeping('tenure'));
         await redis.client.set(bookkeeping('memory'), `${clockUs - agoS * 1e6} ${stamp}`);
         expect(await nonceAfter('two', { confirmedWithinMs: 100_000 })).to.equal(nonce);
@@ -134,7 +137,12 @@ describe('the control scripts of a Redis node', () => {
     });
 
     it('report the first key template of each tag', async () => {
-      for (const [term, keyTemplate, first] of [['1-a', undefined, ''], ['1-a', 'a', 'a'], ['1-a', 'b', 'a'], ['2-a', 'b', 'b']] as const) {
+      for (const [term, keyTemplate, first] of [
+        ['1-a', undefined, ''],
+        ['1-a', 'a', 'a'],
+        ['1-a', 'b', 'a'],
+        ['2-a', 'b', 'b'],
+      ] as const) {
         const { outcome } = await poll('one', { tag: tagIn(term, 'one'), sentinels: SENTINELS, keyTemplate });
         expect(outcome).to.include({ keyTemplate: first });
       }

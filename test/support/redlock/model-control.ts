@@ -147,7 +147,8 @@ function renewTenure(
   const stored: StoredTenure = JSON.parse(keys.get(BOOKKEEPING.tenure) ?? '{}');
   const renewedUs = Number.parseInt(keys.get(BOOKKEEPING.memory) ?? '0', 10);
   const last = stored.tag === tag ? stored : { atUs: renewedUs, keyTemplate: '' };
-  const isKept = tag !== undefined && termOf(tag) === termOf(command.tag) && clockUs - last.atUs <= confirmedWithinMs * 1_000;
+  const isKept =
+    tag !== undefined && termOf(tag) === termOf(command.tag) && clockUs - last.atUs <= confirmedWithinMs * 1_000;
   const tenure = isKept
     ? { tag, atUs: Math.min(clockUs, Math.max(last.atUs, confirmedUs)), keyTemplate: last.keyTemplate || keyTemplate }
     : { tag: command.tag, atUs: clockUs, keyTemplate };

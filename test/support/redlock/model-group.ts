@@ -115,7 +115,10 @@ export class ModelGroup {
       (address, index) => new ModelRedis(world, GROUP, { ...options(), address, life: 1_000 * (index + 1) }),
     );
     this.primary = this.at({ host: 'a' });
-    this.sentinels = Array.from({ length: sentinels }, (_, index) => new ModelSentinel(`s${index + 1}`, this.primary, world));
+    this.sentinels = Array.from(
+      { length: sentinels },
+      (_, index) => new ModelSentinel(`s${index + 1}`, this.primary, world),
+    );
     for (const redis of this.redises) this.follow(redis);
   }
 

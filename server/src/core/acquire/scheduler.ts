@@ -312,9 +312,11 @@ export class Scheduler {
 
   #endDenied(request: LeaseRequest, reason: DeniedReason, taken?: Resource): void {
     const held = taken ?? request.places.find(({ resource }) => resource.holder !== undefined)?.resource;
-    const holder = (held ?? request.resource).describeHolder(this.#ctx.nowMs());
     const suspectedDeadlock = reason === 'wait_expired' ? this.deadlocks.suspicions.explanationOf(request) : undefined;
     const storeProblem = reason === 'wait_expired' ? this.#outageOf(request) : undefined;
+    // A holder that the store named before its outage may have gone since.
+    const isOutdated = storeProblem !== undefined && held === undefined;
+    const holder = isOutdated ? undefined : (held ?? request.resource).describeHolder(this.#ctx.nowMs());
     const details = { reason, holder, position: request.sentPosition, ...(storeProblem && { storeProblem }) };
     request.owner.notify(request, { kind: 'denied', ...details, ...(suspectedDeadlock && { suspectedDeadlock }) });
     this.#waiting.leave(request);
@@ -336,9 +338,9 @@ export class Scheduler {
     else this.#fail(request, storeUnavailable(storeProblem));
   }
 
-  /** Until the store has answered for a resource, a known outage shows that the request in front will fail too. */
-  #storeProblemOf({ refusals, storeProblem }: Resource): string | undefined {
-    return storeProblem ?? (refusals === 0 ? this.#ctx.ports.store.nodes?.blockingReason() : undefined);
+  /** A known outage also counts for a resource whose waiters have not asked the store since it began. */
+  #storeProblemOf({ storeProblem }: Resource): string | undefined {
+    return storeProblem ?? this.#ctx.ports.store.nodes?.blockingReason();
   }
 
   /**

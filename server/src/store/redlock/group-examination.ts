@@ -94,23 +94,26 @@ async function examineSentinel(connection: Connection, group: string): Promise<S
   };
 }
 
-/** Checks that this server can log in to a replica, and compares the replica's clock with the primary's. */
+/** Examines a replica like the primary, and compares their clocks. Nothing is an error, because grants still work. */
 async function examineReplica(
-  { address, tls, clock }: IoredisNodeOptions,
+  node: IoredisNodeOptions,
   replica: HostPort,
-  { status, receivedMs }: UsableNode,
+  primary: UsableNode,
   clockLagMs: number,
 ): Promise<readonly Symptom[]> {
-  const offset = await visit({ address: addressAt(address, replica), tls }, clock, async (connection) => {
-    const refused = await connection.logIn();
-    if (refused !== undefined) return refused.message;
-    const time = await connection.ask('time');
-    if (time.kind === 'fault') return time.fault.message;
-    const [seconds, micros] = time.reply as readonly string[];
-    return (Number(seconds) * 1e6 + Number(micros) - status.clockUs) / 1_000 - (clock.nowMs() - receivedMs);
+  const id = `replica ${hostPortText(replica)}`;
+  const { found, symptoms } = await examineNode({
+    ...node,
+    id,
+    address: addressAt(node.address, replica),
+    isReplica: true,
   });
-  const warning = { severity: 'warning', subject: `replica ${hostPortText(replica)}` } as const;
-  if (typeof offset === 'string') return [{ ...warning, finding: offset, remedy: 'servers need it after a failover' }];
-  const finding = `its clock is ${Math.round(offset)} ms away from the primary's, so a failover is unsafe`;
-  return Math.abs(offset) > clockLagMs ? [{ ...warning, finding, remedy: 'synchronise both' }] : [];
+  const warning = { severity: 'warning', subject: id } as const;
+  if (typeof found === 'string') return [{ ...warning, finding: found, remedy: 'servers need it after a failover' }];
+  const findings = symptoms.map((each) => (each.severity === 'error' ? { ...each, ...warning } : each));
+  const offsetMs = (found.status.clockUs - primary.status.clockUs) / 1_000 - (found.receivedMs - primary.receivedMs);
+  const finding = `its clock is ${Math.round(offsetMs)} ms away from the primary's, so a failover is unsafe`;
+  return Math.abs(offsetMs) > clockLagMs
+    ? [...findings, { ...warning, finding, remedy: 'synchronise both' }]
+    : findings;
 }

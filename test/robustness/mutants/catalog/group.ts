@@ -4,6 +4,7 @@ import type { Mutant } from '../mutant.js';
 const COORDINATOR = 'server/src/store/redlock/coordinator';
 const WATCH = `${COORDINATOR}/group/primary-watch.ts`;
 const NODE = `${COORDINATOR}/group/group-node.ts`;
+const TENURE = `${COORDINATOR}/group/tenure.ts`;
 const SYNC = `${COORDINATOR}/members/record-sync.ts`;
 const VIEW = `${COORDINATOR}/members/cluster-view.ts`;
 const LUA = 'server/src/store/redlock/node/scripts/lua';
@@ -56,7 +57,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-confirmation-begins',
     title: 'a confirmation counts from its question',
-    edits: [{ file: WATCH, original: 'answer, question.askedMs)', replacement: 'answer, this.clock.nowMs())' }],
+    edits: [{ file: WATCH, original: 'answer, question.askedMs)', replacement: 'answer, this.timing.clock.nowMs())' }],
     test: 'counts a confirmation from the oldest question of its majority',
   },
   {
@@ -93,6 +94,64 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'a primary in another term gets a new tag (Lua)',
     edits: [{ file: `${LUA}/poll.lua`, original: 'termOf(tag) ~= termOf(newTag)', replacement: 'false' }],
     test: 'retag a primary in another term, unless its record has other Sentinels',
+  },
+  {
+    id: 'group-forgotten',
+    title: 'a tag ends if its confirmations have a break',
+    edits: [{ file: NODE, original: 'link.isTagChecked ? undefined : withinMs', replacement: 'undefined' }],
+    test: 'pause on an old primary that is named in its old term again, and then all grant',
+  },
+  {
+    id: 'group-forgotten-script',
+    title: 'a tag ends if its confirmations have a break (Lua)',
+    edits: [{ file: `${LUA}/poll.lua`, original: 'if confirmedWithinMs and', replacement: 'if false and' }],
+    test: 'retag a primary whose last confirmation is too old, however recently it was polled',
+  },
+  {
+    id: 'group-tenure-break',
+    title: 'a tenure ends if its confirmations have a break',
+    edits: [{ file: TENURE, original: 'sinceMs <= this.untilMs', replacement: 'true' }],
+    test: 'continues only with a majority that has named the primary since the last confirmation ended',
+  },
+  {
+    id: 'group-established',
+    title: 'a new primary is used only after a majority has named it for longer than T',
+    edits: [{ file: TENURE, original: 'long !== undefined', replacement: 'true' }],
+    test: 'neither extend nor grant on a new primary while the old one keeps being confirmed',
+  },
+  {
+    id: 'group-established-wait',
+    title: 'extensions need a confirmation that was asked for after the first T',
+    edits: [
+      { file: TENURE, original: 'if (this.#isEstablished) return this.#period', replacement: 'return this.#period' },
+    ],
+    test: 'extend nothing on the strength of answers from the first T of a failover',
+  },
+  {
+    id: 'group-leader-age',
+    title: 'the age that a leader reports is not that of the new primary',
+    edits: [{ file: WATCH, original: 'if (!isLeading(replies)) return', replacement: 'return' }],
+    test: 'does not take a leader’s age for that of the new primary',
+  },
+  {
+    id: 'group-superseded',
+    title: 'a primary with the record of an earlier bootstrap gets a new tag',
+    edits: [{ file: SYNC, original: 'if (isSuperseded &&', replacement: 'if (false &&' }],
+    test: 'replace a tag that a server of 0.9.0 has kept on a superseded primary',
+  },
+  {
+    id: 'group-pause-keys',
+    title: 'leases are extended under one key template during a pause',
+    edits: [{ file: SYNC, original: 'lastPoll?.keyTemplate !== settings.keyTemplate', replacement: 'false' }],
+    test: 'grant under another key template only after the leases that were extended during the pause',
+  },
+  {
+    id: 'group-other-keys',
+    title: 'a bootstrap under another key template suspends grants',
+    edits: [
+      { file: `${COORDINATOR}/members/member-recovery.ts`, original: '= hasOtherKeys ?', replacement: '= false ?' },
+    ],
+    test: 'grant under another key template only after the leases that were extended during the pause',
   },
   {
     id: 'group-longer-pause',

@@ -40,13 +40,18 @@ export interface NodeExamination {
   readonly symptoms: readonly Symptom[];
 }
 
+interface ExaminedNode extends IoredisNodeOptions {
+  /** Set for a group's replica, which must be fit to become the primary, but takes no write. */
+  readonly isReplica?: boolean;
+}
+
 type Report = (severity: Symptom['severity'], finding: string, remedy: string) => void;
 
 /**
  * Checks one Redis node's health, settings and permissions, for `--check` and `holdfast doctor`. Uses a new connection,
  * and leaves no key behind. Never rejects.
  */
-export async function examineNode(options: IoredisNodeOptions): Promise<NodeExamination> {
+export async function examineNode(options: ExaminedNode): Promise<NodeExamination> {
   const { id, address, clock } = options;
   const symptoms: Symptom[] = [];
   const report: Report = (severity, finding, remedy) => void symptoms.push({ severity, subject: id, finding, remedy });
@@ -76,11 +81,7 @@ export function visit<T>(
   });
 }
 
-async function examine(
-  connection: Connection,
-  options: IoredisNodeOptions,
-  report: Report,
-): Promise<UsableNode | string> {
+async function examine(connection: Connection, options: ExaminedNode, report: Report): Promise<UsableNode | string> {
   // `introduce` logs in and selects the database.
   const refused = await connection.introduce();
   if (refused !== undefined) return refused.message;
@@ -88,7 +89,7 @@ async function examine(
   const info = await connection.ask('info');
   const tookMs = Math.round(options.clock.nowMs() - askedAtMs);
   if (info.kind === 'fault') return info.fault.message;
-  const inspection = inspect(String(info.reply));
+  const inspection = inspect(String(info.reply), options.isReplica);
   if (inspection.kind === 'unfit') return inspection.fault.message;
   if (tookMs > SLOW_MS) report('warning', `takes ${tookMs} ms to answer`, 'check its load and the network');
   reportState(String(info.reply), report);
@@ -109,14 +110,14 @@ async function examine(
 /** Runs `probe.lua`, which tests whether this user could grant a lock. Runs it by SHA, like every other script. */
 async function probe(
   connection: Connection,
-  options: IoredisNodeOptions,
+  options: ExaminedNode,
   facts: NodeFacts,
 ): Promise<Omit<UsableNode, 'replicas'> | string> {
   const text = `${scriptBeginning(scriptConstants(options, facts.identity))}\n${luaSource('probe')}`;
   const loaded = await connection.ask('script', 'load', text);
   if (loaded.kind === 'fault') return loaded.fault.message;
   const sampleKey = new LockKeys(options.settings.keyTemplate).keyOf(resourceKey('default', 'probe'));
-  const outcome = await connection.ask('evalsha', String(loaded.reply), '0', sampleKey);
+  const outcome = await connection.ask('evalsha', String(loaded.reply), '0', sampleKey, options.isReplica ? '1' : '0');
   if (outcome.kind === 'fault') return outcome.fault.message;
   const reply = readControlReply(outcome.reply);
   const { details } = reply;

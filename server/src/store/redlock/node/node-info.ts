@@ -19,15 +19,15 @@ export function isSentinel(info: string): boolean {
   return /^(?:redis|server)_mode:sentinel\b/m.test(info);
 }
 
-/** Parses an `INFO` reply and checks that the node is suitable for locks. */
-export function inspect(info: string): Inspection {
+/** Parses an `INFO` reply and checks that the node is suitable for locks, or for a replica, would be once promoted. */
+export function inspect(info: string, isReplica = false): Inspection {
   const fields = new Map<string, string>();
   for (const line of info.split('\n')) {
     const at = line.indexOf(':');
     if (at > 0) fields.set(line.slice(0, at), line.slice(at + 1).trimEnd());
   }
   const field = (name: string): string => fields.get(name) ?? '';
-  const fault = isSentinel(info) ? SENTINEL : findUnsuitability(field);
+  const fault = isSentinel(info) ? SENTINEL : findUnsuitability(field, isReplica);
   if (fault !== undefined) return { kind: 'unfit', fault };
   // Servers of release 0.1.0 recognise a node by `v1Identity`.
   return {
@@ -46,7 +46,7 @@ export function inspect(info: string): Inspection {
 
 type Field = (name: string) => string;
 
-function findUnsuitability(field: Field): NodeFault | undefined {
+function findUnsuitability(field: Field, isReplica: boolean): NodeFault | undefined {
   const unsuitable = (message: string): NodeFault => ({ kind: 'unsuitable', message });
   const policy = field('maxmemory_policy');
   // Valkey 8 reports `server_mode`, unless it runs in Redis compatibility mode.
@@ -56,7 +56,7 @@ function findUnsuitability(field: Field): NodeFault | undefined {
     return unsuitable('does not report run_id and master_replid in INFO');
   if (mode !== 'standalone') return unsuitable(`runs in ${mode === 'cluster' ? mode : 'another'} mode, not standalone`);
   if (!newEnough(field)) return unsuitable(`is ${versionOf(field)}; it must be Redis ${MINIMUM_MAJOR}.0 or Valkey`);
-  if (field('role') !== 'master') return { kind: 'read_only', message: 'is a replica' };
+  if (!isReplica && field('role') !== 'master') return { kind: 'read_only', message: 'is a replica' };
   if (policy !== POLICY) {
     const shown = POLICIES.test(policy) ? policy : '(unknown)';
     return unsuitable(`has the eviction policy ${shown}; it must be ${POLICY}`);

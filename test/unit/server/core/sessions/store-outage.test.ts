@@ -95,6 +95,21 @@ describe('core: a store outage', () => {
     expect(client.all('resumed').at(-1)).to.include({ heartbeatIntervalMs: TTL_MS / 6 });
   });
 
+  it('is named when a wait ends in a pause, instead of the holder that the store reported earlier', async () => {
+    const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
+    await holder(first);
+    const nodes = new ScriptedNodes([nodeReport()], 1);
+    Object.defineProperty(second.store, 'nodes', { value: nodes });
+    const client = await second.client('bob');
+    const [early = 0, ...late] = [500, 2_000, 1_500].map((waitMs) => client.acquire('r', { waitMs }));
+    await second.clock.advance(1_000);
+    expect(client.answer('denied', early)).to.have.nested.property('holder.clientName', 'ada');
+    nodes.doubt = 'database failover: nothing is granted for another 60 s';
+    await second.clock.advance(1_100);
+    for (const id of late)
+      expect(client.answer('denied', id)).to.include({ holder: undefined, storeProblem: nodes.doubt });
+  });
+
   it('is named when a wait ends behind a hanging call, but not behind a holder', async () => {
     const rig = new CoreRig();
     const { client } = await holder(rig);

@@ -85,11 +85,14 @@ export class GroupNode implements RedisNode {
     const { clock, clockRateDrift, confirmedMs } = this.ports;
     const confirmedUs = Math.max(0, this.#notAfterUs(link) - confirmedMs * 1_000);
     const withinMs = Math.floor((clock.nowMs() - link.tenure.sinceMs + confirmedMs) * (1 - clockRateDrift));
-    link.node.command({ ...poll, confirmedUs, confirmedWithinMs: link.isTagChecked ? undefined : withinMs }, (reply) => {
-      // A poll that leaves the stamp empty has checked nothing.
-      if (reply.kind === 'done' && reply.status.stamp !== '') link.isTagChecked = true;
-      answered(reply);
-    });
+    link.node.command(
+      { ...poll, confirmedUs, confirmedWithinMs: link.isTagChecked ? undefined : withinMs },
+      (reply) => {
+        // A poll that leaves the stamp empty has checked nothing.
+        if (reply.kind === 'done' && reply.status.stamp !== '') link.isTagChecked = true;
+        answered(reply);
+      },
+    );
   }
 
   get messagingFault(): string | undefined {

@@ -111,7 +111,8 @@ export class MemberRecovery {
     if (Object.keys(seats).length < nodes.length || nowUs === undefined) return false;
     const first = bootstrapRecord(view, seats, nowUs, this.#newKey());
     // A group's leases are extended during its pause. If that was under other keys, grants must wait for them.
-    const hasOtherKeys = settings.group !== undefined && nodes[0]?.tracker.lastPoll?.keyTemplate !== settings.keyTemplate;
+    const hasOtherKeys =
+      settings.group !== undefined && nodes[0]?.tracker.lastPoll?.keyTemplate !== settings.keyTemplate;
     const record = hasOtherKeys ? { ...first, closedSince: first.generation } : first;
     // Ignore an accepted bootstrap record whose tags are mostly lost, or Paxos would propose it forever.
     const isLost = (other: ClusterRecord): boolean =>

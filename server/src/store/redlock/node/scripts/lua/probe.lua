@@ -2,7 +2,7 @@
 -- Fails like a grant would, or returns what the ACL denies, the cluster record, another database with this cluster,
 -- and whether the user may use the hints channel.
 --#include lib/other-database
-local sampleLockKey = ARGV[1]
+local sampleLockKey, isReplica = ARGV[1], ARGV[2] == '1'
 local probeKey = MEMBERSHIP_KEY .. '\0probe'
 
 local function deniedAccess()
@@ -19,8 +19,10 @@ end
 local denied = deniedAccess()
 if denied ~= '' then return { status(), denied } end
 -- Fails on a node that is full, cannot save, or has too few replicas.
-call('SET', probeKey, '1', 'PX', 1000)
-call('DEL', probeKey)
+if not isReplica then
+  call('SET', probeKey, '1', 'PX', 1000)
+  call('DEL', probeKey)
+end
 -- A stamp that expired while no server ran is restored by the next poll.
 if membership == '' then membership = string.match(call('GET', MEMBERSHIP_BACKUP_KEY) or '', '^%d+ (.*)$') or '' end
 

@@ -58,7 +58,17 @@ describe('servers on a Redis with Sentinel', () => {
       for (const link of sentinels) link.isRefused = () => isRefused;
     };
     const problem = () => store.nodes.blockingReason();
-    return { clock, cutSentinels, events, node, nodes, problem, refuseSentinels, store, on: new StoreOperations(() => store) };
+    return {
+      clock,
+      cutSentinels,
+      events,
+      node,
+      nodes,
+      problem,
+      refuseSentinels,
+      store,
+      on: new StoreOperations(() => store),
+    };
   }
 
   async function during<Result>(work: Promise<Result>, forMs = 10): Promise<Result> {
