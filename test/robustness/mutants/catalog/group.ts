@@ -97,6 +97,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'group-forgotten',
+    firstSeed: SENTINEL_SEEDS_FROM + 17,
     title: 'a tag ends if its confirmations have a break',
     edits: [{ file: NODE, original: 'link.isTagChecked ? undefined : withinMs', replacement: 'undefined' }],
     test: 'pause on an old primary that is named in its old term again, and then all grant',
