@@ -66,10 +66,17 @@ for (const [store, config] of STORES) {
         const name = (at: number): string => `Stühle/${cycleIndex}/${at % LENGTH}`;
         const client = (at: number): Client => (at % 2 === 0 ? one : two);
         const leases = await Promise.all(Array.from({ length: LENGTH }, (_each, at) => client(at).acquire(name(at))));
+        const startedMs = performance.now();
+        const asVictim = (error: unknown): readonly number[] => {
+          if (!(error instanceof DeadlockError)) throw error;
+          expect(performance.now() - startedMs).to.be.below(WAIT_MS);
+          return [error.cycle.length];
+        };
+        // After the victim, the others are granted one by one. On a busy machine, that takes most of the time.
         const ends = leases.map((under, at) =>
           client(at)
-            .using(name(at + 1), { under, waitMs: WAIT_MS }, () => [])
-            .catch((error) => (error instanceof DeadlockError ? [error.cycle.length] : Promise.reject(error)))
+            .using(name(at + 1), { under, waitMs: PATIENCE_MS }, () => [])
+            .catch(asVictim)
             .finally(() => under.release()),
         );
         return (await Promise.all(ends)).flat();
