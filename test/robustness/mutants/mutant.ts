@@ -41,12 +41,13 @@ export function lines(...text: readonly string[]): string {
 
 /** Returns why a mutant does not apply to the current sources and tests, or `undefined` if it does. */
 export function checkMutant(mutant: Mutant): string | undefined {
+  if (mutant.test === undefined && mutant.tests === undefined) return 'names neither a test nor test files';
   const stale = mutant.edits.map(checkEdit).find((why) => why !== undefined);
   if (stale !== undefined) return stale;
   const files = testFilesOf(mutant);
   const missing = files.find((file) => !existsSync(join(ROOT, file)));
   if (missing !== undefined) return `test file not found: ${missing}`;
-  return files.length === 0 && hasTests(mutant) ? `no file below test/ has a test "${mutant.test}"` : undefined;
+  return files.length === 0 ? `no file below test/ has a test "${mutant.test}"` : undefined;
 }
 
 /** Returns why an edit does not apply to the current source, or `undefined` if it does. */
@@ -60,11 +61,6 @@ export function checkEdit({ file, original, replacement, everywhere = false }: E
   const names = new Set(source.match(/#?\w+/g));
   const unknown = replacement.match(/(?<=\bthis\.)#?\w+/g)?.find((name) => !names.has(name));
   return unknown === undefined ? undefined : `stale replacement: ${file} has no member ${unknown}`;
-}
-
-/** Whether a test must catch the mutant. */
-export function hasTests({ tests, test }: Mutant): boolean {
-  return tests !== undefined || test !== undefined;
 }
 
 /** Returns the test files to run, relative to the repository root. */

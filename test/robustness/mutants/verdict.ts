@@ -1,7 +1,7 @@
 import { join, relative } from 'node:path';
 import { ROOT } from '#support/project-root.js';
 import { type MochaRun, runMocha } from './mocha-run.js';
-import { checkMutant, type Edit, hasTests, type Mutant, testFilesOf } from './mutant.js';
+import { checkMutant, type Edit, type Mutant, testFilesOf } from './mutant.js';
 import { runSimulator } from './simulator-run.js';
 import { twoAtATime } from './two-at-a-time.js';
 
@@ -28,7 +28,7 @@ const failed = (why: string): Verdict => ({ kind: 'failed', why });
 
 /** Applies a mutant and runs its tests. The named test must fail. */
 export async function testMutant(mutant: Mutant): Promise<Verdict> {
-  const why = hasTests(mutant) ? checkMutant(mutant) : 'names neither a test nor test files';
+  const why = checkMutant(mutant);
   if (why !== undefined) return failed(why);
   return verdictOf(mutant, await runMocha(testFiles([mutant]), titlePattern([mutant]), mutant.edits));
 }
@@ -37,13 +37,13 @@ export function verdictOf({ edits, test, tests, hangs }: Mutant, run: MochaRun):
   if (run.kind === 'broken') return failed(`no test ran: ${run.why}`);
   const what = test === undefined ? `any test of ${tests?.join(', ')}` : `"${test}"`;
   if (run.passed.length + run.failed.length === 0) return failed(`${what} does not exist`);
-  if (!run.patched) return failed(`${what} does not load ${filesOf(edits)}`);
   const invalid = run.failed.find(({ error }) => isInvalidEdit(error));
   if (invalid !== undefined) return failed(`invalid edit: ${invalid.error}`);
   const named = run.failed.filter(({ fullTitle }) => fullTitle.endsWith(test ?? ''));
   const catching = named.find(({ error }) => hangs || !TIMEOUT.test(error));
   if (catching !== undefined) return { kind: 'caught', by: catching.fullTitle, error: catching.error };
   if (named[0] !== undefined) return failed(`timed out, but is not expected to hang: ${named[0].error}`);
+  if (!run.patched) return failed(`${what} does not load ${filesOf(edits)}`);
   const [other] = run.failed;
   if (other !== undefined) return failed(`${what} does not fail, but ${other.fullTitle}: ${other.error}`);
   return failed(`survived: ${what} passes`);
@@ -68,7 +68,7 @@ export async function simulateMutant(mutant: Mutant): Promise<Verdict> {
 
 /** Runs the mutants' tests on the unmodified source. Returns one line per problem. */
 export async function testBaseline(all: readonly Mutant[]): Promise<readonly string[]> {
-  const mutants = all.filter((mutant) => hasTests(mutant) && checkMutant(mutant) === undefined);
+  const mutants = all.filter((mutant) => checkMutant(mutant) === undefined);
   // A mutant that names no test selects every test, which must not extend to the files of the others.
   const groups = [mutants.filter(({ test }) => test !== undefined), mutants.filter(({ test }) => test === undefined)];
   return (await twoAtATime(groups, testGroup)).flat();

@@ -39,6 +39,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
           'new Deadline({ monotonicMs: this.ctx.clock.nowMs(), wallMs: this.ctx.clock.wallMs() }, validity.durationMs)',
       },
     ],
+    test: 'counts from when the request was sent, however late the grant arrives',
     firstSeed: 1,
   },
   {
@@ -76,6 +77,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
         replacement: 'deadline === undefined',
       },
     ],
+    test: 'releases a grant that arrives expired, and retries',
     firstSeed: 29,
   },
   {
@@ -88,6 +90,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
         replacement: lines('    this.#epoch += 1;', '    this.#lastId = this.#offeredId = 0;', ''),
       },
     ],
+    test: 'ignores an anchor from an older stream',
     firstSeed: 1,
   },
   {

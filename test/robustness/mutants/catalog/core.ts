@@ -211,6 +211,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'renewed > 0 ? attachment.anchor.frameId : 0',
       },
     ],
+    test: 'measures an extension from its heartbeat, however late the store responds',
     firstSeed: 31,
   },
   {
@@ -244,6 +245,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: 'server/src/core/leases/lease-ends.ts', original: 'this.scheduler.cancelAll(all);', replacement: '' },
     ],
+    test: 'keeps queue positions only for the grace period',
     firstSeed: 70,
   },
   {
@@ -271,6 +273,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'const calledAtMs = this.#actions.nowMs();',
       },
     ],
+    test: 'does not deliver a grant with too little validity left, and tries again',
     firstSeed: 31,
   },
   {
@@ -300,6 +303,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: 'return Math.ceil(ttlMs);',
       },
     ],
+    test: 'grants a free resource with a validity anchored at a frame the client sent (S3)',
     firstSeed: 1,
   },
   {
@@ -322,6 +326,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: '!extendable',
       },
     ],
+    test: 'never extends a grant the client has not seen',
     firstSeed: 48,
   },
   {
@@ -340,6 +345,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    test: 'frees nothing when a stream ends, and lets the lease expire',
     firstSeed: 1,
   },
   {
@@ -352,6 +358,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: "this.releaseRequest(request, 'expired');",
       },
     ],
+    test: 'frees nothing when a stream ends, and lets the lease expire',
     firstSeed: 158,
   },
   {

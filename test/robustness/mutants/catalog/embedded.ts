@@ -52,6 +52,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'return commit > 0;',
       },
     ],
+    test: 'locks the resource immediately, but sends the grant only when it is durable',
     firstSeed: 1,
   },
   {
@@ -64,6 +65,8 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'row === undefined || this.clock.nowMs() >= row.expiresAtMs - 500) continue;',
       },
     ],
+    test: 'blocks the resource for the longest TTL of any candidate, and no longer (L3)',
+    hangs: true,
     firstSeed: 27,
   },
   {
@@ -76,6 +79,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: 'new TokenSource(clock, 0n)',
       },
     ],
+    test: 'grants a higher token to a retrying candidate once all others have released (S2, S6)',
     firstSeed: 56,
   },
   {

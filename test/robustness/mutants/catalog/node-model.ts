@@ -1,5 +1,7 @@
 import { lines, type Mutant } from '../mutant.js';
 
+const LIKE_REDIS = 'give the same replies and store the same keys';
+
 /** Mutants of the model of a Redis node that the simulator uses. */
 export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
   {
@@ -12,6 +14,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '  if (there !== undefined && !isShared(there)) return refuse(ctx, entry, there);',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 13,
   },
   {
@@ -24,6 +27,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 13,
   },
   {
@@ -42,6 +46,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 1,
   },
   {
@@ -57,6 +62,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 12,
   },
   {
@@ -121,6 +127,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '  ctx.keys.set(lock',
       },
     ],
+    test: 'keeps a ballot until its time has passed it, however far its clock went back (S2)',
     firstSeed: 13,
   },
   {
@@ -133,6 +140,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 12,
   },
   {
@@ -148,6 +156,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 1,
   },
   {
@@ -163,6 +172,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 114,
   },
   {
@@ -188,6 +198,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'return ctx.clockUs;',
       },
     ],
+    test: LIKE_REDIS,
     firstSeed: 37,
   },
   {
@@ -246,6 +257,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
+    test: 'accepts rising tokens within its window, one holder at a time',
     firstSeed: 1,
   },
   {
@@ -279,6 +291,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'this.#voterSet.stamps[id] !== undefined',
       },
     ],
+    test: 'votes only under the expected tag: not after a wipe, nor after a restart with its data',
     firstSeed: 1,
   },
   {

@@ -255,6 +255,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: lines('    const before = this.#ownSinceMs;', '    if (before === undefined) return;', ''),
       },
     ],
+    test: 'suspects the server, not the nodes, when all nodes shift equally',
     firstSeed: 13,
   },
   {
@@ -346,6 +347,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: 'return Math.ceil(ttlMs * (1 - this.settings.clockRateDrift));',
       },
     ],
+    test: 'reports held while a quorum has another value, with a retry delay',
     firstSeed: 38,
   },
   {
@@ -374,6 +376,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         ),
       },
     ],
+    test: 'never repeat, whatever the request rate or time estimate',
     firstSeed: 1,
   },
   {
@@ -386,6 +389,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: "this.ports.answered({ kind: 'renewed' })",
       },
     ],
+    test: 'is renewed by a quorum, lost when no quorum can have it, and unknown otherwise',
     firstSeed: 1,
   },
   {
@@ -409,6 +413,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: 'deadline === undefined',
       },
     ],
+    test: 'grants nothing, because validity counts from the call (A3, S3)',
     firstSeed: 29,
   },
   {
