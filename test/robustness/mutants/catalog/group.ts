@@ -82,12 +82,11 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'group-term',
-    firstSeed: SENTINEL_SEEDS_FROM + 3,
     title: 'the tag includes the epoch and the address',
     edits: [
       { file: NODE, original: 'primary: link.primary }', replacement: "primary: { ...link.primary, term: '' } }" },
     ],
-    test: 'pause when the Sentinels return to a primary that was never demoted',
+    test: 'pause when the epoch rises, even if the Sentinels have named no other primary',
   },
   {
     id: 'group-term-script',
@@ -124,7 +123,11 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     id: 'group-established-wait',
     title: 'extensions need a confirmation that was asked for after the first T',
     edits: [
-      { file: TENURE, original: 'if (this.#isEstablished) return this.#period', replacement: 'return this.#period' },
+      {
+        file: TENURE,
+        original: 'if (this.#isEstablished) return this.#periodSinceMs;',
+        replacement: 'return this.#periodSinceMs;',
+      },
     ],
     test: 'extend nothing on the strength of answers from the first T of a failover',
   },
@@ -197,6 +200,12 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'a server tells a new primary the greatest TTL',
     edits: [{ file: SYNC, original: 'ids.length === 0 ? this.#greatestTtlMs : 0', replacement: '0' }],
     test: 'pause for the TTL of a cut-off server, which only another server has seen',
+  },
+  {
+    id: 'group-wait-in-pause',
+    title: 'a wait that ends in a pause names no holder from before it',
+    edits: [{ file: 'server/src/core/acquire/scheduler.ts', original: '= isOutdated ?', replacement: '= false ?' }],
+    test: 'is named when a wait ends in a pause, instead of the holder that the store reported earlier',
   },
   {
     id: 'group-mark',

@@ -76,8 +76,8 @@ const E3: ProcessScenario = {
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/forget.lua',
-        original: 'local outlasts = remainingMs == -1 or remainingMs > limitMs',
-        replacement: 'local outlasts = true',
+        original: 'if outlasts then',
+        replacement: 'outlasts = true if outlasts then',
       },
     ],
     breaks: OVERLAPPING_HOLDERS,

@@ -190,6 +190,12 @@ describe('servers on a Redis with Sentinel', () => {
     expect((await during(late.on.acquire('x', holder('two')))).kind).to.equal('unavailable');
   });
 
+  it('pause when the epoch rises, even if the Sentinels have named no other primary', async () => {
+    group.promote(at('b'));
+    await failOver('a');
+    expect((await during(first.on.acquire('x', holder('one')))).kind).to.equal('unavailable');
+  });
+
   describe('whose Sentinels forget', () => {
     function restartAll(epoch: number, host: string): void {
       for (const sentinel of group.sentinels) sentinel.restart(epoch, at(host));
