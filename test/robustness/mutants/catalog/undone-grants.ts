@@ -8,6 +8,7 @@ const UNARY_LOCKS = ['test/unit/server/handlers/locks/unary-locks.test.ts'];
 const LATE_UNDO = 'keeps its new grant when the undo arrives late, and does not spin until then: a lock (S1)';
 const RESUMED_TICK =
   'is granted without a wait, and before a later waiter, if it resumes after a failed adoption: a tick';
+const LAPSED_TICK = 'leaves no minimum hold, and hands nothing off, if it resumes after the grant has lapsed';
 const ADVISORY_UNDO = 'keep the advisory lock if a late undo names another hash or another token (S1)';
 
 export const UNDONE_GRANTS_MUTANTS: readonly Mutant[] = [
@@ -48,15 +49,13 @@ export const UNDONE_GRANTS_MUTANTS: readonly Mutant[] = [
     id: 'undo-keeps-no-hold',
     title: 'an undone grant leaves no minimum hold',
     edits: [{ file: 'server/src/core/leases/minimum-hold.ts', original: ' || isUndone', replacement: '' }],
-    tests: LOST_GRANTS,
-    test: RESUMED_TICK,
+    test: LAPSED_TICK,
   },
   {
     id: 'undo-hands-nothing-off',
     title: 'an undone grant is not handed off',
     edits: [{ file: 'server/src/core/acquire/releases.ts', original: ' || holder.isUndone', replacement: '' }],
-    tests: LOST_GRANTS,
-    test: RESUMED_TICK,
+    test: LAPSED_TICK,
   },
   {
     id: 'wait-outlasts-undo',

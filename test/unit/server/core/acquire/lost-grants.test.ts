@@ -79,7 +79,6 @@ describe('core: a request whose grant never reached its client', () => {
         rival.open();
         if (rig === here) rivalWaits();
         await clock.advance(100);
-        here.store.handOff = () => expect.fail('a hand-off of an undone grant');
         if (how === 'after a failed adoption') failAdoptions(rig);
         resumeAt(rig);
         await clock.advance(1);
@@ -100,6 +99,19 @@ describe('core: a request whose grant never reached its client', () => {
       expectNewGrant();
     });
   }
+
+  it('leaves no minimum hold, and hands nothing off, if it resumes after the grant has lapsed', async () => {
+    const { here, clock, resumeAt, expectNewGrant } = await grantInStore({ ttlMs: 1_000, holdLeastMs: 20_000 });
+    await clock.advance(1_000);
+    here.store.answerDelayMs = () => 0;
+    here.store.handOff = () => expect.fail('a hand-off of an undone grant');
+    const rival = await here.client('rival');
+    rival.acquire('a', { ...WAIT, hash: hash('rival') });
+    await clock.advance(1);
+    resumeAt(here);
+    await clock.advance(100);
+    expectNewGrant();
+  });
 
   it('tells a reader of its loss if a second request has its secret', async () => {
     const { clock, client } = await grantInStore({ isShared: true });
