@@ -21,6 +21,7 @@ tests:
       - { series: 'holdfast_node_clock_offset_seconds{instance="a",node="redis-3"}', values: '0.002x30' }
       - { series: 'holdfast_acquires_total{instance="a",outcome="granted"}', values: '0+600x30' }
       - { series: 'holdfast_acquires_total{instance="a",outcome="wait_expired"}', values: '0+3x30' }
+      - { series: 'holdfast_wait_problems_total{instance="a",problem="timed_out"}', values: '0+3x30' }
       - { series: 'holdfast_acquires_total{instance="a",outcome="failed"}', values: '0x30' }
       - { series: 'holdfast_acquire_wait_seconds_bucket{instance="a",outcome="granted",le="0.1"}', values: '0+600x30' }
       - { series: 'holdfast_acquire_wait_seconds_bucket{instance="a",outcome="granted",le="+Inf"}', values: '0+600x30' }
@@ -176,19 +177,21 @@ tests:
       - *up
       - { series: 'holdfast_acquires_total{instance="a",outcome="granted"}', values: '0+90x30' }
       - { series: 'holdfast_acquires_total{instance="a",outcome="wait_expired"}', values: '0+10x30' }
+      - { series: 'holdfast_wait_problems_total{instance="a",problem="timed_out"}', values: '0+10x30' }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="HoldfastWaitsTooLong"}', value: 1 }
 
-  - name: long waits
+  - name: long waits, and callers that give up
     interval: 1m
     input_series:
       - *up
-      - { series: 'holdfast_acquire_wait_seconds_bucket{instance="a",outcome="granted",le="30"}', values: '0+50x30' }
-      - { series: 'holdfast_acquire_wait_seconds_bucket{instance="a",outcome="granted",le="60"}', values: '0+90x30' }
-      - { series: 'holdfast_acquire_wait_seconds_bucket{instance="a",outcome="granted",le="+Inf"}', values: '0+90x30' }
+      - { series: 'holdfast_acquires_total{instance="a",outcome="granted"}', values: '0+96x30' }
+      - { series: 'holdfast_acquires_total{instance="a",outcome="cancelled"}', values: '0+4x30' }
+      - { series: 'holdfast_wait_problems_total{instance="a",problem="slow"}', values: '0+4x30' }
+      - { series: 'holdfast_wait_problems_total{instance="a",problem="gave_up"}', values: '0+4x30' }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
@@ -200,30 +203,28 @@ tests:
     input_series:
       - *up
       # Neither server alone has more than three timeouts in five minutes.
-      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/billing",outcome="wait_expired"}'
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="a",group="default/billing",problem="timed_out"}'
         values: '0+0.5x30'
-      - series: 'holdfast_group_acquires_total{job="holdfast",instance="b",group="default/billing",outcome="wait_expired"}'
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="b",group="default/billing",problem="timed_out"}'
         values: '0+0.5x30'
       - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/billing",outcome="granted"}'
         values: '0+5x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/reports/*",le="30.0"}'
-        values: '0+5x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/reports/*",le="+Inf"}'
-        values: '0+9x30'
-      # A busy group with a small share of timeouts, a standby leader, and the rest.
-      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/orders/*",outcome="wait_expired"}'
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="a",group="default/reports/*",problem="gave_up"}'
+        values: '0+4x30'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/reports/*",outcome="cancelled"}'
+        values: '0+4x30'
+      # A busy group with a small share of timeouts, a group with a rare slow grant, and the rest.
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="a",group="default/orders/*",problem="timed_out"}'
         values: '0+10x30'
       - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/orders/*",outcome="granted"}'
         values: '0+1000x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/leader",le="30"}'
-        values: '0+0x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="default/leader",le="+Inf"}'
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="a",group="default/export",problem="slow"}'
         values: '0+0.2x30'
-      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="other",outcome="wait_expired"}'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="default/export",outcome="granted"}'
+        values: '0+0.2x30'
+      - series: 'holdfast_group_wait_problems_total{job="holdfast",instance="a",group="other",problem="timed_out"}'
         values: '0+10x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="other",le="30"}'
-        values: '0+0x30'
-      - series: 'holdfast_group_wait_seconds_bucket{job="holdfast",instance="a",group="other",le="+Inf"}'
+      - series: 'holdfast_group_acquires_total{job="holdfast",instance="a",group="other",outcome="granted"}'
         values: '0+10x30'
     alert_rule_test:
       - alertname: HoldfastGroupWaitsTooLong
@@ -237,6 +238,22 @@ tests:
             exp_annotations:
               summary: Requests for default/reports/* wait too long or time out
               runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
+
+  - name: runs of jobs that fail or are unknown, also before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_process_uptime_seconds{instance="a"}', values: '9000+60x80' }
+      - { series: 'holdfast_job_runs_total{instance="a",outcome="done"}', values: '0+1x80' }
+      - { series: 'holdfast_job_runs_total{instance="a",outcome="failed"}', values: '2x5 3x75' }
+      - { series: 'holdfast_process_uptime_seconds{instance="b"}', values: '10+60x80' }
+      - { series: 'holdfast_job_runs_total{instance="b",outcome="unknown"}', values: '1x80' }
+    promql_expr_test:
+      - expr: &jobs count by (outcome) (ALERTS{alertname="HoldfastJobFailed",alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{outcome="failed"}', value: 1 }
+          - { labels: '{outcome="unknown"}', value: 1 }
+      - { expr: *jobs, eval_time: 70m, exp_samples: [] }
 
   - name: a lease held for too long
     interval: 1m

@@ -122,16 +122,10 @@ groups:
           runbook_url: docs/operations/runbook.md#holdfastoverloaded
 
       - alert: HoldfastWaitsTooLong
-        # Needs more than three such waits, because a standby leader waits for hours by design.
+        # The metric leaves out jobs, standby leaders and closing clients.
         expr: |
-          (sum by (instance) (increase(holdfast_acquires_total{outcome="wait_expired"}[5m])) > 3)
+          (sum by (instance) (increase(holdfast_wait_problems_total[5m])) > 3)
           / sum by (instance) (increase(holdfast_acquires_total[5m])) > 0.05
-          or
-          (
-            sum by (instance) (increase(holdfast_acquire_wait_seconds_bucket{outcome="granted",le="+Inf"}[5m]))
-            - sum by (instance) (increase(holdfast_acquire_wait_seconds_bucket{outcome="granted",le=~"30|30.0"}[5m])) > 3
-          )
-          / sum by (instance) (increase(holdfast_acquire_wait_seconds_bucket{outcome="granted",le="+Inf"}[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -141,19 +135,25 @@ groups:
       - alert: HoldfastGroupWaitsTooLong
         # The same limits for each pattern of --metric-groups, whose share of all requests may be tiny.
         expr: |
-          (sum by (job, group) (increase(holdfast_group_acquires_total{group!="other",outcome="wait_expired"}[5m])) > 3)
-          / sum by (job, group) (increase(holdfast_group_acquires_total{outcome!="cancelled"}[5m])) > 0.05
-          or
-          (
-            sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{group!="other",le="+Inf"}[5m]))
-            - sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{le=~"30|30.0"}[5m])) > 3
-          )
-          / sum by (job, group) (increase(holdfast_group_wait_seconds_bucket{le="+Inf"}[5m])) > 0.05
+          (sum by (job, group) (increase(holdfast_group_wait_problems_total{group!="other"}[5m])) > 3)
+          / sum by (job, group) (increase(holdfast_group_acquires_total[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Requests for {{ $labels.group }} wait too long or time out"
           runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
+
+      - alert: HoldfastJobFailed
+        # `increase` misses a run that ends before a server's first scrape, as one that catches up after an outage may.
+        expr: |
+          sum by (job, outcome) (
+            increase(holdfast_job_runs_total{outcome!="done"}[1h]) > 0
+            or holdfast_job_runs_total{outcome!="done"} > 0 and on (instance) holdfast_process_uptime_seconds < 3600
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: "A run of a scheduled job has ended as {{ $labels.outcome }} in the last hour"
+          runbook_url: docs/operations/runbook.md#holdfastjobfailed
 
       - alert: HoldfastOutcomeUnknown
         expr: holdfast_intents_blocked > 0

@@ -662,3 +662,32 @@ begin
   return found or last_token = newest;
 end
 $function$;
+
+-- Returns why a grant could not use its tables now, or null. Servers call it every second as a health check, so it
+-- neither waits for a lock nor keeps one.
+create or replace function holdfast.grant_obstacle() returns text
+language plpgsql volatile
+as $function$
+declare
+  needed text;
+begin
+  foreach needed in array array['leases', 'shares', 'wants'] loop
+    execute format('lock table holdfast.%I in row exclusive mode nowait', needed);
+  end loop;
+  foreach needed in array array['floors', 'state', 'released_keys', 'lock_keys'] loop
+    execute format('lock table holdfast.%I in access share mode nowait', needed);
+  end loop;
+  -- A statement needs its privileges even if it matches no row.
+  insert into holdfast.leases select * from holdfast.leases where false;
+  update holdfast.leases set token = token where false;
+  -- Only a rollback frees the locks before the caller's commit, which may wait for a standby.
+  raise exception 'no obstacle';
+exception
+  when raise_exception then
+    return null;
+  when lock_not_available then
+    return format('another session has locked the table holdfast.%s', needed);
+  when insufficient_privilege or undefined_table then
+    return sqlerrm;
+end
+$function$;

@@ -53,12 +53,13 @@ export class CountingRandom implements Random {
 }
 
 const ignore = (): undefined => undefined;
-const NO_GROUP = { acquireEnded: ignore, leaseEnded: ignore };
+const NO_GROUP = { acquireEnded: ignore, waitProblem: ignore, leaseEnded: ignore };
 
 /** Records the core's telemetry events. */
 export class RecordedTelemetry implements Telemetry {
   readonly events: CoreEvent[] = [];
   readonly ends: LeaseEnd[] = [];
+  readonly waitProblems: string[] = [];
 
   readonly acquireEnded = ignore;
   readonly extended = ignore;
@@ -66,6 +67,9 @@ export class RecordedTelemetry implements Telemetry {
   readonly storeCalled = ignore;
   readonly failed = ignore;
   readonly acquireStarted = ignore;
+  waitProblem(problem: string): void {
+    this.waitProblems.push(problem);
+  }
   leaseEnded(end: LeaseEnd): void {
     this.ends.push(end);
   }

@@ -6,6 +6,7 @@ import { callerNamed } from '../../server/src/handlers/caller.js';
 import { lockOf } from '../../server/src/handlers/locks/lock-key.js';
 
 export interface UnaryCallOptions {
+  readonly clientName?: string;
   readonly ttlMs?: number;
   readonly waitMs?: number;
   readonly waitedMs?: number;

@@ -1,8 +1,8 @@
 import { Admission } from './admission.js';
 import type { CoreSettings } from './core-settings.js';
 import { LeaseHistory } from './diagnostics/lease-history.js';
-import { groupOutcome } from './diagnostics/lock-groups.js';
 import { RecentProblems } from './diagnostics/recent-problems.js';
+import { WaitProblems } from './diagnostics/wait-problems.js';
 import type { Failure } from './failure.js';
 import { invariant } from './invariant.js';
 import { Marks } from './marks.js';
@@ -33,6 +33,7 @@ export class CoreContext {
   readonly resources: ResourceTable = new ResourceIndex();
   readonly quotas: Quotas;
   readonly recent: RecentProblems;
+  readonly waitProblems: WaitProblems;
   readonly history: LeaseHistory;
   readonly admission: Admission;
   /** Whether the server is shutting down, and refuses new sessions and requests. */
@@ -61,6 +62,7 @@ export class CoreContext {
     );
     this.quotas = ports.quotas ?? new Quotas();
     this.recent = new RecentProblems(ports.clock);
+    this.waitProblems = new WaitProblems(ports, this.recent);
     // Clients learn the server's id, but not the fraction of a millisecond at which it started.
     this.history = new LeaseHistory(ports.clock, `${settings.serverId} ${ports.clock.nowMs()}`);
     this.admission = new Admission(ports.clock, settings.maxQueuedCalls);
@@ -160,13 +162,10 @@ export class CoreContext {
   acquireAnswered(request: LeaseRequest, outcome: AcquireOutcome): void {
     request.span?.end(outcome);
     request.span = undefined;
-    // A waiter whose client has moved to another server is counted there, so its timeout here counts as cancelled.
-    const hasMoved = outcome === 'wait_expired' && request.owner.recipient === undefined && request.hasMoved;
-    if (outcome === 'wait_expired' && !hasMoved) this.recent.timedOut(request);
-    const counted = hasMoved ? 'cancelled' : outcome;
     const nowMs = this.nowMs();
+    const counted = this.waitProblems.answered(request, outcome, nowMs);
     this.telemetry.acquireEnded(counted, nowMs - request.arrivedAtMs);
-    request.group?.acquireEnded(groupOutcome(request.resource.key, counted), nowMs - request.queuedSinceMs);
+    request.group?.acquireEnded(counted, nowMs - request.queuedSinceMs);
   }
 
   /** Answers frame `id` with a failure, and records the failure for the metrics and `holdfast doctor`. */

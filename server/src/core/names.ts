@@ -107,9 +107,10 @@ export function baseKey(key: ResourceKey): ResourceKey {
   return lock.endsWith(PERMITS) ? (lock.slice(0, -PERMITS.length) as ResourceKey) : lock;
 }
 
-/** Whether the key is the lock of one tick of a scheduled job; see docs/internals/jobs.md. */
-export function isTickLock(key: ResourceKey): boolean {
-  return /\/tick\/\d+$/.test(key);
+/** Returns a scheduled job's run lock, if the key is the lock of one of its ticks; see docs/internals/jobs.md. */
+export function jobOfTickLock(key: ResourceKey): ResourceKey | undefined {
+  const at = key.search(/\/tick\/\d+$/);
+  return at < 0 ? undefined : (key.slice(0, at) as ResourceKey);
 }
 
 /** Splits a key for display, dropping any slot or reader suffix. */

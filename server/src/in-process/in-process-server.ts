@@ -64,6 +64,7 @@ const rethrow = (error: unknown): never => {
 const NO_TELEMETRY: Telemetry = {
   acquireStarted: ignore,
   acquireEnded: ignore,
+  waitProblem: ignore,
   leaseEnded: ignore,
   extended: ignore,
   resumed: ignore,

@@ -5,7 +5,8 @@ import type { Symptom } from '../core/diagnostics/symptom.js';
 import type { Clock, LeaseStore } from '../core/ports/index.js';
 import { ServerCore } from '../core/server-core.js';
 import { uuidV7 } from '../core/uuid.js';
-import type { Intent } from '../idempotency/intent.js';
+import { AttemptLeases } from '../handlers/intents/attempt-leases.js';
+import type { IntentAttempt } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
 import { createRpcServer, ListenError, type RpcServer } from '../rpc/index.js';
 import { admissionReadings, sizeReadings } from '../telemetry/core-metrics.js';
@@ -21,6 +22,7 @@ import { listenProblem } from './addresses.js';
 import { EXIT, StartRefused } from './exit-codes.js';
 import { BlockedKeys } from './health/blocked-keys.js';
 import { diagnose } from './health/diagnosis.js';
+import { JobRuns } from './health/job-runs.js';
 import { MessagingMonitor } from './health/messaging-monitor.js';
 import { NodeMonitor } from './health/node-monitor.js';
 import { pauseSymptoms, StoreHealth } from './health/store-health.js';
@@ -99,7 +101,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   });
   agreement?.start(core.peers);
   const messaging = new MessagingMonitor(store, clock, logger);
-  const intentMetrics = observeIntents(intents, clock);
+  const intentMetrics = observeIntents(intents, new AttemptLeases(core, core.inspection), clock);
   rpc = createRpcServer({
     core,
     nodes,
@@ -157,17 +159,21 @@ function observedSymptoms({ pause, symptoms }: OpenedStore, messaging: Messaging
 /** Turns the events of the idempotency service into metrics. */
 function observeIntents(
   intents: IntentStore | string,
+  leases: AttemptLeases,
   clock: Clock,
-): { readonly record: (event: IntentEvent, intent?: Intent) => void; readonly readings: MetricSource } {
+): { readonly record: (event: IntentEvent, attempt?: IntentAttempt) => void; readonly readings: MetricSource } {
   const events = new IntentMetrics();
   const blocked = typeof intents === 'string' ? undefined : new BlockedKeys(intents, clock);
+  const jobs = typeof intents === 'string' ? undefined : new JobRuns(intents, leases, clock);
   return {
-    record: (event, intent) => {
+    record: (event, attempt) => {
       events.counted(event);
+      if (attempt === undefined) return;
+      jobs?.record(event, attempt);
       // `unknown`: an earlier attempt never reported its outcome, which blocks the idempotency key.
-      if (event === 'unknown' && intent !== undefined) blocked?.add(intent);
+      if (event === 'unknown') blocked?.add(attempt);
     },
-    readings: () => [...events.readings(), ...(blocked?.readings() ?? [])],
+    readings: () => [events, blocked, jobs].flatMap((source) => source?.readings() ?? []),
   };
 }
 

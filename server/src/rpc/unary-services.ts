@@ -22,7 +22,7 @@ import { lockHandlers } from '../handlers/locks/lock-handlers.js';
 import { callerName } from '../handlers/queued-handler.js';
 import { getTicks } from '../handlers/schedule/get-ticks.js';
 import { WatchCalls, type WatchParts } from '../handlers/watch/watch-calls.js';
-import type { Intent } from '../idempotency/intent.js';
+import type { IntentAttempt } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
 import { wireStatus } from './failure-status.js';
 import { queueAdminCalls, queueIntentCalls, queueLockCalls, queueScheduleCalls } from './queued-methods.js';
@@ -37,7 +37,7 @@ export interface ServiceOptions {
   /** Reads the leases under which clients work on idempotency keys. Default: the core's store. */
   readonly inspection?: Pick<LeaseInspection, 'holders'>;
   /** Receives idempotency events for metrics. */
-  readonly onIntentEvent?: (event: IntentEvent, intent?: Intent) => void;
+  readonly onIntentEvent?: (event: IntentEvent, attempt?: IntentAttempt) => void;
   readonly clock: Clock;
   readonly random: Pick<Random, 'unit'>;
   /** Returns the current permissions. Default: allow everything. The core authorizes acquires itself. */

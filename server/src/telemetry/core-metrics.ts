@@ -1,9 +1,10 @@
 import type { QueueStatus } from '../core/admission.js';
-import type { AcquireOutcome, CoreSizes, LeaseEnd, StoreOperation } from '../core/ports/index.js';
+import type { AcquireOutcome, CoreSizes, LeaseEnd, StoreOperation, WaitProblem } from '../core/ports/index.js';
 import { CounterFamily, HistogramFamily } from './instruments.js';
 import type { Reading } from './metric-table.js';
 
 export const OUTCOMES: readonly AcquireOutcome[] = ['granted', 'held', 'wait_expired', 'cancelled', 'failed'];
+export const WAIT_PROBLEMS: readonly WaitProblem[] = ['timed_out', 'gave_up', 'slow'];
 /** `displaced`: the store no longer had the lease. `moved`: the lease continues at another server. */
 const ENDS: readonly LeaseEnd[] = ['released', 'expired', 'displaced', 'revoked', 'closed', 'moved'];
 const OPERATIONS: readonly StoreOperation[] = ['acquire', 'extend', 'hand_off', 'adopt', 'release'];
@@ -27,6 +28,7 @@ const BATCH_BOUNDS = [0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1_024, 4_096];
 export class CoreMetrics {
   readonly #acquires = new CounterFamily('holdfast_acquires_total', 'outcome', OUTCOMES);
   readonly #waits = new HistogramFamily('holdfast_acquire_wait_seconds', 'outcome', WAIT_BOUNDS, OUTCOMES);
+  readonly #waitProblems = new CounterFamily('holdfast_wait_problems_total', 'problem', WAIT_PROBLEMS);
   readonly #ends = new CounterFamily('holdfast_leases_ended_total', 'end', ENDS);
   readonly #holds = new HistogramFamily('holdfast_lease_hold_seconds', 'end', HOLD_BOUNDS, ENDS);
   readonly #margins = new HistogramFamily('holdfast_lease_end_margin_seconds', 'end', MARGIN_BOUNDS, ENDS);
@@ -40,10 +42,15 @@ export class CoreMetrics {
   #suspectedDeadlocks = 0;
   #longHeld = 0;
   #storeAvailable = true;
+  #storeFault: (() => string | undefined) | undefined;
 
   acquireEnded(outcome: AcquireOutcome, waitedMs: number): void {
     this.#acquires.add(outcome);
     this.#waits.record(outcome, waitedMs / 1_000);
+  }
+
+  waitProblem(problem: WaitProblem): void {
+    this.#waitProblems.add(problem);
   }
 
   leaseEnded(end: LeaseEnd, heldMs: number, marginMs: number): void {
@@ -75,6 +82,11 @@ export class CoreMetrics {
     this.#storeAvailable = available;
   }
 
+  /** Also counts the store as unavailable while `fault` returns a cause. A call that hangs reports no failure. */
+  watchStore(fault: () => string | undefined): void {
+    this.#storeFault = fault;
+  }
+
   deadlockSuspected(): void {
     this.#suspectedDeadlocks += 1;
   }
@@ -88,9 +100,11 @@ export class CoreMetrics {
   }
 
   readings(): readonly Reading[] {
+    const isAvailable = this.#storeAvailable && this.#storeFault?.() === undefined;
     return [
       ...this.#acquires.readings(),
       ...this.#waits.readings(),
+      ...this.#waitProblems.readings(),
       ...this.#ends.readings(),
       ...this.#holds.readings(),
       ...this.#margins.readings(),
@@ -103,7 +117,7 @@ export class CoreMetrics {
       ...this.#batches.readings(),
       ...this.#commits.readings(),
       ...this.#commitGrants.readings(),
-      { metric: 'holdfast_store_available', labels: {}, value: this.#storeAvailable ? 1 : 0 },
+      { metric: 'holdfast_store_available', labels: {}, value: isAvailable ? 1 : 0 },
     ];
   }
 }

@@ -1,7 +1,7 @@
 import type { NameRange } from '../core/name-range.js';
 import { permitsKey, type ResourceKey, resourceKey } from '../core/names.js';
-import type { AcquireOutcome, GroupSizes, LeaseEnd, LockGroup } from '../core/ports/index.js';
-import { HOLD_BOUNDS, OUTCOMES, WAIT_BOUNDS } from './core-metrics.js';
+import type { AcquireOutcome, GroupSizes, LeaseEnd, LockGroup, WaitProblem } from '../core/ports/index.js';
+import { HOLD_BOUNDS, OUTCOMES, WAIT_BOUNDS, WAIT_PROBLEMS } from './core-metrics.js';
 import { Buckets, CounterFamily } from './instruments.js';
 import type { Reading } from './metric-table.js';
 
@@ -53,6 +53,7 @@ function escapeAll(text: string): string {
 
 class Group implements LockGroup {
   readonly #acquires = new CounterFamily('holdfast_group_acquires_total', 'outcome', OUTCOMES);
+  readonly #waitProblems = new CounterFamily('holdfast_group_wait_problems_total', 'problem', WAIT_PROBLEMS);
   readonly #losses = new CounterFamily('holdfast_group_leases_lost_total', 'reason', LOSSES);
   readonly #waits = new Buckets(WAIT_BOUNDS);
   readonly #holds = new Buckets(HOLD_BOUNDS);
@@ -64,6 +65,10 @@ class Group implements LockGroup {
     if (outcome === 'granted') this.#waits.record(waitedMs / 1_000);
   }
 
+  waitProblem(problem: WaitProblem): void {
+    this.#waitProblems.add(problem);
+  }
+
   leaseEnded(end: LeaseEnd, heldMs: number): void {
     this.#holds.record(heldMs / 1_000);
     if (LOSSES.includes(end)) this.#losses.add(end);
@@ -71,7 +76,7 @@ class Group implements LockGroup {
 
   readings(sizes: GroupSizes | undefined): readonly Reading[] {
     const labels = { group: this.label };
-    const counters = [...this.#acquires.readings(), ...this.#losses.readings()];
+    const counters = [...this.#acquires.readings(), ...this.#waitProblems.readings(), ...this.#losses.readings()];
     return [
       ...counters.map((reading) => ({ ...reading, labels: { ...labels, ...reading.labels } })),
       { metric: 'holdfast_group_wait_seconds', labels, histogram: this.#waits.reading() },

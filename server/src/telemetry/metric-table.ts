@@ -13,6 +13,7 @@ function metric(type: MetricSpec['type'], labels: readonly string[], summary: st
 export const METRICS = {
   holdfast_acquires_total: metric('counter', ['outcome'], 'Completed acquire requests.'),
   holdfast_acquire_wait_seconds: metric('histogram', ['outcome'], 'Time from the arrival of an acquire to its answer.'),
+  holdfast_wait_problems_total: metric('counter', ['problem'], 'Waits that timed out, were given up or were slow.'),
   holdfast_leases_ended_total: metric(
     'counter',
     ['end'],
@@ -22,6 +23,7 @@ export const METRICS = {
   holdfast_lease_end_margin_seconds: metric('histogram', ['end'], 'Validity a lease had left when it ended.'),
   holdfast_group_acquires_total: metric('counter', ['group', 'outcome'], 'Completed acquire requests of a group.'),
   holdfast_group_wait_seconds: metric('histogram', ['group'], 'Time that the granted requests of a group waited.'),
+  holdfast_group_wait_problems_total: metric('counter', ['group', 'problem'], 'Wait problems of a group.'),
   holdfast_group_hold_seconds: metric('histogram', ['group'], "Time from the grant of a group's lease to its end."),
   holdfast_group_leases_lost_total: metric(
     'counter',
@@ -88,6 +90,7 @@ export const METRICS = {
     [],
     'Idempotency keys that this server has refused for an unknown outcome, and that are not settled yet; at most 1,000.',
   ),
+  holdfast_job_runs_total: metric('counter', ['outcome'], 'Runs of jobs with catchUp: done, failed or unknown.'),
   holdfast_node_state: metric(
     'gauge',
     ['node', 'state'],

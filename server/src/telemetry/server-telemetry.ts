@@ -91,6 +91,7 @@ export function coreTelemetry(
   return {
     acquireStarted: tracing === undefined ? () => undefined : tracing.acquireStarted,
     acquireEnded: (outcome, waitedMs) => metrics.acquireEnded(outcome, waitedMs),
+    waitProblem: (problem) => metrics.waitProblem(problem),
     leaseEnded: (end, heldMs, marginMs) => metrics.leaseEnded(end, heldMs, marginMs),
     extended: (leases) => metrics.extended(leases),
     resumed: (outcome) => metrics.resumed(outcome),

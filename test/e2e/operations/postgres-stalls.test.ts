@@ -126,6 +126,38 @@ describe('a PostgreSQL that is slow or stalled', function () {
     await answers(200);
   });
 
+  it('tells an idle server what would stop a grant, and leaves that server ready', async () => {
+    const store = await openStoreOn(database);
+    cleanups.push(() => store.close());
+    const reports = (reason: string | undefined): Promise<unknown> =>
+      eventually(BEFORE_EXPIRY_MS, reason ?? 'recovery', () => store.nodes.blockingReason() === reason || undefined);
+    for (const [harm, repair, reason] of [
+      [
+        'begin; lock table holdfast.leases in share mode',
+        'rollback',
+        'another session has locked the table holdfast.leases',
+      ],
+      ['begin; lock table holdfast.floors', 'rollback', 'another session has locked the table holdfast.floors'],
+      [
+        'revoke insert on holdfast.leases from holdfast',
+        'grant insert on holdfast.leases to holdfast',
+        'permission denied for table leases',
+      ],
+    ] as const) {
+      await database.client.query(harm);
+      await reports(reason);
+      expect(store.nodes.canExtend()).to.equal(true);
+      await database.client.query(repair);
+    }
+    await reports(undefined);
+    await database.client.query('alter table holdfast.commits add check (false) not valid');
+    await eventually(
+      BEFORE_EXPIRY_MS,
+      'a refused write',
+      () => store.nodes.blockingReason()?.match(/^writes fail/)?.[0],
+    );
+  });
+
   it('is not given a replacement for a backend that cannot be cancelled', async () => {
     const on = await open({ ...SMALL_POOL, connections: 1 });
     const frozen = await backends();

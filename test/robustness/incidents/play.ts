@@ -1,5 +1,5 @@
+import { firingAlerts } from '#support/firing-alerts.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { firingAlerts } from './firing-alerts.js';
 import type { Incident } from './incident.js';
 import { Scene } from './scene.js';
 

@@ -188,9 +188,10 @@ export class Backlog implements ReportedQueue {
     this.#remove(entry);
     const waitedMs = this.ctx.nowMs() - entry.arrivedAtMs;
     this.ctx.telemetry.acquireEnded(denial.reason, waitedMs);
-    // Unlike in `groupOutcome`, a tick that times out here counts as a timeout: overload has caused it.
+    // Even a tick that times out here counts as a timeout: overload has caused it.
     const group = this.ctx.ports.groupOf?.(this.requests.resourceKeys(entry.session, entry.frame.request));
     group?.acquireEnded(denial.reason, waitedMs);
+    if (denial === EXPIRED) this.ctx.waitProblems.count('timed_out', group);
     entry.session.send({ kind: 'denied', id: entry.frame.id, ...denial });
   }
 

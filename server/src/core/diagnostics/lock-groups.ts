@@ -1,13 +1,7 @@
 // Reports acquires and leases by the family of locks (group) that they belong to, for `--metric-groups`.
 import type { LeaseRequest } from '../model/lease-request.js';
 import { isPending } from '../model/request-state.js';
-import { isTickLock, type ResourceKey } from '../names.js';
-import type { AcquireOutcome, GroupSizes, LeaseEnd, LockGroup } from '../ports/index.js';
-
-/** Returns the outcome that a group counts. At each tick of a job, all replicas but one time out by design. */
-export function groupOutcome(key: ResourceKey, outcome: AcquireOutcome): AcquireOutcome {
-  return outcome === 'wait_expired' && isTickLock(key) ? 'held' : outcome;
-}
+import type { GroupSizes, LeaseEnd, LockGroup } from '../ports/index.js';
 
 /** Reports the end of a lease to its group, unless another server will do so. */
 export function reportGroupEnd({ group, owner }: LeaseRequest, end: LeaseEnd, heldMs: number): void {

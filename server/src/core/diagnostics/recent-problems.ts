@@ -1,14 +1,12 @@
 import type { Failure, FailureReason } from '../failure.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
-import { baseKey, isTickLock, type ResourceKey } from '../names.js';
+import { baseKey, type ResourceKey } from '../names.js';
 import type { Clock, CoreEvent } from '../ports/index.js';
 
 /** How long a problem is reported after it last occurred. */
 export const RECENT_MS = 600_000;
 const MAX_ENTRIES = 100;
 const MINUTE_MS = 60_000;
-/** Longer waits are those of standby candidates in a leader election, whose timeouts are no problem. */
-const STANDBY_WAIT_MS = 23 * 3_600_000;
 /** Failures that a correct client meets in normal operation, or that `doctor` reports by their cause. */
 const NO_REJECTIONS: ReadonlySet<FailureReason> = new Set([
   'ASK_AGAIN',
@@ -29,7 +27,7 @@ export interface Rejection {
   readonly failure: Failure;
 }
 
-/** A wait that has timed out, with the names of the clients. `holder` is empty if it is unknown. */
+/** A wait that has timed out or was given up, with the names of the clients. `holder` is empty if it is unknown. */
 export interface Timeout {
   readonly resource: ResourceKey;
   readonly waiter: string;
@@ -125,17 +123,14 @@ export class RecentProblems {
     tally.add(`${field} ${clientName}`, { clientName, failure });
   }
 
-  /** Ignores waits that are meant to fail. A wait for several names counts for the first one that is held. */
-  timedOut(request: LeaseRequest): void {
-    const { owner, places, queuedSinceMs, waitMs, waitUntilMs } = request;
-    if (waitMs === 0 || waitUntilMs - queuedSinceMs > STANDBY_WAIT_MS) return;
+  /** A wait for several names counts for the first one that is held. Returns a function that retracts the record. */
+  timedOut(request: LeaseRequest): () => void {
+    const { owner, places } = request;
     const nowMs = this.clock.nowMs();
     const { resource } = places.find((place) => place.resource.describeHolder(nowMs) !== undefined) ?? request;
     const key = baseKey(resource.key);
-    // At each tick of a scheduled job, all replicas but one wait in vain.
-    if (isTickLock(key)) return;
     const holder = resource.describeHolder(nowMs)?.clientName ?? '';
-    this.#timeouts.add(key, {
+    return this.#timeouts.add(key, {
       resource: key,
       waiter: owner.clientName,
       holder,
@@ -217,7 +212,8 @@ class Tally<Problem> {
 
   constructor(private readonly clock: Pick<Clock, 'nowMs'>) {}
 
-  add(key: string, latest: Problem): void {
+  /** Returns a function that takes the occurrence out of the count again. */
+  add(key: string, latest: Problem): () => void {
     const atMs = this.clock.nowMs();
     const minute = Math.floor(atMs / MINUTE_MS);
     const counts = dropOld(this.#entries.get(key)?.counts ?? new Map(), atMs);
@@ -226,6 +222,7 @@ class Tally<Problem> {
     this.#entries.delete(key);
     this.#entries.set(key, { latest, atMs, counts });
     if (this.#entries.size > MAX_ENTRIES) this.#entries.delete(this.#entries.keys().next().value ?? '');
+    return () => void counts.set(minute, (counts.get(minute) ?? 1) - 1);
   }
 
   recent(): readonly Recent<Problem>[] {
@@ -235,7 +232,8 @@ class Tally<Problem> {
       .map(({ atMs, counts, latest }) => {
         const count = [...dropOld(counts, nowMs).values()].reduce((sum, each) => sum + each, 0);
         return { latest, count, agoMs: nowMs - atMs };
-      });
+      })
+      .filter(({ count }) => count > 0);
   }
 }
 

@@ -44,6 +44,7 @@ export class LeaseEnds {
     switch (request.state) {
       case 'waiting':
       case 'acquiring':
+        if (end === 'released') request.gaveUpAtMs = this.ctx.nowMs();
         this.#answer(request, 'released');
         this.scheduler.cancel(request);
         return;

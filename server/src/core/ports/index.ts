@@ -19,6 +19,8 @@ export interface AcquireSpan {
 }
 
 export type AcquireOutcome = 'granted' | 'held' | 'wait_expired' | 'cancelled' | 'failed';
+/** `gave_up`: the caller cancelled its wait. `slow`: the grant came late. */
+export type WaitProblem = 'timed_out' | 'gave_up' | 'slow';
 export type LeaseEnd = 'released' | 'expired' | 'displaced' | 'revoked' | 'closed' | 'moved';
 export type StoreOperation = 'acquire' | 'extend' | 'hand_off' | 'adopt' | 'release';
 
@@ -42,6 +44,8 @@ export interface Telemetry {
   acquireStarted(resource: ResourceKey, trace: TraceContext | undefined): AcquireSpan | undefined;
   /** An acquire was answered, `waitedMs` after it arrived. */
   acquireEnded(outcome: AcquireOutcome, waitedMs: number): void;
+  /** A wait ended in a way that those of a healthy service do not. */
+  waitProblem(problem: WaitProblem): void;
   /** A lease ended, `heldMs` after its grant, with `marginMs` left of its validity (0 when none was). */
   leaseEnded(end: LeaseEnd, heldMs: number, marginMs: number): void;
   /** One heartbeat extended this many leases. */
@@ -60,6 +64,7 @@ export interface Telemetry {
 export interface LockGroup {
   /** `waitedMs` includes the time that the request had waited at other servers. */
   acquireEnded(outcome: AcquireOutcome, waitedMs: number): void;
+  waitProblem(problem: WaitProblem): void;
   leaseEnded(end: LeaseEnd, heldMs: number): void;
 }
 

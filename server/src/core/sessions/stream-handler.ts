@@ -187,8 +187,11 @@ export class CoreStreamHandler implements StreamHandler {
         return;
       case 'cancel': {
         const request = session.requests.get(frame.requestId);
-        if (request !== undefined) scheduler.cancel(request);
-        else backlog.cancel(session, frame.requestId);
+        if (request === undefined) backlog.cancel(session, frame.requestId);
+        else {
+          request.gaveUpAtMs = ctx.nowMs();
+          scheduler.cancel(request);
+        }
         return;
       }
       case 'release':
@@ -201,6 +204,7 @@ export class CoreStreamHandler implements StreamHandler {
         return;
       case 'close':
         session.closing = { frameId: frame.id };
+        ctx.waitProblems.closed(session);
         backlog.cancelAll(session);
         leaseEnds.releaseAll(session);
         ctx.settleSession(session);

@@ -46,3 +46,8 @@ export function decodeTerms({ clientName, value, ttlMs, terms = '' }: HolderDeta
     maxHoldMs: fields.get('max'),
   };
 }
+
+/** Whether a client name looks like the default for a caller that gave none. */
+export function isPeerAddress(clientName: string): boolean {
+  return PEER_ADDRESS.test(clientName);
+}

@@ -234,6 +234,8 @@ export class KeyAcquisitions {
     if (calls.size > 0 || !isPending(request) || absence === undefined) return;
     const dropAtMs = expectedUntilMs + this.ctx.settings.limits.graceMs;
     if (this.ctx.nowMs() >= dropAtMs) {
+      // The caller of a draining server was sent elsewhere.
+      if (!this.ctx.draining) request.gaveUpAtMs = expectedUntilMs;
       this.#withdraw(owner);
       return;
     }

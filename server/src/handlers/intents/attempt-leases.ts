@@ -25,7 +25,7 @@ export class AttemptLeases {
 
   /** Fails unless the attempt holds its lease. Otherwise a delayed call could restart an abandoned attempt. */
   async checkHeld(attempt: IntentAttempt): Promise<Failure | undefined> {
-    if (await this.#isHeld(attempt)) return undefined;
+    if (await this.isHeld(attempt)) return undefined;
     const { key, leaseId, token } = attempt;
     const message = `lease not held: ${intentLeaseName(key)} has no lease ${leaseId} with token ${token}; acquire it again`;
     return { reason: 'LEASE_LOST', message, retryAfterMs: RETRY_MS };
@@ -36,7 +36,8 @@ export class AttemptLeases {
     return intent.end === undefined && (await this.#isStored(intent));
   }
 
-  async #isHeld(attempt: IntentAttempt): Promise<boolean> {
+  /** Whether the attempt still holds its lease. */
+  async isHeld(attempt: IntentAttempt): Promise<boolean> {
     const local = this.core.leaseOn(resourceOf(attempt));
     if (local?.token === attempt.token && local.sessionState === 'attached' && local.remainingMs > 0) {
       // The holder is connected to this server, which saves the round trip to the store.

@@ -1,5 +1,5 @@
 import type { RecentProblems } from '../../core/diagnostics/recent-problems.js';
-import type { Intent } from '../../idempotency/intent.js';
+import type { IntentAttempt } from '../../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../../idempotency/intent-store.js';
 import type { Authorizer } from '../authorizer.js';
 import type { AttemptLeases } from './attempt-leases.js';
@@ -14,7 +14,7 @@ export interface IntentContext {
   readonly leases: AttemptLeases;
   readonly authorizer: Authorizer;
   /** Counts an event for the metrics. */
-  readonly count: (event: IntentEvent, intent?: Intent) => void;
+  readonly count: (event: IntentEvent, attempt?: IntentAttempt) => void;
   /** Remembers reused keys for `holdfast doctor`. */
   readonly recent: Pick<RecentProblems, 'reusedKey'>;
   /** Writes an admin command, whose name is `order`, to the audit log. */

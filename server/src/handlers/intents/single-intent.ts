@@ -80,7 +80,7 @@ async function finish(
   if (failure !== undefined) return { failure };
   const recorded = await store.finish(attempt, outcome);
   // For the metrics, `undone` means that the work had no effect, and `stale` that the outcome came too late.
-  count(recorded ? (outcome?.kind ?? 'undone') : 'stale');
+  count(recorded ? (outcome?.kind ?? 'undone') : 'stale', attempt);
   return { response: { recorded } };
 }
 

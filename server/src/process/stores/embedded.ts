@@ -1,6 +1,7 @@
 import { rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { EmbeddedConfig, ServerConfig } from '../../config/server-config.js';
+import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { coverMs } from '../../core/storage/expiry-rule.js';
 import type { StoreNotice } from '../../store/embedded/open-embedded-store.js';
 import { StoreRefusedError } from '../../store/embedded/store-refused-error.js';
@@ -45,16 +46,24 @@ async function openEmbedded(
     });
     const { store, intentLog: log, onFailure: failed } = opened;
     const intents = new EmbeddedIntents({ log, clock, keepMs: config.intents.keepMs, onFailure: failed });
+    metrics.watchStore(() => store.fault());
+    const parts: OpenedStore = { store, intents, readings: () => [], symptoms: () => faultSymptoms(store.fault()) };
     // After a crash with `--defer-flush`, the store grants nothing until the leases that it may have lost have expired.
     const { pause } = store;
-    if (pause === undefined) return { store, intents, readings: () => [] };
+    if (pause === undefined) return parts;
     logger.log('grants_paused', { dataDir: directory, endsInMs: Math.ceil(pause.durationMs) });
     pause.onEnd(() => logger.log('grants_resumed', {}));
-    return { store, intents, pause, readings: () => [] };
+    return { ...parts, pause };
   } catch (error) {
     if (!(error instanceof StoreRefusedError)) throw error;
     throw new StartRefused(error.message, EXIT.storeRefused, { cause: error });
   }
+}
+
+function faultSymptoms(fault: string | undefined): readonly Symptom[] {
+  if (fault === undefined) return [];
+  const remedy = "check the disk of --data-dir, and the server's log";
+  return [{ severity: 'error', subject: 'store', finding: `grants nothing: ${fault}`, remedy, preventsGrants: true }];
 }
 
 /** Creates, locks and reads the directory as startup would, then removes whatever it created. */

@@ -1,15 +1,19 @@
 import type { Clock, Timer } from '../../core/ports/index.js';
 import type { CommitStall } from '../../core/ports/nodes.js';
+import { connectionError } from './connection/connection-error.js';
 import type { Row, SqlCall } from './sql-call.js';
 
 const INTERVAL_MS = 1_000;
 /** The interval while commits wait, so that the server is ready again soon after they complete. */
 const RETRY_MS = 100;
+/** How many probes in a row must meet an obstacle. A vacuum or a migration locks a table for a moment. */
+const OBSTRUCTED_PROBES = 3;
 /**
  * Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. Setting
  * `synchronous_commit` makes a `CommitCounter` count the call, so that even an idle server notices a lagging standby.
  */
-const COMMIT = `select holdfast.count_commit($1, 0, 0, 0), set_config('synchronous_commit', 'on', true)`;
+const COMMIT = `select holdfast.grant_obstacle(),
+  holdfast.count_commit($1, 0, 0, 0), set_config('synchronous_commit', 'on', true)`;
 /** PostgreSQL shows the waits of a role's own sessions without any privilege. */
 const FIND_WAIT: SqlCall = {
   text: `select wait_event_type, wait_event, current_setting('synchronous_standby_names') from pg_stat_activity
@@ -29,6 +33,9 @@ export interface CommitProbeOptions {
  * Makes a synchronous test commit once a second, to learn whether commits complete. A commit that fails after waiting
  * for at least half of `callDeadlineMs` sets `stall`, and the server reports that it is not ready until one succeeds.
  *
+ * The same call tests the tables that a grant needs. A locked table, a missing privilege or a refused write sets
+ * `obstacle`. The server stays ready, because it may still be able to extend leases, and no other server is better off.
+ *
  * The server's heartbeats to the database cannot serve as the test, because they rarely write. Neither can the calls of
  * clients, because a balancer sends none to a server that is not ready.
  */
@@ -36,12 +43,15 @@ export class CommitProbe {
   readonly #call: SqlCall;
   #isStalled = false;
   #waitsFor: string | undefined;
+  #obstacle: string | undefined;
+  #obstructedProbes = 0;
   #timer: Timer | undefined;
   #stopped = false;
 
   constructor(
     private readonly options: CommitProbeOptions,
     private readonly ask: (call: SqlCall) => Promise<readonly Row[]>,
+    private readonly database: { readonly isConnected: boolean },
   ) {
     this.#call = { text: COMMIT, values: [options.serverId] };
     // Starts between two heartbeats, so that both can use one connection.
@@ -51,6 +61,11 @@ export class CommitProbe {
   /** Set from a commit that has timed out until one completes. */
   get stall(): CommitStall | undefined {
     return this.#isStalled ? { waitsFor: this.#waitsFor } : undefined;
+  }
+
+  /** Why grants keep failing, although the database answers. */
+  get obstacle(): string | undefined {
+    return this.#obstructedProbes >= OBSTRUCTED_PROBES ? this.#obstacle : undefined;
   }
 
   stop(): void {
@@ -70,15 +85,23 @@ export class CommitProbe {
       void this.#findCause();
     });
     try {
-      await this.ask(this.#call);
+      const [row] = await this.ask(this.#call);
+      this.#recordObstacle(row?.[0] ?? undefined);
       this.#isStalled = false;
       this.#waitsFor = undefined;
-    } catch {
-      // A call that fails at once has lost its connection, which the pool reports.
+    } catch (error) {
+      // The pool reports a lost connection.
+      if (!hasWaited && this.database.isConnected)
+        this.#recordObstacle(`writes fail: ${connectionError(error).message}`);
       this.#isStalled ||= hasWaited;
     }
     this.#timer.cancel();
     this.#schedule(this.#isStalled ? RETRY_MS : INTERVAL_MS);
+  }
+
+  #recordObstacle(obstacle: string | undefined): void {
+    this.#obstacle = obstacle;
+    this.#obstructedProbes = obstacle === undefined ? 0 : this.#obstructedProbes + 1;
   }
 
   async #findCause(): Promise<void> {

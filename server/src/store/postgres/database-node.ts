@@ -23,7 +23,7 @@ const READ_LEASE = `select token, extract(epoch from expires_at - clock_timestam
 export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
   readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'fault'>;
-  readonly probe: Pick<CommitProbe, 'stall'>;
+  readonly probe: Pick<CommitProbe, 'stall' | 'obstacle'>;
   /** Returns why advisory locks cannot be taken. Set, like `lockKeys`, only if leases also take advisory locks. */
   readonly lockFault: (() => string | undefined) | undefined;
   readonly lockKeys: LockKeyKind | undefined;
@@ -61,7 +61,7 @@ export class DatabaseNode implements StoreNodes {
   blockingReason(): string | undefined {
     const { database, heartbeat, probe, lockFault } = this.options;
     if (!database.isConnected) return database.fault?.message ?? 'connecting to the database';
-    return heartbeat.fault ?? stallText(probe.stall) ?? pauseText(heartbeat) ?? lockFault?.();
+    return heartbeat.fault ?? stallText(probe.stall) ?? pauseText(heartbeat) ?? lockFault?.() ?? probe.obstacle;
   }
 
   canExtend(): boolean {

@@ -27,7 +27,8 @@ class Scraper {
       .filter(({ labels }) => labels['group'] === group);
     return Object.fromEntries(
       readings.flatMap((reading): [string, unknown][] => {
-        const name = reading.labels['outcome'] ?? reading.labels['reason'] ?? reading.metric.split('_')[2] ?? '';
+        const { outcome, problem, reason } = reading.labels;
+        const name = outcome ?? problem ?? reason ?? reading.metric.split('_')[2] ?? '';
         if ('value' in reading) return reading.value === 0 ? [] : [[name, reading.value]];
         const { count, sum } = reading.histogram;
         return count === 0 ? [] : [[name, `${count} in ${Math.round(sum)} s`]];
@@ -116,7 +117,14 @@ describe('the metrics of groups', () => {
       client.release(first);
       await pass(6_000);
       const times = { wait: '2 in 2 s', hold: '2 in 7 s' };
-      expect(scraper.read()).to.deep.equal({ granted: 2, held: 1, wait_expired: 1, expired: 1, ...times });
+      expect(scraper.read()).to.deep.equal({
+        granted: 2,
+        held: 1,
+        wait_expired: 1,
+        timed_out: 1,
+        expired: 1,
+        ...times,
+      });
       expect(scraper.read('other')).to.deep.equal({});
     });
 
@@ -147,7 +155,10 @@ describe('the metrics of groups', () => {
       for (let index = 0; index < 3_000; index += 1) client.acquire(`orders/${index}`, { waitMs: 1_000 });
       await pass(3_000);
       expect(client.all('denied')).to.have.length.above(0);
-      expect(scraper.read()).to.include({ wait_expired: client.all('denied').length });
+      expect(scraper.read()).to.include({
+        wait_expired: client.all('denied').length,
+        timed_out: client.all('denied').length,
+      });
     });
 
     it('keep their gauges through a resume and a restart', async () => {

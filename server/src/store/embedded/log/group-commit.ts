@@ -51,6 +51,7 @@ export interface GroupCommitOptions {
 export class GroupCommit {
   #state: State = { kind: 'idle' };
   #started = 0;
+  #startedAtMs = 0;
   #durable = 0;
   /** The promises for the running commit and for the next one. Each exists only once a caller waits for it. */
   #inFlight: Deferred | undefined;
@@ -72,6 +73,11 @@ export class GroupCommit {
   /** The number of the last commit that is durable. */
   get durable(): number {
     return this.#durable;
+  }
+
+  /** How long the running commit has taken so far; 0 if there is none. */
+  get runningMs(): number {
+    return this.#state.kind === 'committing' ? this.options.clock.nowMs() - this.#startedAtMs : 0;
   }
 
   isDurable(commit: number): boolean {
@@ -135,7 +141,7 @@ export class GroupCommit {
   }
 
   async #commit({ batch, grants }: Drained): Promise<void> {
-    const startedAtMs = this.options.clock.nowMs();
+    this.#startedAtMs = this.options.clock.nowMs();
     try {
       await this.options.log.append(batch);
     } catch (error) {
@@ -146,7 +152,7 @@ export class GroupCommit {
     this.#durable = this.#started;
     this.#inFlight?.resolve();
     this.#inFlight = undefined;
-    const tookMs = this.options.clock.nowMs() - startedAtMs;
+    const tookMs = this.options.clock.nowMs() - this.#startedAtMs;
     this.options.onCommit({ grants, resources: batch.changes.length, tookMs });
     this.#start();
   }

@@ -27,6 +27,16 @@ describe('the embedded store and its commits', () => {
     expect(subject.disk.resources.has(resource('a'))).to.equal(true);
   });
 
+  it('fails the health check while a commit hangs', async () => {
+    const granted = subject.on.batch.acquire([acquireEntry('a', grantee('h'))]);
+    await subject.clock.advance(4_000);
+    expect(subject.store.fault()).to.equal(undefined);
+    await subject.clock.advance(2_000);
+    expect(subject.store.fault()).to.equal('commits wait for the disk');
+    await Promise.all([subject.commit(), granted]);
+    expect(subject.store.fault()).to.equal(undefined);
+  });
+
   it('also waits for the commit before answering a retry (S6)', async () => {
     const first = subject.on.batch.acquire([acquireEntry('a', grantee('h'))]);
     const again = subject.on.batch.acquire([acquireEntry('a', grantee('h'))]);

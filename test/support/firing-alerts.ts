@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ROOT } from '#support/project-root.js';
+import { ROOT } from './project-root.js';
 
 const SAMPLE = /^(holdfast_\w+)(?:\{(.*)\})? (\S+)$/gm;
 const ALERT = /alertname="(\w+)"/g;
