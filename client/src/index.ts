@@ -8,6 +8,7 @@
  */
 
 export type { CloseOptions } from './arguments/close-options.js';
+export { checkSequencer, type SequencerOptions } from './arguments/sequencer.js';
 export type { Permits, Wanted } from './arguments/wanted.js';
 export type { Watched } from './arguments/watch-target.js';
 export {

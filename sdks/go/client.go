@@ -191,8 +191,9 @@ func lossWith(end, err error) error {
 }
 
 // warn reports a mistake that no error tells of yet, so it is logged even without an ErrorLog.
-func (c *Client) warn(format string, args ...any) {
-	logger := c.transport.Log
+func (c *Client) warn(format string, args ...any) { warnTo(c.transport.Log, format, args...) }
+
+func warnTo(logger *log.Logger, format string, args ...any) {
 	if logger == nil {
 		logger = log.Default()
 	}

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"log"
 	"math"
 	"regexp"
 	"strings"
@@ -66,24 +67,38 @@ type timeouts []struct {
 // The error matches ErrLost if the database has seen a greater token, and ErrUnavailable if an earlier transaction
 // outlasts three times the TTL. After any error, roll the transaction back.
 func (l *Lease) Fence(ctx context.Context, tx Tx) error {
-	return l.fence(ctx, tx, l.timeToLive())
+	return l.guardTerms().fence(ctx, tx, longer(l.timeToLive(), time.Millisecond))
 }
 
 // FenceWithin is like Fence, with another limit than the TTL. It waits for three times the longer of the two.
 func (l *Lease) FenceWithin(ctx context.Context, tx Tx, limit time.Duration) error {
-	if limit < time.Millisecond {
-		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
+	return l.guardTerms().fence(ctx, tx, limit)
+}
+
+// FenceSequencer is like Lease.Fence, for a service that has received a lease's Sequencer. It needs no client. What
+// CheckSequencer refuses is refused before any SQL.
+func FenceSequencer(ctx context.Context, tx Tx, sequencer string, protected Protected) error {
+	h, err := readSequencer(sequencer, protected)
+	if err != nil {
+		return err
 	}
-	return l.fence(ctx, tx, limit)
+	if protected.Within == 0 {
+		return h.fence(ctx, tx, h.ttl)
+	}
+	return h.fence(ctx, tx, protected.Within)
 }
 
 // Guard is the older form of Fence. It sets no limit, so a process that freezes inside the transaction blocks the next
 // holder.
-func (l *Lease) Guard(ctx context.Context, tx Tx) error { return l.guard(ctx, tx, nil) }
+//
+// Deprecated: Use Fence.
+func (l *Lease) Guard(ctx context.Context, tx Tx) error { return l.guardTerms().guard(ctx, tx, nil) }
 
 // GuardWithin is the older form of FenceWithin. Its limit also ends its own wait, with SQLSTATE 57014.
+//
+// Deprecated: Use FenceWithin.
 func (l *Lease) GuardWithin(ctx context.Context, tx Tx, limit time.Duration) error {
-	return l.guard(ctx, tx, timeouts{{statementTimeout, limit}, {idleTimeout, limit}})
+	return l.guardTerms().guard(ctx, tx, timeouts{{statementTimeout, limit}, {idleTimeout, limit}})
 }
 
 // timeToLive returns the TTL. Servers do not report their default, so the longest validity stands in for it.
@@ -96,9 +111,12 @@ func (l *Lease) timeToLive() time.Duration {
 	return l.fullValidity
 }
 
-func (l *Lease) fence(ctx context.Context, tx Tx, limit time.Duration) error {
-	wait := waitFactor * shorter(longer(limit, l.timeToLive()), maxTimeout)
-	err := l.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
+func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error {
+	if limit < time.Millisecond {
+		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
+	}
+	wait := waitFactor * shorter(longer(limit, h.ttl), maxTimeout)
+	err := h.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
 	if err == nil {
 		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
 	}
@@ -107,28 +125,29 @@ func (l *Lease) fence(ctx context.Context, tx Tx, limit time.Duration) error {
 		return err
 	}
 	return &Error{kind: ErrUnavailable, cause: err, message: fmt.Sprintf("guard timed out: an earlier transaction on %s "+
-		`outlasted the wait of at most %v. See "A blocked guard" in the runbook`, l.names(), wait)}
+		`outlasted the wait of at most %v. See "A blocked guard" in the runbook`, strings.Join(h.names, ", "), wait)}
 }
 
-func (l *Lease) guard(ctx context.Context, tx Tx, limits timeouts) error {
-	if l.target.shared {
+func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts) error {
+	if h.shared {
 		return newError(ErrRefused, "a shared lease guards no writes: others hold it too; use an exclusive lease")
 	}
-	token, err := l.Token()
-	if err != nil {
-		return err
-	}
-	rows := l.target.names
-	if l.target.permit != nil {
-		// Each permit has its own sequence of tokens.
-		rows = nil
-		for _, slot := range l.Slots() {
-			rows = append(rows, fmt.Sprintf("%s (permit %d)", l.target.permit.Name, slot))
+	var logger *log.Logger
+	if h.lease != nil {
+		if err := h.lease.Err(); err != nil {
+			return err
 		}
+		logger = h.lease.client.transport.Log
 	}
-	namespace := l.client.namespace
-	if namespace == "" {
-		namespace = "default"
+	var rows []string
+	for _, name := range h.names {
+		if len(h.slots) == 0 {
+			rows = append(rows, name)
+		}
+		// Each permit has its own sequence of tokens.
+		for _, slot := range h.slots {
+			rows = append(rows, fmt.Sprintf("%s (permit %d)", name, slot))
+		}
 	}
 	// The second statement sees this setting only inside a transaction. Sent together, the two would form one.
 	if _, err := tx.ExecContext(ctx, "set local holdfast.guard = 'on'"); err != nil {
@@ -139,17 +158,18 @@ func (l *Lease) guard(ctx context.Context, tx Tx, limits timeouts) error {
 	}
 	patience := guardPatience
 	warning := time.AfterFunc(patience, func() {
-		l.client.warn("guard blocked: waited %v for %q, probably because an earlier holder is frozen inside its "+
+		warnTo(logger, "guard blocked: waited %v for %q, probably because an earlier holder is frozen inside its "+
 			"transaction. Use Fence in every writer, so that PostgreSQL ends such a transaction. "+
 			`To end it now, see "A blocked guard" in the runbook.`, patience, rows)
 	})
 	defer warning.Stop()
-	statement, args := passStatement(rows, token, namespace, keepsStatements(tx))
-	if _, err = tx.ExecContext(ctx, statement, args...); err == nil || !isStale(err) {
+	statement, args := passStatement(rows, h.token, h.namespace, keepsStatements(tx))
+	_, err := tx.ExecContext(ctx, statement, args...)
+	if err == nil || !isStale(err) {
 		return err
 	}
 	stale := lost(LossDisplaced, "%v", err)
-	stale.cause, stale.refused = err, l
+	stale.cause, stale.refused = err, h.lease
 	return stale
 }
 

@@ -7,6 +7,7 @@
  * ```
  */
 
+export { checkSequencer, type SequencerOptions } from '../arguments/sequencer.js';
 export type { Permits, Wanted } from '../arguments/wanted.js';
 export {
   AccessDeniedError,

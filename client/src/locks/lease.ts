@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import { warnOfEvent, warnOfTtl } from '../arguments/ignored-argument.js';
+import { formatSequencer } from '../arguments/sequencer.js';
 import { internalConstructorError } from '../arguments/validation.js';
 import { LeaseLostError } from '../errors.js';
 import { inCallersContext } from '../runtime/async-context.js';
@@ -195,6 +196,16 @@ export class Lease implements AsyncDisposable {
     this.#tokens ??= new Map(this.names.map((name) => [name, this.token]));
     this.assertHeld();
     return this.#tokens;
+  }
+
+  /**
+   * The text to send to a service that writes for this lease. That service passes it to `fence`, `fencedTransaction` or
+   * `checkSequencer`. It is neither a secret nor a credential.
+   *
+   * @throws LeaseLostError if the lease is no longer valid.
+   */
+  get sequencer(): string {
+    return formatSequencer(this);
   }
 
   /** The lock mode. Other readers can hold the resource of a `shared` lease. */

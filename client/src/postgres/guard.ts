@@ -1,4 +1,5 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
+import { readSequencer } from '../arguments/sequencer.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { callVerified, type Database, installSchema, run } from '../sql/database.js';
@@ -14,7 +15,7 @@ import {
 } from '../sql/transaction.js';
 import { GUARD_SCHEMA } from './guard-schema.js';
 
-/** Names and their fencing tokens: a lease, a lock handle, or tokens received from its holder. */
+/** Names and their fencing tokens: a lease, a lock handle, or a `Map`, of which nothing else is checked. */
 export type Fence = GuardingLease | ReadonlyMap<string, bigint>;
 
 /** The part of a lease that the guard reads. */
@@ -30,15 +31,17 @@ export interface GuardingLease {
 export interface GuardOptions extends TransactionOptions {
   /**
    * The only namespace whose rows are checked. Default: `default`, and then also the lease's namespace if it has another.
-   * Tokens in a `Map` have no namespace, so pass this with them.
+   * Tokens in a `Map` have no namespace, so pass this with them. A sequencer must have this namespace.
    */
   readonly namespace?: string | undefined;
 }
 
 export interface FenceOptions extends GuardOptions {
+  /** The lock or semaphore that the sender of a sequencer must hold, or several locks. Required with a sequencer. */
+  readonly name?: string | readonly string[] | undefined;
   /**
    * Ends the transaction when a statement, a pause between two, or a pause in reading rows takes longer. Default: the
-   * lease's TTL. Tokens in a `Map` have no TTL, so pass this with them.
+   * lease's TTL, and at most a minute for a sequencer. Tokens in a `Map` have no TTL, so pass this with them.
    */
   readonly withinMs?: number | undefined;
 }
@@ -62,11 +65,15 @@ const WAIT_FACTOR = 3;
  * Other guarded transactions on the same names wait until this one ends. If this process freezes, PostgreSQL ends the
  * transaction after `withinMs`.
  *
+ * `lease` may also be the `sequencer` that another service has sent. The option `name` then says what it must hold.
+ *
+ * @throws InvalidArgumentError before any SQL if a sequencer is malformed, is a reader's or is for another lock.
  * @throws LeaseLostError if the guard has seen a greater token.
  * @throws UnavailableError if an earlier transaction outlasts three times the TTL, or `withinMs` if that is longer.
  */
-export async function fence(database: Database, lease: Fence, options: FenceOptions = {}): Promise<void> {
-  await passGuard(database, lease, { ...options, withinMs: undefined }, limitsOf(lease, options));
+export async function fence(database: Database, lease: Fence | string, options: FenceOptions = {}): Promise<void> {
+  const { held, namespace } = resolveFence(lease, options);
+  await passGuard(database, held, { ...options, namespace, withinMs: undefined }, limitsOf(held, options));
 }
 
 /**
@@ -74,23 +81,29 @@ export async function fence(database: Database, lease: Fence, options: FenceOpti
  */
 export async function fencedTransaction<Client extends PooledClient, Result>(
   pool: Pool<Client>,
-  lease: Fence,
+  lease: Fence | string,
   work: (client: Client) => PromiseLike<Result> | Result,
   options: FenceOptions = {},
 ): Promise<Result> {
-  return await runGuarded(pool, lease, work, { ...options, withinMs: undefined }, limitsOf(lease, options));
+  const { held, namespace } = resolveFence(lease, options);
+  return await runGuarded(pool, held, work, { ...options, namespace, withinMs: undefined }, limitsOf(held, options));
 }
 
 /**
  * The older form of `fence`. It has no limit without `withinMs`, which also ends its own wait with SQLSTATE 57014.
  *
+ * @deprecated Use {@link fence}, which keeps a frozen holder from blocking its successor.
  * @throws LeaseLostError if the guard has seen a greater token.
  */
 export async function guard(database: Database, fence: Fence, options: GuardOptions = {}): Promise<void> {
   await passGuard(database, fence, options, NO_LIMITS);
 }
 
-/** The older form of `fencedTransaction`, with the limits of `guard`. */
+/**
+ * The older form of `fencedTransaction`, with the limits of `guard`.
+ *
+ * @deprecated Use {@link fencedTransaction}, which keeps a frozen holder from blocking its successor.
+ */
 export async function guardedTransaction<Client extends PooledClient, Result>(
   pool: Pool<Client>,
   fence: Fence,
@@ -98,6 +111,16 @@ export async function guardedTransaction<Client extends PooledClient, Result>(
   options: GuardOptions = {},
 ): Promise<Result> {
   return await runGuarded(pool, fence, work, options, NO_LIMITS);
+}
+
+/** Reads a sequencer as a lease. With `name`, any value counts as a sequencer, so that none can avoid the check. */
+function resolveFence(
+  lease: Fence | string,
+  { name, namespace }: FenceOptions,
+): { readonly held: Fence; readonly namespace: string | undefined } {
+  if (typeof lease === 'object' && name === undefined) return { held: lease, namespace };
+  const grant = readSequencer(lease, name, namespace);
+  return { held: { ...grant, slot: grant.slots[0] }, namespace: grant.namespace };
 }
 
 function limitsOf(fence: Fence, { withinMs }: FenceOptions): Limits {

@@ -1,3 +1,4 @@
+import { base64url } from '../arguments/sequencer.js';
 import { InvalidArgumentError } from '../errors.js';
 import type { LockFields } from './ports.js';
 
@@ -27,9 +28,7 @@ const PREFIX = 'hfl1_';
 
 /** Encodes a handle as one word that is safe in shells, URLs and JSON. */
 export function formatHandle(state: HandleState): string {
-  const bytes = new TextEncoder().encode(JSON.stringify(state));
-  const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
-  return PREFIX + base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+  return PREFIX + base64url(JSON.stringify(state));
 }
 
 /** Decodes a handle. The error never quotes the text, which is a secret. */

@@ -1,4 +1,5 @@
 import { warnOfTtl } from '../arguments/ignored-argument.js';
+import { formatSequencer } from '../arguments/sequencer.js';
 import { checkWork, internalConstructorError } from '../arguments/validation.js';
 import { HoldfastError, LeaseLostError, type LossCause } from '../errors.js';
 import { warnOfLoss } from '../runtime/loss-warning.js';
@@ -119,6 +120,16 @@ export class LockHandle implements AsyncDisposable {
   get tokens(): ReadonlyMap<string, bigint> {
     const { token } = this;
     return new Map(namesOf(this.#state.lock).map((name) => [name, token]));
+  }
+
+  /**
+   * The text to send to a service that writes for this lock. That service passes it to `fence`, `fencedTransaction` or
+   * `checkSequencer`. It is neither a secret nor a credential.
+   *
+   * @throws LeaseLostError if the lock is no longer valid.
+   */
+  get sequencer(): string {
+    return formatSequencer(this);
   }
 
   /**

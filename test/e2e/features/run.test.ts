@@ -1,4 +1,4 @@
-import type { Client } from '@holdfast/client';
+import { type Client, checkSequencer } from '@holdfast/client';
 import { expect } from 'chai';
 import { feature } from '#support/features/feature.js';
 
@@ -15,6 +15,12 @@ feature('holdfast run', (deployment) => {
     expect(code).to.equal(5);
     expect(stderr).to.equal('');
     expect(stdout).to.match(/^[1-9]\d{15,} [0-9a-f]{8}-[0-9a-f]{4}-7[0-9a-f-]{21} env --json\n$/);
+  });
+
+  it('passes a sequencer for its lock', async () => {
+    const { stdout } = await deployment.cli('run', 'sent', '--', 'printenv', 'HOLDFAST_SEQUENCER', 'HOLDFAST_TOKEN');
+    const [sequencer, token] = stdout.split('\n');
+    expect(checkSequencer(sequencer, { name: 'sent' })).to.equal(BigInt(token));
   });
 
   it('releases the lock when the command ends', async () => {

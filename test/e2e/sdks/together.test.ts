@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
-import { installGuard } from '@holdfast/client/postgres';
+import { fencedTransaction, installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import pg from 'pg';
@@ -90,6 +90,22 @@ describe('every SDK, together with the others,', function () {
         expect(written.rows.map(({ writer }) => writer)).to.deep.equal([...overtaken.map(() => 'stale'), sdk]);
         await successor.finish();
       }
+    });
+
+    it('writes for the sequencer of a TypeScript holder, and refuses it once a successor has written', async () => {
+      await withEachSdk(async (sdk) => {
+        const receiver = await ready(sdk);
+        for (const wanted of [`sent/${sdk}`, { name: `slots/${sdk}`, of: 2, permits: 2 }]) {
+          const sent = await client.using(wanted, ({ name, sequencer }) => ({ name, sequencer }));
+          const write = { step: 'write', database: deployment.database.url, namespace, ...sent } as const;
+          await receiver.does(write, 'ok');
+          await client.using(wanted, async (successor) => {
+            await fencedTransaction(database, successor, () => undefined, { namespace });
+            await receiver.does(write, 'lost');
+            await receiver.does({ ...write, sequencer: successor.sequencer }, 'ok');
+          });
+        }
+      });
     });
 
     it('lets a leader rejoin after the guard has refused its term, but not after another error', async () => {

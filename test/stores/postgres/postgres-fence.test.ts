@@ -29,8 +29,9 @@ describe('the limits of a fenced transaction', () => {
 
   /** Both forms run a transaction, and return its timeouts. */
   const FORMS = {
-    fencedTransaction: (lease: Fence, options?: FenceOptions) => fencedTransaction(pool, lease, limitsOf, options),
-    async fence(lease: Fence, options?: FenceOptions): Promise<number[]> {
+    fencedTransaction: (lease: Fence | string, options?: FenceOptions) =>
+      fencedTransaction(pool, lease, limitsOf, options),
+    async fence(lease: Fence | string, options?: FenceOptions): Promise<number[]> {
       const client = await pool.connect();
       try {
         await client.query('begin');
@@ -69,6 +70,32 @@ describe('the limits of a fenced transaction', () => {
         for (const ms of await transaction(usual)) expect(ms).to.be.within(usual.remainingMs(), 40_000);
         expect(await limitsOf(pool)).to.deep.equal([0, 0, 0]);
       }
+    } finally {
+      await server.stop();
+    }
+  });
+
+  it("come from a sequencer up to a minute, which has only the receiver's rows checked", async () => {
+    const server = await startServer({ args: ['--http-listen', '127.0.0.1:0', '--max-ttl', '5m'] });
+    const namespace = 'shop';
+    try {
+      await using client = await connect(server.address, { namespace });
+      const locks = new LockClient(server.httpUrl, { namespace });
+      for (const transaction of Object.values(FORMS)) {
+        const lease = await client.acquire(['a', 'b', 'c'], { ttlMs: 300_000 });
+        const stale = lease.sequencer;
+        expect(await transaction(stale, { name: ['a', 'b'], namespace })).to.deep.equal(Array(3).fill(60_000));
+        await lease.release();
+        const handle = await locks.acquire('a', { ttlMs: 20_000 });
+        expect(await transaction(handle.sequencer, { name: 'a', namespace })).to.deep.equal(Array(3).fill(20_000));
+        await handle.release();
+        expect(await errorOf(transaction(stale, { name: 'a', namespace }))).to.be.instanceOf(LeaseLostError);
+        for (const ended of [lease, handle]) expect(() => ended.sequencer).to.throw(LeaseLostError);
+        await using permits = await client.acquire({ name: 'p', of: 2, permits: 2 });
+        await transaction(permits.sequencer, { name: 'p', namespace });
+      }
+      const { rows } = await pool.query('select namespace, name from holdfast_guard.tokens order by name');
+      expect(rows).to.deep.equal(['a', 'b', 'p (permit 0)', 'p (permit 1)'].map((name) => ({ namespace, name })));
     } finally {
       await server.stop();
     }

@@ -47,6 +47,9 @@ export type Step = { readonly escapes?: boolean } & (
 export interface WriteStep {
   readonly step: 'write';
   readonly database: string;
+  /** Writes for the sender of this sequencer, which must hold `name`, instead of under the worker's lease. */
+  readonly sequencer?: string;
+  readonly name?: string;
   readonly namespace?: string;
 }
 

@@ -61,10 +61,11 @@ function extendInterruptibly(lock: LockHandle, signals: SignalTrap): Promise<voi
  * the remaining time then stands in.
  */
 function asLease(lock: LockHandle, ttlMs: number): CommandLease {
-  const { id, name, signal, slot, slots, token } = lock;
+  const { id, name, sequencer, signal, slot, slots, token } = lock;
   return {
     id,
     name,
+    sequencer,
     slot,
     slots,
     token,

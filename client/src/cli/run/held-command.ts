@@ -21,7 +21,8 @@ export const STOP_SIGNALS = ['SIGINT', 'SIGQUIT', 'SIGTERM'] as const;
 export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boolean };
 
 /** The part of a lease that a command runs under. */
-export type CommandLease = SupervisedLease & Pick<Lease, 'id' | 'name' | 'slot' | 'slots' | 'token' | 'ttlMs'>;
+export type CommandLease = SupervisedLease &
+  Pick<Lease, 'id' | 'name' | 'sequencer' | 'slot' | 'slots' | 'token' | 'ttlMs'>;
 
 /**
  * Runs the command of `holdfast run`, `once` or `tick` under a lease that the caller has acquired and will release.
@@ -45,6 +46,7 @@ export class HeldCommand {
     const killAfterMs = this.#killAfterMs();
     const variables = {
       HOLDFAST_TOKEN: String(lease.token),
+      HOLDFAST_SEQUENCER: lease.sequencer,
       ...(lease.slot !== undefined && { HOLDFAST_SLOT: String(lease.slot), HOLDFAST_SLOTS: lease.slots.join(',') }),
       HOLDFAST_LEASE_ID: lease.id,
       HOLDFAST_OUTER_LEASE_IDS: this.options.under.join(','),

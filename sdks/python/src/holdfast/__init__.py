@@ -21,6 +21,7 @@ from ._lease import AsyncLease, Lease
 from ._lock import AsyncLock, Lock
 from ._once import Answer, Attempt, Done, NotDone
 from ._schedule import Tick
+from ._sequencer import check_sequencer
 from ._watch import AsyncWatch, Watch
 from ._watch_state import NameHolder, NameState
 
@@ -53,4 +54,5 @@ __all__ = [
     "Tls",
     "UnavailableError",
     "Watch",
+    "check_sequencer",
 ]

@@ -12,6 +12,7 @@ from ._clock import Duration, Stopwatch, seconds
 from ._errors import HoldfastError, LeaseLostError, LossCause
 from ._future import Future, await_done, may_block
 from ._loop import log
+from ._sequencer import Grant, format_sequencer
 from ._timeline import abort_margin
 from .v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 
@@ -226,6 +227,14 @@ class BaseLease:
         return self._state.grant.token
 
     @property
+    def sequencer(self) -> str:
+        """The text to send to a service that writes for this lease. Raises `LeaseLostError` once the lease has ended.
+
+        That service passes it to `fence` or `check_sequencer`. It is neither a secret nor a credential.
+        """
+        return format_sequencer(self._grant())
+
+    @property
     def id(self) -> str:
         """The id that `holders`, the server's logs and `holdfast revoke` use. Empty from a 0.2.0 server."""
         return self._state.grant.lease_id
@@ -267,6 +276,12 @@ class BaseLease:
         """Raises `LeaseLostError` if the lease has ended. Reads the clocks, so it is right even after a stall."""
         if error := self._state.error():
             raise error.with_traceback(None)
+
+    def _grant(self) -> Grant:
+        request = self._state.request
+        ttl_ms = request.ttl_ms or max(1, int(self._state.longest_validity * 1000))
+        namespace = request.namespace or "default"
+        return Grant(namespace, self.names, bool(request.shared_names), self.token, self.slots, ttl_ms)
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._state.label}>"

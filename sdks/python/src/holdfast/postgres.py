@@ -9,8 +9,8 @@ import inspect
 import queue
 import re
 import sys
-from collections.abc import AsyncIterator, Awaitable, Iterator, Mapping
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from . import _orm
 from ._clock import Duration, seconds, time_limit
@@ -18,6 +18,16 @@ from ._errors import LeaseLostError, UnavailableError
 from ._future import OwnThread, new_queue
 from ._lease import BaseLease
 from ._loop import warn
+from ._sequencer import Grant, Names, read_sequencer
+
+if sys.version_info >= (3, 13):
+    from warnings import deprecated
+else:
+    _Function = TypeVar("_Function")
+
+    def deprecated(message: str, *, category: None) -> Callable[[_Function], _Function]:
+        return lambda function: function
+
 
 __all__ = [
     "GUARD_SCHEMA",
@@ -142,7 +152,14 @@ class AsyncCursor(Protocol):
     def execute(self, statement: Any, /) -> Awaitable[object]: ...
 
 
-def fence(cursor: Cursor, lease: Fence, *, namespace: str | None = None, within: Duration | None = None) -> None:
+def fence(
+    cursor: Cursor,
+    lease: Fence | str,
+    *,
+    name: Names | None = None,
+    namespace: str | None = None,
+    within: Duration | None = None,
+) -> None:
     """Guards the transaction that `cursor` is in. Call it before reading the rows that you will change.
 
     `cursor` may also be a connection or a session of SQLAlchemy. A session's objects are then loaded again, except for
@@ -151,64 +168,86 @@ def fence(cursor: Cursor, lease: Fence, *, namespace: str | None = None, within:
     `lease` may also be a dict of names with the tokens of their holder. `namespace` defaults to that of the lease. If
     the guard has seen a greater token, this raises `LeaseLostError`, and the transaction cannot commit.
 
+    `lease` may also be the `sequencer` that another service has sent. `name` then gives the locks or the semaphore that
+    it must hold in `namespace`, and `check_sequencer` says what is refused. Its TTL counts as at most a minute.
+
     Other guarded transactions on the same names wait until this one ends. PostgreSQL ends it if a statement, a pause
     between two, or a pause in reading rows takes more than `within` seconds. The default is the lease's TTL, and a dict
     has none. If an earlier transaction outlasts three times the longer of the two, this raises `UnavailableError`.
     """
-    _guard(cursor, _fence_check(lease, namespace, within))
+    _guard(cursor, _fence_check(lease, name, namespace, within))
 
 
 async def fence_async(
-    cursor: AsyncCursor, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+    cursor: AsyncCursor,
+    lease: Fence | str,
+    *,
+    name: Names | None = None,
+    namespace: str | None = None,
+    within: Duration | None = None,
 ) -> None:
     """Like `fence`, for a cursor, connection or session whose `execute` is awaited."""
-    await _guard_async(cursor, _fence_check(lease, namespace, within))
+    await _guard_async(cursor, _fence_check(lease, name, namespace, within))
 
 
 @contextlib.contextmanager
 def fenced(
-    session: Any, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+    session: Any,
+    lease: Fence | str,
+    *,
+    name: Names | None = None,
+    namespace: str | None = None,
+    within: Duration | None = None,
 ) -> Iterator[None]:
     """Like `fence`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes."""
-    with _guarded(session, _fence_check(lease, namespace, within)):
+    with _guarded(session, _fence_check(lease, name, namespace, within)):
         yield
 
 
 @contextlib.asynccontextmanager
 async def fenced_async(
-    session: Any, lease: Fence, *, namespace: str | None = None, within: Duration | None = None
+    session: Any,
+    lease: Fence | str,
+    *,
+    name: Names | None = None,
+    namespace: str | None = None,
+    within: Duration | None = None,
 ) -> AsyncIterator[None]:
     """Like `fenced`, for an `AsyncSession`."""
-    async with _guarded_async(session, _fence_check(lease, namespace, within)):
+    async with _guarded_async(session, _fence_check(lease, name, namespace, within)):
         yield
 
 
+@deprecated("Use fence, which keeps a frozen holder from blocking its successor.", category=None)
 def guard(cursor: Cursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None) -> None:
-    """The older form of `fence`. It has no limit without `within`, which also ends its own wait with SQLSTATE 57014."""
+    """Deprecated: use `fence`. This has no limit without `within`, which also ends its own wait with SQLSTATE 57014."""
     _guard(cursor, _guard_check(fence, namespace, within))
 
 
+@deprecated("Use fence_async, which keeps a frozen holder from blocking its successor.", category=None)
 async def guard_async(
     cursor: AsyncCursor, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
 ) -> None:
-    """The older form of `fence_async`, with the limits of `guard`."""
+    """Deprecated: use `fence_async`. This form has the limits of `guard`."""
     await _guard_async(cursor, _guard_check(fence, namespace, within))
 
 
+@deprecated("Use fenced, which keeps a frozen holder from blocking its successor.", category=None)
 @contextlib.contextmanager
 def guarded(
     session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
 ) -> Iterator[None]:
-    """The older form of `fenced`, with the limits of `guard`."""
+    """Deprecated: use `fenced`. This form has the limits of `guard`."""
     with _guarded(session, _guard_check(fence, namespace, within)):
         yield
 
 
+@deprecated("Use fenced_async, which keeps a frozen holder from blocking its successor.", category=None)
 @contextlib.asynccontextmanager
 async def guarded_async(
     session: Any, fence: Fence, *, namespace: str | None = None, within: Duration | None = None
 ) -> AsyncIterator[None]:
-    """The older form of `fenced_async`, with the limits of `guard`."""
+    """Deprecated: use `fenced_async`. This form has the limits of `guard`."""
     async with _guarded_async(session, _guard_check(fence, namespace, within)):
         yield
 
@@ -297,9 +336,15 @@ def _statements(cursor: Any, check: _Check) -> Iterator[object]:
     yield from map(sqlalchemy.text, check.statements)
 
 
-def _fence_check(lease: Fence, namespace: str | None, within: Duration | None) -> _Check:
-    names, call = _pass_call(lease, namespace)
-    ttl = (lease._state.request.ttl_ms / 1000 or lease._state.longest_validity) if isinstance(lease, BaseLease) else 0
+def _fence_check(lease: Fence | str, name: Names | None, namespace: str | None, within: Duration | None) -> _Check:
+    held: Grant | Mapping[str, int]
+    # With `name`, any value counts as a sequencer, so that none can avoid the check.
+    if isinstance(lease, str) or name is not None:
+        held = read_sequencer(lease, name, namespace)
+    else:
+        held = lease._grant() if isinstance(lease, BaseLease) else lease
+    names, call = _pass_call(held, namespace)
+    ttl = held.ttl_ms / 1000 if isinstance(held, Grant) else 0
     limit = ttl if within is None else seconds(within)
     if not limit > 0:
         raise ValueError("invalid within: give more than 0 seconds; only a lease has a default, its TTL")
@@ -311,22 +356,21 @@ def _fence_check(lease: Fence, namespace: str | None, within: Duration | None) -
 
 
 def _guard_check(fence: Fence, namespace: str | None, within: Duration | None) -> _Check:
-    names, call = _pass_call(fence, namespace)
+    names, call = _pass_call(fence._grant() if isinstance(fence, BaseLease) else fence, namespace)
     if within is None:
         return _Check(names, [call])
     limit = time_limit("within", within)
     return _Check(names, [*_timeouts(limit, "statement_timeout", "idle_in_transaction_session_timeout"), call])
 
 
-def _pass_call(fence: Fence, namespace: str | None) -> tuple[list[str], str]:
+def _pass_call(fence: Grant | Mapping[str, int], namespace: str | None) -> tuple[list[str], str]:
     """Returns the names of the rows, and the call of `holdfast_guard.pass` that checks their tokens."""
-    if isinstance(fence, BaseLease):
-        request = fence._state.request
-        if request.shared_names:
+    if isinstance(fence, Grant):
+        if fence.is_shared:
             raise ValueError("invalid lease: a shared lease guards no writes; use an exclusive lease")
         # Each semaphore permit has its own token sequence, and therefore its own row.
-        rows = [f"{request.permit.name} (permit {slot})" for slot in fence.slots] or fence.names
-        fence, namespace = dict.fromkeys(rows, fence.token), namespace or request.namespace
+        rows = [f"{name} (permit {slot})" for name in fence.names for slot in fence.slots] or fence.names
+        fence, namespace = dict.fromkeys(rows, fence.token), namespace or fence.namespace
     if not fence or not all(type(token) is int for token in fence.values()):
         raise ValueError("invalid fence: give a lease, or at least one name with an integer token")
     names, tokens = ", ".join(map(_literal, fence)), ", ".join(map(str, fence.values()))

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import holdfast
-from holdfast.postgres import guard, guard_async
+from holdfast import postgres
 from job_runs import JobRuns
 
 job = json.loads(sys.argv[1])
@@ -205,6 +205,10 @@ def owning(partition):
         emit("freed", partition=partition)
 
 
+def protected(step):
+    return {"name": step.get("name"), "namespace": step.get("namespace")}
+
+
 def run_blocking(client, outside):
     def take(step, lease):
         with taking(step) as fields:
@@ -212,7 +216,7 @@ def run_blocking(client, outside):
                 import psycopg
 
                 with psycopg.connect(step["database"]) as database:
-                    guard(database.cursor(), lease)
+                    postgres.fence(database.cursor(), step.get("sequencer", lease), **protected(step))
                     database.execute(INSERT, [job["name"]])
             elif step["step"] == "lock":
                 client.lock(step["name"]).acquire().release()
@@ -282,7 +286,7 @@ async def run_async(client, closing):
                 import psycopg
 
                 async with await psycopg.AsyncConnection.connect(step["database"]) as database:
-                    await guard_async(database, lease)
+                    await postgres.fence_async(database, step.get("sequencer", lease), **protected(step))
                     await database.execute(INSERT, [job["name"]])
             elif step["step"] == "lock":
                 await (await client.lock(step["name"]).acquire()).release()

@@ -94,13 +94,21 @@ async function connect(servers = job.servers, background = job.command === 'hold
   });
 }
 
-async function write({ database, namespace }: WriteStep, lease: Lease): Promise<undefined> {
-  const { guardedTransaction }: typeof import('@holdfast/client/postgres') = await import(`${dist}/postgres/index.js`);
+async function write({ database, name, namespace, sequencer }: WriteStep, lease: Lease): Promise<undefined> {
+  const postgres: typeof import('@holdfast/client/postgres') = await import(`${dist}/postgres/index.js`);
+  // Releases before 0.9.0 have only the older call.
+  const transaction = postgres.fencedTransaction ?? postgres.guardedTransaction;
   const pool = new (await import('pg')).default.Pool({ connectionString: database });
   try {
-    await guardedTransaction(pool, lease, (tx) => tx.query('insert into writes (writer) values ($1)', [job.name]), {
-      namespace,
-    });
+    await transaction(
+      pool,
+      sequencer ?? lease,
+      (tx) => tx.query('insert into writes (writer) values ($1)', [job.name]),
+      {
+        name,
+        namespace,
+      },
+    );
   } finally {
     await pool.end();
   }

@@ -5,6 +5,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -51,11 +52,17 @@ func init() {
 }
 
 func writeStep(_ *holdfast.Client, lease *holdfast.Lease, s step) (event, error) {
-	ctx := lease.Context()
+	ctx, fence := context.Background(), func(ctx context.Context, tx holdfast.Tx) error {
+		protected := holdfast.Protected{Names: []string{s.Name}, Namespace: s.Namespace}
+		return holdfast.FenceSequencer(ctx, tx, s.Sequencer, protected)
+	}
+	if s.Sequencer == "" {
+		ctx, fence = lease.Context(), lease.Fence
+	}
 	database := must(pgx.Connect(ctx, s.Database))
 	defer database.Close(ctx)
 	return nil, pgx.BeginFunc(ctx, database, func(tx pgx.Tx) error {
-		if err := lease.Guard(ctx, holdfast.Pgx(tx.Exec)); err != nil {
+		if err := fence(ctx, holdfast.Pgx(tx.Exec)); err != nil {
 			return err
 		}
 		_, err := tx.Exec(ctx, "insert into writes (writer) values ($1)", job.Name)

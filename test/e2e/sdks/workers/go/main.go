@@ -26,6 +26,7 @@ var job struct {
 type step struct {
 	Step, Name, Database, Key, Work, IfUnknown, ID string
 	Server, Act, Cron, TimeZone                    string
+	Sequencer, Namespace                           string
 	Escapes                                        bool
 	At, Since                                      int64
 	Grace, Tolerance, TTL, Every, Within, MaxHold  float64
