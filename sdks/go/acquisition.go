@@ -12,7 +12,8 @@ import (
 	"holdfast/internal/unary"
 )
 
-// acquisition is one request for a lock. Whichever way takes the lock calls either hold or unreleased.Done.
+// acquisition is one request for a lock. It begins with beginLock, and ends with one call of end: in acquire if it
+// fails, and otherwise when its lease has ended.
 type acquisition struct {
 	*Client
 	target Target
@@ -20,6 +21,8 @@ type acquisition struct {
 	// The lease's context derives from parent. stopping ends the wait when the client shuts down.
 	parent, stopping context.Context
 	lease            *Lease
+	// withdraw removes what a failed request may have left at a server.
+	withdraw func(done func())
 }
 
 // acquire waits for a lock until ctx ends. The lease's context derives from parent.
@@ -28,23 +31,29 @@ func (c *Client) acquire(ctx, parent context.Context, target Target, options []O
 	if err != nil {
 		return nil, err
 	}
-	// beginLock makes Shutdown wait for endWork, and Close for unreleased.Done.
 	stopping, err := c.beginLock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	a := &acquisition{Client: c, target: target, terms: terms, parent: parent, stopping: stopping}
+	a.withdraw = func(done func()) { done() }
 	if c.session == nil || terms.isUnary {
 		err = a.takeWithCalls(ctx)
 	} else {
 		err = a.takeInSession(ctx)
 	}
 	if err != nil {
-		if c.endWork(); stopping.Err() != nil {
+		if a.end(a.withdraw); stopping.Err() != nil {
 			err = ErrClosed
 		}
 	}
 	return a.lease, err
+}
+
+// end lets Shutdown go on at once, and Close when release has called done.
+func (a *acquisition) end(release func(done func())) {
+	a.endWork()
+	release(a.unreleased.Done)
 }
 
 // takeWithCalls takes the lock through LockService.
@@ -65,9 +74,7 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 		lease := a.newLease(a.parent, a.target, outcome.Grant, outcome.Sent)
 		a.hold(lease, extend, func(done func(error)) { a.keeper.release(lock, validity, done) })
 	case outcome.NeedsRelease:
-		a.keeper.release(lock, 0, func(error) { a.unreleased.Done() })
-	default:
-		a.unreleased.Done()
+		a.withdraw = func(done func()) { a.keeper.release(lock, 0, func(error) { done() }) }
 	}
 	return publicError(err)
 }
@@ -75,8 +82,7 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 // hold starts to keep a lease, and calls release when it has ended. extend is nil if a session extends it.
 func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(done func(error))) {
 	a.lease, lease.ttl, lease.maxHold = lease, a.terms.ttl, a.terms.maxHold
-	a.keeper.keep(lease, extend, func() {
-		a.endWork()
+	releaseLease := func(done func()) {
 		if loss := lease.Err(); errors.Is(loss, ErrLost) {
 			if loss != errLostByClose {
 				a.transport.Logf("%v", loss)
@@ -87,9 +93,10 @@ func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(do
 		release(func(err error) {
 			lease.releaseErr = err
 			close(lease.released)
-			a.unreleased.Done()
+			done()
 		})
-	})
+	}
+	a.keeper.keep(lease, extend, func() { a.end(releaseLease) })
 }
 
 // newLock names a target for the server, with a new key: the secret that identifies this request in every call.

@@ -19,7 +19,6 @@ type sessionHolder struct {
 // takeInSession takes the lock through the client's driver.
 func (a *acquisition) takeInSession(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
-		a.unreleased.Done()
 		return err
 	}
 	holder := sessionHolder{a, make(chan *unary.Error, 1)}
@@ -62,7 +61,6 @@ func (a *acquisition) sessionRequest(ctx context.Context) driver.Request {
 }
 
 func (h sessionHolder) Failed(failure *driver.Failure) {
-	h.unreleased.Done()
 	h.decided <- unary.DriverError(failure)
 }
 

@@ -6,7 +6,6 @@ import type { ServerProcess } from '#support/server-process.js';
 import { Actor } from '#support/workers/actor.js';
 import type { ResourceEvent, Write } from '#support/workers/resource-protocol.js';
 import type { WorkerCommand, WorkerEvent } from '#support/workers/worker-protocol.js';
-import { PLAIN_ACCESS } from '../../client/src/transport/access.js';
 import { listNodes } from '../../client/src/transport/admin-calls.js';
 import { STORES } from './stores.js';
 
@@ -78,7 +77,7 @@ export class Stage {
   votingNodes(expected: number): Promise<number> {
     return eventually(SEEN_DEADLINE_MS, `${expected} voting nodes`, async () => {
       const { nodes } = await listNodes(
-        { target: this.server.address, access: PLAIN_ACCESS },
+        { target: this.server.address, access: { tls: undefined, token: undefined } },
         Date.now() + SEEN_DEADLINE_MS,
       );
       const voting = nodes.filter(({ state }) => state === 'admitted').length;

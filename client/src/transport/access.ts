@@ -12,8 +12,6 @@ export interface Access {
   readonly token: (() => string | PromiseLike<string>) | undefined;
 }
 
-export const PLAIN_ACCESS: Access = { tls: undefined, token: undefined };
-
 async function load<T>(what: string, get: () => T | PromiseLike<T>): Promise<T> {
   try {
     return await get();

@@ -8,7 +8,7 @@ import {
   MAX_WAIT_MS,
 } from '../arguments/validation.js';
 import { checkCompatible, checkMode, checkWanted, type Wanted } from '../arguments/wanted.js';
-import { HoldfastError, InvalidArgumentError } from '../errors.js';
+import { HoldfastError } from '../errors.js';
 import { errorFromUnaryFailure } from '../session/failures.js';
 import { permitSize } from '../session/permit-size.js';
 import { type HandleHost, LockHandle, releaseLock } from './lock-handle.js';
@@ -113,18 +113,8 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
     return handle;
   } catch (error) {
     if (unrefusedCalls > 0) await releaseLock(host, lock, 0);
-    throw lock.permit?.weight && refusesWeights(error) ? tooOldForWeights(error) : error;
+    throw error;
   }
-}
-
-/** Recognises how a server before 0.4.0 refuses weighted permits: `of` is 0 over gRPC, `weight` is unknown in JSON. */
-function refusesWeights(error: unknown): boolean {
-  return error instanceof HoldfastError && /permit\.of is 0;|"weight" is unknown/.test(error.message);
-}
-
-function tooOldForWeights(cause: unknown): Error {
-  const message = 'this server is too old for weighted permits: upgrade it first';
-  return new InvalidArgumentError(message, { field: 'permits', cause });
 }
 
 /** Whether the error proves that the call was neither granted nor queued. */

@@ -1,31 +1,5 @@
 /** Names of `holdfast.v1.ErrorReason` values, without their prefix. */
-export type FailureReason =
-  | 'MESSAGE_UNDECODABLE'
-  | 'TOO_MANY_FRAMES'
-  | 'OPEN_EXPECTED'
-  | 'OPEN_REPEATED'
-  | 'FRAME_ID_NOT_RISING'
-  | 'RESUME_MISPLACED'
-  | 'PROTOCOL_VERSION_UNSUPPORTED'
-  | 'SESSION_SECRET_MISMATCH'
-  | 'SESSION_SUPERSEDED'
-  | 'SLOW_READER'
-  | 'DRAINING'
-  | 'FIELD_INVALID'
-  | 'UNKNOWN_FRAME'
-  | 'LIMIT_REACHED'
-  | 'LEASE_LOST'
-  | 'STORE_UNAVAILABLE'
-  | 'INTERNAL'
-  | 'ORDER_REFUSED'
-  | 'STORE_WITHOUT_NODES'
-  | 'UNAUTHENTICATED'
-  | 'TLS_REQUIRED'
-  | 'DEADLOCK'
-  | 'INTENTS_NOT_KEPT'
-  | 'NOT_PERMITTED'
-  | 'HELD'
-  | 'ASK_AGAIN';
+export type FailureReason = keyof typeof FAILURE_CODES;
 
 /** Names of gRPC status codes. */
 export type FailureCode =
@@ -70,7 +44,7 @@ export const KEY_RETIRED: Failure = {
   message: 'lock key already released; generate a new key for each lock',
 };
 
-const CODES: Readonly<Record<FailureReason, FailureCode>> = {
+export const FAILURE_CODES = {
   MESSAGE_UNDECODABLE: 'INVALID_ARGUMENT',
   TOO_MANY_FRAMES: 'INVALID_ARGUMENT',
   OPEN_EXPECTED: 'INVALID_ARGUMENT',
@@ -97,11 +71,11 @@ const CODES: Readonly<Record<FailureReason, FailureCode>> = {
   NOT_PERMITTED: 'PERMISSION_DENIED',
   HELD: 'ABORTED',
   ASK_AGAIN: 'UNAVAILABLE',
-};
+} as const satisfies Record<string, FailureCode>;
 
 /** The gRPC status code that goes with a reason. */
 export function failureCode(reason: FailureReason): FailureCode {
-  return CODES[reason];
+  return FAILURE_CODES[reason];
 }
 
 /** A value as it may appear in an error: quoted, control characters escaped, at most 64 characters. */

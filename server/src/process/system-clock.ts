@@ -84,11 +84,6 @@ class SystemTimer implements Timer {
   }
 }
 
-/** Resolves when the time has passed. */
-export function elapsed(clock: Pick<Clock, 'after'>, delayMs: number): Promise<void> {
-  return new Promise((resolve) => void clock.after(delayMs, resolve));
-}
-
 /** Waits until the promise settles or `limitMs` elapses. Leaves no timer running. */
 export async function settledWithin(
   clock: Pick<Clock, 'after'>,

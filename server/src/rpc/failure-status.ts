@@ -1,6 +1,6 @@
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
-import { ErrorInfo, ErrorReason, RetryInfo, Status } from '@holdfast/protocol';
-import { type Failure, type FailureReason, failureCode } from '../core/failure.js';
+import { ErrorInfo, RetryInfo, Status } from '@holdfast/protocol';
+import { type Failure, failureCode } from '../core/failure.js';
 
 /** The `ErrorInfo.domain` of all Holdfast errors. */
 export const ERROR_DOMAIN = 'holdfast';
@@ -16,36 +16,6 @@ const MAX_HEADER_BYTES = 3_500;
 /** The percent-encoded sizes of the parts of a status that was too large. */
 const MAX_MESSAGE_BYTES = 1_000;
 const MAX_METADATA_BYTES = 200;
-
-/** Maps failure reasons to the protocol's enum. The compiler and a test check that both sides are complete. */
-export const WIRE_REASONS: Readonly<Record<FailureReason, ErrorReason>> = {
-  MESSAGE_UNDECODABLE: ErrorReason.ERROR_REASON_MESSAGE_UNDECODABLE,
-  TOO_MANY_FRAMES: ErrorReason.ERROR_REASON_TOO_MANY_FRAMES,
-  OPEN_EXPECTED: ErrorReason.ERROR_REASON_OPEN_EXPECTED,
-  OPEN_REPEATED: ErrorReason.ERROR_REASON_OPEN_REPEATED,
-  FRAME_ID_NOT_RISING: ErrorReason.ERROR_REASON_FRAME_ID_NOT_RISING,
-  RESUME_MISPLACED: ErrorReason.ERROR_REASON_RESUME_MISPLACED,
-  PROTOCOL_VERSION_UNSUPPORTED: ErrorReason.ERROR_REASON_PROTOCOL_VERSION_UNSUPPORTED,
-  SESSION_SECRET_MISMATCH: ErrorReason.ERROR_REASON_SESSION_SECRET_MISMATCH,
-  SESSION_SUPERSEDED: ErrorReason.ERROR_REASON_SESSION_SUPERSEDED,
-  SLOW_READER: ErrorReason.ERROR_REASON_SLOW_READER,
-  DRAINING: ErrorReason.ERROR_REASON_DRAINING,
-  FIELD_INVALID: ErrorReason.ERROR_REASON_FIELD_INVALID,
-  UNKNOWN_FRAME: ErrorReason.ERROR_REASON_UNKNOWN_FRAME,
-  LIMIT_REACHED: ErrorReason.ERROR_REASON_LIMIT_REACHED,
-  LEASE_LOST: ErrorReason.ERROR_REASON_LEASE_LOST,
-  STORE_UNAVAILABLE: ErrorReason.ERROR_REASON_STORE_UNAVAILABLE,
-  INTERNAL: ErrorReason.ERROR_REASON_INTERNAL,
-  ORDER_REFUSED: ErrorReason.ERROR_REASON_ORDER_REFUSED,
-  STORE_WITHOUT_NODES: ErrorReason.ERROR_REASON_STORE_WITHOUT_NODES,
-  UNAUTHENTICATED: ErrorReason.ERROR_REASON_UNAUTHENTICATED,
-  TLS_REQUIRED: ErrorReason.ERROR_REASON_TLS_REQUIRED,
-  DEADLOCK: ErrorReason.ERROR_REASON_DEADLOCK,
-  INTENTS_NOT_KEPT: ErrorReason.ERROR_REASON_INTENTS_NOT_KEPT,
-  NOT_PERMITTED: ErrorReason.ERROR_REASON_NOT_PERMITTED,
-  HELD: ErrorReason.ERROR_REASON_HELD,
-  ASK_AGAIN: ErrorReason.ERROR_REASON_ASK_AGAIN,
-};
 
 /** Encodes a failure as `google.rpc.Status`, with an `ErrorInfo` and, if it is retryable, a `RetryInfo`. */
 export function wireStatus(failure: Failure): Status {

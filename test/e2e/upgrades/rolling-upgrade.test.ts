@@ -97,7 +97,7 @@ for (const [release, storeName, store] of UPGRADES) {
           ['acquire', 'weighted', ...flags],
         ]) {
           const { stderr, stdout } = await runHoldfast(args, { server: old.address });
-          expect([stdout, /too old for weighted/.test(stderr)], stderr).to.deep.equal(['', true]);
+          expect([stdout, /too old for weighted| is 0;/.test(stderr)], stderr).to.deep.equal(['', true]);
         }
 
         const locks = new LockClient(upgraded.httpUrl);

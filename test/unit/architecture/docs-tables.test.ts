@@ -8,9 +8,8 @@ import { ROOT } from '#support/project-root.js';
 import * as errors from '../../../client/src/errors.js';
 import { errorFromUnaryFailure } from '../../../client/src/session/failures.js';
 import { HeldSet } from '../../../client/src/session/held-set.js';
-import { type FailureReason, failureCode } from '../../../server/src/core/failure.js';
+import { FAILURE_CODES, type FailureReason, failureCode } from '../../../server/src/core/failure.js';
 import { anchoredValidity } from '../../../server/src/core/model/validity.js';
-import { WIRE_REASONS } from '../../../server/src/rpc/failure-status.js';
 
 const source = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 const code = (text: string): string => `\`${text}\``;
@@ -35,7 +34,7 @@ function endsStream(reason: string): string | undefined {
 }
 
 describe('docs/reference/errors.md', () => {
-  const reasons = Object.keys(WIRE_REASONS) as readonly FailureReason[];
+  const reasons = Object.keys(FAILURE_CODES) as readonly FailureReason[];
 
   it('has every reason, with its code, its effect on the stream and its client error', () => {
     const shown = rows('docs/reference/errors.md', 'Server errors').slice(1);

@@ -55,8 +55,7 @@ export function addAdminCommands(program: Command, onParsed: (order: AdminComman
       onParsed({ kind: 'reset', nodeId }, flags);
     });
   addForget(program, onParsed);
-  // Users also expect `forget` under `admin`.
-  addForget(admin, onParsed);
+  addForget(admin, onParsed).description('Deprecated: use holdfast forget.');
   addRevoke(program, onParsed);
   return admin;
 }
@@ -104,8 +103,8 @@ function readLease(text: string): NamedLease {
   );
 }
 
-function addForget(group: Command, onParsed: (order: AdminCommand, flags: Flags) => void): void {
-  group
+function addForget(group: Command, onParsed: (order: AdminCommand, flags: Flags) => void): Command {
+  return group
     .command('forget')
     .description('Delete a stale lock that would outlast any lease, such as one left by another program.')
     .argument('<name>', 'The resource.')

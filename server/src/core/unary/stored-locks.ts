@@ -8,7 +8,7 @@ import { uuidV7 } from '../uuid.js';
 import { decodeTerms, type HolderTerms } from './holder-terms.js';
 import { hashesOf, type UnaryLock } from './unary-lock.js';
 
-/** A key's lease as the store has it. */
+/** A lock key's lease as the store has it. */
 export interface StoredLock {
   readonly kind: 'found';
   readonly leaseId: LeaseId;
@@ -27,9 +27,9 @@ export interface StoredLock {
 
 export type Search =
   | StoredLock
-  /** With `orphanToken`, a permit's slot is gone, but not its owner record, which limits a key to one permit. */
+  /** With `orphanToken`, a permit's slot is gone, but not its owner record, which limits a lock key to one permit. */
   | { readonly kind: 'none'; readonly orphanToken?: bigint | undefined }
-  /** The key holds the same names in another mode, or with another semaphore limit. */
+  /** The lock key holds the same names in another mode, or with another semaphore limit. */
   | { readonly kind: 'other'; readonly lock: UnaryLock }
   | UnknownHolders;
 
@@ -38,7 +38,7 @@ const NONE: Search = { kind: 'none' };
 /**
  * Finds the lease of a unary (sessionless) lock in the store. The caller keeps nothing but its lock key, a random
  * secret, so the fencing token and the settings of its `Acquire` (terms) come from here. A search reads the holders of
- * the lock's resources, and picks the records that are stored under a hash derived from that key.
+ * the lock's resources, and picks the records that are stored under a hash derived from that secret.
  */
 export class StoredLocks {
   readonly #reader: StoreReader;
@@ -49,7 +49,7 @@ export class StoredLocks {
     { isUrgent }: { readonly isUrgent: boolean },
   ) {
     this.#reader = new StoreReader(
-      { holders: (keys) => ctx.ports.store.inspection.holders(keys, isUrgent) },
+      { holders: (resources) => ctx.ports.store.inspection.holders(resources, isUrgent) },
       ctx.clock,
     );
   }
@@ -61,22 +61,22 @@ export class StoredLocks {
     return sessions === undefined ? NONE : this.#recovered(sessions, lock);
   }
 
-  /** Finds the semaphore slots of a key, including those of unfinished grants. */
+  /** Finds the semaphore slots of a lock key, including those of unfinished grants. */
   async slotsOf(lock: UnaryLock): Promise<readonly HolderRecord[] | UnknownHolders> {
     const answer = await this.#read(lock.resources[0] as ResourceKey);
     return answer.kind === 'unknown' ? answer : answer.holders.filter(isUnder(hashesOf(lock)));
   }
 
-  #read(key: ResourceKey): Promise<HoldersAnswer> {
-    return new Promise((resolve) => this.#reader.read(key, resolve));
+  #read(resource: ResourceKey): Promise<HoldersAnswer> {
+    return new Promise((resolve) => this.#reader.read(resource, resolve));
   }
 
   async #search(lock: UnaryLock): Promise<Search> {
     const readAtMs = this.ctx.nowMs();
-    const { ownerKey, resources } = lock;
-    // A permit may be in any slot, so it is looked up by its owner record (`ownerKey`) first.
+    const { ownerKey: ownerRecord, resources } = lock;
+    // A permit may be in any slot, so it is looked up by its owner record first.
     const lists: (readonly HolderRecord[])[] = [];
-    for (const answer of await Promise.all((ownerKey ? [ownerKey] : resources).map((key) => this.#read(key)))) {
+    for (const answer of await Promise.all((ownerRecord ? [ownerRecord] : resources).map((each) => this.#read(each)))) {
       if (answer.kind === 'unknown') return answer;
       lists.push(answer.holders);
     }
@@ -85,18 +85,18 @@ export class StoredLocks {
     const isOwn = isUnder(hashesOf(lock));
     const record = holders.find(isOwn);
     if (record === undefined) {
-      // The key has different hashes for each mode and semaphore limit, so one of these holders may still be the key.
+      // A lock key has other hashes for each mode and semaphore limit, so one of these holders may still have it.
       const other = lock.otherUse(holders.flatMap(({ hashes }) => hashes));
       return other === undefined ? NONE : { kind: 'other', lock: other };
     }
-    const slots = ownerKey ? await this.slotsOf(lock) : undefined;
+    const slots = ownerRecord ? await this.slotsOf(lock) : undefined;
     // A `message` means that the store could not tell.
     if (slots !== undefined && 'message' in slots) return slots;
     const isPart = (each: HolderRecord): boolean => each.token === record.token && isOwn(each);
     const parts = slots?.filter(isPart) ?? lists.flatMap((list) => list.find(isPart) ?? []);
     // A lease counts only if all its records are there with the same token.
     if (parts.length === recordCount(lock)) return this.#describe(lock, parts, readAtMs);
-    return { kind: 'none', orphanToken: ownerKey && record.token };
+    return { kind: 'none', orphanToken: ownerRecord && record.token };
   }
 
   #describe(lock: UnaryLock, parts: readonly HolderRecord[], readAtMs: number): StoredLock {

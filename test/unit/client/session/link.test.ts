@@ -230,7 +230,7 @@ describe('client: connecting', () => {
     expect(harness.streams).to.have.length(2);
   });
 
-  it('treats a protocol violation as a disconnection', async () => {
+  it('rejects and releases a grant that has no token', async () => {
     const harness = await ClientHarness.connected();
     const waiting = rejectionOf(harness.client.acquire('r'));
     await harness.clock.settle();

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { elapsed, systemClock } from '../../../../server/src/process/system-clock.js';
+import { systemClock } from '../../../../server/src/process/system-clock.js';
 import { systemRandom } from '../../../../server/src/process/system-random.js';
 
 function stall(forMs: number): void {
@@ -7,12 +7,14 @@ function stall(forMs: number): void {
   while (performance.now() < untilMs);
 }
 
+const elapsed = (delayMs: number) => new Promise<void>((resolve) => systemClock.after(delayMs, resolve));
+
 describe('system clock', () => {
   it('never calls back early, wherever in a millisecond the timer is set', async () => {
     for (let part = 0; part < 1; part += 0.04) {
       stall(part);
       const startMs = systemClock.nowMs();
-      await elapsed(systemClock, 2);
+      await elapsed(2);
       expect(systemClock.nowMs() - startMs).to.be.at.least(2);
     }
   });
@@ -22,7 +24,7 @@ describe('system clock', () => {
     const timer = systemClock.after(2 ** 31 + 1_000, () => {
       called = true;
     });
-    await elapsed(systemClock, 20);
+    await elapsed(20);
     timer.cancel();
     expect(called).to.equal(false);
   });
@@ -34,7 +36,7 @@ describe('system clock', () => {
     });
     stall(5);
     timer.cancel();
-    await elapsed(systemClock, 5);
+    await elapsed(5);
     expect(called).to.equal(false);
   });
 

@@ -1,19 +1,19 @@
 import { ErrorReason, RetryInfo } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { failureCode } from '../../../../server/src/core/failure.js';
-import { grpcStatus, WIRE_REASONS, wireStatus } from '../../../../server/src/rpc/failure-status.js';
+import { FAILURE_CODES, failureCode } from '../../../../server/src/core/failure.js';
+import { grpcStatus, wireStatus } from '../../../../server/src/rpc/failure-status.js';
 
 describe('Failures as statuses', () => {
   it('map one to one to the protocol’s error reasons', () => {
-    const named = Object.entries(WIRE_REASONS).map(([reason, value]) => [`ERROR_REASON_${reason}`, value]);
+    const named = Object.keys(FAILURE_CODES).map((reason) => `ERROR_REASON_${reason}`);
     const wire = Object.entries(ErrorReason).filter(
       ([name, value]) => name.startsWith('ERROR_REASON_') && value !== ErrorReason.ERROR_REASON_UNSPECIFIED,
     );
-    expect(Object.fromEntries(named)).to.deep.equal(Object.fromEntries(wire));
+    expect(named).to.have.members(wire.map(([name]) => name));
   });
 
   it('have a status code for every reason', () => {
-    for (const reason of Object.keys(WIRE_REASONS) as (keyof typeof WIRE_REASONS)[]) {
+    for (const reason of Object.keys(FAILURE_CODES) as (keyof typeof FAILURE_CODES)[]) {
       expect(failureCode(reason), reason).to.be.a('string');
       expect(wireStatus({ reason, message: '' }).code, reason).to.be.within(1, 16);
     }

@@ -263,17 +263,17 @@ describe('core: semaphore permits', () => {
       [one, two] = [await here.client('one'), await there.client('two')];
     });
 
-    for (const taken of [999, 1_000]) {
-      it('count every slot of a weighted lease at the other server (S1)', async () => {
-        const heavy = one.acquire('api', { permit: { of: 3, weight: 2 } });
-        await settle();
-        two.acquire('api', permit(3));
-        two.acquire('api', permit(3));
-        await rig.clock.advance(1_000);
-        expect(one.answer('granted', heavy).slots).to.have.length(2);
-        expect(two.all('granted')).to.have.length(1);
-      });
+    it('count every slot of a weighted lease at the other server (S1)', async () => {
+      const heavy = one.acquire('api', { permit: { of: 3, weight: 2 } });
+      await settle();
+      two.acquire('api', permit(3));
+      two.acquire('api', permit(3));
+      await rig.clock.advance(1_000);
+      expect(one.answer('granted', heavy).slots).to.have.length(2);
+      expect(two.all('granted')).to.have.length(1);
+    });
 
+    for (const taken of [999, 1_000]) {
       it(`are granted or denied in three round trips when ${taken} of 1,000 are taken`, async () => {
         await fill(taken, 1_000);
         rig.store.answerDelayMs = () => 10;

@@ -92,8 +92,8 @@ export abstract class QuorumCall<V extends BatchOperation> {
     this.#settle();
   }
 
-  /** Records that a node did not vote. If `sent`, the node may still have received the request. */
-  absent(node: number, absence: Absence, sent: boolean, late: boolean): void {
+  /** Records that a node did not vote. If `sent`, it may have run the request. If `late`, the round has ended. */
+  absent(node: number, absence: Absence, { sent, late }: { readonly sent: boolean; readonly late?: boolean }): void {
     if (!late && this.#state === 'open') {
       this.against += 1;
       this.#absences = [...this.#absences, `${this.voters.nodeName(node)} ${absence.message}`];

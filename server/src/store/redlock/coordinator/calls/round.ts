@@ -46,8 +46,7 @@ export function startVoteRound<V extends BatchOperation>(
     MEMBERS_ONLY.has(operation) && voterSet.stamps[voters.nodeName(index)] === undefined;
   for (const { index } of members.filter(isQuarantined)) {
     answered.add(index);
-    // The two flags of `absent` are `sent` (the node may have run the batch) and `late`.
-    for (const call of calls) call.absent(index, QUARANTINED, false, false);
+    for (const call of calls) call.absent(index, QUARANTINED, { sent: false });
   }
   if (answered.size === members.length) {
     over();
@@ -70,7 +69,8 @@ export function startVoteRound<V extends BatchOperation>(
   if (answered.size === members.length) return;
   const giveUp = (afterMs: number): void => {
     late = true;
-    for (const node of outstanding.keys()) for (const call of calls) call.absent(node, timedOut(afterMs), true, false);
+    for (const node of outstanding.keys())
+      for (const call of calls) call.absent(node, timedOut(afterMs), { sent: true });
   };
   deadline = replyTimeout(clock, deadlineMs, () => {
     isOverdue = true;
@@ -79,7 +79,7 @@ export function startVoteRound<V extends BatchOperation>(
       if (queuedCall.expire()) continue;
       outstanding.delete(node);
       answered.add(node);
-      for (const call of calls) call.absent(node, timedOut(deadlineMs), false, false);
+      for (const call of calls) call.absent(node, timedOut(deadlineMs), { sent: false });
     }
     if (patienceMs <= deadlineMs || calls.every(({ decided }) => decided)) giveUp(deadlineMs);
     else deadline = replyTimeout(clock, patienceMs - deadlineMs, () => giveUp(patienceMs));
@@ -109,7 +109,7 @@ function deliverVotes<V extends BatchOperation>(
       if (MEMBERS_ONLY.has(operation) && !(GRANTING.has(operation) ? voters.mayVote(node) : voters.isMember(node))) {
         // The node ran the batch, but its vote does not count, or will not until it has the new cluster record.
         const absence = voters.settling() ? STAMP_MISMATCH : UNVERIFIED;
-        for (const call of calls) call.absent(node, absence, true, late);
+        for (const call of calls) call.absent(node, absence, { sent: true, late });
         return;
       }
       calls.forEach((call, index) => {
@@ -120,13 +120,13 @@ function deliverVotes<V extends BatchOperation>(
       return;
     }
     case 'not_member':
-      for (const call of calls) call.absent(node, STAMP_MISMATCH, false, late);
+      for (const call of calls) call.absent(node, STAMP_MISMATCH, { sent: false, late });
       return;
     case 'fault': {
       // The missing vote was already recorded at the deadline.
       if (late) return;
       const sent = mayHaveArrived(reply.fault);
-      for (const call of calls) call.absent(node, reply.fault, sent, late);
+      for (const call of calls) call.absent(node, reply.fault, { sent, late });
       return;
     }
   }

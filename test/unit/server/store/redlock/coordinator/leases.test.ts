@@ -377,7 +377,7 @@ describe('a release that one of three nodes does not answer', () => {
     });
     call.begin({ quorum: 2, size: 3, unknown: 0, inCluster: [true, true, true], stamps } as never);
     for (const node of [0, 2]) call.vote(node, { kind: 'gone' }, 0, false);
-    call.absent(1, { kind: 'timed_out', message: 'timed out' }, true, false);
+    call.absent(1, { kind: 'timed_out', message: 'timed out' }, { sent: true });
     return answer;
   }
 
