@@ -230,13 +230,18 @@ export class InProgressError extends HoldfastError {
 
 /** `OUTCOME_UNKNOWN`: an attempt began but recorded no outcome. Its work may be partly or fully done. */
 export class OutcomeUnknownError extends HoldfastError {
+  /** The message without its remedy. @internal */
+  declare readonly problem: string;
+
   constructor(
     message: string,
     /** When the first attempt began, if known. */
     readonly begunAt: Date | undefined,
     details?: ErrorDetails,
+    remedy?: string,
   ) {
-    super('OUTCOME_UNKNOWN', message, false, details);
+    super('OUTCOME_UNKNOWN', remedy === undefined ? message : `${message}. ${remedy}`, false, details);
+    Object.defineProperty(this, 'problem', { value: message });
   }
 }
 

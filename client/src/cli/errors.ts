@@ -164,10 +164,13 @@ function explainHoldfast(error: HoldfastError): Explanation {
   }
 }
 
-/** Replaces the library's advice, which begins with "Check", by the command that settles the key. */
-function unknownOutcome({ message, resource = 'KEY' }: HoldfastError): string {
-  const [what] = message.split(/\. (?=Check)/);
-  return `${what}; check the work, then run: holdfast intents settle ${shellWord(resource)} --done RESULT, or --not-done`;
+/** Replaces the library's remedy by the command that settles the key. */
+function unknownOutcome({
+  message,
+  problem = message,
+  resource = 'KEY',
+}: HoldfastError & { problem?: string }): string {
+  return `${problem}; check the work, then run: holdfast intents settle ${shellWord(resource)} --done RESULT, or --not-done`;
 }
 
 /** Returns the error's message with the flag in place of the library's field name. */

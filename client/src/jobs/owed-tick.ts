@@ -282,6 +282,6 @@ export class OwedTick<T> {
   #unknown(what: string, begunAt?: Date): OutcomeUnknownError {
     const text = `outcome unknown: the tick of ${this.name} at ${this.#at.toISOString()} ${what}`;
     const remedy = `Check whether its work was done, and settle the key ${this.#key.key}`;
-    return new OutcomeUnknownError(`${text}. ${remedy}`, begunAt, { resource: this.#key.key });
+    return new OutcomeUnknownError(text, begunAt, { resource: this.#key.key }, remedy);
   }
 }

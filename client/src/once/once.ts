@@ -324,10 +324,10 @@ class OnceCall<Result> {
   }
 
   #unknown({ begunAt }: IntentRecord): HoldfastError {
-    const text =
-      `outcome unknown: an attempt at ${this.#key}, first begun at ${begunAt.toISOString()}, recorded no outcome. ` +
+    const text = `outcome unknown: an attempt at ${this.#key}, first begun at ${begunAt.toISOString()}, recorded no outcome`;
+    const remedy =
       "Check whether its work was done and settle the key, or set `ifUnknown` to 'retry' or to a function that checks";
-    return new OutcomeUnknownError(text, begunAt, { resource: this.#key });
+    return new OutcomeUnknownError(text, begunAt, { resource: this.#key }, remedy);
   }
 
   #overtaken(record: IntentRecord | undefined): HoldfastError {

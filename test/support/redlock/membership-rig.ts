@@ -40,7 +40,7 @@ export class MembershipServer {
       random: { bytes: (count) => this.#bytes(count), unit: () => 0.5 },
       events: { event: (event) => this.events.push(event), fatal: (problem) => this.fatal.push(problem) },
       onReconnect: () => undefined,
-      trusted: () => undefined,
+      onClocksTrusted: () => undefined,
       released: () => undefined,
       addressOf: (node) => places[node]?.address ?? '',
     };

@@ -26,11 +26,11 @@ export interface ClockMonitorPorts {
   /** Requests the time from every node. */
   measureAll(): void;
   /** Called when a node's clock has jumped. The node must be quarantined. */
-  moved(node: number, shiftMs: number): void;
+  onNodeClockJumped(node: number, shiftMs: number): void;
   /** Called when this server's own clock may have jumped. It must grant nothing until `trusted`. */
-  suspected(): void;
+  onOwnClockSuspected(): void;
   /** Called when a quorum of measurements is consistent again. */
-  trusted(): void;
+  onClocksTrusted(): void;
 }
 
 /**
@@ -181,7 +181,7 @@ export class ClockMonitor {
     const before = this.#ownSinceMs;
     this.#ownSinceMs = this.ports.clock.nowMs();
     this.#agreeing.clear();
-    if (before === undefined) this.ports.suspected();
+    if (before === undefined) this.ports.onOwnClockSuspected();
   }
 
   /** Decides every suspicion that has enough evidence. One verdict may enable the next. */
@@ -201,7 +201,7 @@ export class ClockMonitor {
     if (this.#ownSinceMs !== undefined && this.#suspicions.size === 0 && this.#agreeing.size >= this.quorum()) {
       this.#ownSinceMs = undefined;
       this.#agreeing.clear();
-      this.ports.trusted();
+      this.ports.onClocksTrusted();
     }
     this.#arm();
   }
@@ -279,7 +279,7 @@ export class ClockMonitor {
     const clock = this.clockOf(node);
     clock.forget();
     clock.learn(latest.interval, latest.sentMs, latest.receivedMs);
-    this.ports.moved(node, (shift.lowMs + shift.highMs) / 2);
+    this.ports.onNodeClockJumped(node, (shift.lowMs + shift.highMs) / 2);
   }
 
   /** Discards all baselines after the server's clock jumped. Only nodes with a different shift are blamed. */

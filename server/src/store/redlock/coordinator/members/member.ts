@@ -181,7 +181,7 @@ export class Member {
       this.ports.events.event({ kind: 'node_up', node: this.node.id, version: this.#facts?.version ?? '' });
     }
     // A changed tag or record makes a poll due.
-    if (this.tracker.seen(status, receivedMs)) this.pump(Number.POSITIVE_INFINITY);
+    if (this.tracker.seen(status, receivedMs)) this.sendNext();
     if (!this.#refusesWrites) this.#reportState();
   }
 
@@ -193,14 +193,14 @@ export class Member {
   /** Requests a clock measurement as soon as possible. */
   measure(): void {
     this.#measure = true;
-    this.pump(Number.POSITIVE_INFINITY);
+    this.sendNext();
   }
 
   /** Gives the node's data a new tag (id), which costs the node its vote: a clock jump may have expired its keys. */
   distrust(): void {
     this.tracker.distrust();
     this.#reportedState = undefined;
-    this.pump(Number.POSITIVE_INFINITY);
+    this.sendNext();
   }
 
   /** Queues a control command and resolves to its reply. */
@@ -208,12 +208,12 @@ export class Member {
     if (!this.#connected) return Promise.resolve({ kind: 'fault', fault: this.#absence() });
     return new Promise((resolve) => {
       this.#commands.push({ command, deadlineMs, answered: resolve });
-      this.pump(Number.POSITIVE_INFINITY);
+      this.sendNext();
     });
   }
 
-  /** Sends the next control command, or a ping if the node has been idle for `paceMs`. Infinity means no idle ping. */
-  pump(paceMs: number): void {
+  /** Sends the next control command, or a ping if the node has been idle for `pingAfterMs`. */
+  sendNext({ pingAfterMs = Number.POSITIVE_INFINITY }: { readonly pingAfterMs?: number } = {}): void {
     if (!this.#connected) return;
     const nowMs = this.ports.clock.nowMs();
     const sentMs = this.#sender.sentMs;
@@ -226,7 +226,7 @@ export class Member {
       this.#send(queued.command, queued.deadlineMs, queued.answered);
       return;
     }
-    const command = this.#next(nowMs, paceMs);
+    const command = this.#next(nowMs, pingAfterMs);
     if (command !== undefined) this.#send(command, this.ports.settings.nodeDeadlineMs);
   }
 
@@ -280,12 +280,12 @@ export class Member {
     return { kind: 'timed_out', message: `timed out after ${this.ports.settings.nodeDeadlineMs} ms` };
   }
 
-  #next(nowMs: number, paceMs: number): ControlCommand | undefined {
+  #next(nowMs: number, pingAfterMs: number): ControlCommand | undefined {
     const isSuspect = this.ports.clockMonitor.suspects(this.index);
     const command = this.tracker.next(nowMs, () => this.ports.pollReport(), isSuspect) ?? this.ports.recordFor(this);
     if (command !== undefined) return command;
     const isUrgent = this.#measure || (this.needsMeasuring && !isSuspect);
-    return isUrgent || nowMs - this.#askedMs >= paceMs ? { kind: 'pulse' } : undefined;
+    return isUrgent || nowMs - this.#askedMs >= pingAfterMs ? { kind: 'pulse' } : undefined;
   }
 
   #send(command: ControlCommand, deadlineMs: number, onReply?: (reply: ControlReply) => void): void {
@@ -298,7 +298,7 @@ export class Member {
       if (reply.kind === 'done') this.#onReply(reply, sentMs, receivedMs);
       else if (onReply === undefined) this.#markFaulty(reply.fault);
       onReply?.(reply);
-      if (reply.kind === 'done') this.pump(Number.POSITIVE_INFINITY);
+      if (reply.kind === 'done') this.sendNext();
     };
     this.#sender.send(command, deadlineMs, take, () => this.#onTimeout());
   }

@@ -18,7 +18,7 @@ export interface RecordSyncPorts {
   readonly members: readonly Member[];
   readonly addressOf: (node: number) => string;
   /** Called when a new record takes effect. */
-  readonly changed: () => void;
+  readonly onRecordChanged: () => void;
 }
 
 const VOTES: VotingStatus = { votes: true };
@@ -228,7 +228,7 @@ export class RecordSync {
     const members = memberEntries(record).flatMap(([id, { tag }]) => (tag === undefined ? [] : [id]));
     events.event({ kind: 'members_changed', generation: record.generation, members });
     this.#reportConflict(before);
-    this.ports.changed();
+    this.ports.onRecordChanged();
   }
 
   #reportConflict(before: string | undefined): void {

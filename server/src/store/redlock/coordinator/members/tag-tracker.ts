@@ -78,10 +78,6 @@ export class TagTracker {
     return this.#polledStamp === this.#stamp;
   }
 
-  get distrusted(): boolean {
-    return this.#distrusted;
-  }
-
   /** Whether this server has seen the tag at this address. */
   has(tag: NodeTag): boolean {
     return this.#known.includes(tag);

@@ -17,9 +17,9 @@ describe('a server whose machine was suspended', () => {
     watch = new ClockMonitor(ALL.length, () => 3, 0.01, {
       clock,
       measureAll: () => undefined,
-      moved: (node) => events.push(`moved ${node}`),
-      suspected: () => events.push('suspected'),
-      trusted: () => events.push('trusted'),
+      onNodeClockJumped: (node) => events.push(`moved ${node}`),
+      onOwnClockSuspected: () => events.push('suspected'),
+      onClocksTrusted: () => events.push('trusted'),
     });
   });
 

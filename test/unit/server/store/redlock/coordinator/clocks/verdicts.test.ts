@@ -12,9 +12,9 @@ class Watched {
     this.watch = new ClockMonitor(nodes, () => Math.floor(nodes / 2) + 1, 0.01, {
       clock: this.clock,
       measureAll: () => undefined,
-      moved: (node) => this.events.push(`moved ${node}`),
-      suspected: () => this.events.push('suspected'),
-      trusted: () => this.events.push('trusted'),
+      onNodeClockJumped: (node) => this.events.push(`moved ${node}`),
+      onOwnClockSuspected: () => this.events.push('suspected'),
+      onClocksTrusted: () => this.events.push('trusted'),
     });
   }
 

@@ -26,7 +26,7 @@ describe('the membership', () => {
       random: { bytes: (count) => new Uint8Array(count), unit: () => 0.5 },
       events: { event: () => undefined, fatal: (problem) => fatal.push(problem) },
       onReconnect: () => undefined,
-      trusted: () => undefined,
+      onClocksTrusted: () => undefined,
       released: () => undefined,
     });
     membership.open();
