@@ -104,8 +104,8 @@ export interface TryAcquireOptions {
   /**
    * Like `join`, with the leases in `under` and those of the `using` calls in the asynchronous context.
    *
-   * **Prefer `join`.** In-process queues and pools, such as p-queue, run one request's task in the context of another
-   * request. The task then joins that request's lease, and both work at once with one token. Default `false`.
+   * @deprecated Use `join`. In-process queues and pools, such as p-queue, run one request's task in the context of
+   * another request. The task then joins that request's lease, and both work at once with one token.
    */
   readonly reentrant?: boolean | undefined;
   /**

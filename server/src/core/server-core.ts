@@ -74,7 +74,7 @@ export class ServerCore implements ServerCoreApi {
     const requests = new RequestFactory(ctx, {
       requestDue: (request) => requestDue(request, scheduler, leaseEnds, this.unary),
       pauseDue: (resource) => ctx.changeMode(resource, 'due'),
-      positionsDue: (resource) => waiting.sendPositions(resource),
+      positionsDue: (resource) => waiting.positions.send(resource),
     });
     const backlog: Backlog = new Backlog(ctx, requests, scheduler);
     ctx.admission.report(backlog);

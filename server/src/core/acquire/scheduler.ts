@@ -147,7 +147,7 @@ export class Scheduler {
     for (const request of this.#untimed) {
       if (isPending(request)) this.#timeWait(request);
       if (request.state !== 'waiting') continue;
-      for (const { resource } of request.places) this.#waiting.schedulePositionUpdates(resource);
+      for (const { resource } of request.places) this.#waiting.positions.scheduleUpdates(resource);
     }
     this.#untimed = [];
   }
@@ -170,7 +170,7 @@ export class Scheduler {
     // its waiters (`isContended`), because the oldest waiter then goes first.
     if (resource.mode === 'yielding' && this.#waiting.order.isContended(resource.key))
       ctx.changeMode(resource, 'turn_returned');
-    if (resource.mode === 'yielding' || !this.#waiting.mayBeIdle(resource)) {
+    if (resource.mode === 'yielding' || !this.#waiting.availability.mayServeWaiter(resource)) {
       this.#handleBusy(resource);
       return;
     }
@@ -254,7 +254,7 @@ export class Scheduler {
         place.inQueue,
         ({ request: { earlierToken } }) => earlierToken === undefined || earlierToken > token,
       );
-      this.#waiting.schedulePositionUpdates(resource);
+      this.#waiting.positions.scheduleUpdates(resource);
       // The store may have refused the resource only because of this request's own record, so end the back-off.
       this.#ctx.onFreed(resource);
     }
@@ -297,7 +297,7 @@ export class Scheduler {
     // The store must not keep possible successors (nominations) on disk for a unary lock. After a crash, its caller has
     // no token to show that it was the holder.
     if (!request.owner.rules.writesAhead)
-      for (const { resource } of request.places) this.#waiting.withdrawNominations(resource);
+      for (const { resource } of request.places) this.#waiting.nominations.withdraw(resource);
     this.#grantCalls.acquire(request);
     // The caller goes on serving one resource. The queues of any others have just lost their first waiter as well.
     if (request.isMultiResource) this.#ctx.marks.addAll(request);
@@ -327,13 +327,13 @@ export class Scheduler {
 
   /** Returns the store's problem at the end of a wait, also if the request only stood behind another one's call. */
   #outageOf({ places, resource }: LeaseRequest): string | undefined {
-    if (places.some((place) => this.#waiting.isHeldForNow(place.resource))) return resource.storeProblem;
+    if (places.some((place) => this.#waiting.availability.isTaken(place.resource))) return resource.storeProblem;
     return places.map((place) => this.#storeProblemOf(place.resource)).find(Boolean);
   }
 
   /** Answers a non-waiting request that cannot have the resource now. */
   #rejectTry(request: LeaseRequest, resource: Resource): void {
-    const storeProblem = this.#waiting.isHeldForNow(resource) ? undefined : this.#storeProblemOf(resource);
+    const storeProblem = this.#waiting.availability.isTaken(resource) ? undefined : this.#storeProblemOf(resource);
     if (storeProblem === undefined) this.deny(request, 'held', resource);
     else this.#fail(request, storeUnavailable(storeProblem));
   }
@@ -358,13 +358,13 @@ export class Scheduler {
 
   /** Denies a busy resource's tries, and names its first waiters to the store, which can prepare their hand-offs. */
   #handleBusy(resource: Resource): void {
-    const mayBeFreeSoon = resource.callsInFlight > 0 && !this.#waiting.isHeldForNow(resource);
+    const mayBeFreeSoon = resource.callsInFlight > 0 && !this.#waiting.availability.isTaken(resource);
     if (!mayBeFreeSoon) {
       for (const request of this.#waiting.tries(resource)) {
         if (request.state === 'waiting') this.#rejectTry(request, resource);
       }
     }
-    this.#waiting.nominate(resource);
+    this.#waiting.nominations.nominate(resource);
   }
 
   /** Handles a store failure: fails a non-waiting request, and retries a waiting one later. */
@@ -438,8 +438,8 @@ export class Scheduler {
   #keepWaiting(request: LeaseRequest, refused: Resource): void {
     this.#requeue(request);
     // The delay gives another server time to report the holder.
-    if (refused.storedHolder === undefined) this.#waiting.schedulePositionUpdates(refused, request.arrivedAtMs);
-    else this.#waiting.sendPositions(refused);
+    if (refused.storedHolder === undefined) this.#waiting.positions.scheduleUpdates(refused, request.arrivedAtMs);
+    else this.#waiting.positions.send(refused);
   }
 
   /** Handles a grant that arrived with too little validity. A non-waiting request fails instead of retrying forever. */

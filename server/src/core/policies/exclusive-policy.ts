@@ -7,8 +7,8 @@ import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
 
 /**
  * Tells the scheduler when to ask the store for an exclusive (write) lock: when the resource has no local holder and no
- * store call in flight (`isVacant`), and neither a pause nor another server's reservation keeps the request back
- * (`isHeldBack`). A refusal by the store starts such a pause. A released lock can pass directly to the next waiter.
+ * store call in flight, and neither a pause nor another server's reservation keeps the request back.
+ * A refusal by the store starts such a pause. A released lock can pass directly to the next waiter.
  */
 export class ExclusivePolicy implements LockPolicy {
   readonly #sharesStore: boolean;
@@ -22,14 +22,17 @@ export class ExclusivePolicy implements LockPolicy {
   }
 
   isAvailable(resource: Resource, request: LeaseRequest): boolean {
-    return !this.waiting.isHeldBack(resource, request) && this.waiting.isVacant(resource);
+    return (
+      !this.waiting.availability.isPausedOrReserved(resource, request) &&
+      this.waiting.availability.hasNoHolderOrCall(resource)
+    );
   }
 
   isTaken(resource: Resource): boolean {
     // Multi-resource waiters do not count: they may be waiting for another resource.
     if (this.waiting.hasRival(resource, ({ isMultiResource }) => !isMultiResource)) return true;
     // `isPaused`: this server is not asking the store for the resource at present, for example after a refusal.
-    return resource.isPaused || this.waiting.isHeldForNow(resource);
+    return resource.isPaused || this.waiting.availability.isTaken(resource);
   }
 
   canChooseSuccessor(resource: Resource): boolean {

@@ -59,7 +59,7 @@ export class LockPolicies {
   /** Serves waiters in order, skipping those that are not first at another of their resources. */
   #serveInOrder(resource: Resource): void {
     let skipped: Set<LeaseRequest> | undefined;
-    while (this.waiting.mayBeIdle(resource)) {
+    while (this.waiting.availability.mayServeWaiter(resource)) {
       const next = this.nextWaiter(resource, skipped);
       if (next === undefined) return;
       // If `next` wants other resources too, a change to any of them must cause this queue to be served again.

@@ -138,7 +138,7 @@ export class SemaphorePolicy implements LockPolicy {
   }
 
   #findFreeSlots(resource: Resource, limit: number, weight: number, lowest = 0): readonly number[] | undefined {
-    return resource.permits.choose(limit, weight, this.ctx.nowMs(), this.waiting.isStillLocal, lowest);
+    return resource.permits.choose(limit, weight, this.ctx.nowMs(), this.waiting.availability.isStillLocal, lowest);
   }
 }
 

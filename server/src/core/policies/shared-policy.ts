@@ -6,8 +6,8 @@ import type { LockPolicy, Refusal, SchedulerActions } from './lock-policy.js';
 
 /**
  * Tells the scheduler when to ask the store for a shared (read) lock: when no local writer holds the resource or has a
- * store call in flight (`isNonExclusive`), and neither a pause nor another server's reservation keeps the request back
- * (`isHeldBack`). A reader does not overtake an earlier writer, but that rule is not here: `LockPolicies` serves the
+ * store call in flight (`isNonExclusive`), and neither a pause nor another server's reservation keeps the request back.
+ * A reader does not overtake an earlier writer, but that rule is not here: `LockPolicies` serves the
  * queue in order, and `waiting.order` holds readers back behind the writers at other servers.
  */
 export class SharedPolicy implements LockPolicy {
@@ -19,8 +19,8 @@ export class SharedPolicy implements LockPolicy {
   ) {}
 
   isAvailable(resource: Resource, request: LeaseRequest): boolean {
-    if (this.waiting.isHeldBack(resource, request)) return false;
-    return this.waiting.isVacant(resource) || resource.isNonExclusive;
+    if (this.waiting.availability.isPausedOrReserved(resource, request)) return false;
+    return this.waiting.availability.hasNoHolderOrCall(resource) || resource.isNonExclusive;
   }
 
   isTaken(resource: Resource, request: LeaseRequest): boolean {

@@ -3,18 +3,11 @@ import { invariant } from '../invariant.js';
 import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import { FIRST_POLL_MS } from '../time/timing.js';
+import { Availability } from './availability.js';
+import { Nominations } from './nominations.js';
+import { QueuePositions } from './queue-positions.js';
 import { goesBefore } from './seniority.js';
 import { ServiceOrder } from './service-order.js';
-
-/**
- * How many waiters are nominated: enough for their commit to finish before their turn. More would be wasteful, because
- * every commit writes all nominations of its resource.
- */
-const NOMINATE_UP_TO = 16;
-/** Nominations are made when fewer than this are left, so that one commit carries several. */
-const NOMINATE_BELOW = 8;
-/** Position changes are collected for this long before they are sent. */
-const POSITION_UPDATE_DELAY_MS = 100;
 
 const MATCH_ALL = (): boolean => true;
 
@@ -30,25 +23,25 @@ function isBehindYounger({ inQueue: { before }, request }: Place): boolean {
   return before !== undefined && goesBefore(request.queuedSinceMs, before.owner.request.queuedSinceMs, 'exact');
 }
 
-/** Whether hand-offs from and to the request may be written to disk in advance: only for a session's exclusive lock. */
-function mayWriteAhead({ owner, use }: LeaseRequest): boolean {
-  return owner.rules.writesAhead && use === EXCLUSIVE;
-}
-
 /**
- * Maintains each resource's wait queue at this server: who is next, whether the resource is available, and the
- * positions that clients are told. Also nominates the first waiters: names them to the store, so that the embedded
- * store can write their hand-offs to disk in advance. Grants nothing. A "try" is a request that does not wait.
+ * Maintains each resource's wait queue at this server, and says who is next. Grants nothing. A "try" is a request that
+ * does not wait.
  */
 export class WaitQueues {
   /** The order between this server's waiters and those of others. */
   readonly order: ServiceOrder;
+  readonly availability: Availability;
+  readonly positions: QueuePositions;
+  readonly nominations: Nominations;
 
   constructor(private readonly ctx: CoreContext) {
     this.order = new ServiceOrder(ctx, (resource) => {
-      if (resource.waiters.size > 0) this.schedulePositionUpdates(resource);
+      if (resource.waiters.size > 0) this.positions.scheduleUpdates(resource);
       ctx.marks.add(resource);
     });
+    this.availability = new Availability(ctx, this.order);
+    this.positions = new QueuePositions(ctx, this.order);
+    this.nominations = new Nominations(ctx);
   }
 
   /** Puts a request into the queue of each of its resources, behind those that have waited longer. */
@@ -72,7 +65,7 @@ export class WaitQueues {
     for (const { inQueue, resource } of request.places) {
       resource.lastInFlight = undefined;
       resource.waiters.moveBefore(inQueue, (other) => goesBefore(sinceMs, other.request.queuedSinceMs, 'exact'));
-      this.schedulePositionUpdates(resource);
+      this.positions.scheduleUpdates(resource);
     }
   }
 
@@ -119,8 +112,8 @@ export class WaitQueues {
       resource.waiters.remove(place.inQueue);
       this.ctx.resources.counts.waiters -= 1;
       countWaiter(place, -1);
-      this.#endNomination(place);
-      if (resource.waiters.size > 0) this.schedulePositionUpdates(resource);
+      this.nominations.end(place);
+      if (resource.waiters.size > 0) this.positions.scheduleUpdates(resource);
     }
   }
 
@@ -139,33 +132,6 @@ export class WaitQueues {
     }
     request.waitMs = waitMs;
     request.waitUntilMs = this.ctx.nowMs() + waitMs;
-  }
-
-  /** Whether the resource has a local holder that cannot have moved to another server. */
-  isHeld(resource: Resource): boolean {
-    return resource.hasHolder(this.isStillLocal);
-  }
-
-  /** Whether no local request can get the resource until something changes. */
-  isHeldForNow(resource: Resource): boolean {
-    // This server is leaving the resource to other servers, or the store is confirming a resumed lease on it.
-    if (resource.mode === 'yielding' || resource.adopter !== undefined) return true;
-    return this.isHeld(resource) && resource.holder?.state !== 'releasing';
-  }
-
-  /** Whether a pause or a reservation at another server keeps the request from trying a lock now. */
-  isHeldBack(resource: Resource, request: LeaseRequest): boolean {
-    return resource.isPaused || this.order.isReserved(resource.key, request);
-  }
-
-  /** Whether the resource has neither a local holder nor a store call in flight. */
-  isVacant(resource: Resource): boolean {
-    return resource.callsInFlight === 0 && !this.isHeld(resource);
-  }
-
-  /** A cheap test for whether any waiter could be served. */
-  mayBeIdle(resource: Resource): boolean {
-    return (resource.waiters.size > 0 && resource.isNonExclusive) || this.isVacant(resource);
   }
 
   /**
@@ -195,16 +161,6 @@ export class WaitQueues {
     return presence === 'listening' || (presence === 'silent' && waitMs === 0);
   }
 
-  /** Returns a waiter's position among the waiters of all servers, in the longest of its queues. */
-  positionOf(request: LeaseRequest): number {
-    const positions = request.places.map(({ inQueue, resource }) => {
-      let position = 1 + this.order.countAhead(resource, request);
-      for (let link = inQueue.before; link !== undefined; link = link.before) position += 1;
-      return position;
-    });
-    return Math.max(...positions);
-  }
-
   /** Lists the non-waiting requests whose clients can receive an answer. */
   tries(resource: Resource): readonly LeaseRequest[] {
     const tries: LeaseRequest[] = [];
@@ -218,77 +174,5 @@ export class WaitQueues {
       return left === 0;
     });
     return tries;
-  }
-
-  /** Schedules position updates. The delay saves the message for waiters that are served quickly. */
-  schedulePositionUpdates(resource: Resource, sinceMs: number = this.ctx.nowMs()): void {
-    if (resource.positionTimer.isPending) return;
-    this.ctx.timers.set(resource.positionTimer, sinceMs + POSITION_UPDATE_DELAY_MS);
-  }
-
-  /** Sends their position to the waiters that have moved far enough. */
-  sendPositions(resource: Resource): void {
-    let local = 0;
-    for (const place of resource.waiters.owners()) {
-      const { request } = place;
-      local += 1;
-      const position = local + this.order.countAhead(resource, request);
-      place.position = position;
-      const overall = request.isMultiResource ? Math.max(...request.places.map((each) => each.position)) : position;
-      const sent = request.sentPosition;
-      // Send the first position, every change among the first eight, and otherwise only an advance by an eighth.
-      const moved = overall !== sent && (sent === 0 || overall <= 8 || overall <= (sent * 7) / 8);
-      if (moved && request.waitMs > 0) this.#sendPosition(place, overall);
-    }
-  }
-
-  /** Nominates the first waiters to the store while the resource is busy. */
-  nominate(resource: Resource): void {
-    if (resource.waiters.size === resource.multiResourceWaiters || resource.nominated > NOMINATE_BELOW) return;
-    // Nominations follow the store's holder, which may be the request of a call in flight. That holder must not be a
-    // unary lock: after a crash, its caller has no token to tell its lease from those of the nominees.
-    const { adopter, callsInFlight, holder, waiters } = resource;
-    const acquirer = callsInFlight > 0 ? waiters.find(({ request }) => request.state === 'acquiring') : undefined;
-    if ([holder, adopter, acquirer?.request].some((each) => each !== undefined && !mayWriteAhead(each))) return;
-    for (const place of resource.waiters.owners()) {
-      const { request } = place;
-      if (!mayWriteAhead(request)) return;
-      // Only single-resource requests receive hand-offs.
-      if (!place.nominated && request.state === 'waiting' && !request.isMultiResource) {
-        place.nominated = true;
-        resource.nominated += 1;
-        this.ctx.store.nominate({ resource: resource.key, to: request.grantee() });
-      }
-      if (resource.nominated >= NOMINATE_UP_TO) return;
-    }
-  }
-
-  /** Withdraws a resource's nominations. The store would carry them over from an expired holder to the next one. */
-  withdrawNominations(resource: Resource): void {
-    if (resource.nominated > 0) for (const place of resource.waiters.owners()) this.#endNomination(place);
-  }
-
-  #endNomination(place: Place): void {
-    if (!place.nominated) return;
-    const { request, resource } = place;
-    place.nominated = false;
-    resource.nominated -= 1;
-    // A request that leaves during its store call was granted, so there is nothing to withdraw.
-    if (request.state === 'waiting') this.ctx.store.withdraw({ resource: resource.key, to: request.grantee() });
-  }
-
-  #sendPosition({ request, resource }: Place, position: number): void {
-    request.sentPosition = position;
-    const holder = resource.describeHolder(this.ctx.nowMs());
-    request.owner.notify(request, { kind: 'queued', position, holder });
-  }
-
-  /** Whether this server's record of a holder can be trusted without asking the store. */
-  readonly isStillLocal = (user: LeaseRequest): boolean => !this.#mayHaveMoved(user);
-
-  /** A client without a stream here may have extended or released its lease at another server. Only the store knows. */
-  #mayHaveMoved({ owner, state }: LeaseRequest): boolean {
-    if (!this.ctx.ports.store.capabilities.severalServers) return false;
-    return state === 'lapsed' || (state === 'held' && owner.recipient === undefined);
   }
 }

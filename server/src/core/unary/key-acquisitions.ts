@@ -290,7 +290,7 @@ export class KeyAcquisitions {
       case 'failed':
         return end.failure === KEY_IN_USE ? await this.#unlessHeld(lock, terms, undefined) : { failure: end.failure };
       default:
-        return { position: isPending(request) ? this.parts.waiting.positionOf(request) : 0 };
+        return { position: isPending(request) ? this.parts.waiting.positions.of(request) : 0 };
     }
   }
 

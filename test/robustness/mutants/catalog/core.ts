@@ -28,8 +28,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/policies/exclusive-policy.ts',
-        original: 'this.waiting.isVacant(resource)',
-        replacement: '(this.waiting.isVacant(resource) || resource.isNonExclusive)',
+        original: 'this.waiting.availability.hasNoHolderOrCall(resource)',
+        replacement: '(this.waiting.availability.hasNoHolderOrCall(resource) || resource.isNonExclusive)',
       },
     ],
     test: 'keep a local writer from asking the store while they are held',
@@ -78,7 +78,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'nobody is nominated while a lock key is being granted or adopted',
     edits: [
       {
-        file: 'server/src/core/queues/wait-queues.ts',
+        file: 'server/src/core/queues/nominations.ts',
         original: '[holder, adopter, acquirer?.request]',
         replacement: '[holder]',
       },
@@ -422,7 +422,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'waiters ask the store for a resource whose holder is disconnected',
     edits: [
       {
-        file: 'server/src/core/queues/wait-queues.ts',
+        file: 'server/src/core/queues/availability.ts',
         original: "(state === 'held' && owner.recipient === undefined)",
         replacement: 'false',
       },

@@ -100,7 +100,7 @@ const J16: ProcessScenario = {
           "    for (const place of [...request.resource.waiters.owners()]) if (place.request.state === 'waiting') this.#grantCalls.acquire(place.request);",
       },
       {
-        file: 'server/src/core/queues/wait-queues.ts',
+        file: 'server/src/core/queues/queue-positions.ts',
         original: 'overall !== sent && (sent === 0 || overall <= 8 || overall <= (sent * 7) / 8);',
         replacement: 'overall !== sent;',
       },
