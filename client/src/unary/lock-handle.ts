@@ -139,8 +139,7 @@ export class LockHandle implements AsyncDisposable {
    */
   get signal(): AbortSignal {
     if (this.#deadline === undefined && this.#end === undefined) this.assertHeld();
-    // Both branches check the clock, which aborts the signal if the validity has ended.
-    if (this.#isWatched) this.remainingMs();
+    if (this.#isWatched) this.#enforceDeadline();
     else this.#watchDeadline();
     return this.#lost.signal;
   }
@@ -152,12 +151,13 @@ export class LockHandle implements AsyncDisposable {
 
   /** Returns the remaining validity in milliseconds: 0 if the lock has ended, or was restored and not yet extended. */
   remainingMs(): number {
-    const leftMs = this.#leftMs();
+    const leftMs = this.#enforceDeadline();
     this.#isLossObserved ||= this.#end !== undefined;
     return leftMs;
   }
 
-  #leftMs(): number {
+  /** Ends the handle and aborts its signal if the deadline has passed. Returns the validity that is left. */
+  #enforceDeadline(): number {
     if (this.#end !== undefined || this.#deadline === undefined) return 0;
     const leftMs = this.#deadline.remainingMs(this.#host.runtime);
     if (leftMs <= 0) this.#finish('deadline', `it was not extended in time${this.#whyNotExtended()}`);
@@ -216,7 +216,7 @@ export class LockHandle implements AsyncDisposable {
     if (this.#end !== undefined) throw this.#end;
     const withinMs = Math.min(timeoutMs, leftMs);
     // A restored handle has at most its TTL left.
-    const remainingMs = (): number => (leftMs === Infinity ? this.#state.ttlMs || Infinity : this.#leftMs());
+    const remainingMs = (): number => (leftMs === Infinity ? this.#state.ttlMs || Infinity : this.#enforceDeadline());
     const request = { ...this.#state.lock, ttlMs: this.#state.ttlMs };
     try {
       const plan = { withinMs, callMs: Math.min(timeoutMs, Math.max(MIN_CALL_MS, leftMs)), remainingMs };
@@ -267,8 +267,7 @@ export class LockHandle implements AsyncDisposable {
     this.keepAlive(done.signal);
     try {
       const [outcome] = await Promise.allSettled([(async () => fn(this))()]);
-      this.remainingMs();
-      // `remainingMs` has just checked the clock, so the signal shows a loss even if the timer is late.
+      this.#enforceDeadline();
       const loss: LeaseLostError | undefined = this.#lost.signal.reason;
       if (outcome.status === 'fulfilled' && loss === undefined) return outcome.value;
       const cause: unknown = outcome.status === 'rejected' ? outcome.reason : undefined;
@@ -285,8 +284,7 @@ export class LockHandle implements AsyncDisposable {
    */
   async release(): Promise<'released' | 'unknown' | 'handedOff'> {
     if (this.#isHandedOff) return 'handedOff';
-    // Checks the clock without counting a loss as observed, so that an unnoticed loss causes the warning below.
-    this.#leftMs();
+    this.#enforceDeadline();
     const loss: LeaseLostError | undefined = this.#lost.signal.reason;
     if (loss !== undefined && !this.#isWatched && !this.#isLossObserved) warnOfLoss(loss);
     this.#isLossObserved = true;
@@ -307,7 +305,7 @@ export class LockHandle implements AsyncDisposable {
   #confirm(sentAt: SentAt, { revokeRequested, validMs }: Extension): void {
     this.#revokeRequested ||= revokeRequested;
     // An answer that arrives after the deadline must not revive a handle whose work may have been aborted.
-    this.remainingMs();
+    this.#enforceDeadline();
     const durationMs = validMs - abortMarginMs(validMs);
     this.#validMs = validMs;
     this.#deadline ??= new Deadline(sentAt, durationMs);
