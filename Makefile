@@ -23,7 +23,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help help-all node tools install generate generate-all build run test test-quick test-stores test-simulation test-e2e
+.PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-robustness test-packaging test-console test-sdks test-overload
 .PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
 
@@ -74,6 +74,9 @@ ifneq ($(filter redlock sentinel postgres,$(STORE)),)
 else
 	@exec node --no-memory-reducer server/dist/main.js --store $(STORE) --log-format pretty $(ARGS)
 endif
+
+docs: build ## write the reference of the TypeScript API to build/api
+	@scripts/api-docs
 
 tools:
 	@scripts/install-tools $(TEST_TOOLS)

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { signatureChecks } from './client-signatures.js';
 import type { Block } from './markdown-blocks.js';
 import { ROOT } from './project-root.js';
 
@@ -96,8 +95,7 @@ export class SnippetFolder {
     const file = join(this.path, `${block.page.replaceAll('/', '-')}-${block.line}.${extensionOf(block)}`);
     // Top-level await requires a module, and so an import or export.
     const ending = block.language === 'ts' ? '\nexport {};\n' : '';
-    const code = block.words.includes('signatures') ? signatureChecks(block.text) : block.text;
-    const placed = code.replaceAll(/(?<=readFileSync\(')/g, files === '' ? '' : `${files}/`);
+    const placed = block.text.replaceAll(/(?<=readFileSync\(')/g, files === '' ? '' : `${files}/`);
     const source = (prelude + placed + epilogue + ending).replaceAll(DEFAULT_HTTP_URL, this.httpUrl);
     writeFileSync(file, source.replaceAll(DEFAULT_ADDRESS, address));
     return file;

@@ -1,7 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { CLIENT_EXPORTS } from '#support/client-signatures.js';
 import { SETTINGS } from '#support/core-rig.js';
 import { pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
@@ -96,13 +95,7 @@ describe('docs/reference/server.md', () => {
 });
 
 describe('docs/reference/client.md', () => {
-  const [page = '', signatures = ''] = pageText('docs/reference/client.md').split('\n## Signatures\n');
-
-  it('lists every export other than the error classes among the signatures', () => {
-    const exported = CLIENT_EXPORTS.flatMap(({ names }) => names).filter((name) => !(name in errors));
-    expect(exported).to.include.members(['connect', 'Wanted', 'guard']);
-    expect(signatures.match(/\w+/g)).to.include.members(exported);
-  });
+  const page = pageText('docs/reference/client.md');
 
   it('has every option, with its default', () => {
     for (const path of ['connect', 'settings/access-options', 'settings/tls-options', 'client'].map(
@@ -111,6 +104,7 @@ describe('docs/reference/client.md', () => {
       const options = [...source(path).matchAll(/\/\*\*((?:(?!\*\/).)*)\*\/\s+readonly (\w+)\?:/gs)];
       expect(options, path).not.to.be.empty;
       for (const [, comment = '', name = ''] of options) {
+        if (comment.includes('@deprecated')) continue;
         const row = rows('docs/reference/client.md').find(([first]) => first === code(name));
         expect(row, name).not.to.equal(undefined);
         const [value] = /(?<=Default:? )[^.]*?[\d,]+(?= *[.;])|(?<=Default:? )`?\w+`?(?=\.)/.exec(comment) ?? [];
@@ -138,7 +132,6 @@ describe('docs/reference/client.md', () => {
       expect(names.size, path).to.be.greaterThan(5);
       for (const name of names) {
         expect(page, name).to.match(new RegExp(`^\\| .*\`${name}[(\`]`, 'm'));
-        expect(signatures, name).to.match(new RegExp(`^  (readonly )?${name}[:(<]`, 'm'));
       }
     }
   });
