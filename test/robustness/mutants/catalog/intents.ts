@@ -34,7 +34,7 @@ export const INTENTS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/handlers/intents/attempt-leases.ts',
-        original: 'if (await this.#isHeld(attempt)) return undefined;',
+        original: 'if (await this.isHeld(attempt)) return undefined;',
         replacement: 'if (attempt.token > 0n) return undefined;',
       },
     ],
