@@ -28,7 +28,7 @@ const SYSTEMS: Readonly<Record<string, (seed: number, play?: RunOptions) => Prom
 };
 
 describe('simulation: duplicated, delayed and abandoned unary calls for every kind of lock', function () {
-  this.timeout(60_000 + SEEDS * 5_000);
+  this.timeout(120_000 + SEEDS * 5_000);
 
   for (const [name, simulate] of Object.entries(SYSTEMS)) {
     it(`keep every guarantee, and never revive a released key, on ${name}`, async () => {

@@ -6,6 +6,7 @@ import { runPatched } from './patched-process.js';
 
 /** The timeout of a run, with room for a loaded machine. */
 const RUN_MS = 600_000;
+const REPORTER = join(import.meta.dirname, 'reporter.mjs');
 
 export interface FailedTest {
   readonly fullTitle: string;
@@ -25,15 +26,6 @@ export type MochaRun =
   /** Mocha wrote no report. */
   | { readonly kind: 'broken'; readonly why: string };
 
-/** The output of Mocha's `json` reporter. */
-interface Report {
-  readonly passes: readonly { readonly fullTitle: string }[];
-  readonly failures: readonly {
-    readonly fullTitle: string;
-    readonly err: { readonly message?: string; readonly stack?: string };
-  }[];
-}
-
 /** Runs the tests of `files` whose full title matches `grep`, with the sources patched as they are loaded. */
 export async function runMocha(
   files: readonly string[],
@@ -46,22 +38,11 @@ export async function runMocha(
     edits,
     (path) => [
       join(ROOT, 'node_modules/mocha/bin/mocha.js'),
-      ...['--no-config', '--no-package', '--exit', '--timeout', String(2 * PATIENCE_MS), '--reporter', 'json'],
+      ...['--no-config', '--no-package', '--exit', '--timeout', String(2 * PATIENCE_MS), '--reporter', REPORTER],
       ...['--reporter-option', `output=${path}`, '--grep', grep.source, ...files],
     ],
     limitMs,
   );
   if (report === undefined) return { kind: 'broken', why: errors };
-  const { passes, failures } = JSON.parse(report) as Report;
-  return {
-    kind: 'ran',
-    passed: passes.map(({ fullTitle }) => fullTitle),
-    failed: failures.map(({ fullTitle, err }) => ({ fullTitle, error: headline(err) })),
-    patched,
-  };
-}
-
-/** Returns the first line of an error, which includes its class. */
-function headline({ stack, message }: Report['failures'][number]['err']): string {
-  return (stack || message || 'no message').split('\n', 1).join('');
+  return { kind: 'ran', ...JSON.parse(report), patched };
 }

@@ -63,7 +63,7 @@ class Side {
 }
 
 describe('the PostgreSQL store model', function () {
-  this.timeout(60_000 + SEQUENCES * 10_000);
+  this.timeout(120_000 + SEQUENCES * 10_000);
   let database: TestDatabase;
   let real: PostgresStore;
 

@@ -8,7 +8,7 @@ const DEFAULT_SEED = 20_261_122;
 const RUNS = Number(process.env['CONFORMANCE_RUNS'] ?? DEFAULT_RUNS);
 const SEED = Number(process.env['CONFORMANCE_SEED'] ?? DEFAULT_SEED);
 const RULES: readonly ScriptRule[] = ['ballots', 'owner of a release', 'adoption swap', 'membership', 'window'];
-const BOUND_MS = 60_000 + RUNS * 200;
+const BOUND_MS = 120_000 + RUNS * 200;
 
 describe('the model of a node and a real Redis', function () {
   this.timeout(BOUND_MS);

@@ -140,7 +140,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
-    test: LIKE_REDIS,
+    test: 'extends, adopts and repairs, and never shortens an expiry',
     firstSeed: 12,
   },
   {
@@ -291,7 +291,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
         replacement: 'this.#voterSet.stamps[id] !== undefined',
       },
     ],
-    test: 'votes only under the expected tag: not after a wipe, nor after a restart with its data',
+    test: LIKE_REDIS,
     firstSeed: 1,
   },
   {
