@@ -301,14 +301,15 @@ describe('PostgreSQL outages', () => {
       await follower.end();
       await server.halt();
       await standby.promote();
+      await eventually(PATIENCE_MS, 'the pause', () => both.nodes.report()[0]?.state === 'quarantined' || undefined);
+      expect(await through.extend('a', 'h', token, 20_000)).to.equal('unknown');
+      const refusal = await through.acquire('b', grantee('x'));
+      expect(refusal.kind === 'unavailable' && refusal.message).to.match(/nothing is granted for another [456] s$/);
       const renewed = await eventually(PATIENCE_MS, 'an extension', async () => {
         const answer = await through.extend('a', 'h', token, 20_000);
         return answer === 'unknown' ? undefined : answer;
       });
       expect(renewed).to.equal('renewed');
-      const refusal = await through.acquire('b', grantee('x'));
-      expect(refusal.kind === 'unavailable' && refusal.message).to.match(/nothing is granted for another [456] s$/);
-      expect(both.nodes.report()[0]).to.include({ state: 'quarantined' });
       await eventually(PATIENCE_MS, 'a grant', async () => {
         const answer = await through.acquire('b', grantee('x'));
         return answer.kind === 'granted' || undefined;

@@ -78,6 +78,7 @@ describe('a database as administrators set it up', () => {
       expect(await operations(store).acquire('b', grantee('x')), damage)
         .to.have.property('message')
         .that.includes(PAUSED);
+      await sql(`update holdfast.state set replaced_at = replaced_at - interval '3 s'`);
       expect(await operations(store).extend('a', 'h', token), damage).to.equal('renewed');
       await store.close();
     }

@@ -23,7 +23,7 @@ export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: HANDLE,
-        original: lines('    this.remainingMs();', '    const durationMs ='),
+        original: lines('    this.#enforceDeadline();', '    const durationMs ='),
         replacement: '    const durationMs =',
       },
     ],
