@@ -13,6 +13,7 @@ const QUEUES = {
   begin: { perRound: 16, maxRunning: 1_024 },
   read: { perRound: 16, maxRunning: 256 },
   listing: { perRound: 1, maxRunning: 8 },
+  ticks: { perRound: 4, maxRunning: 4 },
 } as const;
 
 export type QueueName = keyof typeof QUEUES;
@@ -103,6 +104,7 @@ export class Admission {
       begin: create('begin'),
       read: create('read'),
       listing: create('listing'),
+      ticks: create('ticks'),
     };
     this.#reported = Object.values(this.queues);
   }

@@ -28,7 +28,7 @@ export function queueLockCalls({ clock, core }: Parts, handlers: LockHandlers): 
 }
 
 export function queueScheduleCalls({ clock, core }: Parts, { getTicks }: ScheduleHandlers): ScheduleHandlers {
-  return { getTicks: queued({ clock, queue: core.admission.queues.read }, getTicks) };
+  return { getTicks: queued({ clock, queue: core.admission.queues.ticks }, getTicks) };
 }
 
 export function queueAdminCalls({ clock, core }: Parts, handlers: AdminHandlers): AdminHandlers {

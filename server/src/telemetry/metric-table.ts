@@ -43,7 +43,7 @@ export const METRICS = {
   holdfast_queued_calls: metric(
     'gauge',
     ['queue'],
-    'Requests that wait to start; the queue is session, acquire, begin, read or listing.',
+    'Requests that wait to start; the queue is session, acquire, begin, read, listing or ticks.',
   ),
   holdfast_queue_delay_seconds: metric(
     'gauge',

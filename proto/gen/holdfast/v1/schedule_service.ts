@@ -22,8 +22,8 @@ import {
 /** Asks for the ticks of a schedule. */
 export interface GetTicksRequest {
   /**
-   * A cron expression of five fields, or of six with the seconds first; at most 256 bytes. `H` is refused because it is
-   * random, and so is an expression that never fires.
+   * A cron expression of five fields, or of six with the seconds first, or a name such as `@daily`; at most 256 bytes.
+   * `H` is refused because it is random, and so is an expression that never fires.
    */
   cron: string;
   /** The IANA name of the zone whose clocks the expression follows, such as `Europe/Berlin` or `UTC`. Required. */
@@ -39,6 +39,11 @@ export interface GetTicksResponse {
    * bounds, the list ends with the first tick that is at least a day after `at_ms`.
    */
   ticksMs: bigint[];
+  /**
+   * Set if other schedulers read the expression or the zone differently: the difference, an unambiguous spelling and
+   * the next three ticks. Clients log it when a schedule starts. Servers before 0.10.0 never set it.
+   */
+  warning?: string | undefined;
 }
 
 function createBaseGetTicksRequest(): GetTicksRequest {
@@ -124,7 +129,7 @@ export const GetTicksRequest: MessageFns<GetTicksRequest> = {
 };
 
 function createBaseGetTicksResponse(): GetTicksResponse {
-  return { ticksMs: [] };
+  return { ticksMs: [], warning: undefined };
 }
 
 export const GetTicksResponse: MessageFns<GetTicksResponse> = {
@@ -138,6 +143,9 @@ export const GetTicksResponse: MessageFns<GetTicksResponse> = {
         writer.int64(v);
       }
       writer.join();
+    }
+    if (message.warning !== undefined) {
+      writer.uint32(18).string(message.warning);
     }
     return writer;
   },
@@ -173,6 +181,14 @@ export const GetTicksResponse: MessageFns<GetTicksResponse> = {
 
             break;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -191,6 +207,7 @@ export const GetTicksResponse: MessageFns<GetTicksResponse> = {
   fromPartial(object: DeepPartial<GetTicksResponse>): GetTicksResponse {
     const message = createBaseGetTicksResponse();
     message.ticksMs = object.ticksMs?.map((e) => BigInt(e)) || [];
+    message.warning = object.warning ?? undefined;
     return message;
   },
 };

@@ -24,8 +24,8 @@ const (
 // Asks for the ticks of a schedule.
 type GetTicksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A cron expression of five fields, or of six with the seconds first; at most 256 bytes. `H` is refused because it is
-	// random, and so is an expression that never fires.
+	// A cron expression of five fields, or of six with the seconds first, or a name such as `@daily`; at most 256 bytes.
+	// `H` is refused because it is random, and so is an expression that never fires.
 	Cron string `protobuf:"bytes,1,opt,name=cron,proto3" json:"cron,omitempty"`
 	// The IANA name of the zone whose clocks the expression follows, such as `Europe/Berlin` or `UTC`. Required.
 	TimeZone string `protobuf:"bytes,2,opt,name=time_zone,json=timeZone,proto3" json:"time_zone,omitempty"`
@@ -91,7 +91,10 @@ type GetTicksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In milliseconds since 1970, ascending: the latest tick up to `at_ms`, then 2 to 100 later ones. Within those
 	// bounds, the list ends with the first tick that is at least a day after `at_ms`.
-	TicksMs       []int64 `protobuf:"varint,1,rep,packed,name=ticks_ms,json=ticksMs,proto3" json:"ticks_ms,omitempty"`
+	TicksMs []int64 `protobuf:"varint,1,rep,packed,name=ticks_ms,json=ticksMs,proto3" json:"ticks_ms,omitempty"`
+	// Set if other schedulers read the expression or the zone differently: the difference, an unambiguous spelling and
+	// the next three ticks. Clients log it when a schedule starts. Servers before 0.10.0 never set it.
+	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -133,6 +136,13 @@ func (x *GetTicksResponse) GetTicksMs() []int64 {
 	return nil
 }
 
+func (x *GetTicksResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 var File_holdfast_v1_schedule_service_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
@@ -141,9 +151,10 @@ const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
 	"\x0fGetTicksRequest\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\x12\x13\n" +
-	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"-\n" +
+	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"G\n" +
 	"\x10GetTicksResponse\x12\x19\n" +
-	"\bticks_ms\x18\x01 \x03(\x03R\aticksMs2Z\n" +
+	"\bticks_ms\x18\x01 \x03(\x03R\aticksMs\x12\x18\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning2Z\n" +
 	"\x0fScheduleService\x12G\n" +
 	"\bGetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponseBC\n" +
 	"\vholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\vHoldfast.V1\xca\x02\vHoldfast\\V1b\x06proto3"

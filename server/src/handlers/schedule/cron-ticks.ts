@@ -3,6 +3,7 @@ import { type CronExpression, CronExpressionParser } from 'cron-parser';
 import { checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
 import { type Failure, printable } from '../../core/failure.js';
 import type { Answer } from '../handler.js';
+import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
 
 const DAY_MS = 86_400_000;
 const LAST_MS = 9_999_999_999_999n;
@@ -10,6 +11,8 @@ const MIN_TICKS = 3;
 const MAX_TICKS = 101;
 /** The rarest date that an expression can name, the fifth of a weekday in February, recurs within 40 years. */
 const MAX_GAP_DAYS = 41 * 366;
+/** The zones by their names in lower case, which bounds the map. Creating one costs more than listing its ticks. */
+const ZONES = new Map<string, Intl.DateTimeFormat>();
 
 /** A stretch of time, without its end, whose ticks are the expression's local times less one offset from UTC. */
 interface Span {
@@ -20,23 +23,30 @@ interface Span {
 
 /** Validates a request, and lists the latest tick up to its time and those of about the following day. */
 export function listTicks({ atMs, cron, timeZone }: GetTicksRequest, nowMs: number): Answer<GetTicksResponse> {
-  const failure = checkName('cron', cron, MAX_LABEL_BYTES) ?? checkName('time_zone', timeZone, MAX_LABEL_BYTES);
+  const failure =
+    checkName('cron', cron.replaceAll('\t', ' '), MAX_LABEL_BYTES) ?? checkName('time_zone', timeZone, MAX_LABEL_BYTES);
   if (failure !== undefined) return { failure };
   if (atMs < 0n || atMs > LAST_MS) return invalid('at_ms', String(atMs), `from 0 to ${LAST_MS}`);
   const zone = zoneNamed(timeZone);
   if (zone === undefined) return invalid('time_zone', timeZone, 'the IANA name of a zone, such as Europe/Berlin');
-  if (![5, 6].includes(cron.trim().split(/\s+/).length)) return invalid('cron', cron, 'five or six fields');
-  if (/H/.test(cron.replace(/thu/gi, ''))) return invalid('cron', cron, 'without H, which picks a random time');
+  const fields = splitFields(cron);
+  if (![5, 6].includes(fields.length)) return invalid('cron', cron, 'five or six fields, or a name such as @daily');
+  if (/H/.test(fields.join().replace(/thu/gi, '')))
+    return invalid('cron', cron, 'without H, which picks a random time');
   const fromMs = Math.floor(Number(atMs) || nowMs);
   try {
-    const schedule = new CronSchedule(cron, zone);
+    const schedule = new CronSchedule(joinFields(fields), zone);
     let tickMs = schedule.findNearest(fromMs + 1, -1);
     const ticksMs = [BigInt(tickMs)];
     while (ticksMs.length < MIN_TICKS || (ticksMs.length < MAX_TICKS && tickMs < fromMs + DAY_MS)) {
       tickMs = schedule.findNearest(tickMs, 1);
       ticksMs.push(BigInt(tickMs));
     }
-    return { response: { ticksMs } };
+    const doubts = [explainExpression(fields), explainZone(timeZone, zone)].filter((doubt) => doubt !== undefined);
+    if (doubts.length === 0) return { response: { ticksMs } };
+    const coming = [...ticksMs, schedule.findNearest(tickMs, 1)].slice(1, 4);
+    const times = coming.map((ms) => new Date(Number(ms)).toISOString().replace('.000', ''));
+    return { response: { ticksMs, warning: `${doubts.join(' ')} The next ticks are ${times.join(', ')}.` } };
   } catch (error) {
     // cron-parser throws plain errors, both for bad syntax and for a date that does not exist.
     const { message } = error as Error;
@@ -53,9 +63,12 @@ function invalid(field: string, text: string, limit: string): { readonly failure
 
 function zoneNamed(timeZone: string): Intl.DateTimeFormat | undefined {
   // Only some versions of Node.js take an offset such as +02:00 for a zone.
-  if (!/^[a-z]/i.test(timeZone)) return undefined;
+  if (!/^[a-z][ -~]*$/i.test(timeZone)) return undefined;
   try {
-    return new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+    const key = timeZone.toLowerCase();
+    const zone = ZONES.get(key) ?? new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+    ZONES.set(key, zone);
+    return zone;
   } catch {
     return undefined;
   }
@@ -71,8 +84,6 @@ function zoneNamed(timeZone: string): Intl.DateTimeFormat | undefined {
 class CronSchedule {
   readonly #spansByDay = new Map<number, readonly Span[]>();
   readonly #expression: CronExpression;
-  /** The expression's times, on every day. */
-  readonly #daily: CronExpression;
   /** Whether the expression fires on a kind of day; see `#firesOn`. */
   readonly #firesByKind = new Map<string, boolean>();
 
@@ -81,7 +92,6 @@ class CronSchedule {
     private readonly zone: Intl.DateTimeFormat,
   ) {
     this.#expression = CronExpressionParser.parse(cron, { tz: 'UTC' });
-    this.#daily = CronExpressionParser.parse(`${cron.trim().split(/\s+/).slice(0, -3).join(' ')} * * *`, { tz: 'UTC' });
   }
 
   /** Returns the first tick after a time, or with the direction -1 the last one before it. */
@@ -117,13 +127,25 @@ class CronSchedule {
     throw new Error('no such date');
   }
 
+  /** Returns the nearest of the expression's times on any day. cron-parser's own search is many times slower. */
   #findDaily(localMs: number, direction: 1 | -1): number {
-    this.#daily.reset(new Date(localMs));
-    return (direction === 1 ? this.#daily.next() : this.#daily.prev()).getTime();
+    const { hour, minute, second } = this.#expression.fields;
+    const find = direction === 1 ? 'find' : 'findLast';
+    const [lastMinute = 0, lastSecond = 0] = [minute, second].map(({ values }) => values.at(direction === 1 ? -1 : 0));
+    for (let midnightMs = Math.floor(localMs / DAY_MS) * DAY_MS; ; midnightMs += direction * DAY_MS) {
+      const timeOf = (h: number, m: number, s: number): number => midnightMs + ((h * 60 + m) * 60 + s) * 1_000;
+      const isBeyond = (ms: number): boolean => (ms - localMs) * direction > 0;
+      const h = hour.values[find]((each) => isBeyond(timeOf(each, lastMinute, lastSecond)));
+      if (h === undefined) continue;
+      const m = minute.values[find]((each) => isBeyond(timeOf(h, each, lastSecond))) ?? lastMinute;
+      return timeOf(h, m, second.values[find]((each) => isBeyond(timeOf(h, m, each))) ?? lastSecond);
+    }
   }
 
   /** `date` has a month and time of the expression. Days with the same number, weekday and month length are alike. */
   #firesOn(date: Date): boolean {
+    const { dayOfMonth, dayOfWeek } = this.#expression.fields;
+    if (dayOfMonth.isWildcard && dayOfWeek.isWildcard) return true;
     const lastDay = new Date(Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + 1, 0)).getUTCDate();
     const kind = `${lastDay} ${date.getUTCDate()} ${date.getUTCDay()}`;
     const fires = this.#firesByKind.get(kind) ?? this.#expression.includesDate(date);

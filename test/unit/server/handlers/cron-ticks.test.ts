@@ -123,12 +123,61 @@ describe("the server's ticks of a cron expression", () => {
     }
   });
 
+  const NOW_MS = Date.parse('2027-01-01T12:00Z');
+  function warningOf(cron: string, timeZone = 'UTC'): string | undefined {
+    const answer = listTicks({ cron, timeZone, atMs: 0n }, NOW_MS);
+    return 'failure' in answer ? expect.fail(answer.failure.message) : answer.response.warning;
+  }
+  function expectEqualTicks(one: string, other: string): void {
+    for (let ms = NOW_MS; ms < NOW_MS + 14 * DAY_MS; ms += 2 * DAY_MS)
+      expect(ticksAround(one, 'UTC', ms), one).to.deep.equal(ticksAround(other, 'UTC', ms));
+  }
+
+  it("are listed for a crontab's names, tabs and two spellings of Sunday", () => {
+    for (const name of ['@yearly', '@annually', '@monthly', '@weekly', '@daily', '@hourly'])
+      expectEqualTicks(name, CronExpressionParser.parse(name).stringify());
+    expectEqualTicks('@MIDNIGHT', '0 0 * * *');
+    expectEqualTicks('0\t3\t* * 0,7', '0 3 * * SUN');
+    expectEqualTicks('0 3 13 * SUN,5-7', '0 3 13 * 0,5,6');
+  });
+
+  it('come with a warning and a plain spelling of each meaning where schedulers disagree', () => {
+    const spellings = {
+      '0 3 * * ? *': ['0 3 * * * *', '0 3 * * *'],
+      '0 3 ? * 2-6 *': ['0 3 * * 2-6 *', '0 3 * * MON-FRI'],
+      '? 3 * * *': ['* 3 * * *'],
+      '0 0 3 ? * 2': ['0 0 3 * * TUE', '0 0 3 * * MON'],
+      '0 0 3 ? * 6-7': ['0 0 3 * * SUN,SAT', '0 0 3 * * FRI-SAT'],
+      '0 0 3 ? * 6#3': ['0 0 3 * * SAT#3', '0 0 3 * * FRI#3'],
+      '0 0 3 ? * 6L': ['0 0 3 * * SATL', '0 0 3 * * FRIL'],
+      '0 0 3 ? * 0': ['0 0 3 * * SUN'],
+      '0 3 */1 * 1': ['0 3 1-31/1 * 1', '0 3 * * 1'],
+      '0 3 */2 * MON': ['0 3 1-31/2 * MON'],
+      '0 3 1-7 * */7': ['0 3 1-7 * 0-7/7'],
+    };
+    for (const [cron, plain] of Object.entries(spellings)) {
+      expect(warningOf(cron)?.match(/"[^"]+"/g)).to.deep.equal([cron, ...plain].map((each) => `"${each}"`));
+      expectEqualTicks(cron, plain[0] as string);
+      for (const each of plain) expect(warningOf(each), each).to.equal(undefined);
+    }
+    for (const cron of [...EXPRESSIONS, '0 0 3 * * ?', '0 0 3 ? * MON#2', '0 3 */2 * *'])
+      expect(warningOf(cron, 'Europe/London'), cron).to.equal(undefined);
+  });
+
+  it('come with a warning and the next three for the abbreviation of a zone', () => {
+    expect(warningOf('0 9 * * *', 'BST'))
+      .to.include('means Asia/Dhaka')
+      .and.to.include('2027-01-02T03:00:00Z, 2027-01-03T03:00:00Z, 2027-01-04T03:00:00Z.');
+  });
+
   const refusals: readonly (readonly [request: object, field: string, message: RegExp])[] = [
     [{ cron: '' }, 'cron', /is empty/],
     [{ cron: `${'1,'.repeat(200)}1 * * * *` }, 'cron', /bytes long/],
     [{ cron: '3 * * *' }, 'cron', /five or six fields/],
     [{ cron: '0 0 3 * * * 2027' }, 'cron', /five or six fields/],
-    [{ cron: '@daily' }, 'cron', /five or six fields/],
+    [{ cron: '@reboot' }, 'cron', /five or six fields/],
+    [{ cron: '0 3 * * 7,' }, 'cron', /list/],
+    [{ cron: '0 3 * * 7,8' }, 'cron', /expected range/],
     [{ cron: 'H 3 * * *' }, 'cron', /random/],
     [{ cron: '0 3 * * THU,H' }, 'cron', /random/],
     [{ cron: '0 24 * * *' }, 'cron', /expected range 0-23/],

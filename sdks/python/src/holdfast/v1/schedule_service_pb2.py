@@ -13,7 +13,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"holdfast/v1/schedule_service.proto\x12\x0bholdfast.v1\"A\n\x0fGetTicksRequest\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"$\n\x10GetTicksResponse\x12\x10\n\x08ticks_ms\x18\x01 \x03(\x03\x32Z\n\x0fScheduleService\x12G\n\x08GetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"holdfast/v1/schedule_service.proto\x12\x0bholdfast.v1\"A\n\x0fGetTicksRequest\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"5\n\x10GetTicksResponse\x12\x10\n\x08ticks_ms\x18\x01 \x03(\x03\x12\x0f\n\x07warning\x18\x02 \x01(\t2Z\n\x0fScheduleService\x12G\n\x08GetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.v1.schedule_service_pb2', globals())
@@ -24,7 +24,7 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _GETTICKSREQUEST._serialized_start=51
   _GETTICKSREQUEST._serialized_end=116
   _GETTICKSRESPONSE._serialized_start=118
-  _GETTICKSRESPONSE._serialized_end=154
-  _SCHEDULESERVICE._serialized_start=156
-  _SCHEDULESERVICE._serialized_end=246
+  _GETTICKSRESPONSE._serialized_end=171
+  _SCHEDULESERVICE._serialized_start=173
+  _SCHEDULESERVICE._serialized_end=263
 # @@protoc_insertion_point(module_scope)

@@ -16,7 +16,9 @@ class GetTicksRequest(_message.Message):
     def __init__(self, cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class GetTicksResponse(_message.Message):
-    __slots__ = ["ticks_ms"]
+    __slots__ = ["ticks_ms", "warning"]
     TICKS_MS_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
     ticks_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ticks_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    warning: str
+    def __init__(self, ticks_ms: _Optional[_Iterable[int]] = ..., warning: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,80 @@
+// Reads the spellings of cron that cron-parser lacks, and finds those that other schedulers read differently.
+import { CronExpressionParser } from 'cron-parser';
+
+const MACROS: ReadonlyMap<string, string> = new Map([
+  ['@yearly', '0 0 1 1 *'],
+  ['@annually', '0 0 1 1 *'],
+  ['@monthly', '0 0 1 * *'],
+  ['@weekly', '0 0 * * 0'],
+  ['@daily', '0 0 * * *'],
+  ['@midnight', '0 0 * * *'],
+  ['@hourly', '0 * * * *'],
+]);
+const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
+/** A digit that names a weekday, and is neither a step nor the number of a week. */
+const WEEKDAY_DIGIT = /(?<![/#\d])0?\d/g;
+/** The positions of the day fields, from the end. */
+const [DAY, WEEKDAY] = [-3, -1];
+
+/** Splits an expression into its fields, and expands a name such as `@daily`. */
+export function splitFields(cron: string): readonly string[] {
+  return (MACROS.get(cron.trim().toLowerCase()) ?? cron).trim().split(/\s+/);
+}
+
+/** Joins the fields for cron-parser, which refuses a list that has Sunday as both 0 and 7. Throws for bad weekdays. */
+export function joinFields(fields: readonly string[]): string {
+  const weekdays = fields.at(WEEKDAY) ?? '';
+  const mayRepeatSunday = weekdays.includes('7') && /^[^,#]+(,[^,#]+)+$/.test(weekdays);
+  return (mayRepeatSunday ? fields.with(WEEKDAY, listWeekdays(weekdays).join()) : fields).join(' ');
+}
+
+/** Explains how other schedulers read a valid expression differently, and how to spell each meaning. */
+export function explainExpression(fields: readonly string[]): string | undefined {
+  const [day = '', , weekdays = ''] = fields.slice(DAY);
+  const reasons: string[] = [];
+  let ours = fields.map((field) => field.replaceAll('?', '*'));
+  let theirs: readonly string[] | undefined;
+  if (day === '?' && weekdays.match(WEEKDAY_DIGIT)) {
+    reasons.push('the weekday 1 is Monday here, but Sunday in Quartz and AWS');
+    theirs = fromQuartz(ours);
+    ours = ours.with(WEEKDAY, nameWeekdays(weekdays.includes('#') ? weekdays : listWeekdays(weekdays).join(), 0));
+  }
+  if ([day, weekdays].every((field) => !/^[*?]$/.test(field)) && [day, weekdays].some((field) => /^[*?]/.test(field))) {
+    reasons.push('a day needs to match only one of the two day fields here, but both in a crontab');
+    if ([day, weekdays].includes('*/1')) theirs = ours.map((field) => (field === '*/1' ? '*' : field));
+    ours = ours.with(DAY, day.replace(/[*?]/, '1-31')).with(WEEKDAY, weekdays.replace(/[*?]/, '0-7'));
+  }
+  if (fields.with(DAY, '').with(WEEKDAY, '').join().includes('?')) {
+    const isAws = fields[5] === '*' && (fields[2] === '?') !== (fields[4] === '?');
+    reasons.push(isAws ? 'the first field is the second here, but the minute in AWS' : 'a ? means every value here');
+    theirs = isAws ? fromQuartz(ours.slice(0, 5)) : undefined;
+  }
+  if (reasons.length === 0) return undefined;
+  const other = theirs === undefined ? '' : `, or "${theirs.join(' ')}" for the other meaning`;
+  return `In "${fields.join(' ')}", ${reasons.join(', and ')}. Write "${ours.join(' ')}" to keep these ticks${other}.`;
+}
+
+/** Explains a zone that is given as an abbreviation, which can stand for several. */
+export function explainZone(timeZone: string, zone: Intl.DateTimeFormat): string | undefined {
+  if (!/^[a-z]{3}$/i.test(timeZone) || /UTC|UCT|GMT|PRC|ROC|ROK/i.test(timeZone)) return undefined;
+  const resolved = zone.resolvedOptions().timeZone;
+  const meaning = resolved.includes('/') ? `, and means ${resolved} here` : '';
+  return `The zone ${timeZone} is an abbreviation${meaning}. Write the zone's full name, in the form Area/City.`;
+}
+
+/** Lists each value of a weekday field once, with Sunday as 0. */
+function listWeekdays(field: string): readonly (number | string)[] {
+  const parse = (item: string): readonly (number | string)[] =>
+    CronExpressionParser.parse(`0 0 1 1 ${item}`, { tz: 'UTC' }).fields.dayOfWeek.values;
+  return [...new Set([...new Set(field.split(','))].flatMap(parse).map((value) => (value === 7 ? 0 : value)))];
+}
+
+function nameWeekdays(field: string, sunday: 0 | 1): string {
+  return field.replace(WEEKDAY_DIGIT, (digit) => WEEKDAYS[(Number(digit) - sunday) % 7] ?? digit);
+}
+
+/** Translates weekdays that count from Sunday as 1, unless they have a step or are not valid in that dialect. */
+function fromQuartz(fields: readonly string[]): readonly string[] | undefined {
+  const weekdays = fields.at(WEEKDAY) ?? '';
+  return /[089/]|\d\d/.test(weekdays) ? undefined : fields.with(WEEKDAY, nameWeekdays(weekdays, 1));
+}
