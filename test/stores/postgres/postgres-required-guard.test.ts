@@ -186,7 +186,8 @@ describe('a table that requires the guard', () => {
   });
 
   it("lets the guide's migration pass, and can be freed again", async () => {
-    for (const _ of [1, 2]) await client.query(recipe("array['migrations']"));
+    await fencedTransaction(pool, new Map([['migrations', 7n]]), async () => undefined, { withinMs: 60_000 });
+    for (const _ of [1, 2]) await client.query(recipe("set state = 'open' where"));
     expect((await pool.query('select state from orders')).rows).to.deep.equal([{ state: 'open' }]);
     await pool.query(
       `alter table orders alter count type bigint; ${recipe('drop trigger')}; ${WRITE}; truncate orders`,
