@@ -31,6 +31,7 @@ import { schedule } from './jobs/schedule.js';
 import type { JobOptions, RecurringOptions, TickOptions, TickOutcome } from './jobs/schedule-options.js';
 import { runScheduled, runTick } from './jobs/scheduled.js';
 import { checkSetup } from './jobs/setup-check.js';
+import type { TickList } from './jobs/tick-times.js';
 import { type Lead, leadTerms, terms } from './locks/campaign.js';
 import type { Holder } from './locks/holders.js';
 import { Lease } from './locks/lease.js';
@@ -366,6 +367,7 @@ export class Client implements AsyncDisposable {
    * is lost or released, and when `signal` aborts; in that case the lease stays held until the body returns.
    *
    * @throws InvalidArgumentError, LimitReachedError, ClientClosedError; the reason of `signal` when that aborts.
+   * @deprecated Pass a function: `campaign(name, options, lead)` also rejoins after an error that a lost term caused.
    */
   campaign(name: string, options?: CampaignOptions): AsyncGenerator<Lease, void, void>;
   campaign<T>(
@@ -385,7 +387,7 @@ export class Client implements AsyncDisposable {
     const run = async (): Promise<T | undefined> => {
       if (lead === optionsOrLead && rest.length > 0) throw invalid('options', lead, 'given before the function');
       const settings = check();
-      return await leadTerms(acquireWith(settings), lead, this.#clock, this.closing, settings.signal);
+      return await leadTerms(acquireWith(settings), lead, this.#jobHost(), settings.signal);
     };
     return run().catch(rejectNextTurn);
   }
@@ -395,7 +397,7 @@ export class Client implements AsyncDisposable {
    * `await client.schedule('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin' }, bill)`. After an outage or a
    * long run, only the latest tick runs. Resolves after `close` or `signal`, once a running tick has ended.
    *
-   * Rejects only at its start. Later errors, also those of the function, go to `onError`, and the schedule continues.
+   * Every error goes to `onError`, also those of the function. Only an error at the start also rejects the call.
    *
    * @throws InvalidArgumentError for a bad expression or option; ClientClosedError if the client is already closed.
    */
@@ -404,9 +406,10 @@ export class Client implements AsyncDisposable {
   }
 
   /** Asks a server once for the latest tick of a cron expression up to `atMs`, and at least two after it. @internal */
-  async ticksAround(cron: string, timeZone: string, atMs: number): Promise<readonly number[]> {
+  async ticksAround(cron: string, timeZone: string, atMs: number): Promise<TickList> {
     const request = { cron, timeZone, atMs: BigInt(Math.floor(atMs)) };
-    return (await this.getTicks(request, this.#options.answerTimeoutMs)).ticksMs.map(Number);
+    const { ticksMs, warning } = await this.getTicks(request, this.#options.answerTimeoutMs);
+    return { ticksMs: ticksMs.map(Number), warning };
   }
 
   /** Runs one tick of a schedule, for `holdfast tick`. The caller has validated the options. @internal */
@@ -496,6 +499,7 @@ export class Client implements AsyncDisposable {
         return this.serverRecords;
       },
       ticksAround: (cron, timeZone, atMs) => this.ticksAround(cron, timeZone, atMs),
+      holders: (name) => this.#holders(name),
       namespace: this.#options.namespace || 'default',
       clientName: this.name,
       jobs: this.#jobs,
@@ -632,9 +636,9 @@ export class Client implements AsyncDisposable {
     await closed;
   }
 
-  /** Closes the client. */
+  /** Closes the client, or waits for a graceful close that is under way. */
   [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+    return this.close({ finishWithinMs: this.closing.aborted ? MAX_WAIT_MS : 0 });
   }
 
   #waitTimeout(name: Wanted, waitMs: number, view: QueueView): HoldfastError {

@@ -3,14 +3,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { currentLease, HoldfastModule, Scheduled } from '@holdfast/client/nestjs';
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
 
 const { HOLDFAST_SERVER = 'localhost:7420', SCHEDULE = '*/5 * * * * *' } = process.env;
 
 @Injectable()
 class Reports {
-  @Cron(SCHEDULE)
-  @Scheduled('report')
+  @Scheduled('report', { cron: SCHEDULE, timeZone: 'UTC' })
   async send(): Promise<void> {
     const { signal, token } = currentLease();
     process.stdout.write(`process ${process.pid} starts a report, fencing token ${token}\n`);
@@ -20,7 +18,7 @@ class Reports {
 }
 
 @Module({
-  imports: [HoldfastModule.forRoot({ targets: HOLDFAST_SERVER.split(',') }), ScheduleModule.forRoot()],
+  imports: [HoldfastModule.forRoot({ targets: HOLDFAST_SERVER.split(',') })],
   providers: [Reports],
 })
 class AppModule {}

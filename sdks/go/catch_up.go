@@ -255,7 +255,7 @@ func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
 	}
 	defer endTurn()
 	parent := ctx
-	if o.outlivesContext {
+	if o.scheduling != nil {
 		parent = uncancelled{ctx}
 	}
 	lease, err := o.acquire(o.waiting, parent, Exclusive(o.name), []Option{withTerms(o.runTerms), Wait(o.left())})
@@ -311,7 +311,7 @@ func (o *owedTick) runAndRecord(ctx context.Context, lease, keyLease *Lease) err
 	if loss == nil && errors.Is(failure, refusalOf{lease}) {
 		loss = failure
 	}
-	isCancelled := lease.Context().Err() != nil
+	isCancelled := lease.Context().Err() != nil || o.scheduling != nil && o.scheduling.Err() != nil
 	// From here on, a loss of the job's lock must not disturb the recording.
 	lease.end(ErrReleased)
 	isRevoked, isCapped := lease.ending()

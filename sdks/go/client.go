@@ -43,8 +43,8 @@ type Config struct {
 	// PlaintextToken allows Token with http URLs of other machines.
 	PlaintextToken bool
 	// ErrorLog reports lost leases, and calls that keep failing while they are retried. Nil logs nothing but
-	// mistakes, such as a result that Once cannot record, and the errors of Schedule. These then go to the standard
-	// logger.
+	// mistakes, such as a result that Once cannot record, a leader that Guard refuses, and the errors of Schedule.
+	// These then go to the standard logger.
 	ErrorLog *log.Logger
 	// InjectTrace adds the W3C trace context of a call's context to its headers. With OpenTelemetry, call
 	// otel.GetTextMapPropagator().Inject(ctx, propagation.HeaderCarrier(header)).
@@ -135,7 +135,7 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 		}
 		// The term's lease is still held, but Guard has refused its fencing token.
 		if errors.Is(err, refusalOf{term}) {
-			c.transport.Logf("%v; rejoining the election", err)
+			c.warn("%v; rejoining the election", err)
 			sleep(leading, rejoinDelay)
 			continue
 		}

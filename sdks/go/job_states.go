@@ -14,6 +14,7 @@ const maxJobs = 10_000
 type jobStates struct {
 	mutex  sync.Mutex
 	byName map[string]*jobState
+	times  map[timesKey]*tickTimes
 	// runners has a channel for each job with a call that may request the locks and run the function.
 	runners sync.Map
 }
@@ -42,6 +43,19 @@ func (j *jobStates) of(name string) *jobState {
 		j.byName[name] = &jobState{}
 	}
 	return j.byName[name]
+}
+
+// timesOf returns the ticks that the client's equal schedules share.
+func (j *jobStates) timesOf(key timesKey) *tickTimes {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	if j.times[key] == nil {
+		if j.times == nil || len(j.times) >= maxJobs {
+			j.times = map[timesKey]*tickTimes{}
+		}
+		j.times[key] = newTickTimes(key, &tickList{})
+	}
+	return j.times[key]
 }
 
 // becomeRunner waits until no other call runs the job, and returns the function that ends this call's turn. It returns

@@ -2,22 +2,17 @@ package holdfast
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"sort"
 	"strings"
+	"sync"
 	"time"
-
-	"holdfast/internal/unary"
 )
 
 const (
 	minJobInterval = 100 * time.Millisecond
 	maxJobInterval = 366 * 24 * time.Hour
-	// A schedule asks for new ticks halfway through its list, and at least this often, because zone data can change.
-	ticksRefresh   = time.Hour
 	prepareTimeout = 5 * time.Second
 	prepareRetry   = time.Second
 	// A restart, or one old server among new ones, passes within this time and is not reported.
@@ -27,7 +22,7 @@ const (
 
 // Job says when Schedule runs its function. Set either Cron and TimeZone, or Every.
 type Job struct {
-	// Cron has five fields, or six with the seconds first, such as "0 3 * * *". The server computes its ticks.
+	// Cron has five fields, or six with the seconds first, such as "0 3 * * *", or is a name such as "@daily".
 	Cron string
 	// TimeZone is the IANA name of the zone in which Cron is read, such as "Europe/Berlin" or "UTC".
 	TimeZone string
@@ -36,29 +31,32 @@ type Job struct {
 	// Tolerance and CatchUp are those of Tick.
 	Tolerance time.Duration
 	CatchUp   *CatchUp
-	// OnError gets every error after the start, with its tick or else the zero time. By default, errors are logged.
+	// OnError gets every error, with its tick or else the zero time. By default, errors are logged.
 	OnError func(err error, at time.Time)
 }
 
 // Schedule runs each tick of a job on at most one of the replicas that make this call, as RunScheduled does. A tick is
-// dropped when the next is due. An invalid job fails the call; later errors, and panics of run, go to Job.OnError.
+// dropped when the next is due. All errors, and panics of run, go to Job.OnError. An invalid job also fails the call.
 //
 // Schedule returns nil when the client has closed, and the context's error as soon as that ends. The context stops
-// further ticks, but a run continues until Close, or until the deadline of Shutdown.
+// further ticks, but a run continues until Close, or until the deadline of Shutdown. If the run then returns an error,
+// its outcome is unknown.
 func (c *Client) Schedule(
 	ctx context.Context, name string, job Job, run func(lease *Lease, at time.Time) error, options ...Option,
 ) error {
 	// The rules are those of docs/internals/jobs.md, which all clients share.
+	s := &schedule{Client: c, Job: job, template: tickCall{name: name}}
 	if err := job.check(); err != nil {
-		return err
+		return s.fail(err)
 	}
 	tick := Tick{At: c.wallTime(), Tolerance: job.Tolerance, CatchUp: job.CatchUp}
 	template, err := c.newTickCall(name, tick, run, options)
 	if err != nil {
-		return err
+		return s.fail(err)
 	}
-	template.run = func(lease *Lease, at time.Time) error { return recovered(func() error { return run(lease, at) }) }
-	template.outlivesContext = true
+	template.scheduling = ctx
+	s.template, s.times = *template, c.jobs.timesOf(timesKey{job.Cron, job.TimeZone, job.Every})
+	s.skipped = &skippedTicks{template: template, times: s.times}
 	// Shutdown waits until the last run's error has been reported.
 	if _, err := c.beginWork(context.Background()); err != nil {
 		return err
@@ -70,7 +68,7 @@ func (c *Client) Schedule(
 		defer c.endWork()
 		ctx, cancel := until(ctx, c.draining)
 		defer cancel()
-		failure = (&schedule{Client: c, Job: job, template: *template}).loop(ctx)
+		failure = s.loop(ctx)
 	}()
 	select {
 	case <-ended:
@@ -100,36 +98,50 @@ type schedule struct {
 	Job
 	// template has what the calls for all ticks share.
 	template tickCall
-	// ticks is the server's latest list, which stays in use through an outage. It is replaced at askAt.
-	ticks      []time.Time
-	askAt      time.Time
+	times    *tickTimes
+	skipped  *skippedTicks
+	// retryAt is when to ask again for a list that is stale, but still has ticks.
+	retryAt    time.Time
 	hasStarted bool
 }
 
 func (s *schedule) loop(ctx context.Context) error {
 	var handled time.Time
+	var isBehind bool
+	var watching sync.WaitGroup
+	defer watching.Wait()
 	// While tries fail, reportAt is when to report that, by the monotonic clock. Otherwise it is 0.
 	var reportAt time.Duration
 	for !s.isStopping(ctx) {
 		now := s.now()
-		at, next := s.around(s.wallTime())
+		at, next := s.times.around(s.wallTime())
+		if !at.IsZero() && at.Before(handled) && !isBehind {
+			isBehind = true
+			s.warn("tick skipped: the clock was set back, so %s has no tick here until after %s",
+				s.template.name, handled.UTC().Format(time.RFC3339Nano))
+		}
 		if s.hasStarted && at.After(handled) {
-			handled = at
+			if handled.IsZero() {
+				// A tick from before the start is never reviewed.
+				watching.Add(1)
+				go func() { defer watching.Done(); s.skipped.watch(ctx, next) }()
+			}
+			handled, isBehind = at, false
 			s.runTick(ctx, at, next)
 			continue
 		}
-		if !s.hasStarted || s.Cron != "" && (at.IsZero() || !s.wallTime().Before(s.askAt)) {
+		if !s.hasStarted || at.IsZero() || s.times.isStale(s.wallTime()) && !s.wallTime().Before(s.retryAt) {
 			err := s.prepare(ctx)
 			switch {
 			case err == nil || s.isStopping(ctx):
 				reportAt = 0
 				continue
 			case !s.hasStarted && isInvalid(err):
-				return err
+				return s.fail(err)
 			case reportAt == 0:
 				reportAt = now.Monotonic + failureGrace
 			}
-			if s.askAt = s.wallTime().Add(prepareRetry); s.now().Monotonic >= reportAt {
+			if s.retryAt = s.wallTime().Add(prepareRetry); s.now().Monotonic >= reportAt {
 				reportAt = s.now().Monotonic + failureReportInterval
 				s.report(err, time.Time{})
 			}
@@ -148,35 +160,16 @@ func (s *schedule) isStopping(ctx context.Context) bool {
 	return ctx.Err() != nil || s.draining.Err() != nil
 }
 
-// around returns the latest tick that is due and the one after it, or zero times if they are not known.
-func (s *schedule) around(now time.Time) (at, next time.Time) {
-	if s.Every > 0 {
-		at = Tick{Every: s.Every}.latest(now).At
-		return at, at.Add(s.Every)
-	}
-	if i := sort.Search(len(s.ticks), func(i int) bool { return s.ticks[i].After(now) }); 0 < i && i < len(s.ticks) {
-		return s.ticks[i-1], s.ticks[i]
-	}
-	return at, next
-}
-
 // prepare makes one try to get the ticks of a cron expression and, before the start, to have the job checked.
 func (s *schedule) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
 	now := s.wallTime()
-	if s.Cron != "" {
-		ticks, err := s.getTicks(ctx, now)
-		if err != nil {
-			return err
-		}
-		s.ticks, s.askAt = ticks, now.Add(shorter(ticksRefresh, ticks[len(ticks)/2].Sub(now)))
-	}
-	if s.hasStarted {
-		return nil
+	if err := s.times.refresh(ctx, s.Client, now); err != nil || s.hasStarted {
+		return err
 	}
 	latest := s.template
-	latest.tick.At, _ = s.around(now)
+	latest.tick.At, _ = s.times.around(now)
 	if err := latest.checkJob(ctx); errors.Is(err, ErrRefused) && !isInvalid(err) {
 		// Permissions can be reloaded before the tick is due.
 		s.report(s.explainDenial(err), time.Time{})
@@ -184,32 +177,10 @@ func (s *schedule) prepare(ctx context.Context) error {
 		return err
 	}
 	s.hasStarted = true
+	if warning := s.times.list.Load().warning; warning != "" {
+		s.warn("ambiguous schedule: %s: %s", s.template.name, warning)
+	}
 	return nil
-}
-
-// getTicks asks one server for the latest tick up to now, and those that follow.
-func (s *schedule) getTicks(ctx context.Context, now time.Time) ([]time.Time, error) {
-	var response struct{ TicksMs []json.Number }
-	request := map[string]string{"cron": s.Cron, "timeZone": s.TimeZone, "atMs": fmt.Sprint(now.UnixMilli())}
-	get := unary.Call{Service: "ScheduleService", Method: "GetTicks", Response: &response}
-	get.Request = func() any { return request }
-	if failure := s.transport.TryOnce(ctx, get); failure != nil && failure.IsUnimplemented() {
-		err := newError(ErrRefused, "server too old: it cannot compute the ticks of a cron expression; "+
-			"upgrade it to 0.9.0 or later (%v)", failure)
-		err.Reason = "UNKNOWN_FRAME"
-		return nil, err
-	} else if failure != nil {
-		return nil, errorFrom(failure)
-	}
-	ticks := make([]time.Time, len(response.TicksMs))
-	for i, number := range response.TicksMs {
-		ms, _ := number.Int64()
-		ticks[i] = time.UnixMilli(ms)
-	}
-	if len(ticks) < 2 || ticks[0].After(now) || !ticks[1].After(now) || !ticks[len(ticks)/2].After(now) {
-		return nil, newError(ErrUnavailable, "the response has no ticks around the present")
-	}
-	return ticks, nil
 }
 
 // checkJob finds what will make the job fail when its tick is due.
@@ -227,7 +198,12 @@ func (t *tickCall) checkJob(ctx context.Context) error {
 func (s *schedule) runTick(ctx context.Context, at, next time.Time) {
 	t := s.template
 	t.tick.At, t.next = at, next
-	var outcome TickOutcome
+	s.skipped.taken.Store(at.UnixMilli(), time.Time{})
+	t.run = func(lease *Lease, at time.Time) error {
+		s.skipped.taken.Store(at.UnixMilli(), next)
+		return recovered(func() error { return s.template.run(lease, at) })
+	}
+	outcome := TickLate
 	var err error
 	if t.tick.isRecorded() {
 		outcome, err = t.owed(t.tick).await(ctx)
@@ -235,6 +211,11 @@ func (s *schedule) runTick(ctx context.Context, at, next time.Time) {
 		if err = missed(ctx, t.checkTerms(ctx, t.runTerms)); err == nil && ctx.Err() == nil {
 			outcome, err = t.claimAndRun(uncancelled{ctx})
 		}
+	}
+	if outcome == TickLate && err == nil {
+		s.skipped.taken.Delete(at.UnixMilli())
+	} else {
+		s.skipped.taken.Store(at.UnixMilli(), next)
 	}
 	switch {
 	case outcome == TickOverlap:
@@ -245,6 +226,12 @@ func (s *schedule) runTick(ctx context.Context, at, next time.Time) {
 	case !errors.Is(err, ErrClosed) && !errors.Is(err, ctx.Err()):
 		s.report(s.explainDenial(err), at)
 	}
+}
+
+// fail also reports the error that ends the call, because a go statement discards the result.
+func (s *schedule) fail(err error) error {
+	s.report(err, time.Time{})
+	return err
 }
 
 func (s *schedule) report(err error, at time.Time) {

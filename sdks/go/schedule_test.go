@@ -92,6 +92,22 @@ func TestOnlyTheLatestTickRunsAndNoFailureEndsASchedule(t *testing.T) {
 	}
 }
 
+func TestEqualSchedulesAskForTheirTicksOnce(t *testing.T) {
+	var asked, runs atomic.Int32
+	f := start(t, map[string]http.HandlerFunc{"GetTicks": func(w http.ResponseWriter, r *http.Request) {
+		asked.Add(1)
+		everyMinute(w, r)
+	}})
+	run := func(*Lease, time.Time) error { runs.Add(1); return nil }
+	for _, tenant := range []string{"a", "b", "c"} {
+		go f.Schedule(context.Background(), tenant, Job{Cron: "* * * * *", TimeZone: "UTC"}, run)
+	}
+	eventually(t, "a run for each tenant", func() bool { return runs.Load() == 3 })
+	if expect(t, f.Shutdown(context.Background()), nil); asked.Load() != 1 {
+		t.Fatal(asked.Load())
+	}
+}
+
 func TestAnOldServerIsReportedEveryMinute(t *testing.T) {
 	asked := make(chan struct{})
 	f := start(t, map[string]http.HandlerFunc{"GetTicks": func(w http.ResponseWriter, r *http.Request) {

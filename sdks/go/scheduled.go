@@ -96,8 +96,8 @@ type tickCall struct {
 	runTerms terms
 	// next is the time of the following tick, if that is known. It ends this tick's turn.
 	next time.Time
-	// With outlivesContext, a cancellation ends the waits, but not the run.
-	outlivesContext bool
+	// scheduling is the context of Schedule, if that has made the call. Its end stops the waits, but not the run.
+	scheduling context.Context
 }
 
 func (c *Client) newTickCall(

@@ -19,6 +19,11 @@ loaded.catch(() => undefined);
 
 /** Starts the real server logic in this process, without sockets or files. Its clock moves only on `advance`. */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
+  const { startTime, ...settings } = options;
+  // Checked by shape, because test runners have their own `Date` class.
+  const startMs = startTime === undefined ? undefined : Number(startTime?.getTime?.());
+  if (startMs !== undefined && !(startMs >= 0 && startMs < Date.UTC(2200, 0)))
+    throw new RangeError(`invalid startTime: ${String(startTime)} is not a Date from 1970 to 2199`);
   const { openTestServer } = await loaded;
-  return openTestServer(new VirtualClock(), options);
+  return openTestServer(new VirtualClock(startMs), settings);
 }

@@ -17,6 +17,8 @@ export type TestServerOptions = Pick<
 > & {
   /** The namespace of `client` and of all names passed to the test server. Default: `default`. */
   readonly namespace?: string | undefined;
+  /** The time at which the clock starts, which decides when scheduled jobs are due. Default: the real time. */
+  readonly startTime?: Date | undefined;
 };
 
 /** Options of `hold`. */

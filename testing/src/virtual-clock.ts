@@ -16,11 +16,16 @@ interface Due {
 /** A clock that moves only on `advance`. Callbacks without a delay run on the next event loop turn. */
 export class VirtualClock implements Clock {
   #nowMs = 0;
-  readonly #wallOffsetMs = wallNow();
+  readonly #wallOffsetMs: number;
   readonly #timers = new Set<Due>();
   /** The number of scheduled immediate callbacks. */
   #pending = 0;
   #moving: Promise<void> = Promise.resolve();
+
+  /** Starts the wall clock at `startMs`, in milliseconds since 1970. */
+  constructor(startMs: number = wallNow()) {
+    this.#wallOffsetMs = startMs;
+  }
 
   nowMs(): number {
     return this.#nowMs;

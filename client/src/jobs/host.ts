@@ -1,10 +1,12 @@
 import type { Limits } from '@holdfast/protocol';
+import type { Holder } from '../locks/holders.js';
 import type { Lease } from '../locks/lease.js';
 import type { ServerRecords } from '../once/server-records.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import type { Clock, Random } from '../session/ports.js';
 import type { AcquireSpec } from '../session/request-state.js';
 import type { JobStates } from './job-states.js';
+import type { TickList } from './tick-times.js';
 
 /** Internal acquire options: whether a closing client still serves the request, and how long it retries. @internal */
 export type Handling = Pick<AcquireSpec, 'continuesWork' | 'decideWithinMs'>;
@@ -41,7 +43,9 @@ export interface JobHost {
   /** The server's idempotency records. */
   records(): ServerRecords;
   /** Asks a server once for the latest tick of a cron expression up to `atMs`, and at least two after it. */
-  ticksAround(cron: string, timeZone: string, atMs: number): Promise<readonly number[]>;
+  ticksAround(cron: string, timeZone: string, atMs: number): Promise<TickList>;
+  /** Reads the holders of a name, which needs the `inspect` permission. */
+  holders(name: string): Promise<readonly Holder[]>;
   readonly namespace: string;
   readonly clientName: string;
   readonly jobs: JobStates;

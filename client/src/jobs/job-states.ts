@@ -1,3 +1,5 @@
+import { CronTimes, type TickList } from './tick-times.js';
+
 const MAX_JOBS = 10_000;
 
 /** What a client remembers of one scheduled job between calls. @internal */
@@ -19,6 +21,16 @@ export class JobStates {
   /** The jobs whose function is running with `catchUp`, perhaps without a lease. A signal aborts when it ends. */
   readonly running = new Map<string, AbortSignal>();
   readonly #byName = new Map<string, JobState>();
+  readonly #cronTimes = new Map<string, CronTimes>();
+
+  /** Returns the list of ticks that the client's schedules with this expression and zone share. */
+  timesOf(cron: string, timeZone: string, ask: (atMs: number) => Promise<TickList>): CronTimes {
+    const key = `${timeZone}\n${cron}`;
+    const times = this.#cronTimes.get(key) ?? new CronTimes(ask);
+    if (this.#cronTimes.size === MAX_JOBS) this.#cronTimes.clear();
+    this.#cronTimes.set(key, times);
+    return times;
+  }
 
   of(name: string): JobState {
     let state = this.#byName.get(name);

@@ -7,6 +7,8 @@ export const DEFAULT_TOLERANCE_MS = 20_000;
 /** The longest interval, and the longest window for catching up. @internal */
 export const MAX_PERIOD_MS = 366 * MAX_WAIT_MS;
 const MIN_TOLERANCE_MS = 500;
+/** A tick that fails at once is followed by the next, so this also bounds the rate of errors. */
+const MIN_INTERVAL_MS = 100;
 
 type Bounds = Readonly<Record<'minTtlMs' | 'maxTtlMs', number>>;
 
@@ -54,13 +56,13 @@ export interface TickOptions extends JobOptions {
 
 /** Options of `schedule`. Either `cron` and `timeZone` are required, or `everyMs`. */
 export interface RecurringOptions extends JobOptions {
-  /** A cron expression of five fields, or of six with the seconds first. The server computes its ticks. */
+  /** A cron expression of five fields, or of six with the seconds first, or a name such as `@daily`. */
   readonly cron?: string | undefined;
   /** The IANA name of the zone whose clocks `cron` follows, such as `Europe/Berlin` or `UTC`. */
   readonly timeZone?: string | undefined;
   /** The ticks are the times since 1970 that are multiples of this many milliseconds. At least 100. */
   readonly everyMs?: number | undefined;
-  /** Receives each error after the start, with its tick if it belongs to one. Default: a process warning. */
+  /** Receives each error, also one that fails the call, with its tick if it belongs to one. Default: a process warning. */
   readonly onError?: ((error: unknown, at: Date | undefined) => void) | undefined;
   /** Ends the schedule. A run that has begun goes on, and the call resolves after it. */
   readonly signal?: AbortSignal | undefined;
@@ -96,6 +98,25 @@ export function checkSchedule({ maxHoldMs, toleranceMs, ttlMs }: ScheduleOptions
   if (toleranceMs !== undefined) checkInteger('toleranceMs', toleranceMs, MIN_TOLERANCE_MS, MAX_WAIT_MS / 3);
   if (ttlMs !== undefined) checkTtl(ttlMs, limits);
   if (maxHoldMs !== undefined) checkInteger('maxHoldMs', maxHoldMs, limits?.minTtlMs ?? 1, Number.MAX_SAFE_INTEGER);
+}
+
+/** Validates a recurring job, as far as that needs no server. @internal */
+export function checkRecurring(name: string, options: RecurringOptions): void {
+  const { cron, everyMs, onError, timeZone } = options;
+  checkName('name', name, Number.POSITIVE_INFINITY);
+  if (cron === undefined) {
+    if (everyMs === undefined) throw invalid('cron', cron, 'a cron expression, unless everyMs is given');
+    if (timeZone !== undefined) throw invalid('timeZone', timeZone, 'left out when everyMs is given');
+    checkInteger('everyMs', everyMs, MIN_INTERVAL_MS, MAX_PERIOD_MS);
+  } else {
+    checkName('cron', typeof cron === 'string' ? cron.replaceAll('\t', ' ') : cron);
+    if (everyMs !== undefined) throw invalid('everyMs', everyMs, 'left out when cron is given');
+    if (!timeZone) throw invalid('timeZone', timeZone, "the zone of cron, such as 'Europe/Berlin' or 'UTC'");
+    checkName('timeZone', timeZone);
+  }
+  checkSchedule(options);
+  checkCatchUp(name, options);
+  if (onError !== undefined && typeof onError !== 'function') throw invalid('onError', onError, 'a function');
 }
 
 /** Validates `catchUp`, and that the job's name leaves room for the keys of its records. @internal */

@@ -1,27 +1,18 @@
 import { inspect } from 'node:util';
 import { checkOptions } from '../arguments/option-keys.js';
-import { abortReason, checkInteger, checkName, checkSignal, checkWork, invalid } from '../arguments/validation.js';
-import { ClientClosedError, HoldfastError, InvalidArgumentError, UnavailableError } from '../errors.js';
+import { abortReason, checkSignal, checkWork } from '../arguments/validation.js';
+import { ClientClosedError, HoldfastError, InvalidArgumentError } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import { type JobHost, pause } from './host.js';
 import { withPermissionLines } from './permission-lines.js';
-import {
-  checkCatchUp,
-  checkSchedule,
-  isRecorded,
-  MAX_PERIOD_MS,
-  RECURRING_OPTIONS,
-  type RecurringOptions,
-} from './schedule-options.js';
+import { checkRecurring, isRecorded, RECURRING_OPTIONS, type RecurringOptions } from './schedule-options.js';
 import { runTick } from './scheduled.js';
 import { checkAtStart, warnOfMovingSince } from './setup-check.js';
+import { SkippedTicks } from './skipped-ticks.js';
+import { intervalTimes, type TickTimes } from './tick-times.js';
 
-/** A tick that fails at once is followed by the next, so this also bounds the rate of errors. */
-const MIN_INTERVAL_MS = 100;
 /** The longest sleep, because the wall clock can be set, and the delay before a failed question is repeated. */
 const STEP_MS = 1_000;
-/** How long a list of ticks is used, so that new zone data at the servers reaches every client. */
-const REFRESH_MS = 3_600_000;
 /** Questions may fail for this long without a report, as they do during a restart or a rolling upgrade. */
 const QUIET_MS = 3_000;
 const REPORT_EVERY_MS = 60_000;
@@ -33,34 +24,25 @@ export async function schedule(
   options: RecurringOptions,
   fn: (lease: Lease, at: Date) => unknown,
 ): Promise<void> {
-  const settings = checkOptions('schedule', options, RECURRING_OPTIONS);
-  const { cron, everyMs, onError, signal, timeZone } = settings;
-  checkName('name', name, Number.POSITIVE_INFINITY);
-  if (cron === undefined) {
-    if (everyMs === undefined) throw invalid('cron', cron, 'a cron expression, unless everyMs is given');
-    if (timeZone !== undefined) throw invalid('timeZone', timeZone, 'left out when everyMs is given');
-    checkInteger('everyMs', everyMs, MIN_INTERVAL_MS, MAX_PERIOD_MS);
-  } else {
-    checkName('cron', cron);
-    if (everyMs !== undefined) throw invalid('everyMs', everyMs, 'left out when cron is given');
-    if (!timeZone) throw invalid('timeZone', timeZone, "the zone of cron, such as 'Europe/Berlin' or 'UTC'");
-    checkName('timeZone', timeZone);
+  try {
+    const settings = checkOptions('schedule', options, RECURRING_OPTIONS);
+    checkRecurring(name, settings);
+    checkSignal(settings.signal);
+    checkWork('fn', fn, 'a function to run for each tick');
+    if (host.closing.aborted) throw abortReason(host.closing);
+    warnOfMovingSince(host, name, settings);
+    await new Schedule(host, name, settings, fn).run();
+  } catch (error) {
+    // A call in the background may be awaited only at shutdown.
+    report(host, name, options ?? {}, error, undefined);
+    throw error;
   }
-  checkSchedule(settings);
-  checkCatchUp(name, settings);
-  if (onError !== undefined && typeof onError !== 'function') throw invalid('onError', onError, 'a function');
-  checkSignal(signal);
-  checkWork('fn', fn, 'a function to run for each tick');
-  if (host.closing.aborted) throw abortReason(host.closing);
-  warnOfMovingSince(host, name, settings);
-  await new Schedule(host, name, settings, fn).run();
 }
 
 /** One call of `schedule`. Each pass of its loop handles a new tick, gets an answer from a server, or sleeps. */
 class Schedule {
-  /** The server's latest list of cron's ticks. */
-  #ticksMs: readonly number[] = [];
-  #refreshAtMs = Infinity;
+  readonly #times: TickTimes;
+  readonly #skipped: SkippedTicks;
   /** Whether a server has accepted the options. From then on, no error ends the call. */
   #hasStarted = false;
   /** When a failing question is next reported, by the monotonic clock. */
@@ -71,57 +53,71 @@ class Schedule {
     private readonly name: string,
     private readonly options: RecurringOptions,
     private readonly fn: (lease: Lease, at: Date) => unknown,
-  ) {}
+  ) {
+    const { cron = '', everyMs, timeZone = '' } = options;
+    this.#times = everyMs === undefined ? cronTimes(host, cron, timeZone) : intervalTimes(everyMs);
+    this.#skipped = new SkippedTicks(host, name, options, this.#times);
+  }
 
   async run(): Promise<void> {
-    const { host, options } = this;
-    let handledMs = -Infinity;
-    while (!host.closing.aborted && !options.signal?.aborted) {
+    const { host, name, options } = this;
+    let [handledMs, isBehind] = [-Infinity, false];
+    while (!this.#isStopping()) {
       const nowMs = Math.floor(host.clock.wallMs());
-      const [atMs, nextMs] = (this.#hasStarted && this.#around(nowMs)) || [];
+      const [atMs, nextMs] = (this.#hasStarted && this.#times.around(nowMs)) || [];
+      void this.#skipped.review();
+      if (atMs !== undefined && atMs < handledMs && !isBehind) {
+        isBehind = true;
+        const text = `the clock was set back, so ${name} has no tick here until after ${new Date(handledMs).toISOString()}`;
+        host.warn('HOLDFAST_TICK_SKIPPED', `tick skipped: ${text}`);
+      }
       if (atMs !== undefined && nextMs !== undefined && atMs > handledMs) {
-        handledMs = atMs;
+        [handledMs, isBehind] = [atMs, false];
         await this.#handle(atMs, nextMs);
-      } else if ((atMs !== undefined && nowMs < this.#refreshAtMs) || !(await this.#ask(nowMs))) {
+      } else if ((this.#hasStarted && !this.#times.isStale(nowMs)) || !(await this.#ask(nowMs))) {
         const untilNextMs = Math.max(0, (nextMs ?? Infinity) - host.clock.wallMs());
         await pause(host, Math.min(STEP_MS, untilNextMs), host.closing, options.signal);
       }
     }
+    this.#skipped.end();
   }
 
-  /** Returns the latest tick that is due and the next one, if they are known. */
-  #around(nowMs: number): readonly number[] | undefined {
-    const { everyMs } = this.options;
-    if (everyMs !== undefined) return [0, 1].map((ahead) => (Math.floor(nowMs / everyMs) + ahead) * everyMs);
-    const next = this.#ticksMs.findIndex((ms) => ms > nowMs);
-    return next > 0 ? this.#ticksMs.slice(next - 1, next + 1) : undefined;
+  #isStopping(): boolean {
+    return this.host.closing.aborted || this.options.signal?.aborted === true;
   }
 
   async #handle(atMs: number, nextMs: number): Promise<void> {
     const { host, name, options } = this;
     // Cancelling a tick without a record could cost it on every replica.
     const signal = isRecorded(options, atMs) ? options.signal : undefined;
+    const decide = this.#skipped.begin(atMs, nextMs);
+    const review = (): void => {
+      if (this.#isStopping()) return;
+      void this.#skipped.review();
+      timer = host.clock.after(STEP_MS, review);
+    };
+    let timer = host.clock.after(STEP_MS, review);
     try {
-      const outcome = await runTick(host, name, atMs, nextMs, { ...options, signal }, this.fn);
+      const outcome = await runTick(host, name, atMs, nextMs, { ...options, signal }, (lease, at) => {
+        decide(true);
+        return this.fn.call(undefined, lease, at);
+      });
+      decide(outcome.ran || outcome.reason !== 'late');
       if (outcome.ran || outcome.reason !== 'overlap') return;
       host.warn('HOLDFAST_TICK_SKIPPED', `tick skipped: the previous run of ${name} is still going`);
     } catch (error) {
-      this.#report(error, new Date(atMs));
+      decide(true);
+      report(host, name, options, error, new Date(atMs));
+    } finally {
+      timer.cancel();
     }
   }
 
   /** Fetches cron's ticks, and has the options checked at the start. Returns whether that succeeded. */
   async #ask(nowMs: number): Promise<boolean> {
-    const { host } = this;
-    const { cron, timeZone = '' } = this.options;
+    const { host, name, options } = this;
     try {
-      if (cron !== undefined) {
-        this.#ticksMs = await host.ticksAround(cron, timeZone, nowMs);
-        // Half the list is left as a reserve for a time in which no server can answer.
-        this.#refreshAtMs = Math.min(nowMs + REFRESH_MS, this.#ticksMs[this.#ticksMs.length >> 1] ?? nowMs);
-      }
-      const [atMs] = this.#around(nowMs) ?? [];
-      if (atMs === undefined) throw new UnavailableError('the server listed no ticks around the present');
+      const [atMs] = await this.#times.fetch(nowMs);
       if (!this.#hasStarted) await this.#start(atMs);
       this.#reportAtMs = undefined;
       return true;
@@ -131,7 +127,7 @@ class Schedule {
       this.#reportAtMs ??= host.clock.nowMs() + QUIET_MS;
       if (host.clock.nowMs() < this.#reportAtMs) return false;
       this.#reportAtMs = host.clock.nowMs() + REPORT_EVERY_MS;
-      this.#report(error, undefined);
+      report(host, name, options, error, undefined);
       return false;
     }
   }
@@ -143,22 +139,31 @@ class Schedule {
     } catch (error) {
       if (isBadOption(error) || (error instanceof HoldfastError && error.retryable)) throw error;
       // An operator can grant a missing permission while this process runs.
-      this.#report(withPermissionLines(error, host, name, options), undefined);
+      report(host, name, options, withPermissionLines(error, host, name, options), undefined);
     }
     this.#hasStarted = true;
+    const { warning } = this.#times;
+    if (warning) host.warn('HOLDFAST_SCHEDULE_AMBIGUOUS', `ambiguous schedule: ${name}: ${warning}`);
   }
+}
 
-  #report(error: unknown, at: Date | undefined): void {
-    const { host, name, options } = this;
-    if (host.closing.aborted && error instanceof ClientClosedError) return;
-    if (options.signal?.aborted && error === options.signal.reason) return;
-    const warn = (problem: unknown): void => {
-      const text = at === undefined ? `job cannot run: ${name}` : `tick failed: ${name} at ${at.toISOString()}`;
-      process.emitWarning(text, { code: 'HOLDFAST_JOB_FAILED', detail: inspect(problem) });
-    };
-    const { onError = warn } = options;
-    (async () => onError(error, at))().catch(warn);
-  }
+function cronTimes(host: JobHost, cron: string, timeZone: string): TickTimes {
+  return host.jobs.timesOf(cron, timeZone, (atMs) => host.ticksAround(cron, timeZone, atMs));
+}
+
+/** Passes an error to `onError` or the log, unless it only says that the schedule was stopped. */
+function report(host: JobHost, name: string, options: RecurringOptions, error: unknown, at: Date | undefined): void {
+  if (host.closing.aborted && error instanceof ClientClosedError) return;
+  if (options.signal?.aborted && error === options.signal.reason) return;
+  const warn = (problem: unknown): void =>
+    process.emitWarning(describeFailure(name, at), { code: 'HOLDFAST_JOB_FAILED', detail: inspect(problem) });
+  const onError = typeof options.onError === 'function' ? options.onError : warn;
+  (async () => onError(error, at))().catch(warn);
+}
+
+/** Returns the line that introduces an error of a job in a log. @internal */
+export function describeFailure(name: string, at: Date | undefined): string {
+  return at === undefined ? `job cannot run: ${String(name)}` : `tick failed: ${name} at ${at.toISOString()}`;
 }
 
 function isBadOption(error: unknown): boolean {

@@ -13,6 +13,13 @@ const REJOIN_DELAY_MS = 1_000;
 /** Works as the leader until it is done or `term.signal` aborts. */
 export type Lead<T> = (term: Lease) => T | PromiseLike<T>;
 
+/** What a campaign needs from its client. */
+interface CampaignHost {
+  readonly clock: Clock;
+  readonly closing: AbortSignal;
+  warn(code: string, message: string): void;
+}
+
 /** Waits in the queue for the leader's lease. */
 export type AcquireTerm = (signal: AbortSignal) => Promise<Lease>;
 
@@ -65,8 +72,7 @@ export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): As
 export async function leadTerms<T>(
   acquire: AcquireTerm,
   lead: Lead<T> | undefined,
-  clock: Clock,
-  closing: AbortSignal,
+  { clock, closing, warn }: CampaignHost,
   signal: AbortSignal | undefined,
 ): Promise<T | undefined> {
   checkWork('lead', lead, 'a function to run as the leader');
@@ -85,6 +91,7 @@ export async function leadTerms<T>(
         if (term.loss !== undefined) continue;
         // The guard may have refused the term's fencing token, or its release may have shown its loss.
         if (!(error instanceof LeaseLostError && error.resource === term.name)) throw error;
+        warn('HOLDFAST_LEASE_LOST', `term lost: the leader of ${term.name} rejoins the election: ${error.message}`);
         await term.release();
         await new Promise<void>((resolve) => clock.after(REJOIN_DELAY_MS, resolve));
       }

@@ -1,12 +1,19 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject } from '@nestjs/common';
 import { from, mergeAll, Observable } from 'rxjs';
-import { checkOptions } from '../arguments/option-keys.js';
+import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
 import { checkName, checkWork } from '../arguments/validation.js';
 import type { Wanted } from '../arguments/wanted.js';
 import type { AcquireOptions } from '../client.js';
 import { InvalidArgumentError } from '../errors.js';
-import { checkCatchUp, checkSchedule, JOB_OPTIONS, type JobOptions } from '../jobs/schedule-options.js';
+import {
+  checkCatchUp,
+  checkRecurring,
+  checkSchedule,
+  JOB_OPTIONS,
+  type JobOptions,
+  type RecurringOptions,
+} from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
 import { MethodRunner } from './method-runner.js';
 import { callLocked, callToEnd } from './observables.js';
@@ -43,18 +50,45 @@ export function Locked(name: Wanted | ((...args: never[]) => Wanted), options: A
   );
 }
 
-/** Runs each tick of a `@Cron` or `@Interval` method on at most one replica, as `client.runScheduled` does. */
+/** The options of `client.schedule` without `signal`, because the application's shutdown ends the job. */
+export type ScheduledOptions = Omit<RecurringOptions, 'signal'> &
+  (Required<Pick<RecurringOptions, 'cron' | 'timeZone'>> | Required<Pick<RecurringOptions, 'everyMs'>>);
+
+const TIMES = { cron: true, timeZone: true, everyMs: true } as const;
+const SCHEDULED_OPTIONS: OptionKeys<Omit<RecurringOptions, 'signal'>> = { ...JOB_OPTIONS, ...TIMES, onError: true };
+
+/**
+ * Runs a method as a job of `client.schedule`, and passes it the time of each tick:
+ * `@Scheduled('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin' })`. Errors go to `onError` or Nest's logger.
+ * A call from your own code is no tick, and runs under the job's lock as with `@Locked`.
+ */
+export function Scheduled(name: string, options: ScheduledOptions): MethodDecorator;
+/**
+ * Runs each tick of a `@Cron` or `@Interval` method on at most one replica, as `client.runScheduled` does.
+ *
+ * @deprecated Remove `@Cron` or `@Interval`, and give `@Scheduled` the options `cron` and `timeZone`, or `everyMs`.
+ */
+export function Scheduled(name: string, options?: JobOptions): MethodDecorator;
 export function Scheduled(name: string, options?: JobOptions): MethodDecorator {
+  // A key whose value is missing, as from an unset variable, must be refused and not select the other form.
+  const isRecurring = Object.keys(TIMES).some((key) => key in Object(options));
+  const settings = checkOptions('@Scheduled', options, isRecurring ? SCHEDULED_OPTIONS : JOB_OPTIONS);
   checkName('name', name, Number.POSITIVE_INFINITY);
-  const settings = checkOptions('@Scheduled', options, JOB_OPTIONS);
   checkSchedule(settings);
   checkCatchUp(name, settings);
-  const decorate = around(({ decorated, invoke, runner }) =>
-    runner.runTick(name, settings, decorated, (lease) => methodLease.run(lease, callToEnd, lease, invoke)),
-  );
+  if (isRecurring) checkRecurring(name, settings);
+  const decorate = around(({ args, decorated, invoke, runner }) => {
+    const run = (lease: Lease): unknown => methodLease.run(lease, callToEnd, lease, invoke);
+    return isRecurring ? runner.runJob(name, settings, args[0], run) : runner.runTick(name, settings, decorated, run);
+  });
   return (prototype, key, descriptor) => {
     decorate(prototype, key, descriptor);
-    Reflect.defineMetadata(SCHEDULED, { name, options: settings }, descriptor.value as object);
+    const job = { name, options: settings, isRecurring };
+    if (Reflect.hasOwnMetadata(SCHEDULED, prototype, key))
+      throw new InvalidArgumentError(`two schedules for ${prototype.constructor.name}.${String(key)}: use two methods`);
+    // Metadata on the class survives a later decorator that replaces the function. Nest's timers need the function.
+    if (isRecurring) Reflect.defineMetadata(SCHEDULED, job, prototype, key);
+    else Reflect.defineMetadata(SCHEDULED, job, descriptor.value as object);
   };
 }
 

@@ -1,3 +1,3 @@
 /** A NestJS module that provides the `Client`, and decorators that run methods under a lease. */
-export { currentLease, Locked, Scheduled } from './decorators.js';
+export { currentLease, Locked, Scheduled, type ScheduledOptions } from './decorators.js';
 export { HoldfastModule, type HoldfastModuleAsyncOptions, type HoldfastModuleOptions } from './module.js';

@@ -1,6 +1,8 @@
+import { inspect } from 'node:util';
 import { Logger } from '@nestjs/common';
 import type { DiscoveryService, ModuleRef } from '@nestjs/core';
 import type { Client } from '../client.js';
+import { describeFailure } from '../jobs/schedule.js';
 import { DEFAULT_TOLERANCE_MS, isRecorded, type JobOptions } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
 import { whenAborted } from '../runtime/abort-watch.js';
@@ -13,11 +15,11 @@ const TIMER_CHECK_MS = 100;
 const MAX_BOOTSTRAP_MS = 600_000;
 
 /**
- * The provider behind `@Locked` and `@Scheduled`. It supplies the client, and turns each call from `@nestjs/schedule`
- * into `client.runScheduled` for a tick: a scheduled time on which all replicas agree. At shutdown it waits for running
- * ticks, and then closes the client.
+ * The provider behind `@Locked` and `@Scheduled`. It supplies the client, and calls `client.schedule` for each job. At
+ * shutdown it waits for running ticks, and then closes the client.
  *
- * Nest does not say which tick a call is for:
+ * For the deprecated form of `@Scheduled`, it turns each call from `@nestjs/schedule` into `client.runScheduled` for a
+ * tick: a scheduled time on which all replicas agree. Nest does not say which tick a call is for:
  *
  * - A `@Cron` is called at a time of its schedule, so the call is for the schedule's latest time.
  * - The ticks of an `@Interval` are the multiples of its period since 1970. Nest's timer counts from the start of the
@@ -36,6 +38,8 @@ export class MethodRunner {
   readonly #logger = new Logger('Holdfast');
   readonly #stopping = new AbortController();
   readonly #ticks = new Set<Promise<unknown>>();
+  /** The running ticks, by the `Date` object that their method is called with. */
+  readonly #runs = new Map<unknown, Lease>();
   /** For each interval job, the latest tick that a call has taken on. */
   readonly #takenTicks = new Map<string, number>();
   #startedMs = Number.POSITIVE_INFINITY;
@@ -49,12 +53,18 @@ export class MethodRunner {
   ) {}
 
   /**
-   * Arranges the first tick of each interval job. Nest's own timer first fires a whole interval after the start, so
-   * without this no replica would run the tick that follows a rolling deploy. Also catches up on the latest ticks.
+   * Starts the jobs. For an `@Interval`, arranges the first tick: Nest's timer first fires a whole interval after the
+   * start, so no replica would run the tick that follows a rolling deploy. Also catches up on the latest ticks.
    */
   onApplicationBootstrap(): void {
     this.#startedMs = this.#clock.wallMs();
     for (const method of scheduledMethods(this.discovery, this.modules)) {
+      if (method.isRecurring) {
+        this.#schedule(method);
+        continue;
+      }
+      if ((intervalOf(method.decorated) ?? cronOf(method.decorated)) === undefined)
+        this.#logger.error(`schedule missing: give @Scheduled('${method.name}') cron and timeZone, or everyMs`);
       // An application's tests may replace the client with an object that has only its public methods.
       this.client.checkJob?.(method.name, method.options);
       const everyMs = intervalOf(method.decorated);
@@ -63,6 +73,29 @@ export class MethodRunner {
       const activeMs = this.#startedMs + (cronOf(method.decorated)?.initialDelay ?? 0);
       if (method.options.catchUp !== undefined) this.#callAt(activeMs, () => this.#catchUp(method));
     }
+  }
+
+  #schedule({ call, name, options }: ScheduledMethod): void {
+    const log = (error: unknown, at: Date | undefined): void =>
+      this.#logger.error(`${describeFailure(name, at)}: ${inspect(error)}`);
+    const settings = { ...options, onError: options.onError ?? log, signal: this.#stopping.signal };
+    const running = this.client.schedule(name, settings, async (lease, at) => {
+      this.#runs.set(at, lease);
+      try {
+        await call(at);
+      } finally {
+        this.#runs.delete(at);
+      }
+    });
+    // `onError` has already received the error of a call that fails.
+    this.#ticks.add(running.catch(() => undefined));
+  }
+
+  /** Runs a job's method under the lease of the tick `at`, or under a new one if the application has called it. */
+  async runJob(name: string, options: JobOptions, at: unknown, fn: (lease: Lease) => unknown): Promise<unknown> {
+    const lease = this.#runs.get(at);
+    if (lease?.name === name) return await fn(lease);
+    return await this.client.using(name, { ttlMs: options.ttlMs, maxHoldMs: options.maxHoldMs }, fn);
   }
 
   /** Calls a method for its latest tick, as soon as Nest has started its timer. */

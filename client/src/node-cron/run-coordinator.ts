@@ -32,6 +32,8 @@ interface Run {
 /**
  * Returns a node-cron coordinator that runs each tick, or scheduled time, of a `distributed` task on at most one
  * replica. It passes the tick to `client.runScheduled`, with the task's name as the job's name.
+ *
+ * @deprecated Use `client.schedule(name, { cron, timeZone }, fn)`, which can catch up and follows clock changes.
  */
 export function runCoordinator(client: Client, options?: ScheduleOptions): HoldfastRunCoordinator {
   if (typeof client?.runScheduled !== 'function') throw invalid('client', client, 'the result of `await connect(…)`');

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta, timezone
 from unittest import mock
 
 import holdfast
-from holdfast import _partitions, _schedule
+from holdfast import _partitions, _schedule, _tick_times
 from support import SERVER, until
 
 
@@ -157,6 +157,31 @@ class Jobs(unittest.TestCase):
             with self.assertLogs("holdfast", "ERROR") as logs, self.assertRaises(SystemExit):
                 self.client.schedule(self.name, work, every=0.1, on_error=on_error)
             self.assertEqual([record.getMessage().split(":")[0] for record in logs.records], [text] * 2)
+
+    def test_sys_exit_in_a_thread_is_reported_and_does_not_end_the_schedule(self):
+        work, on_error = mock.Mock(side_effect=SystemExit("no invoices")), mock.Mock(side_effect=SystemExit)
+        with self.assertLogs("holdfast", "ERROR"), ThreadPoolExecutor(1) as pool, self.client:
+            pool.submit(self.client.schedule, self.name, work, every=0.1, on_error=on_error)
+            until(lambda: work.call_count > 2)
+        self.assertIn("no invoices", str(on_error.call_args_list))
+
+    def test_equal_schedules_ask_for_their_ticks_once(self):
+        async def main():
+            async def work(lease, _):
+                ran.add(lease.names[0])
+                if len(ran) == len(names):
+                    finished.set()
+
+            ran, names, finished = set(), [f"{self.name}/{tenant}" for tenant in range(5)], asyncio.Event()
+            async with asyncio.TaskGroup() as tasks, holdfast.AsyncClient(SERVER) as client:
+                for name in names:
+                    tasks.create_task(client.schedule(name, work, cron="*/2 * * * * *", time_zone="UTC"))
+                await finished.wait()
+                await client.close(20)
+
+        with mock.patch.object(_tick_times, "GetTicksRequest", wraps=_tick_times.GetTicksRequest) as asked:
+            asyncio.run(main())
+        self.assertEqual(asked.call_count, 1)
 
     def test_an_async_schedule_ends_only_when_its_own_task_is_cancelled(self):
         async def main():

@@ -1,4 +1,4 @@
-/** Measures the tables of the capacity page. Arguments select tables, and `LEASES` and `SESSIONS` set the load. */
+/** Measures the tables of the capacity page. Arguments select tables, and the variables below set the load. */
 import { execFileSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
@@ -23,9 +23,11 @@ import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
 import { Holders, measureHolding, measureListing, startGoHolders, type Usage } from './holding.js';
 import { measureRecovery } from './recovery.js';
+import { measureSchedules } from './schedules.js';
 
 const LEASES = countFrom('LEASES', 100_000);
 const SESSIONS = countFrom('SESSIONS', 10_000);
+const SCHEDULES = countFrom('SCHEDULES', 5_000);
 
 interface Table {
   readonly head: readonly string[];
@@ -53,6 +55,14 @@ const TABLES: Readonly<Record<string, Table>> = {
   },
   'unary-locks': unaryTable('Locks', 10, LEASES / 5),
   'unary-clients': unaryTable('Clients', SESSIONS / 2, SESSIONS / 2),
+  schedules: {
+    head: ['Schedules', 'Interval, CPU s', 'One expression, CPU s', 'An expression each, CPU s'],
+    contestants: [EMBEDDED],
+    measure: async (testbed, target) => {
+      const seconds = await measureSchedules(testbed, target, SCHEDULES);
+      return [numberText(SCHEDULES), ...seconds.map((each) => each.toFixed(1))];
+    },
+  },
   recovery: {
     head: ['Served again after s', 'Lost'],
     contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES_REPLICAS, REDIS_REPLICAS],

@@ -144,11 +144,39 @@ describe('holdfast tick', () => {
     expect(Date.parse(record?.['begunAt'] ?? '')).to.be.at.least(atMs);
   });
 
-  it('fails if the scheduler starts it an hour before its tick, as with another zone', async () => {
+  it('waits for its tick after a start that is an hour early, and reports the night before', async () => {
     atMs += HOUR_MS;
+    const said = async (name: string, ...flags: readonly string[]): Promise<string> => {
+      const early = start(name, ECHO, flags);
+      await early.wrote(`at ${iso(atMs)} is due in`);
+      early.signal('SIGTERM');
+      const { code, stdout, stderr } = await early.ended;
+      expect([code, stdout]).to.deep.equal([143, '']);
+      return stderr;
+    };
+    expect(await said('summer')).to.include(`${iso(atMs - 24 * HOUR_MS)} has no record`);
+    // The night before goes first while it is owed.
+    const owed = await tick('summer', `${ECHO}; exit 3`, ['--within', '24h']);
+    expect(owed).to.include({ code: 3, stdout: `ran ${iso(atMs - 24 * HOUR_MS)}\n` });
+    expect(await said('summer', '--within', '24h')).to.include('the command exited with 3');
+  });
+
+  it('runs the tick for which it has started early', async () => {
+    atMs = Math.ceil(Date.now() / 1_000) * 1_000 + 4_000;
+    expect(await tick('ahead', ECHO, ['--tolerance', '500ms'])).to.include({ code: 0, stdout: `ran ${iso(atMs)}\n` });
+  });
+
+  it('warns of an expression that other schedulers read differently', async () => {
+    const { code, stderr } = await tick('aws', ECHO, ['--cron', '0 3 * * ? *']);
+    expect(stderr).to.match(/ambiguous schedule: aws: .*"0 3 \* \* \*"/);
+    expect(code).to.equal(0);
+  });
+
+  it('fails if the scheduler starts it two hours before its tick, as with another zone', async () => {
+    atMs += 2 * HOUR_MS;
     const { code, stdout, stderr } = await tick('zone', ECHO);
     expect([code, stdout]).to.deep.equal([82, '']);
-    expect(stderr).to.match(/was due 23h \dm before this start.*\n.*its window has passed/);
+    expect(stderr).to.match(/was due 22h \dm before this start.*\n.*its window has passed/);
   });
 
   it('runs a tick that is not after --since only within the tolerance, and without a record', async () => {

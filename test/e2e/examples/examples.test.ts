@@ -43,13 +43,6 @@ describe('the examples', () => {
     expect(runs).to.deep.equal([...new Set(runs)]);
   });
 
-  it('run each tick of node-cron on one of three replicas', async () => {
-    start('cron/node-cron.mjs', 3, { SCHEDULE: '* * * * * *' });
-    await eventually(PATIENCE_MS, 'three runs', () => lines[2]);
-    const runs = lines.map((line) => line.split(' ')[2]);
-    expect(runs).to.deep.equal([...new Set(runs)]);
-  });
-
   it('finish a NestJS cron job on SIGTERM, and run the next on the other replica', async () => {
     const env = { SCHEDULE: '* * * * * *', TSX_TSCONFIG_PATH: 'examples/nestjs/tsconfig.json' };
     start('nestjs/main.ts', 2, env, ['--import', 'tsx/esm']);

@@ -74,6 +74,36 @@ feature('NestJS', (deployment) => {
     return { app, service: app.get(Service), client: app.get(Client) };
   }
 
+  it('shares a job with schedule, and passes the tick and the lease to its method', async () => {
+    const [name, options] = ['nest/shared', { cron: EVERY_SECOND, timeZone: 'Asia/Kolkata' }];
+    const ticks: number[] = [];
+    const run = async (at: Date): Promise<unknown> => currentLease().name === name && ticks.push(at.getTime());
+    const { app } = await start([Scheduled(name, options)], run);
+    await eventually(PATIENCE_MS, 'a run of the method', () => ticks[0]);
+    const other = await deployment.connect();
+    const call = other.schedule(name, options, (_, at) => ticks.push(at.getTime()));
+    await eventually(PATIENCE_MS, 'three runs', () => ticks[2]);
+    await Promise.all([app.close(), other.close({ finishWithinMs: PATIENCE_MS }), call]);
+    expect(ticks).to.deep.equal([...new Set(ticks)]);
+  });
+
+  it("runs a job's method under its lock when the application calls it", async () => {
+    const job = Scheduled('nest/by-hand', { cron: '0 3 29 2 *', timeZone: 'UTC' });
+    const { service } = await start([job], async (_: Date) => currentLease().name);
+    expect(await service.run(new Date())).to.equal('nest/by-hand');
+  });
+
+  it('refuses or reports a job whose schedule is missing, doubled or invalid', async () => {
+    expect(() => Scheduled('nest/bad', { cron: undefined, timeZone: 'UTC' })).to.throw('cron is undefined');
+    const job = Scheduled('nest/bad', { everyMs: 1_000 });
+    for (const second of [job, Cron('0 3 1 1 *', { disabled: true })])
+      expect(await start([second, job], String).catch(String)).to.include('two schedules for Service.run');
+    const errors: unknown[] = [];
+    const onError = (error: unknown): unknown => errors.push(error);
+    await start([Scheduled('nest/bad', { cron: '@daily', timeZone: 'Europe/Munich', onError })], String);
+    expect(String(await eventually(PATIENCE_MS, 'the error', () => errors[0]))).to.include('Europe/Munich');
+  });
+
   it('runs each tick of @Cron and @Interval on one of three replicas, in either order of decorators', async () => {
     const observer = await deployment.connect();
     const schedules = {

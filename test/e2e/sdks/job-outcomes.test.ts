@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import pg from 'pg';
-import { awaitAll, PATIENCE_MS } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { pageText } from '#support/markdown-blocks.js';
 import { SDKS, usesHttp } from '#support/sdks/clients.js';
@@ -44,7 +44,7 @@ function isReachable(language: Language, [ending, meanwhile]: Row): boolean {
 
 function answerOf(language: Language, [ending, , , answer]: Row): Outcome | undefined {
   if (isPython(language) && ending === 'threw') return 'failed';
-  return language === 'nestjs' && answer === '`overlap`' ? 'ok' : ANSWERS[answer];
+  return ANSWERS[answer];
 }
 
 describe('every SDK follows the table of outcomes:', function () {
@@ -113,7 +113,12 @@ describe('every SDK follows the table of outcomes:', function () {
     }
 
     async answer(): Promise<Outcome> {
-      return (await this.worker.next('done', this.name)).outcome;
+      // Nobody calls a NestJS job, so its record stands in for the result.
+      const hasAnswer = (): boolean => !this.step.nestjs || this.worker.has('done', this.name);
+      await eventually(PATIENCE_MS, `the end of ${this.name}`, async () =>
+        hasAnswer() || (await this.#state()) === 'done' ? true : await sleep(250, undefined),
+      );
+      return hasAnswer() ? (await this.worker.next('done', this.name)).outcome : 'ran';
     }
 
     get hasRunAgain(): boolean {
@@ -124,7 +129,11 @@ describe('every SDK follows the table of outcomes:', function () {
     async record(): Promise<string> {
       const key = tickKey(this.name, this.step.at);
       await client.using(`intent:${key}`, { waitMs: PATIENCE_MS }, () => undefined);
-      const { intent } = await post(this.server, 'IdempotencyService/Get', { key });
+      return await this.#state();
+    }
+
+    async #state(): Promise<string> {
+      const { intent } = await post(this.server, 'IdempotencyService/Get', { key: tickKey(this.name, this.step.at) });
       return intent?.state.replace('STATE_', '').toLowerCase() ?? 'none';
     }
 

@@ -1,21 +1,24 @@
-// Runs the six rules of `schedule` in docs/internals/jobs.md. Each job has its own client inside its language's worker.
+// Runs the rules of `schedule` in docs/internals/jobs.md. Each job has its own client inside its language's worker.
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { awaitAll } from '#support/deadline.js';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { V0_7 } from '#support/releases.js';
 import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
+import { tickKey } from '../../../client/src/jobs/tick-key.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
 type Options = Partial<ScheduleStep>;
 
 const HTTP = ['--http-listen', '127.0.0.1:0'];
+/** For what only this version's server can do, because `SERVER_PROGRAM` may name an older one. */
+const CURRENT_SERVER = join(import.meta.dirname, '../../../server/dist/main.js');
 const EACH_SECOND = { cron: '* * * * * *', timeZone: 'UTC' };
 const YEARLY = { cron: '0 3 29 2 *', timeZone: 'UTC' };
 /** The window of a job that catches up, in seconds. It is far longer than the time between two ticks. */
@@ -77,9 +80,18 @@ describe('every SDK follows the rules of schedule:', () => {
       return error.outcome === 'unavailable' ? await this.error() : error;
     }
 
+    /** The lines of the log that name this job, and contain a text. */
+    warnings(text: string): readonly string[] {
+      return this.worker.log.filter((each) => each.includes(text) && each.split(/:? /).includes(this.name));
+    }
+
+    warning(text: string, index = 0): Promise<string> {
+      return eventually(PATIENCE_MS, `${this.name} to log "${text}"`, () => this.warnings(text)[index]);
+    }
+
     async act(act: Act): Promise<void> {
       this.worker.send({ step: 'act', name: this.name, act });
-      if (act !== 'return') await this.next('acted');
+      if (act !== 'return' && act !== 'throw') await this.next('acted');
     }
 
     /** Closes the client. The call must have lasted until then, and must end without an error. */
@@ -111,6 +123,7 @@ describe('every SDK follows the rules of schedule:', () => {
         const job = new Job(sdk, options);
         const { outcome } = await job.next('done');
         expect([outcome, job.has('held')], `${sdk}: ${JSON.stringify(options)}`).to.deep.equal(['refused', false]);
+        expect((await job.error()).outcome, `the handler of ${job.name}`).to.equal('refused');
       }
     });
   }
@@ -257,7 +270,7 @@ describe('every SDK follows the rules of schedule:', () => {
       await job.end();
     }));
 
-  it('5: a bad option fails the call at once, also if only the server knows the limit', () =>
+  it('5: a bad option fails the call at once and reaches the handler, also if only the server knows the limit', () =>
     expectRefusals(
       { ...YEARLY, tolerance: 0.1 },
       { ...YEARLY, within: 5 },
@@ -297,11 +310,12 @@ describe('every SDK follows the rules of schedule:', () => {
     });
   });
 
-  it('6: a graceful close lets a run finish, and starts no other', () =>
+  it('6: a graceful close lets a run finish, also when the block of its client ends, and starts no other', () =>
     inBothModes(async (sdk, options) => {
       const job = new Job(sdk, { ...options, work: 'acts' });
       const at = new Date(await job.runAfter());
       await job.act('close');
+      await job.act('leave');
       await sleep(1_100);
       expect([job.has('done'), (await client.holders(job.name)).length], job.name).to.deep.equal([false, 1]);
       while (job.has('error')) await job.next('error');
@@ -328,6 +342,78 @@ describe('every SDK follows the rules of schedule:', () => {
         expect([job.has('held'), job.has('error')], job.worker.output).to.deep.equal([false, false]);
       }),
     ));
+
+  it('6: a run that throws after a cancellation has an unknown outcome', () =>
+    awaitAll(
+      SDKS.filter((sdk) => !sdk.startsWith('python')).map(async (sdk) => {
+        const job = new Job(sdk, { ...EACH_SECOND, ...CATCH_UP, work: 'acts' });
+        const at = new Date(await job.runAfter());
+        await job.act('cancel');
+        await job.act('throw');
+        const catchUp = { withinMs: CATCH_UP.within * 1_000, since: new Date(0), ifUnknown: 'retry' } as const;
+        expect(await client.runScheduled(job.name, { at, catchUp }, () => 0), sdk).to.include({ ran: true });
+      }),
+    ));
+
+  it('7: it warns of the first tick that a hung run costs, and then summarises', () =>
+    inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, { ...options, work: 'acts' });
+      await job.runAfter();
+      await job.warning('not handled here');
+      await sleep(5_000);
+      expect(job.warnings('not handled here'), job.name).to.have.lengthOf(1);
+      await job.act('return');
+      await job.runAfter();
+      await job.end();
+      expect(await job.warning('not handled here', 1)).to.match(/\d+ ticks of/);
+    }));
+
+  it('7: it stays quiet about the ticks that a record or claim shows at another replica', () =>
+    inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, { ...options, work: 'acts' });
+      const at = await job.runAfter();
+      const take = (ms: number): Promise<unknown> =>
+        'within' in options
+          ? client.once(tickKey(job.name, ms), {}, () => null)
+          : client.using(`${job.name}/tick/${ms}`, { ttlMs: 60_000, holdLeastMs: 60_000 }, () => null);
+      await awaitAll(Array.from({ length: 30 }, (_, index) => take(at + (index + 1) * 1_000)));
+      const takenMs = Date.now();
+      await sleep(3_500);
+      await job.act('close');
+      await job.act('return');
+      await job.next('done');
+      // On a busy machine, ticks can pass before they are taken.
+      const firstTicks = job.warnings('not handled here').map((text) => Date.parse(/\d{4}-\S+/.exec(text)?.[0] ?? ''));
+      for (const ms of firstTicks) expect(ms, job.worker.output).to.be.at.most(takenMs - 1_000);
+    }));
+
+  it('7: it warns of the ticks that pass while its process is paused', async () => {
+    const jobs = await inBothModes(async (sdk, options) => {
+      const job = new Job(sdk, options);
+      await job.next('freed');
+      return job;
+    });
+    for (const worker of workers.values()) worker.signal('SIGSTOP');
+    await sleep(3_100);
+    for (const worker of workers.values()) worker.signal('SIGCONT');
+    await awaitAll(jobs.map((job) => job.warning('not handled here').then(() => job.end())));
+  });
+
+  it('8: it warns of an expression that other schedulers read differently, and takes those of a crontab', async () => {
+    const current = await own(startServer({ args: HTTP, program: CURRENT_SERVER }));
+    await withEachSdk(async (sdk) => {
+      const start = (cron: string): Job => new Job(sdk, { cron, timeZone: 'UTC', ...CATCH_UP }, current);
+      const aws = start('0 3 * * ? *');
+      expect(await aws.warning('ambiguous schedule')).to.include('"0 3 * * *" for the other meaning');
+      expect((await aws.runAfter()) % 3_600_000, aws.name).to.equal(180_000);
+      await aws.end();
+      for (const job of ['@hourly', '0\t*\t* * 0,1-6,7'].map(start)) {
+        expect((await job.runAfter()) % 3_600_000, job.name).to.equal(0);
+        await job.end();
+        expect(job.warnings('ambiguous')).to.deep.equal([]);
+      }
+    });
+  });
 
   it('a run that ends during an outage does not block later ticks', async () => {
     await sleep(Math.max(0, outage.startedMs + (TTL + 2) * 1_000 - Date.now()));

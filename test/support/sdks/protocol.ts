@@ -104,7 +104,7 @@ export interface ScheduleStep {
   readonly lasts?: number;
 }
 
-export type Act = 'return' | 'throw' | 'close' | 'cancel' | 'await-revocation' | 'await-loss' | 'await-stop';
+export type Act = 'return' | 'throw' | 'close' | 'leave' | 'cancel' | 'await-revocation' | 'await-loss' | 'await-stop';
 
 export interface OnceStep {
   readonly step: 'once';

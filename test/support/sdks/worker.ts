@@ -53,6 +53,11 @@ export class Worker {
     return `${this.sdk}: ${this.#child.output.slice(-4_000)}`;
   }
 
+  /** The lines of the client's log. */
+  get log(): readonly string[] {
+    return this.#child.stderr.split('\n').slice(0, -1);
+  }
+
   /** Resolves to the next event of this kind that no earlier call has returned. `job` is the name of a background job. */
   next(kind: WorkerEvent['event'], job?: string): Promise<WorkerEvent> {
     return eventually(PATIENCE_MS, `${this.sdk} to report ${kind}`, () => {

@@ -34,7 +34,8 @@ describe('campaign with a function', () => {
     expect(await call).to.equal('third term');
   });
 
-  it('rejoins once a second while the guard refuses its terms', async () => {
+  it('rejoins once a second while the guard refuses its terms, and says so', async () => {
+    const warned = once(process, 'warning');
     let terms = 0;
     const call = client.campaign('leader', (term) => {
       terms += 1;
@@ -44,6 +45,7 @@ describe('campaign with a function', () => {
     expect(terms).to.equal(3);
     await Promise.all([call, holdfast.advance(1_000)]);
     expect(terms).to.equal(4);
+    expect(String(await warned)).to.match(/term lost: .* stale token/);
   });
 
   it('asks the leader to stop at a close, keeps its lease meanwhile, and ends a candidate too', async () => {

@@ -10,6 +10,7 @@ import {
 import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
 import { rejectionOf } from '#support/client/harness.js';
+import { VirtualClock } from '../../../testing/src/virtual-clock.js';
 
 const MINUTE_MS = 60_000;
 const CRON = { cron: '* * * * *', timeZone: 'Europe/Berlin' };
@@ -19,7 +20,7 @@ describe('schedule', () => {
   let holdfast: TestServer;
   let client: Client;
   /** The whole minute that lies 30 s before the start of each test. */
-  let zeroMs: number;
+  const zeroMs = Date.parse('2027-01-01T00:00Z');
   const minuteOf = (at: Date): number => (at.getTime() - zeroMs) / MINUTE_MS;
   /** The ticks that ran, and the errors with their ticks, in minutes after `zeroMs`. */
   let ran: number[];
@@ -47,15 +48,8 @@ describe('schedule', () => {
 
   beforeEach(async () => {
     [ran, errors, calls] = [[], [], []];
-    holdfast = await startTestServer();
+    holdfast = await startTestServer({ startTime: new Date(zeroMs + 30_000) });
     client = holdfast.client;
-    // The kit's clock starts at the real time, so the first tick of a job shows where the minutes begin.
-    zeroMs = 0;
-    const first = client.runScheduled('clock', { everyMs: MINUTE_MS }, (_, at) => {
-      zeroMs = at.getTime();
-    });
-    while (zeroMs === 0) await holdfast.advance(250);
-    await Promise.all([first, holdfast.advance(30_000)]);
   });
   afterEach(async () => {
     mock.restoreAll();
@@ -78,6 +72,36 @@ describe('schedule', () => {
         open();
         await holdfast.advance(MINUTE_MS);
         expect(ran).to.deep.equal([0, 3, 4]);
+      });
+
+      it('warns of a tick behind a hung run as soon as it can no longer start', async () => {
+        const warned = mock.method(process, 'emitWarning', () => undefined);
+        const { open, opened } = gate();
+        void start({ ...times, catchUp: { ...catchUp, withinMs: 40_000 } }, () => opened);
+        await holdfast.advance(69_000);
+        const early = warned.mock.callCount();
+        await holdfast.advance(3_000);
+        open();
+        await holdfast.advance(2 * MINUTE_MS);
+        expect([early, warned.mock.callCount(), ran]).to.deep.equal([0, 1, [0, 2, 3]]);
+        expect(warned.mock.calls[0]?.arguments[0]).to.include('at 2027-01-01T00:01:00.000Z was not handled here');
+      });
+
+      it('summarises the ticks that a jump of the clock passes, and warns when the clock is set back', async () => {
+        const warned = mock.method(process, 'emitWarning', () => undefined);
+        const { wallMs } = VirtualClock.prototype;
+        void start(times);
+        await holdfast.advance(1_000);
+        const jumped = mock.method(VirtualClock.prototype, 'wallMs', function (this: VirtualClock) {
+          return wallMs.call(this) + 1_000_000 * MINUTE_MS;
+        });
+        await holdfast.advance(5_000);
+        jumped.mock.restore();
+        await holdfast.advance(5_000);
+        const [series, setBack, ...rest] = warned.mock.calls.map(({ arguments: [text] }) => text);
+        expect(series).to.match(/10\d or more ticks of billing since 2027-01-01T00:01:00/);
+        expect(setBack).to.include('the clock was set back');
+        expect(rest).to.deep.equal([]);
       });
 
       it('reports the ticks that an outage cost, and then runs only the latest', async () => {
@@ -125,6 +149,21 @@ describe('schedule', () => {
     expect(asked.mock.callCount()).to.be.within(2, 130);
   });
 
+  it('asks once for equal schedules, also if their start has to be repeated', async () => {
+    const asked = mock.method(client, 'ticksAround');
+    const reads = mock.method(client.serverRecords ?? expect.fail('no records'), 'read');
+    reads.mock.mockImplementationOnce(() => Promise.reject(new UnavailableError('no answer')));
+    for (const tenant of [1, 2, 3])
+      calls.push(client.schedule(`tenant/${tenant}`, { ...CRON, catchUp }, () => ran.push(tenant)));
+    await holdfast.advance(5_000);
+    expect([asked.mock.callCount(), ran.sort()]).to.deep.equal([1, [1, 2, 3]]);
+  });
+
+  it('cannot be tested from a start time that is no valid date', async () => {
+    for (const startTime of [new Date('never'), new Date(-1), '2027-01-01' as never])
+      expect(String(await rejectionOf(startTestServer({ startTime })))).to.include('invalid startTime');
+  });
+
   it('waits for a server at its start', async () => {
     await holdfast.cut();
     void start({ ...CRON, catchUp });
@@ -159,7 +198,7 @@ describe('schedule', () => {
     const { open, opened } = gate();
     const call = start({ ...CRON, catchUp }, (lease) => opened.then(() => lease.assertHeld()));
     await holdfast.advance(1_000);
-    const closed = client.close({ finishWithinMs: 10_000 });
+    const closed = Promise.all([client.close({ finishWithinMs: 10_000 }), client[Symbol.asyncDispose]()]);
     await holdfast.advance(5_000);
     open();
     await Promise.all([call, closed, holdfast.advance(1_000)]);
@@ -196,9 +235,13 @@ describe('schedule', () => {
       [{ ...CRON, catchUp: { ...catchUp, withinMs: 15_000 } }, /at least toleranceMs, which is 20000/],
       [{ ...CRON, catchUp: { ...catchUp, withinMs: 300 * 86_400_000 } }, /--intents-keep/],
     ];
+    const warned = mock.method(process, 'emitWarning', () => undefined);
     for (const [options, message] of refused) {
       const [error] = await Promise.all([rejectionOf(client.schedule('job', options, String)), holdfast.advance(50)]);
       expect(error).to.be.instanceOf(InvalidArgumentError).and.to.have.property('message').that.matches(message);
     }
+    expect(warned.mock.calls.map(({ arguments: [text] }) => text)).to.deep.equal(
+      refused.map(() => 'job cannot run: job'),
+    );
   });
 });

@@ -1,6 +1,7 @@
 import { type Client, HoldfastError, type Lease, OutcomeUnknownError } from '../../index.js';
 import { NotStartedError } from '../../jobs/owed-tick.js';
 import { tickKey } from '../../jobs/tick-key.js';
+import type { TickSpan } from '../../jobs/tick-times.js';
 import { OutageWait } from '../../once/outage-wait.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import type { ServerIntent } from '../../transport/intent-calls.js';
@@ -19,11 +20,16 @@ const POLL_MS = 500;
 const REPORT_EVERY_MS = 60_000;
 /** A start this long after its tick is no mere delay of the scheduler. Time zones differ by 15 minutes or more. */
 const SUSPICIOUS_DELAY_MS = 300_000;
+/** How early a scheduler may start: an hour, by a change of the clocks or by other zone data, and a margin. */
+const MAX_EARLY_MS = 65 * 60_000;
+/** Between ticks that are at most this far apart, an early start cannot be told from a late one. */
+const MIN_GAP_MS = 2 * 3_600_000;
+const REMEDY = "if this repeats, make the scheduler's times and zone agree with the flags";
 
 const clock = new SystemClock();
 
-/** A tick, and the time at which the next one is due. */
-type Ticks = readonly [atMs: number, nextMs: number];
+/** A tick, and the times at which the next two are due. */
+type Ticks = readonly [atMs: number, nextMs: number, afterNextMs: number];
 
 /** Runs `holdfast tick`: handles the latest tick of a job as a replica with `catchUp` does. Returns the exit code. */
 export async function tickCommand(
@@ -36,7 +42,7 @@ export async function tickCommand(
   const startMs = clock.wallMs();
   // Only a server knows the ticks of a cron expression. Until one answers, assume the tick that is owed the longest.
   const [atMs, nextMs] = 'cron' in times ? [startMs + toleranceMs, Infinity] : localTicks(times, startMs + toleranceMs);
-  const untilMs = Math.min(atMs + catchUp.withinMs, nextMs);
+  const untilMs = isEarly(atMs, nextMs) ? nextMs + catchUp.withinMs : Math.min(atMs + catchUp.withinMs, nextMs);
   const { client } = await connectInterruptibly({ ...options, waitMs: untilMs - startMs }, signals, logger);
   const call = new TickCall(client, options, environment, signals, logger);
   try {
@@ -47,9 +53,14 @@ export async function tickCommand(
 }
 
 function localTicks(times: Exclude<TickTimes, { cron: string }>, upToMs: number): Ticks {
-  if ('atMs' in times) return [times.atMs, Infinity];
+  if ('atMs' in times) return [times.atMs, Infinity, Infinity];
   const atMs = upToMs - (upToMs % times.everyMs);
-  return [atMs, atMs + times.everyMs];
+  return [atMs, atMs + times.everyMs, atMs + 2 * times.everyMs];
+}
+
+/** Whether the scheduler has probably started this process for the next tick. */
+function isEarly(atMs: number, nextMs: number): boolean {
+  return nextMs - atMs > MIN_GAP_MS && nextMs - clock.wallMs() <= MAX_EARLY_MS;
 }
 
 /** Runs the command for one tick, at most once, or else waits for that tick's record. */
@@ -70,10 +81,9 @@ class TickCall {
 
   async run(startMs: number, untilMs: number): Promise<number> {
     const { catchUp, maxHoldMs, name, toleranceMs, ttlMs } = this.options;
-    const [atMs, nextMs] = await this.#findTicks(untilMs);
+    const [atMs, nextMs] = await this.#chooseTick(await this.#findTicks(untilMs));
     if (startMs - atMs > Math.min(SUSPICIOUS_DELAY_MS, catchUp.withinMs)) {
-      const remedy = "if this repeats, make the scheduler's times and zone agree with the flags";
-      this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${remedy}`);
+      this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${REMEDY}`);
     }
     const terms = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal: this.interruption.abort.signal };
     const outcome = await this.client
@@ -84,6 +94,22 @@ class TickCall {
       });
     if (outcome?.ran !== false) return (await this.#ran) ?? EXIT.defect.code;
     return this.#report(atMs, outcome.reason, await this.#awaitRecord(atMs));
+  }
+
+  /** Returns the tick to handle, and its successor. After an early start, that is the next unless the latest is owed. */
+  async #chooseTick([atMs, nextMs, afterNextMs]: Ticks): Promise<TickSpan> {
+    if (!isEarly(atMs, nextMs)) return [atMs, nextMs];
+    const { catchUp } = this.options;
+    if (atMs > catchUp.since.getTime()) {
+      const record = await this.#readRecord(atMs, this.#waitUntil(nextMs + catchUp.withinMs));
+      const mayRun = record === undefined || (record.state === 'unknown' && catchUp.ifUnknown === 'retry');
+      if (mayRun && clock.wallMs() < Math.min(atMs + catchUp.withinMs, nextMs)) return [atMs, nextMs];
+      if (record?.state === 'in_progress') this.#log('waiting', atMs, `is still running at ${record.clientName}`);
+      else if (record?.state !== 'done') this.#report(atMs, 'late', record);
+    }
+    const early = roughDuration(Math.max(0, nextMs - clock.wallMs()));
+    this.#log('early_start', nextMs, `is due in ${early}; waiting for it; ${REMEDY}`);
+    return [nextMs, afterNextMs];
   }
 
   /** Finds the latest tick up to now plus the tolerance. In a rolling upgrade, a later server may know the method. */
@@ -99,7 +125,9 @@ class TickCall {
       return true;
     };
     const ask = () => this.client.ticksAround(times.cron, times.timeZone, clock.wallMs() + toleranceMs);
-    return (await this.#waitUntil(untilMs).retry(ask, isTransient)) as Ticks;
+    const { ticksMs, warning } = await this.#waitUntil(untilMs).retry(ask, isTransient);
+    if (warning) this.logger.log('ambiguous_schedule', `ambiguous schedule: ${this.options.name}: ${warning}`);
+    return ticksMs as Ticks;
   }
 
   #waitUntil(untilMs: number): OutageWait {
@@ -135,14 +163,19 @@ class TickCall {
 
   /** Waits for the end of a run elsewhere, which can outlast the tick's window. */
   async #awaitRecord(atMs: number): Promise<ServerIntent | undefined> {
-    const { catchUp, name, namespace = 'default' } = this.options;
+    const { catchUp } = this.options;
     for (let polls = 0; ; polls += 1) {
       const wait = this.#waitUntil(clock.wallMs() + catchUp.withinMs);
-      const record = (await this.client.serverRecords?.lookUp({ namespace, key: tickKey(name, atMs) }, wait))?.intent;
+      const record = await this.#readRecord(atMs, wait);
       if (record?.state !== 'in_progress') return record;
       if (polls === 0) this.#log('waiting', atMs, `is running at ${record.clientName}; waiting for its record`);
       await wait.pause(POLL_MS);
     }
+  }
+
+  async #readRecord(atMs: number, wait: OutageWait): Promise<ServerIntent | undefined> {
+    const { name, namespace = 'default' } = this.options;
+    return (await this.client.serverRecords?.lookUp({ namespace, key: tickKey(name, atMs) }, wait))?.intent;
   }
 
   /** Explains a tick that this process did not run, and returns the exit code. */

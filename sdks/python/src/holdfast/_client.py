@@ -26,15 +26,16 @@ from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, 
 from ._future import Future, await_done, awaitable, may_block, refuse_while_finalizing, yielding
 from ._lease import RELEASE_WAIT, AsyncLease, BaseLease, Lease, LeaseState
 from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
-from ._loop import log
 from ._loop import wait as wait_for
+from ._loop import warn
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from ._partition_work import outlast, run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
 from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
-from ._scheduler import ErrorHandler, Scheduler
+from ._scheduler import ErrorHandler, Scheduler, reporting_failure
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
 from ._stopping import StoppableAcquisition, cancelled_by
+from ._tick_times import TickTimes
 from ._transport import Transport
 from ._watch import AsyncWatch, Feed, Watch
 from ._watch_state import NameHolder, NameState
@@ -96,7 +97,10 @@ class BaseClient(Generic[B]):
         self._checked_terms: set[tuple[int, int]] = set()
         self._jobs: dict[tuple[int, str], Job] = {}
         self._job_runners: dict[tuple[int, str], object] = {}
+        self._tick_times: dict[tuple[object, ...], TickTimes] = {}
         self._is_closed = False
+        # The grace period of the latest `close`. Closing again with it waits for that close, and does not shorten it.
+        self._grace = 0.0
 
     @classmethod
     def from_env(
@@ -219,7 +223,7 @@ class BaseClient(Generic[B]):
 
     def _close(self, grace: Duration) -> Future[None] | None:
         limit = time_limit("grace", grace)
-        self._is_closed = True
+        self._grace, self._is_closed = limit, True
         if background := self._backgrounds.get(os.getpid()):
             background.close(limit)
         return background.closed if background else None
@@ -272,6 +276,12 @@ class BaseClient(Generic[B]):
         # A forked child has none of its parent's waiters.
         return self._jobs.setdefault((os.getpid(), name), Job(name, self._checked_terms))
 
+    def _times_of(self, cron: str | None, time_zone: str | None, every_ms: int) -> TickTimes:
+        if len(self._tick_times) >= MAX_JOBS:
+            self._tick_times.clear()
+        times = cron, time_zone, every_ms
+        return self._tick_times.setdefault((os.getpid(), *times), TickTimes(*times))
+
     def _job_host(self) -> JobHost:
         closing, hooks = self._background().closing, (self._wait_for, self._hold)
         return JobHost(self._namespace, self.name, closing, self.lock, self._call, *hooks, self._job_runners)
@@ -280,7 +290,7 @@ class BaseClient(Generic[B]):
         _check_tick_work(work)
         if self._is_closed:
             raise closed_error()
-        return Scheduler(self._job_host(), self._job(name), *options)
+        return Scheduler(self._job_host(), self._job(name), self._times_of, *options)
 
     def _partition_worker(
         self,
@@ -426,8 +436,8 @@ class Client(BaseClient[Lock]):
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes.
 
-        Give `cron` with an IANA `time_zone`, or `every`. Invalid options raise at once. Later errors go to
-        `on_error(error, at)` or to the log, and the schedule goes on. The other options are those of `run_scheduled`.
+        Give `cron` with an IANA `time_zone`, or `every`. Errors go to `on_error(error, at)` or to the log.
+        Only invalid options also end the call. The other options are those of `run_scheduled`.
         """
 
         def run(lease: Lease, at: datetime) -> object:
@@ -437,10 +447,11 @@ class Client(BaseClient[Lock]):
         async def run_tick(tick: Schedule) -> Tick[object]:
             return self._run_tick(name, run, tick, terms, catch_up)
 
-        _check_blocking(work)
         terms = {"ttl": ttl, "max_hold": max_hold}
-        scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
-        _finish(scheduler.run(run_tick))
+        with reporting_failure(name, on_error):
+            _check_blocking(work)
+            scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
+            _finish(scheduler.run(self._background(), run_tick))
 
     def _run_tick(
         self,
@@ -555,7 +566,7 @@ class Client(BaseClient[Lock]):
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        self.close(self._grace)
 
 
 class AsyncClient(BaseClient[AsyncLock]):
@@ -661,8 +672,8 @@ class AsyncClient(BaseClient[AsyncLock]):
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes or the task is cancelled.
 
-        Give `cron` with an IANA `time_zone`, or `every`. Invalid options raise at once. Later errors go to
-        `on_error(error, at)` or to the log, and the schedule goes on. The other options are those of `run_scheduled`.
+        Give `cron` with an IANA `time_zone`, or `every`. Errors go to `on_error(error, at)` or to the log.
+        Only invalid options also end the call. The other options are those of `run_scheduled`.
         """
 
         async def run(lease: AsyncLease, at: datetime) -> object:
@@ -683,8 +694,9 @@ class AsyncClient(BaseClient[AsyncLock]):
             return task.result()
 
         terms = {"ttl": ttl, "max_hold": max_hold}
-        scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
-        await scheduler.run(run_tick)
+        with reporting_failure(name, on_error):
+            scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
+            await scheduler.run(self._background(), run_tick)
 
     async def _run_tick(
         self,
@@ -794,7 +806,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.close()
+        await self.close(self._grace)
 
 
 def _check_blocking(work: object) -> None:
@@ -835,7 +847,7 @@ def _rejoin_delay(term: BaseLease | None, error: Exception) -> float:
     """A guard that refuses a held term may refuse every later one too, which must be neither silent nor a busy loop."""
     if term is None or term._state.was_lost:
         return 0
-    log.warning("term lost: the guard refused the leader of %s, which rejoins the election: %r", term.names[0], error)
+    warn(f"term lost: the guard refused the leader of {term.names[0]}, which rejoins the election: {error!r}")
     return REJOIN_DELAY
 
 

@@ -1,28 +1,30 @@
 """Implements the clients' `schedule`, which handles each tick of a job. docs/internals/jobs.md has the rules."""
 
-import bisect
 import contextlib
 import inspect
 import math
+import os
 import re
 import secrets
+import threading
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import datetime
 from typing import Any, TypeAlias
 from urllib.parse import quote
 
+from ._background import Background, end_daemon_at_exit
 from ._catch_up import CatchUp, CatchUpCall, JobHost, tick_key
 from ._clock import Duration, Stopwatch, milliseconds
 from ._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
 from ._loop import log, warn
 from ._schedule import CLOCK_CHECK_INTERVAL, EPOCH, MILLISECOND, Job, Schedule, Tick, explaining_tolerance
-from .v1.schedule_service_pb2 import GetTicksRequest
+from ._skipped_ticks import SkippedTicks
+from ._tick_times import TickTimes
 
 ErrorHandler: TypeAlias = Callable[[Exception, datetime | None], object]
 
 MIN_INTERVAL_MS = 100
 MAX_INTERVAL_MS = 366 * 86_400_000
-ASK_AGAIN_MS = 3_600_000
 RETRY_MS = 1000
 # Failures are reported once they have lasted longer than a restart, and then once a minute.
 REPORT_DELAY = 3.0
@@ -37,6 +39,7 @@ class Scheduler:
         self,
         host: JobHost,
         job: Job,
+        times_of: Callable[[str | None, str | None, int], TickTimes],
         cron: str | None,
         time_zone: str | None,
         every: Duration | None,
@@ -45,41 +48,54 @@ class Scheduler:
         catch_up: CatchUp | None,
         on_error: ErrorHandler | None,
     ) -> None:
-        self._every_ms = milliseconds("every", every)
+        every_ms = milliseconds("every", every)
         if every is None:
             if not (cron and time_zone and isinstance(cron, str) and isinstance(time_zone, str)):
                 raise ValueError("invalid schedule: give `every`, or `cron` and a `time_zone` such as 'Europe/Berlin'")
         elif cron is not None or time_zone is not None:
             raise ValueError("invalid schedule: `every` takes neither `cron` nor `time_zone`")
-        elif not MIN_INTERVAL_MS <= self._every_ms <= MAX_INTERVAL_MS:
+        elif not MIN_INTERVAL_MS <= every_ms <= MAX_INTERVAL_MS:
             raise ValueError("invalid every: give from 0.1 s to 366 days")
-        if on_error is not None and (not callable(on_error) or inspect.iscoroutinefunction(on_error)):
+        if on_error is not None and not _is_handler(on_error):
             raise TypeError("invalid on_error: give a function that is not async")
         # Describing the run lock checks its terms.
         host.lock(job.name, **terms)
         self._clock = Schedule(EPOCH, None, tolerance)
         self._records = None if catch_up is None else CatchUpCall(host, job, self._clock, catch_up, terms)
         self._host, self._name, self._terms, self._on_error = host, job.name, terms, on_error
-        self._cron, self._time_zone = cron, time_zone
-        # Consecutive ticks of the cron expression, and when to ask for newer ones.
-        self._ticks: list[int] = []
-        self._ask_at_ms = -math.inf
+        self._cron, self._times = cron, times_of(cron, time_zone, every_ms)
+        self._skipped = SkippedTicks(host, job.name, self._clock, self._times, self._records)
+        # When to ask again for a list that is stale, but still has ticks.
+        self._retry_at_ms = -math.inf
         self._has_started = False
         # Runs while the servers cannot be asked, and is compared with `_report_after`.
         self._failing: Stopwatch | None = None
         self._report_after = REPORT_DELAY
         self._work_error: Exception | None = None
 
-    async def run(self, run_tick: Callable[[Schedule], Awaitable[Tick[Any]]]) -> None:
-        handled_ms = -math.inf
+    async def run(self, background: Background, run_tick: Callable[[Schedule], Awaitable[Tick[Any]]]) -> None:
+        try:
+            # If the client has just closed, the loop ends at once.
+            with contextlib.suppress(HoldfastError):
+                background.submit(self._skipped.watch, is_endless=True)
+            await self._loop(run_tick)
+        finally:
+            self._skipped.ended.set_result()
+
+    async def _loop(self, run_tick: Callable[[Schedule], Awaitable[Tick[Any]]]) -> None:
+        handled_ms, is_behind = -math.inf, False
         while not self._host.closing.done():
             now_ms = self._clock.now_ms()
             tick = self._latest(now_ms) if self._has_started else None
+            if tick and tick.at_ms < handled_ms and not is_behind:
+                is_behind, until = True, (EPOCH + handled_ms * MILLISECOND).isoformat()
+                warn(f"tick skipped: the clock was set back, so {self._name} has no tick here until after {until}")
             if tick and tick.at_ms > handled_ms:
-                handled_ms = tick.at_ms
+                handled_ms, is_behind = tick.at_ms, False
                 await self._handle(tick, run_tick)
                 continue
-            if (not tick or (self._cron and now_ms >= self._ask_at_ms)) and await self._prepare(now_ms):
+            must_ask = not tick or (self._times.is_stale(now_ms) and now_ms >= self._retry_at_ms)
+            if must_ask and await self._prepare(now_ms):
                 continue
             left_ms = tick.next_ms - self._clock.now_ms() if tick else math.inf
             await self._host.wait(self._host.closing, max(0, min(CLOCK_CHECK_INTERVAL, left_ms / 1000)))
@@ -87,27 +103,35 @@ class Scheduler:
     @contextlib.contextmanager
     def working(self) -> Iterator[None]:
         """Surrounds the application's function, whose errors are reported as they are."""
+        self._skipped.decide(is_handled=True)
         try:
             yield
+        except SystemExit as end:
+            end_daemon_at_exit()
+            if _is_main_thread():
+                warn(f"schedule ended: a run of {self._name} was stopped by {end!r}")
+                raise
+            # Python would end only this thread, without a word.
+            raise HoldfastError(f"work exited: the function raised {end!r}; return from it instead") from end
         except Exception as error:
             self._work_error = error
             raise
 
     def _latest(self, now_ms: float) -> Schedule | None:
         """Returns the latest tick that is due, if it is known."""
-        if self._every_ms:
-            at_ms = int(now_ms // self._every_ms) * self._every_ms
-            return self._clock.between(at_ms, at_ms + self._every_ms)
-        index = bisect.bisect(self._ticks, now_ms)
-        return self._clock.between(*self._ticks[index - 1 : index + 1]) if 0 < index < len(self._ticks) else None
+        return self._clock.between(*span) if (span := self._times.around(now_ms)) else None
 
     async def _handle(self, tick: Schedule, run_tick: Callable[[Schedule], Awaitable[Tick[Any]]]) -> None:
+        self._skipped.begin(tick)
         try:
-            if (await run_tick(tick)).reason == "overlap":
+            reason = (await run_tick(tick)).reason
+            self._skipped.decide(is_handled=reason != "late")
+            if reason == "overlap":
                 warn(f"tick skipped: the previous run of {self._name} is still going")
         except Exception as error:
+            self._skipped.decide(is_handled=True)
             # The work has raised this error in place of a signal handler's.
-            if isinstance(error.__context__, KeyboardInterrupt | SystemExit):
+            if isinstance(error.__context__, KeyboardInterrupt | SystemExit) and _is_main_thread():
                 raise
             self.report(error, tick.at)
         finally:
@@ -116,10 +140,11 @@ class Scheduler:
     async def _prepare(self, now_ms: float) -> bool:
         """Asks for the coming ticks, and at the start checks the job. Returns whether that has worked."""
         try:
-            if self._cron:
-                await self._ask(int(now_ms))
+            _, next_ms = await self._times.fetch(now_ms, self._host.send, self._host.wait)
             if not self._has_started:
-                await self._check(now_ms)
+                await self._check(self._clock.between(next_ms))
+                if self._times.warning:
+                    warn(f"ambiguous schedule: {self._name}: {self._times.warning}")
         except HoldfastError as error:
             if not self._has_started and _is_invalid(error):
                 raise
@@ -128,19 +153,8 @@ class Scheduler:
         self._has_started, self._failing, self._report_after = True, None, REPORT_DELAY
         return True
 
-    async def _ask(self, now_ms: int) -> None:
-        request = GetTicksRequest(cron=self._cron, time_zone=self._time_zone, at_ms=now_ms)
-        await self._host.wait(answer := self._host.send(request, retry_for=0), math.inf)
-        ticks = list(answer.result().ticks_ms)
-        if len(ticks) < 2 or not ticks[0] <= now_ms < ticks[1] or ticks != sorted(ticks):
-            raise UnavailableError("server unavailable: its ticks do not surround the present")
-        self._ticks, self._ask_at_ms = ticks, min(now_ms + ASK_AGAIN_MS, ticks[len(ticks) // 2])
-
-    async def _check(self, now_ms: float) -> None:
+    async def _check(self, coming: Schedule) -> None:
         """Finds what would fail the next tick, which may be hours away."""
-        latest = self._latest(now_ms)
-        assert latest is not None
-        coming = latest.between(int(latest.next_ms))
         # The name is as long as that of a tick lock, so that it fits whenever that one does.
         unused = f"{self._name}/tick/check-{secrets.token_hex(4)[:7]}"
         try:
@@ -158,7 +172,7 @@ class Scheduler:
             self.report(error, None)
 
     def _note_failure(self, error: HoldfastError) -> None:
-        self._ask_at_ms = self._clock.now_ms() + RETRY_MS
+        self._retry_at_ms = self._clock.now_ms() + RETRY_MS
         self._failing = self._failing or Stopwatch()
         if self._failing.elapsed >= self._report_after:
             self._report_after = self._failing.elapsed + REPORT_INTERVAL
@@ -170,12 +184,7 @@ class Scheduler:
                 return
             if error.reason == "NOT_PERMITTED":
                 error.args = (f"{error}\n{self._permissions()}",)
-        if self._on_error is None:
-            return log.error("job failed: %s%s", self._name, f" at {at.isoformat()}" if at else "", exc_info=error)
-        try:
-            self._on_error(error, at)
-        except Exception:
-            log.exception("on_error failed: %s", self._name)
+        _deliver(self._name, self._on_error, error, at)
 
     def _permissions(self) -> str:
         namespace = _escape(self._host.namespace or "default").replace("/", "%2F")
@@ -184,6 +193,44 @@ class Scheduler:
             names.append(f"intent:{_escape(tick_key(self._name, 0).rpartition('@')[0])}@*")
         lines = "".join(f"\n<identity> acquire {namespace}/{name}" for name in names)
         return f"The job needs these lines in the server's permissions file:{lines}"
+
+
+@contextlib.contextmanager
+def reporting_failure(name: str, on_error: ErrorHandler | None) -> Iterator[None]:
+    """Also reports the error that ends a call, because a task or future may be looked at only at shutdown."""
+    try:
+        yield
+    except Exception as error:
+        if not str(error).startswith("client closed"):
+            _deliver(name, on_error if _is_handler(on_error) else None, error, None)
+        raise
+
+
+def _deliver(name: str, on_error: ErrorHandler | None, error: Exception, at: datetime | None) -> None:
+    if on_error is None:
+        return _log_error(f"job failed: {name}{f' at {at.isoformat()}' if at else ''}", error)
+    try:
+        on_error(error, at)
+    except (Exception, SystemExit) as failure:
+        if isinstance(failure, SystemExit) and _is_main_thread():
+            raise
+        _log_error(f"on_error failed: {name}", failure)
+
+
+def _log_error(text: str, error: BaseException) -> None:
+    log.error("%s", text, exc_info=error)
+    if log.disabled:
+        warn(f"{text}: {error!r}")
+
+
+def _is_handler(on_error: object) -> bool:
+    return callable(on_error) and not inspect.iscoroutinefunction(on_error)
+
+
+def _is_main_thread() -> bool:
+    """Whether a signal handler can raise here. Under gevent, that holds for every greenlet of the main thread."""
+    main = threading.main_thread()
+    return threading.current_thread() is main or threading.get_native_id() in (main.native_id, os.getpid())
 
 
 def _escape(name: str) -> str:

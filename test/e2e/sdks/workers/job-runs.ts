@@ -4,7 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, connect, type JobOptions, type Lease, type ScheduleOptions } from '@holdfast/client';
 import { currentLease, HoldfastModule, Scheduled } from '@holdfast/client/nestjs';
 import { NestFactory } from '@nestjs/core';
-import { Cron, ScheduleModule } from '@nestjs/schedule';
 import type { Act, Outcome, RunStep, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 
 interface Reporter {
@@ -47,6 +46,7 @@ export class JobRuns {
     const { reporter } = this;
     const { cron, grace = 60, ifUnknown, lasts = 0, since = 0, timeZone, within, work } = step;
     const ms = (seconds: number | undefined): number | undefined => seconds && Math.round(seconds * 1_000);
+    this.#client = client;
     this.end = () => client.close({ finishWithinMs: grace * 1_000 }).then(() => reporter.emit('closed'));
     this.#close = () => void client.close({ finishWithinMs: grace * 1_000 });
     const options = {
@@ -75,6 +75,7 @@ export class JobRuns {
       if (act === 'return') break;
       if (act === 'throw') throw this.reporter.workError;
       if (act === 'close') await this.#close?.();
+      if (act === 'leave') void this.#client?.[Symbol.asyncDispose]();
       if (act === 'cancel') this.#cancel.abort();
       if (act === 'await-revocation') await until(() => lease.revoked);
       if (act === 'await-loss') await until(() => lease.signal.aborted);
@@ -82,18 +83,14 @@ export class JobRuns {
     return 'ran';
   }
 
-  /** Starts an application whose daily method catches up on the step's tick. */
-  async #startApplication({ at, grace, name, server }: RunStep, options: JobOptions): Promise<void> {
+  /** Starts an application whose daily method catches up on the step's tick. Only the record shows a success. */
+  async #startApplication({ at, grace, name, server, within }: RunStep, options: JobOptions): Promise<void> {
     const { reporter } = this;
     const work = (): Promise<Outcome> => this.#work(currentLease());
     let isDestroyed = false;
     class Jobs {
       nightly(): Promise<unknown> {
         return work();
-      }
-      onApplicationBootstrap(): void {
-        const call = this.nightly.bind(this);
-        this.nightly = () => reporter.done(call().then((result) => (result === undefined ? 'ok' : 'ran')));
       }
       /** Like a pool that closes slowly, this delays the hooks of `HoldfastModule` itself. */
       async onModuleDestroy(): Promise<void> {
@@ -102,16 +99,20 @@ export class JobRuns {
       }
     }
     const time = new Date(at);
-    const cron = Cron(`${time.getUTCSeconds()} ${time.getUTCMinutes()} ${time.getUTCHours()} * * *`, {
-      timeZone: 'UTC',
+    const cron = `${time.getUTCSeconds()} ${time.getUTCMinutes()} ${time.getUTCHours()} * * *`;
+    const onError = async (error: unknown, tick: Date | undefined): Promise<void> => {
+      // A job that cannot start has missed its tick only at the end of the window.
+      if (tick === undefined) await until(() => Date.now() > at + within * 1_000);
+      await reporter.done(Promise.reject(error));
+    };
+    process.setMaxListeners(0).on('warning', ({ message }) => {
+      if (message.includes(`the previous run of ${name} is`)) void reporter.done(Promise.resolve('overlap'));
     });
+    const scheduled = Scheduled(name, { ...options, cron, timeZone: 'UTC', onError });
     const method = Object.getOwnPropertyDescriptor(Jobs.prototype, 'nightly');
-    const decorated = Reflect.decorate([cron, Scheduled(name, options)], Jobs.prototype, 'nightly', method);
+    const decorated = Reflect.decorate([scheduled], Jobs.prototype, 'nightly', method);
     Object.defineProperty(Jobs.prototype, 'nightly', decorated);
-    const imports = [
-      HoldfastModule.forRoot({ targets: server, finishWithinMs: grace * 1_000 }),
-      ScheduleModule.forRoot(),
-    ];
+    const imports = [HoldfastModule.forRoot({ targets: server, finishWithinMs: grace * 1_000 })];
     const root = { module: class App {}, imports, providers: [Jobs] };
     const app = await NestFactory.createApplicationContext(root, { logger: ['error'] });
     this.#client = app.get(Client);

@@ -102,6 +102,8 @@ class JobRuns:
                 case "close":
                     self.start(self.client.close, self.grace)
                     yield from until(self.client._background().closing.done)
+                case "leave":
+                    self.start(self.client.__aexit__ if self.is_async else self.client.__exit__)
                 case "cancel" if self.is_async:
                     self.tasks[0].cancel()
                     yield 0

@@ -232,16 +232,7 @@ async function run(client: Client): Promise<void> {
     case 'hold':
       return await client.using(wanted, options, (lease) => hold(client, lease));
     case 'campaign':
-      for await (const term of client.campaign(name, terms)) {
-        try {
-          await hold(client, term);
-          if (!term.signal.aborted) break;
-        } catch (error) {
-          // An error would end any loop.
-          if (!(error instanceof holdfast.LeaseLostError)) throw error;
-        }
-      }
-      return;
+      return await client.campaign(name, terms, (term) => hold(client, term));
     case 'steps':
       emit('started');
       return await takeSteps(client);

@@ -115,6 +115,8 @@ func (j *jobRuns) followActs(lease *holdfast.Lease, s step, cancel func()) error
 			go j.shutDown(s.Grace)
 			// The run holds this lock, so only the start of the shutdown ends the wait.
 			j.client.Acquire(context.Background(), holdfast.Exclusive(s.Name))
+		case "leave":
+			go j.shutDown(s.Grace)
 		case "cancel":
 			cancel()
 		case "await-revocation":
