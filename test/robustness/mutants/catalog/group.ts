@@ -159,7 +159,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'group-longer-pause',
-    firstSeed: SENTINEL_SEEDS_FROM + 12,
+    firstSeed: SENTINEL_SEEDS_FROM + 11,
     title: 'the pause outlasts the confirmations of the old primary',
     edits: [{ file: `${COORDINATOR}/settings.ts`, original: 'return overlapMs(settings) + ', replacement: 'return ' }],
     test: 'pause for T longer than the greatest TTL, and call that a failover',
