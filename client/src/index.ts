@@ -5,6 +5,8 @@
  * await using client = await connect('localhost:7420', { name: 'invoicer' });
  * await using lease = await client.acquire('orders/42', { ttlMs: 30_000, waitMs: 5_000 });
  * ```
+ *
+ * @module @holdfast/client
  */
 
 export type { CloseOptions } from './arguments/close-options.js';

@@ -7,6 +7,8 @@
  * await holdfast.lose('orders/42');
  * lease.signal.aborted; // true
  * ```
+ *
+ * @module @holdfast/testing
  */
 import type { TestServer, TestServerOptions } from './test-server.js';
 import { VirtualClock } from './virtual-clock.js';

@@ -5,6 +5,8 @@
  * const locks = new LockClient('http://localhost:7422');
  * await using lock = await locks.acquire('orders/42', { ttlMs: 30_000 });
  * ```
+ *
+ * @module @holdfast/client/fetch
  */
 
 export { checkSequencer, type SequencerOptions } from '../arguments/sequencer.js';

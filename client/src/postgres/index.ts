@@ -6,6 +6,8 @@
  *   await tx.query('update orders set state = $1 where id = 42', ['paid']);
  * });
  * ```
+ *
+ * @module @holdfast/client/postgres
  */
 
 export type { Database } from '../sql/database.js';
