@@ -144,7 +144,7 @@ export enum ResumeEntry_Claim {
   CLAIM_HELD = 1,
   /**
    * CLAIM_OPEN - A pending `Acquire`. It is answered under its original id, and keeps its queue position if the server still has
-   * it. A grant that the client never received is adopted and sent again.
+   * it. A grant that the client never received is sent again, or replaced by one with a new token.
    */
   CLAIM_OPEN = 2,
   /**
@@ -236,8 +236,8 @@ export interface Acquire {
   /** 16 random bytes, new for each request and each resume. They prove ownership; the server stores only their hash. */
   secret: Buffer;
   /**
-   * Up to seven earlier secrets of this request, oldest first. The server adopts a grant made under one of them instead
-   * of waiting for it to expire.
+   * Up to seven earlier secrets of this request, oldest first. The server replaces a grant made under one of them
+   * instead of waiting for it to expire.
    */
   earlierSecrets: Buffer[];
   /** True: heartbeats do not extend this lease, only `Extend` does. */

@@ -84,7 +84,7 @@ const (
 	// secret, the token stays, the expiry is never shortened. Answered in `Resumed`.
 	ResumeEntry_CLAIM_HELD ResumeEntry_Claim = 1
 	// A pending `Acquire`. It is answered under its original id, and keeps its queue position if the server still has
-	// it. A grant that the client never received is adopted and sent again.
+	// it. A grant that the client never received is sent again, or replaced by one with a new token.
 	ResumeEntry_CLAIM_OPEN ResumeEntry_Claim = 2
 	// An abandoned request or lease, or one whose `Release` was not answered. The server releases it if it exists.
 	// Answered in `Resumed`.
@@ -976,8 +976,8 @@ type Acquire struct {
 	WaitMs int64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// 16 random bytes, new for each request and each resume. They prove ownership; the server stores only their hash.
 	Secret []byte `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Up to seven earlier secrets of this request, oldest first. The server adopts a grant made under one of them instead
-	// of waiting for it to expire.
+	// Up to seven earlier secrets of this request, oldest first. The server replaces a grant made under one of them
+	// instead of waiting for it to expire.
 	EarlierSecrets [][]byte `protobuf:"bytes,5,rep,name=earlier_secrets,json=earlierSecrets,proto3" json:"earlier_secrets,omitempty"`
 	// True: heartbeats do not extend this lease, only `Extend` does.
 	ManualExtension bool `protobuf:"varint,6,opt,name=manual_extension,json=manualExtension,proto3" json:"manual_extension,omitempty"`
