@@ -9,6 +9,7 @@ import {
   checkName,
   checkSignal,
   checkTtl,
+  checkWait,
   checkWork,
   internalConstructorError,
   invalid,
@@ -242,7 +243,7 @@ export class Client implements AsyncDisposable {
    * and connects in the background.
    */
   async open(timeoutMs?: number): Promise<void> {
-    if (timeoutMs === undefined) this.#session.start();
+    if (timeoutMs === undefined) this.#session.start({ waitsForToken: true });
     else await this.#openWithin(timeoutMs);
   }
 
@@ -291,7 +292,7 @@ export class Client implements AsyncDisposable {
   #acquire(name: Wanted, options: AcquireOptions | undefined, handling: Handling | undefined): Promise<Lease> {
     const granted = new Promise<Lease>((resolve, reject) => {
       const settings = checkOptions('acquire', options, ACQUIRE_OPTIONS);
-      const waitMs = checkInteger('waitMs', settings.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
+      const waitMs = checkWait(settings.waitMs ?? DEFAULT_WAIT_MS);
       const denied = (view: QueueView): void => reject(this.#waitTimeout(name, waitMs, view));
       const granted = (lease: HeldLease): void => resolve(new Lease(lease, this.#session.leases));
       this.#begin(name, waitMs, settings, { granted, denied, failed: reject }, resolve, handling);

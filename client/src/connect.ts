@@ -28,8 +28,8 @@ export interface ConnectOptions extends AccessOptions {
   /** The timeout of `connect`. Default 10,000. */
   readonly connectTimeoutMs?: number | undefined;
   /**
-   * Resolves immediately and keeps connecting in the background, so a service can start before its lock server. Default
-   * `false`.
+   * Resolves immediately and keeps connecting in the background, so a service can start before its lock server, or
+   * before that server knows its access token. Default `false`.
    */
   readonly background?: boolean | undefined;
   /**

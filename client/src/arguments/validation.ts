@@ -49,6 +49,12 @@ export function checkInteger(field: string, value: unknown, min: number, max: nu
   throw invalid(field, value, `an integer from ${min} to ${max}`);
 }
 
+/** Validates `waitMs`, which may come from a deadline. A fraction is rounded up, because 0 means not to wait. */
+export function checkWait(value: unknown): number {
+  if (typeof value === 'number' && value >= 0 && value <= MAX_WAIT_MS) return Math.ceil(value);
+  throw invalid('waitMs', value, `a number from 0 to ${MAX_WAIT_MS}`);
+}
+
 /** Validates a callback that runs under a lock or in a transaction. A generator function is refused. */
 export function checkWork(field: string, value: unknown, expected: string): asserts value {
   if (typeof value !== 'function') throw invalid(field, value, expected);
@@ -97,6 +103,11 @@ function isSignal(value: unknown): value is AbortSignal {
 /** Returns the signal's reason, or an `AbortError` if it has none. */
 export function abortReason({ reason }: AbortSignal): unknown {
   return reason ?? new DOMException('This operation was aborted', 'AbortError');
+}
+
+/** Validates a signal, and throws its reason if it has aborted. */
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal !== undefined && checkSignal(signal)?.aborted) throw abortReason(signal);
 }
 
 /** Builds the error for calling an internal constructor. */

@@ -33,6 +33,10 @@ export class Attempt {
   readonly #records: IntentRecords;
   readonly #id: IntentAttempt;
   readonly #format: ResultFormat | undefined;
+  /** Whether the work has no effects outside its transaction. */
+  readonly #isTransactional: boolean;
+  /** The signal of the latest transaction. */
+  #signal: AbortSignal | undefined;
   readonly #completions: Completion[] = [];
 
   /** Attempts come from `Client.once`. @internal */
@@ -44,7 +48,9 @@ export class Attempt {
     id: IntentAttempt,
     records: IntentRecords,
     format: ResultFormat | undefined,
+    isTransactional: boolean,
   ) {
+    this.#isTransactional = isTransactional;
     this.#id = id;
     this.#records = records;
     this.#format = format;
@@ -58,6 +64,8 @@ export class Attempt {
   /**
    * Runs `work` in a transaction on a connection from a pg pool and records its result in that transaction. The record
    * refuses a stale attempt, so no separate fencing check is needed. An attempt can commit only one transaction.
+   *
+   * If `once` was given `ifUnknown`, `signal` is ignored, because the transaction may record finished external work.
    *
    * @throws LeaseLostError if the lease is lost, a later attempt has taken over or this attempt has already committed.
    */
@@ -74,7 +82,9 @@ export class Attempt {
       this.lease.assertHeld();
       return [];
     };
-    return await inTransaction(pool, options, opening, async (transaction, managed) => {
+    if (this.#isTransactional) this.#signal = options.signal;
+    return await inTransaction(pool, { ...options, signal: this.#signal }, opening, async (transaction, managed) => {
+      if (!this.#isTransactional) managed.cancellation.disable();
       const result = await work(transaction);
       const isCompleted = this.#completions.some((completion) => completion.managed === managed);
       return isCompleted ? result : await this.complete(transaction, result);
@@ -111,6 +121,12 @@ export class Attempt {
   get refusal(): LeaseLostError | undefined {
     const errors = this.#completions.map(({ error, managed }) => error ?? managed?.commitError);
     return errors.find((error) => error instanceof LeaseLostError);
+  }
+
+  /** Whether an error is the cancellation of this attempt's transaction, and no commit was sent. @internal */
+  isCancellation(error: unknown): boolean {
+    if (!this.#signal?.aborted || error !== this.#signal.reason) return false;
+    return this.#completions.every(({ managed }) => managed?.cancellation.isCancelled);
   }
 
   /** Whether an error means only that the reply to this attempt's one commit was lost. @internal */

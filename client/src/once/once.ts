@@ -1,14 +1,6 @@
 import { createHash } from 'node:crypto';
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
-import {
-  abortReason,
-  checkInteger,
-  checkSignal,
-  checkWork,
-  invalid,
-  MAX_NAME_BYTES,
-  MAX_WAIT_MS,
-} from '../arguments/validation.js';
+import { abortReason, checkSignal, checkWait, checkWork, invalid, MAX_NAME_BYTES } from '../arguments/validation.js';
 import {
   AfterCommitError,
   FinalError,
@@ -23,6 +15,7 @@ import {
 import type { Lease } from '../locks/lease.js';
 import { runWithLease } from '../locks/leases-in-use.js';
 import { afterLoss } from '../locks/under-lease.js';
+import { unlessAborted } from '../runtime/abort-watch.js';
 import type { Clock } from '../session/ports.js';
 import { isOutage } from '../sql/sql-error.js';
 import { Attempt, isTransactional } from './attempt.js';
@@ -113,7 +106,7 @@ class OnceCall<Result> {
     this.#intent = new Intent(options.records, host.namespace, givenKey, options);
     this.#format = resultFormatOf(options);
     this.#isTransactional = isTransactional(options.records) && options.ifUnknown === undefined;
-    this.#waitMs = checkInteger('waitMs', options.waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS);
+    this.#waitMs = checkWait(options.waitMs ?? DEFAULT_WAIT_MS);
     this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), host.refusal);
   }
 
@@ -136,7 +129,7 @@ class OnceCall<Result> {
 
   async #replayOrAttempt(): Promise<OnceAnswer<Result>> {
     // Replays need no lease, so they do not wait for each other.
-    const known = await this.#intent.find(this.#wait);
+    const known = await unlessAborted(this.#intent.find(this.#wait), this.options.signal);
     if (isFinished(known)) return this.#intent.replay(known);
     const lease = await this.#acquire();
     // Losing the lease does not fail the call at once, because the record decides whether the work counts.
@@ -176,7 +169,7 @@ class OnceCall<Result> {
   async #underLease(lease: Lease): Promise<OnceAnswer<Result>> {
     const { namespace } = this.host;
     const id: IntentAttempt = { namespace, key: this.#key, attemptId: lease.id, token: lease.token };
-    const attempt = new Attempt(this.givenKey, lease, id, this.#records, this.#format);
+    const attempt = new Attempt(this.givenKey, lease, id, this.#records, this.#format, this.#isTransactional);
     const { ifUnknown } = this.options;
     // Begin without a takeover first: the answer to a takeover does not tell whether an earlier attempt had begun.
     // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
@@ -236,6 +229,7 @@ class OnceCall<Result> {
     try {
       result = await this.work(attempt);
     } catch (error) {
+      if (attempt.isCancellation(error)) throw error;
       return await this.#handleError(error, attempt, id);
     }
     // A completion is a call of `attempt.complete`, which writes the result in the work's own transaction.

@@ -1,5 +1,6 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
 import { readSequencer } from '../arguments/sequencer.js';
+import { checkSignal, throwIfAborted } from '../arguments/validation.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { callVerified, type Database, installSchema, run } from '../sql/database.js';
@@ -7,6 +8,7 @@ import { sqlState, staleError } from '../sql/sql-error.js';
 import { textLiteral } from '../sql/sql-text.js';
 import {
   inTransaction,
+  managedTransaction,
   markTransaction,
   type Pool,
   type PooledClient,
@@ -67,13 +69,22 @@ const WAIT_FACTOR = 3;
  *
  * `lease` may also be the `sequencer` that another service has sent. The option `name` then says what it must hold.
  *
+ * `signal` cancels a transaction that Holdfast commits, such as that of `postgresOnce`. In your own transaction, it is
+ * only checked before and after the wait.
+ *
  * @throws InvalidArgumentError before any SQL if a sequencer is malformed, is a reader's or is for another lock.
  * @throws LeaseLostError if the guard has seen a greater token.
  * @throws UnavailableError if an earlier transaction outlasts three times the TTL, or `withinMs` if that is longer.
  */
 export async function fence(database: Database, lease: Fence | string, options: FenceOptions = {}): Promise<void> {
   const { held, namespace } = resolveFence(lease, options);
-  await passGuard(database, held, { ...options, namespace, withinMs: undefined }, limitsOf(held, options));
+  const managed = managedTransaction(database);
+  if (managed === undefined) throwIfAborted(options.signal);
+  else managed.cancellation.watch(checkSignal(options.signal));
+  await passGuard(database, held, { ...options, namespace, withinMs: undefined }, limitsOf(held, options)).finally(() =>
+    managed?.cancellation.throwIfCancelled(),
+  );
+  if (managed === undefined) throwIfAborted(options.signal);
 }
 
 /**

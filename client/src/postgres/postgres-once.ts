@@ -1,12 +1,12 @@
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
 import {
-  abortReason,
-  checkInteger,
+  checkBoolean,
   checkName,
   checkSignal,
+  checkWait,
   checkWork,
   invalid,
-  MAX_WAIT_MS,
+  throwIfAborted,
 } from '../arguments/validation.js';
 import { FinalError, InProgressError, KeyReusedError, LeaseLostError, OutcomeUnknownError } from '../errors.js';
 import { Intent, isFinished } from '../once/intent.js';
@@ -15,6 +15,7 @@ import type { OnceAnswer, OnceOptions } from '../once/options.js';
 import { DEFAULT_WAIT_MS, OutageWait } from '../once/outage-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentResult } from '../once/records.js';
 import { encodeFailure, encodeResult, resultFormatOf } from '../once/result.js';
+import { unlessAborted } from '../runtime/abort-watch.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { randomId } from '../runtime/system-random.js';
 import { rowsOf } from '../sql/database.js';
@@ -29,14 +30,16 @@ import {
 } from '../sql/transaction.js';
 import { PostgresRecords, type PostgresRecordsOptions } from './records.js';
 
-export interface PostgresOnceOptions extends PostgresRecordsOptions, TransactionOptions {
+export interface PostgresOnceOptions extends PostgresRecordsOptions, Omit<TransactionOptions, 'signal'> {
   /** The namespace of the keys. It must equal that of any client that uses the same keys. Default: `default`. */
   readonly namespace?: string | undefined;
 }
 
 export interface PostgresOnceCallOptions
   extends Pick<OnceOptions<unknown>, 'fingerprint' | 'waitMs' | 'signal'>,
-    TransactionOptions {
+    Omit<TransactionOptions, 'signal'> {
+  /** Lets `signal` also cancel the transaction after `work` was called, until the commit is sent. Default: false. */
+  readonly rollBackOnAbort?: boolean | undefined;
   /**
    * What to do with an unfinished `client.once` attempt that is not recorded as purely transactional, such as any
    * attempt of 0.2.0. Use `retry` only if no attempt on these keys has external effects. Default: `fail`.
@@ -62,6 +65,7 @@ const CALL_OPTIONS: OptionKeys<PostgresOnceCallOptions> = {
   fingerprint: true,
   waitMs: true,
   signal: true,
+  rollBackOnAbort: true,
   ifUnknown: true,
   isolation: true,
   withinMs: true,
@@ -95,6 +99,7 @@ export function postgresOnce<Client extends PooledClient>(
         ifUnknown = 'fail',
       } = checkOptions('once', given, CALL_OPTIONS);
       if (ifUnknown !== 'fail' && ifUnknown !== 'retry') throw invalid('ifUnknown', ifUnknown, "'fail' or 'retry'");
+      checkBoolean('rollBackOnAbort', given?.rollBackOnAbort ?? false);
       checkWork('work', work, 'a function that does the work');
       const options = { ...given, isolation, withinMs };
       // Called only to validate the options before anything is sent.
@@ -134,11 +139,7 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
 
   run(): Promise<OnceAnswer<Result>> {
     const { signal, waitMs } = this.options;
-    const wait = new OutageWait(
-      CLOCK,
-      checkInteger('waitMs', waitMs ?? DEFAULT_WAIT_MS, 0, MAX_WAIT_MS),
-      checkSignal(signal),
-    );
+    const wait = new OutageWait(CLOCK, checkWait(waitMs ?? DEFAULT_WAIT_MS), checkSignal(signal));
     return wait.retry(
       () => this.#poll(wait),
       (error) => !this.#hasStarted && isOutage(error),
@@ -150,9 +151,9 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     const { intent, options } = this;
     let remainingMs = Number.POSITIVE_INFINITY;
     for (let pollMs = FIRST_POLL_MS; ; pollMs = Math.min(2 * pollMs, MAX_POLL_MS)) {
-      const record = await intent.find();
+      const record = await unlessAborted(intent.find(), options.signal);
       if (isFinished(record)) return intent.replay(record);
-      if (options.signal?.aborted) throw abortReason(options.signal);
+      throwIfAborted(options.signal);
       if (remainingMs <= 0) {
         throw new InProgressError(`${intent.key} is in progress: retry with the same key`, { resource: intent.key });
       }
@@ -166,7 +167,7 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     }
   }
 
-  /** Runs one transaction. Returns `undefined` if another attempt has the key or the call is cancelled. */
+  /** Runs one transaction. Returns `undefined` if another attempt has the key. */
   async #attempt(): Promise<OnceAnswer<Result> | undefined> {
     const { intent, options, records } = this;
     // Without a lease there is no fencing token, so the token is 0.
@@ -174,7 +175,8 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     let started: ManagedTransaction | undefined;
     let answer: (() => OnceAnswer<Result>) | undefined;
     const runIfClaimed = async (client: Client, transaction: ManagedTransaction, reply: unknown): Promise<void> => {
-      if (rowsOf<{ claimed: boolean }>(reply)[0]?.claimed === false || options.signal?.aborted) return;
+      if (rowsOf<{ claimed: boolean }>(reply)[0]?.claimed === false) return;
+      if (!options.rollBackOnAbort) transaction.cancellation.unwatch();
       started = transaction;
       this.#hasStarted = true;
       records.purgeSometimes(id);
@@ -189,7 +191,11 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
       await inTransaction(this.pool, options, () => [records.claimStatement(id)], runIfClaimed);
       return answer?.();
     } catch (error) {
-      if (started === undefined) throw recordsError(error);
+      if (started === undefined) {
+        throwIfAborted(options.signal);
+        throw recordsError(error);
+      }
+      started.cancellation.throwIfCancelled();
       if (started.commitError instanceof LeaseLostError) return undefined;
       if (error instanceof FinalError) return await this.#fail(id, error);
       // The commit may have succeeded unconfirmed, or a faster attempt's effect may have caused the error.

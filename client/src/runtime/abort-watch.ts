@@ -1,3 +1,5 @@
+import { abortReason } from '../arguments/validation.js';
+
 const WATCHES = new WeakMap<AbortSignal, AbortWatch>();
 
 /** Shares one listener among all subscribers of a signal, because Node.js warns of a leak above ten listeners. */
@@ -29,4 +31,13 @@ class AbortWatch {
 /** Subscribes to a signal that has not aborted yet. Always call the returned function to unsubscribe. */
 export function whenAborted(signal: AbortSignal, callback: () => void): () => void {
   return (WATCHES.get(signal) ?? new AbortWatch(signal)).add(callback);
+}
+
+/** Settles like `pending`, or rejects with the signal's reason if it aborts meanwhile. An earlier abort is ignored. */
+export function unlessAborted<T>(pending: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (signal === undefined || signal.aborted) return pending;
+  return new Promise((resolve, reject) => {
+    const unsubscribe = whenAborted(signal, () => reject(abortReason(signal)));
+    Promise.resolve(pending).finally(unsubscribe).then(resolve, reject);
+  });
 }

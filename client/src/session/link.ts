@@ -77,6 +77,7 @@ export class Link {
   /** Targets that rejected the session permanently since it was last accepted. */
   readonly #refusing = new Set<number>();
   #wasAccepted = false;
+  #waitsForToken = false;
   /** How many accepted streams in a row were dismissed. */
   #dismissals = 0;
   readonly #leaveDismissed = new Alarm(() => {
@@ -96,7 +97,8 @@ export class Link {
     this.#attemptTimeout = new Timeout(ctx.alarms, ctx.clock, () => this.#giveUpAttempt());
   }
 
-  start(): void {
+  start(waitsForToken: boolean): void {
+    this.#waitsForToken = waitsForToken;
     this.#dial();
   }
 
@@ -288,7 +290,7 @@ export class Link {
       this.#dialing = undefined;
     }
     if (this.#dialing === undefined) this.#attemptTimeout.stop();
-    if (this.#current === undefined && isPermanent(end, this.#wasAccepted) && this.#recordRejection(connection)) {
+    if (this.#current === undefined && this.#isPermanent(end) && this.#recordRejection(connection)) {
       this.events.refused(end);
       return;
     }
@@ -301,6 +303,10 @@ export class Link {
     }
     this.events.unreachable(end);
     if (this.#recordDrainFailure()) this.drop(`server draining, and no other server is reachable: ${end.message}`);
+  }
+
+  #isPermanent(end: StreamEnd): boolean {
+    return isPermanent(end, this.#wasAccepted) && !(this.#waitsForToken && end.failure?.reason === 'UNAUTHENTICATED');
   }
 
   /** Counts a failed attempt to leave a draining server, and returns whether to stop trying. */

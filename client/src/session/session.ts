@@ -49,6 +49,8 @@ export class Session {
   /** Set after a permanent failure. Creates a separate error for each caller. */
   #failure: (() => HoldfastError) | undefined;
   /** Whether the first connection is still being made, which keeps the process alive. */
+  /** Whether a refusal of the token still has to be reported, because no call of `connect` rejects with it. */
+  #warnsOfToken = false;
   #connecting = false;
   readonly #secret: Buffer;
   readonly #ctx: SessionContext;
@@ -120,7 +122,7 @@ export class Session {
       attached: (stream) => this.#attached(stream),
       received: (frames) => receiver.receive(frames),
       broken: (end) => this.#broken(end),
-      unreachable: (end) => this.#unreachable(end),
+      unreachable: (end) => this.#unreachable(end, ports.warn),
       stayed: () => {
         ctx.linkError = undefined;
       },
@@ -128,12 +130,13 @@ export class Session {
     });
   }
 
-  /** Begins to connect. */
-  start(): void {
+  /** Begins to connect. With `waitsForToken`, a refused access token is retried even before the first connection. */
+  start({ waitsForToken = false } = {}): void {
+    this.#warnsOfToken = waitsForToken;
     this.#connecting = true;
     this.#ctx.engage();
     this.#disconnectTimer.begin();
-    this.#link.start();
+    this.#link.start(waitsForToken);
   }
 
   /** Why there is no connection at the moment, as far as is known. */
@@ -266,7 +269,11 @@ export class Session {
     this.#setState(this.#connecting ? 'connecting' : 'reconnecting', error);
   }
 
-  #unreachable(end: StreamEnd): void {
+  #unreachable(end: StreamEnd, warn: SessionPorts['warn']): void {
+    if (this.#warnsOfToken && this.#connecting && end.failure?.reason === 'UNAUTHENTICATED') {
+      this.#warnsOfToken = false;
+      warn?.('HOLDFAST_TOKEN_REFUSED', `access token refused: the client keeps trying (${end.failure.message})`);
+    }
     this.#ctx.linkError = errorFromEnd(end);
     this.leases.watchWallClock();
   }

@@ -1,5 +1,8 @@
+import { throwIfAborted } from '../arguments/validation.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
+import { Cancellation } from './cancellation.js';
 import { type Database, run } from './database.js';
+import { connectUnlessAborted, interrupt } from './interrupt.js';
 import { adapterError, isConnectionLoss, sqlState, staleError } from './sql-error.js';
 import { TransactionScope } from './transaction-scope.js';
 
@@ -16,6 +19,11 @@ export interface TransactionOptions {
   readonly withinMs?: number | undefined;
   /** The isolation level. Default: the database's setting. */
   readonly isolation?: (typeof ISOLATION_LEVELS)[number] | undefined;
+  /**
+   * Ends the wait for a connection, stops a running statement and rolls the transaction back. The call then rejects
+   * with the signal's reason, once its function has settled. An abort is ignored after the commit has been sent.
+   */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The part of a pg pool that a transaction needs. */
@@ -41,6 +49,7 @@ export interface ManagedTransaction {
   commitError?: unknown;
   /** Statements that record the work's outcome for its idempotency key. They are sent together with the commit. */
   readonly completions: string[];
+  readonly cancellation: Cancellation;
 }
 
 const MANAGED = new WeakMap<object, ManagedTransaction>();
@@ -51,7 +60,7 @@ export function managedTransaction(client: Database): ManagedTransaction | undef
 }
 
 /**
- * Runs `work` in a transaction on a pooled connection and commits it, for `guardedTransaction` and `once`. `opening`
+ * Runs `work` in a transaction on a pooled connection and commits it, for `fencedTransaction` and `once`. `opening`
  * returns the first statements, such as the fencing check. It is called only when a connection is available, because a
  * lease can be lost during that wait. `work` receives the result of the last opening statement.
  */
@@ -62,22 +71,38 @@ export async function inTransaction<Client extends PooledClient, Result>(
   work: (client: Client, transaction: ManagedTransaction, opened: unknown) => PromiseLike<Result> | Result,
 ): Promise<Result> {
   const begin = beginStatements(options);
-  const client = await takeClient(pool);
+  const client = await takeClient(pool, options.signal);
   const scope = new TransactionScope(client);
-  const transaction: ManagedTransaction = { isCommitted: false, completions: [] };
   let isBroken = false;
   // The next statement reports a lost connection. Without a listener, pg's event would end the process.
   const ignore = (): void => undefined;
   client.on?.('error', ignore);
+  const release = (isReusable: boolean): void => {
+    client.release(!isReusable);
+    client.off?.('error', ignore);
+  };
+  // A cancellation frees the connection at once, even if the work is waiting for something else.
+  const cancellation = new Cancellation(() => {
+    scope.close();
+    interrupt(client).then(release, () => release(false));
+  });
+  const transaction: ManagedTransaction = { isCommitted: false, completions: [], cancellation };
   try {
+    cancellation.watch(options.signal);
     const opened = await runTogether(client, [...begin, ...opening()]);
+    cancellation.throwIfCancelled();
     MANAGED.set(scope.client, transaction);
     const result = await work(scope.client, transaction, opened);
+    cancellation.throwIfCancelled();
+    // From here on, the caller must learn the real outcome.
+    cancellation.disable();
     // `close` refuses further queries from the work, and returns false if the work has already rolled back.
     if (scope.close()) await commit(client, transaction);
     else if (transaction.completions.length > 0) throw new Error('the transaction was rolled back by the work');
     return result;
   } catch (error) {
+    cancellation.throwIfCancelled();
+    cancellation.disable();
     scope.close();
     await client.query('rollback').then(undefined, () => {
       isBroken = true;
@@ -85,20 +110,20 @@ export async function inTransaction<Client extends PooledClient, Result>(
     throw error;
   } finally {
     MANAGED.delete(scope.client);
-    client.release(isBroken);
-    client.off?.('error', ignore);
+    if (!cancellation.isCancelled) release(!isBroken);
   }
 }
 
 /** Takes a connection from the pool. A pg client and a TypeORM data source have a `connect` of another meaning. */
-async function takeClient<Client extends PooledClient>(pool: Pool<Client>): Promise<Client> {
+async function takeClient<Client extends PooledClient>(pool: Pool<Client>, signal?: AbortSignal): Promise<Client> {
+  throwIfAborted(signal);
   try {
-    const client = await pool?.connect?.();
+    const client = await connectUnlessAborted<Client>(pool, signal);
     if (typeof client?.release === 'function') return client;
   } catch (error) {
     if (!/already (been connected|established)/.test(String(error))) throw error;
   }
-  throw new TypeError('pg pool required: with anything else, call guard or attempt.complete in your own transaction');
+  throw new TypeError('pg pool required: with anything else, call fence or attempt.complete in your own transaction');
 }
 
 /** Sends statements in one round trip and returns the last result. */

@@ -4,6 +4,7 @@ import {
   checkName,
   checkSignal,
   checkTtl,
+  checkWait,
   MAX_VALUE_BYTES,
   MAX_WAIT_MS,
 } from '../arguments/validation.js';
@@ -75,7 +76,7 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
   if (settings.ttlMs !== undefined) checkTtl(settings.ttlMs, undefined);
   const { ttlMs = 0, waitMs = DEFAULT_WAIT_MS, holdLeastMs = 0, maxHoldMs, value } = settings;
   const startMs = runtime.nowMs();
-  const untilMs = startMs + checkInteger('waitMs', waitMs, 0, MAX_WAIT_MS);
+  const untilMs = startMs + checkWait(waitMs);
   const terms = {
     ...lock,
     ttlMs,

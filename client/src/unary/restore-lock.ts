@@ -1,5 +1,5 @@
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
-import { checkBoolean, checkInteger, checkSignal, MAX_WAIT_MS } from '../arguments/validation.js';
+import { checkBoolean, checkSignal, checkWait } from '../arguments/validation.js';
 import { type AcquireHost, acquireLock } from './acquire-lock.js';
 import { type HandleState, namesOf, parseHandle } from './handle-text.js';
 import { LockHandle } from './lock-handle.js';
@@ -27,7 +27,7 @@ const RESTORE_OPTIONS: OptionKeys<RestoreOptions> = { reacquire: true, waitMs: t
  */
 export function restoreLock(host: AcquireHost, text: string, options?: RestoreOptions): LockHandle {
   const { reacquire = false, ...wait } = checkOptions('restore', options, RESTORE_OPTIONS);
-  if (wait.waitMs !== undefined) checkInteger('waitMs', wait.waitMs, 0, MAX_WAIT_MS);
+  if (wait.waitMs !== undefined) checkWait(wait.waitMs);
   checkSignal(wait.signal);
   const state = parseHandle(text);
   const handle = new LockHandle(state, host);

@@ -15,7 +15,7 @@ import sqlalchemy
 from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guard, guard_async, guarded_async
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
-from support import SERVER
+from support import PATIENCE, SERVER, until
 
 DATABASE = os.environ["TEST_DATABASE"]
 URL = sqlalchemy.engine.make_url(DATABASE)
@@ -245,3 +245,25 @@ class Fence(unittest.TestCase):
         fence(frozen, {"a": 1}, within=3)
         frozen.pgconn.send_query(b"select repeat('x', 1000) from generate_series(1, 100000)")
         self.assertEqual(TRANSACTIONS["psycopg"]({"a": 2}, within=2.5), [2_500] * 3)
+
+    def test_a_sequencer_is_guarded_like_its_lease(self):
+        with self.client.lock("sent", ttl=20) as lease:
+            for name, transaction in TRANSACTIONS.items():
+                with self.subTest(name):
+                    self.assertEqual(transaction(lease.sequencer, name="sent"), [20_000] * 3)
+
+    def test_a_cancelled_task_leaves_the_guard_and_so_does_its_backend(self):
+        waiting = "select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
+
+        async def cancel(transaction):
+            task = asyncio.create_task(transaction({"a": 2}, within=10 * PATIENCE))
+            await asyncio.to_thread(until, lambda: self.database.execute(waiting).rowcount == 1)
+            task.cancel()
+            await asyncio.wait([task], timeout=PATIENCE)
+            self.assertTrue(task.cancelled())
+            await asyncio.to_thread(until, lambda: self.database.execute(waiting).rowcount == 0)
+
+        for transaction in (with_async_psycopg, with_asyncpg, with_async_session):
+            with self.subTest(transaction.__name__), psycopg.connect(DATABASE) as blocker:
+                fence(blocker, {"a": 1}, within=10 * PATIENCE)
+                asyncio.run(cancel(transaction))

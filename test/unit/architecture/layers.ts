@@ -92,7 +92,7 @@ export const LAYERS: readonly Layer[] = [
     typesOf: ['@holdfast/protocol'],
   },
   // This runs inside the application's transactions, so it must not depend on a driver.
-  { path: 'client/src/sql', layers: inClient('errors.ts'), packages: [] },
+  { path: 'client/src/sql', layers: inClient('arguments', 'errors.ts', 'runtime'), packages: ['node:'] },
   {
     path: 'client/src/runtime',
     layers: inClient('arguments', 'errors.ts', 'session'),

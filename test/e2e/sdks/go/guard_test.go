@@ -153,8 +153,26 @@ func TestFence(t *testing.T) {
 		})
 		expect(t, err, holdfast.ErrUnavailable)
 		expectText(t, err, "guard timed out")
+
+		// A cancelled context ends the wait, and that of the backend too.
+		sequencer, err := lease.Sequencer()
+		expect(t, err, nil)
+		cancelled, cancel := context.WithCancel(ctx)
+		go func() {
+			awaitWaiters(t, db, 1)
+			cancel()
+		}()
+		_, err = transaction(func(_ context.Context, tx holdfast.Tx) error {
+			return holdfast.FenceSequencer(cancelled, tx, sequencer, holdfast.Protected{Names: []string{"fence"}, Within: time.Hour})
+		})
+		expect(t, err, context.Canceled)
+		awaitWaiters(t, db, 0)
 		blocker.Rollback()
 	}
+
+	// pgx has closed the connection whose statement was cancelled.
+	native, err = pgx.Connect(ctx, flag.Arg(1))
+	expect(t, err, nil)
 
 	// The wait outlasts the successor's own limit, and a holder that has stopped reading rows.
 	frozen, err := pgx.Connect(ctx, flag.Arg(1))
@@ -170,4 +188,15 @@ func TestFence(t *testing.T) {
 	expect(t, err, nil)
 	_, err = transactions[0](lease.Fence)
 	expect(t, err, holdfast.ErrLost)
+}
+
+// awaitWaiters returns once this many backends wait for a lock.
+func awaitWaiters(t *testing.T, db *sql.DB, want int) {
+	const query = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
+	for deadline, count := time.Now().Add(time.Minute), -1; count != want; time.Sleep(10 * time.Millisecond) {
+		if err := db.QueryRow(query).Scan(&count); err != nil || time.Now().After(deadline) {
+			t.Errorf("%d backends wait instead of %d: %v", count, want, err)
+			return
+		}
+	}
 }

@@ -89,7 +89,8 @@ async function connect(servers = job.servers, background = job.command === 'hold
     namespace: job.namespace,
     tls,
     token: job.token,
-    background,
+    // In the background, a client would wait for a wrong token to become valid.
+    background: background && job.token === undefined,
     ...(job.preferFirst && { preferFirst: true }),
   });
 }

@@ -45,6 +45,23 @@ describe('client: connecting', () => {
     expect(harness.client.state).to.equal('connected');
   });
 
+  it('waits in the background for a token that is refused at first', async () => {
+    const harness = new ClientHarness();
+    await harness.client.open();
+    const early = rejectionOf(harness.client.acquire('early', { waitMs: 1_000.25 }));
+    const pending = harness.client.acquire('late');
+    for (let refusals = 0; refusals < 3; refusals += 1) {
+      harness.stream.close({ statusCode: 16, failure: failure('UNAUTHENTICATED', 'unknown token') });
+      await harness.clock.advance(2_000);
+    }
+    expect((await early).message).to.match(/within 1001 ms.*unknown token/);
+    harness.stream.ready();
+    harness.stream.opened();
+    await harness.clock.settle();
+    harness.stream.grantLast();
+    expect((await pending).state).to.equal('held');
+  });
+
   it('times out with the cause', async () => {
     const harness = new ClientHarness();
     const rejection = rejectionOf(harness.client.open(5_000));
