@@ -2,6 +2,7 @@ import { isAnyArrayBuffer } from 'node:util/types';
 import { bytesOf } from '../once/fingerprint.js';
 import type { IntentResult } from '../once/records.js';
 import { encodeResult } from '../once/result.js';
+import { MAX_TRANSACTIONAL_BYTES } from './idempotent-calls.js';
 
 /** What the handler of an idempotent route returns. It is recorded, and sent to the request and to all its retries. */
 export interface HttpAnswer {
@@ -25,8 +26,6 @@ interface RecordedAnswer extends HttpAnswer {
   readonly bodyEncoding?: 'base64';
 }
 
-/** The size limit of a response that is recorded inside the work's transaction. */
-const MAX_TRANSACTIONAL_BYTES = 8 * 1_024 * 1_024;
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_KINDS = ['Object', 'Headers', 'Map'];
 const WITHOUT_BODY = [204, 205, 304];

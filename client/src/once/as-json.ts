@@ -16,13 +16,25 @@ export function toJson(value: unknown): { readonly json: string | undefined; rea
   if (value === undefined) return { json: undefined };
   // `JSON.rawJSON` needs Node.js 21, so the digits pass through a string with a random mark.
   let mark: string | undefined;
-  const json = JSON.stringify(value, (name, member: unknown) => {
+  const json = JSON.stringify(value, function (this: Record<string, unknown>, name, member: unknown) {
+    // `member` is the result of `toJSON`, which a `Buffer` has.
+    if (typeof member === 'object' && ArrayBuffer.isView(this[name])) warnOfBytes();
     if (typeof member !== 'bigint') return refuseLoss(name, member);
     mark ??= randomId();
     return `${mark}${member}`;
   });
   if (mark === undefined) return { json };
   return { json: json.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1'), hasBigint: true };
+}
+
+let hasWarnedOfBytes = false;
+
+function warnOfBytes(): void {
+  if (hasWarnedOfBytes) return;
+  hasWarnedOfBytes = true;
+  const text =
+    'bytes in a result: once records JSON, so every caller gets a plain object instead. Return them as base64';
+  process.emitWarning(text, { code: 'HOLDFAST_RESULT_BYTES' });
 }
 
 /** A JSON replacer that throws for a value that JSON cannot represent. */

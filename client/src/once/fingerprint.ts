@@ -111,6 +111,8 @@ class Snapshot {
       this.hasHashedBytes = true;
       return `bytes:${hash('sha256', bytesOf(value))}`;
     }
+    // Python and Go also hash an integer as its digits.
+    if (typeof value === 'bigint') return String(value);
     refuseLoss(name, value);
     if (typeof value !== 'object' || value === null) return JSON.stringify(value);
     if (this.#ancestors.has(value)) throw new TypeError(`${JSON.stringify(name)} is a circular reference`);

@@ -20,8 +20,8 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
   /** Where keys and outcomes are recorded: `postgresRecords(pool)` for your own PostgreSQL. Default: at the server. */
   readonly records?: IntentRecords | undefined;
   /**
-   * Identifies the request: a JSON value, which may contain bytes. Property order does not matter. Reusing the key with
-   * another fingerprint is refused. Default: none.
+   * Identifies the request: a JSON value, which may contain bytes and `bigint`s. Property order does not matter.
+   * Reusing the key with another fingerprint is refused. Default: none.
    */
   readonly fingerprint?: unknown;
   /**

@@ -18,7 +18,10 @@ const OTHER_LANGUAGES = ['python', 'go', 'java', 'haproxy', 'nginx'];
 
 const blocks = documentPages().flatMap((page) => blocksOf(page, pageText(page)));
 // `e2e/examples/fencing` runs the blocks that are tagged `external`, whose servers and drivers are large.
-const examples = blocks.filter(({ language, words }) => ['ts', 'js'].includes(language) && !words.includes('external'));
+// An `excerpt` is part of a program in `examples`, whose test runs the program and compares the two.
+const examples = blocks.filter(
+  ({ language, words }) => ['ts', 'js'].includes(language) && !words.includes('external') && !words.includes('excerpt'),
+);
 const inTypeScript = examples.filter(({ language }) => language === 'ts');
 const inJavaScript = examples.filter(({ language }) => language === 'js');
 const title = ({ page, line, text }: Block): string => `${page}:${line} ${text.split('\n', 1).join('').slice(0, 60)}`;

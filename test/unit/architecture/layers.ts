@@ -159,6 +159,11 @@ export const LAYERS: readonly Layer[] = [
     packages: ['node:'],
     typesOf: ['@holdfast/protocol'],
   },
+  {
+    path: 'client/src/grpc',
+    layers: inClient('arguments', 'errors.ts', 'middleware', 'once', 'sql'),
+    packages: ['node:', '@grpc/grpc-js'],
+  },
   // Only these entry points may load the optional peers.
   {
     path: 'client/src/nestjs',

@@ -16,6 +16,7 @@ import { POSTGRES_MUTANTS } from './postgres.js';
 import { REDIS_SCRIPTS_MUTANTS } from './redis-scripts.js';
 import { REDLOCK_MUTANTS } from './redlock.js';
 import { RPC_AND_CONFIG_MUTANTS } from './rpc-and-config.js';
+import { SERVICES_MUTANTS } from './services.js';
 import { UNDONE_GRANTS_MUTANTS } from './undone-grants.js';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HTTP_MUTANTS,
   ...IDEMPOTENT_ROUTES_MUTANTS,
   ...LOCK_HANDLES_MUTANTS,
+  ...SERVICES_MUTANTS,
   ...JOBS_MUTANTS,
   ...OVERLOAD_MUTANTS,
 ];

@@ -1,6 +1,6 @@
 import type { Mutant } from '../mutant.js';
 
-const ROUTE = 'client/src/middleware/idempotent-route.ts';
+const CALLS = 'client/src/middleware/idempotent-calls.ts';
 const FINGERPRINT = 'client/src/middleware/request-fingerprint.ts';
 
 /** Mutants of the `Idempotency-Key` middleware. */
@@ -8,13 +8,13 @@ export const IDEMPOTENT_ROUTES_MUTANTS: readonly Mutant[] = [
   {
     id: 'route-caller',
     title: 'each caller has its own idempotency keys',
-    edits: [{ file: ROUTE, original: 'callerKey(caller, key)', replacement: "callerKey('', key)" }],
+    edits: [{ file: CALLS, original: 'callerKey(caller,', replacement: "callerKey(''," }],
     test: "never replays another caller's response",
   },
   {
     id: 'route-fingerprint',
     title: 'a key that is reused for another request is refused',
-    edits: [{ file: ROUTE, original: '{ ...this.#onceOptions, ...fingerprint }', replacement: 'this.#onceOptions' }],
+    edits: [{ file: CALLS, original: '...fingerprint,', replacement: '' }],
     test: 'refuses a key reused for another request with 422, and names the difference',
   },
   {

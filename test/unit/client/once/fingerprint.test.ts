@@ -61,10 +61,15 @@ describe('fingerprints', () => {
     }
   });
 
+  it('take a bigint as the integer with all its digits', () => {
+    expect(fingerprintOf({ cents: 5n })).to.equal(fingerprintOf({ cents: 5 }));
+    expect(fingerprintOf(2n ** 63n)).not.to.equal(fingerprintOf(2n ** 63n - 1n));
+  });
+
   it('reject values that JSON cannot represent', () => {
     const cyclic: Record<string, unknown> = {};
     cyclic['self'] = cyclic;
-    for (const value of [cyclic, { cents: 5n }, new Map([[1, 2]]), { rate: Number.NaN }, () => 1]) {
+    for (const value of [cyclic, new Map([[1, 2]]), { rate: Number.NaN }, () => 1]) {
       expect(() => fingerprintOf(value)).to.throw(InvalidArgumentError, 'fingerprint is');
     }
   });

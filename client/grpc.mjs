@@ -1,0 +1,2 @@
+/** The same code for ES modules. */
+export * from './dist/grpc/index.js';

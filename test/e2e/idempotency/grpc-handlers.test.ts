@@ -1,0 +1,205 @@
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { promisify } from 'node:util';
+import * as grpc from '@grpc/grpc-js';
+import { fromJSON } from '@grpc/proto-loader';
+import * as holdfast from '@holdfast/client';
+import { grpcStatusOf, idempotentUnary, unary } from '@holdfast/client/grpc';
+import { fence, installGuard, installRecords, postgresOnce } from '@holdfast/client/postgres';
+import { expect } from 'chai';
+import pg from 'pg';
+import { Child } from '#support/child.js';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
+import { pageText } from '#support/markdown-blocks.js';
+import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
+import { type ServerProcess, startServer } from '#support/server-process.js';
+
+interface Message {
+  readonly id?: string;
+  readonly cents?: string;
+  readonly receipt?: Buffer;
+  readonly sequencer?: string;
+}
+type Call = grpc.ServerUnaryCall<Message, Message>;
+
+const TYPES = { id: 'string', cents: 'int64', receipt: 'bytes', sequencer: 'string' };
+const fields = Object.fromEntries(Object.entries(TYPES).map(([name, type], index) => [name, { type, id: index + 1 }]));
+const methods = { Pay: { requestType: 'Message', responseType: 'Message', comment: '' } };
+const SERVICE = fromJSON({ nested: { Message: { fields }, Bank: { methods } } }, { longs: String })[
+  'Bank'
+] as grpc.ServiceDefinition;
+const method: grpc.MethodDefinition<Message, Message> = SERVICE['Pay'];
+const EXACT = { cents: '9223372036854775807', receipt: Buffer.from([0, 255, 128]) };
+
+describe('a gRPC handler', () => {
+  let service: grpc.Server;
+  let stub: grpc.Client;
+  let database: TestDatabase;
+  let pool: pg.Pool;
+  let server: ServerProcess;
+  let client: holdfast.Client;
+  let handler: grpc.handleUnaryCall<Message, Message>;
+  let latest: grpc.ClientUnaryCall;
+  const errors: unknown[] = [];
+  const onError = (error: unknown): void => void errors.push(error);
+  const options = { method, onError, caller: ({ metadata }: Call) => metadata.get('user').join() };
+  const byField = { ...options, key: ({ request }: Call) => request.id };
+
+  function pay(request: Message = {}, headers: Record<string, string> = {}, deadlineMs = PATIENCE_MS) {
+    return new Promise<{ code: string; error: Error | null; response: unknown; replayed: boolean }>((resolve) => {
+      let replayed = false;
+      latest = stub.makeUnaryRequest(
+        method.path,
+        method.requestSerialize,
+        method.responseDeserialize,
+        request,
+        grpc.Metadata.fromHttp2Headers(headers),
+        { deadline: Date.now() + deadlineMs },
+        (error, response) => resolve({ code: grpc.status[error?.code ?? 0], error, response, replayed }),
+      );
+      latest.on('metadata', (metadata) => {
+        replayed = metadata.get('idempotent-replayed').length > 0;
+      });
+    });
+  }
+
+  function failWith(error: unknown, repeatable?: boolean) {
+    handler = unary(() => Promise.reject(error), { repeatable, onError });
+    return pay();
+  }
+
+  before(async () => {
+    database = await (await sharedPostgres()).newDatabase();
+    pool = new pg.Pool({ connectionString: database.url, max: 1 });
+    await installGuard(pool);
+    await installRecords(pool);
+    server = await startServer();
+    client = await holdfast.connect(server.address);
+    service = new grpc.Server();
+    service.addService(SERVICE, { Pay: (call: Call, done: grpc.sendUnaryData<Message>) => handler(call, done) });
+    const port = await promisify(service.bindAsync).call(
+      service,
+      '127.0.0.1:0',
+      grpc.ServerCredentials.createInsecure(),
+    );
+    stub = new grpc.Client(`127.0.0.1:${port}`, grpc.credentials.createInsecure());
+  });
+  after(async () => {
+    stub.close();
+    service.forceShutdown();
+    await client.close();
+    await server.stop();
+    await endPool(pool);
+    await database.stop();
+  });
+
+  it('gets a signal that aborts at a cancellation or the deadline, but not after its response', async () => {
+    const signals = new Map<string | undefined, AbortSignal>();
+    handler = unary(async ({ request }, signal) => {
+      signals.set(request.id, signal);
+      if (request.id === 'cancel') latest.cancel();
+      if (request.id !== 'answer') await once(signal, 'abort');
+      return EXACT;
+    });
+    expect((await pay({ id: 'answer' })).response).to.deep.equal(EXACT);
+    await pay({ id: 'cancel' });
+    await eventually(PATIENCE_MS, 'a call in time', () => pay({ id: 'late' }, {}, 200).then(() => signals.get('late')));
+    for (const id of ['cancel', 'late']) await eventually(PATIENCE_MS, id, () => signals.get(id)?.aborted || undefined);
+    expect(signals.get('answer')?.aborted).to.equal(false);
+  });
+
+  it("answers each of Holdfast's errors with the documented status, and reveals no holder", async () => {
+    const rows = pageText('docs/guides/services.md').match(/^\|.*/gm) ?? [];
+    for (const [name, type] of Object.entries(holdfast).filter(([name]) => /(?<!Holdfast)Error$/.test(name))) {
+      const row = rows.find((each) => each.includes(`\`${name}\``)) ?? rows.at(-1);
+      const [usual, ifRepeatable = usual] = row?.match(/(?<=`)[A-Z_]+(?=`)/g) ?? [];
+      const error = Reflect.construct(type, ['held by ada']);
+      const answer = await failWith(error);
+      expect([answer.code, (await failWith(error, true)).code], name).to.deep.equal([usual, ifRepeatable]);
+      expect(answer.error?.message.includes('ada'), name).to.equal(name === 'FinalError');
+      expect(errors).to.include(error);
+    }
+    expect(grpcStatusOf(new Error('foreign'))).to.equal(undefined);
+  });
+
+  it("passes a status on, except for another service's refusal of its credentials or an unsafe retry", async () => {
+    const denied = await failWith({ code: grpc.status.PERMISSION_DENIED, details: 'no' });
+    const unavailable = await failWith({ code: grpc.status.UNAVAILABLE, details: 'later' }, true);
+    expect([denied.code, unavailable.code]).to.deep.equal(['PERMISSION_DENIED', 'UNAVAILABLE']);
+    expect((await failWith(unavailable.error)).code).to.equal('UNKNOWN');
+    for (const error of [denied.error, new Error('secret'), undefined, { code: 0, details: '' }, { code: 14 }]) {
+      expect((await failWith(error, true)).error).to.include({ code: grpc.status.INTERNAL, details: 'internal error' });
+    }
+  });
+
+  it('replays the same bytes and integers, to the same caller and request only', async () => {
+    let runs = 0;
+    const work = (): Message => ({ ...EXACT, id: String(++runs) });
+    for (handler of [idempotentUnary(postgresOnce(pool), options, work), idempotentUnary(client, options, work)]) {
+      const [headers, response] = [{ 'idempotency-key': randomUUID() }, { ...EXACT, id: String(runs + 1) }];
+      for (const replayed of [false, true]) expect(await pay(EXACT, headers)).to.deep.include({ response, replayed });
+      expect(await pay(EXACT, { ...headers, user: 'bob' })).to.include({ code: 'OK', replayed: false });
+      expect((await pay({ ...EXACT, cents: '9223372036854775806' }, headers)).code).to.equal('INVALID_ARGUMENT');
+      for (const bad of [{}, { 'idempotency-key': 'a, b' }, { 'idempotency-key': 'k'.repeat(256) }]) {
+        expect((await pay(EXACT, bad)).code).to.equal('INVALID_ARGUMENT');
+      }
+    }
+    expect(runs).to.equal(4);
+  });
+
+  it('takes a request under a new lease for a retry, and refuses a stale or unset sequencer', async () => {
+    handler = idempotentUnary(postgresOnce(pool), byField, async ({ request }, tx) => {
+      await fence(tx, request.sequencer ?? '', { name: 'a' });
+      return {};
+    });
+    const next = () => client.using('a', (lease) => lease.sequencer);
+    const stale = await next();
+    for (const replayed of [false, true]) {
+      expect(await pay({ id: 'first', sequencer: await next() })).to.include({ code: 'OK', replayed });
+    }
+    expect((await pay({ id: 'second', sequencer: stale })).code).to.equal('ABORTED');
+    expect((await pay({ id: 'second' })).code).to.equal('INVALID_ARGUMENT');
+  });
+
+  it('invites no retry of a call without a key', async () => {
+    const fail = () => Promise.reject(new holdfast.UnavailableError('down'));
+    handler = idempotentUnary(postgresOnce(pool), { ...byField, keyRequired: false }, fail);
+    expect([(await pay({ id: 'down' })).code, (await pay({ id: '' })).code]).to.deep.equal(['UNAVAILABLE', 'UNKNOWN']);
+  });
+
+  it('rolls a cancelled transaction back, but records cancelled external work', async () => {
+    for (const isExternal of [false, true]) {
+      let runs = 0;
+      const work = async (_call: Call, _scope: unknown, signal: AbortSignal): Promise<Message> => {
+        if (++runs === 1) await Promise.all([once(signal, 'abort'), latest.cancel()]);
+        return {};
+      };
+      handler = idempotentUnary(isExternal ? client : postgresOnce(pool), { ...byField, waitMs: 30_000.5 }, work);
+      expect((await pay({ id: 'left' })).code).to.equal('CANCELLED');
+      expect(await pay({ id: 'left' })).to.include({ code: 'OK', replayed: isExternal });
+    }
+  });
+
+  it("commits nothing without a response, or with another method's definition", async () => {
+    for (handler of [
+      idempotentUnary(postgresOnce(pool), byField, () => undefined as never),
+      idempotentUnary(postgresOnce(pool), { ...byField, method: { ...method, path: '/Bank/Other' } }, () => ({})),
+    ]) {
+      expect((await pay({ id: 'wrong' })).code).to.equal('INTERNAL');
+    }
+    expect((await pool.query("select from holdfast_once.intents where key = '/wrong'")).rowCount).to.equal(0);
+  });
+
+  it('that calls once itself is warned of bytes in its result', async () => {
+    // A process warns only once, so each case has its own.
+    for (const bytes of ['new Uint8Array([1])', 'Buffer.from([1])']) {
+      const program = `const client = await (await import('@holdfast/client')).connect('${server.address}');
+        const { result } = await client.once('${bytes}', { fingerprint: { cents: 5n } }, () => ({ bytes: ${bytes} }));
+        console.log(result.bytes.constructor.name);
+        await client.close();`;
+      const { stdout, stderr } = await new Child([process.execPath, '--input-type=module', '-e', program]).result();
+      expect(stdout).to.equal('Object\n');
+      expect(stderr).to.include('HOLDFAST_RESULT_BYTES');
+    }
+  });
+});
