@@ -193,7 +193,7 @@ describe('the PostgreSQL fencing guard', () => {
   });
 
   it('matches the schema in the reference', () => {
-    expect(pageText('docs/reference/guard.md')).to.include(`\n\`\`\`sql\n${GUARD_SCHEMA}\`\`\`\n`);
+    expect(pageText('docs/reference/guard-schema.sql')).to.equal(GUARD_SCHEMA);
   });
 
   it('passes for another role with the grants in the fencing guide', async () => {
