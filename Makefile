@@ -24,7 +24,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
-.PHONY: test-robustness test-packaging test-console test-sdks test-overload
+.PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload
 .PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
@@ -95,6 +95,9 @@ test-stores: tools build ## run each store's own tests, beyond the contract
 
 test-simulation: build ## run the simulator and the fuzzers with fixed seeds
 	@scripts/test simulation
+
+test-sweep: tools build ## search schedules and SQL races for two holders; SWEEP=nightly searches further
+	@scripts/test sweep
 
 test-e2e: tools build ## run servers, clients, commands, examples and upgrades as real processes
 	@scripts/build-releases && scripts/test e2e

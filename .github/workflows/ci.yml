@@ -19,7 +19,7 @@ jobs:
       matrix:
         # The oldest supported Node.js on Debian 12, and that of the image on Debian 13.
         image: ['node:20-bookworm', 'node:24-trixie']
-        target: [lint, test, test-stores, test-simulation, test-e2e, test-console, test-sdks, test-robustness, test-packaging]
+        target: [lint, test, test-stores, test-simulation, test-sweep, test-e2e, test-console, test-sdks, test-robustness, test-packaging]
     container:
       image: ${{ matrix.image }}
       # The tests install Debian packages, mount small file systems and create namespaces.

@@ -18,7 +18,7 @@ jobs:
       matrix:
         suite: [faults, mutants, mutant-seeds, seeds-0, seeds-1, seeds-2, seeds-3, seeds-4,
                 random, upgrades, sdks, fuzz, soak, model, install, incidents, overload, failover,
-                fencing, image-node, newest-node, newest-libraries, sentinel, audit]
+                fencing, image-node, newest-node, newest-libraries, sentinel, sweep, audit]
     container:
       image: node:20-bookworm
       # The tests install Debian packages, mount small file systems and create namespaces.

@@ -22,7 +22,8 @@ describe('files', () => {
 
   it('that contain tests are in a suite directory', () => {
     const stray = filesBelow(ROOT).filter(
-      (path) => path.endsWith('.test.ts') && !/^test\/(e2e|packaging|robustness|simulation|stores|unit)\//.test(path),
+      (path) =>
+        path.endsWith('.test.ts') && !/^test\/(e2e|packaging|robustness|simulation|stores|sweep|unit)\//.test(path),
     );
     expect(stray).to.deep.equal([]);
   });

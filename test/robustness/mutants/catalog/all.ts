@@ -17,9 +17,10 @@ import { REDIS_SCRIPTS_MUTANTS } from './redis-scripts.js';
 import { REDLOCK_MUTANTS } from './redlock.js';
 import { RPC_AND_CONFIG_MUTANTS } from './rpc-and-config.js';
 import { SERVICES_MUTANTS } from './services.js';
+import { withSweepMutants } from './sweep.js';
 import { UNDONE_GRANTS_MUTANTS } from './undone-grants.js';
 
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly Mutant[] = withSweepMutants([
   ...ADMIN_MUTANTS,
   ...CLIENT_MUTANTS,
   ...CORE_MUTANTS,
@@ -39,7 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SERVICES_MUTANTS,
   ...JOBS_MUTANTS,
   ...OVERLOAD_MUTANTS,
-];
+]);
 
 export function findMutant(id: string): Mutant {
   const mutant = MUTANTS.find((each) => each.id === id);

@@ -1,0 +1,53 @@
+import type { Failure as ClientFailure } from '../../../client/src/session/ports.js';
+import { readFailure } from '../../../client/src/transport/failure-details.js';
+import type { Failure } from '../../../server/src/core/failure.js';
+import { wireStatus } from '../../../server/src/rpc/failure-status.js';
+import type { Run } from './run.js';
+import type { Server } from './servers.js';
+
+/** A kind of lock. */
+export interface Kind {
+  readonly names: readonly string[];
+  readonly isShared?: boolean;
+  readonly permitsOf?: number;
+  readonly weight?: number;
+  readonly holdLeastMs?: number;
+}
+
+export interface Lease {
+  readonly token: bigint;
+  readonly slots: readonly number[];
+  remainingMs(): number;
+  extend(): Promise<unknown>;
+  release(): Promise<unknown>;
+}
+
+/** Acquires through a real client. Resolves with `undefined` after a refusal or a failure. */
+export type Acquire = (kind: Kind, waitMs: number) => Promise<Lease | undefined>;
+
+/** A client's way to its servers. The event `away-NAME` cuts it for as long as a message is held. */
+export class Route {
+  isCut = false;
+  /** Breaks each open connection at both ends. */
+  readonly onCut = new Set<() => void>();
+
+  constructor(
+    run: Run,
+    readonly who: string,
+    /** Each returns the server that one address leads to now. */
+    readonly targets: readonly (() => Server)[],
+  ) {
+    run.events.set(`away-${who}`, () => {
+      this.isCut = true;
+      for (const listener of this.onCut) listener();
+      run.hold(() => {
+        this.isCut = false;
+      });
+    });
+  }
+}
+
+/** Returns a server's failure as a client reads it. */
+export function received(failure: Failure): ClientFailure {
+  return readFailure(wireStatus(failure));
+}

@@ -1,0 +1,58 @@
+import type { ResourceKey } from '../../../server/src/core/names.js';
+import type { Run } from './run.js';
+
+/** A lease as its client knows it. */
+export interface Reliance {
+  readonly who: string;
+  readonly resources: readonly ResourceKey[];
+  readonly token: bigint;
+  readonly isShared: boolean;
+  remainingMs(): number;
+}
+
+export interface Keeper {
+  /** For how long the store keeps a lease, or grants nothing in its place. */
+  keptMs(resource: ResourceKey, lease: Reliance): number;
+}
+
+/** Checks that the store keeps each lease for as long as its client relies on it (S1, S3), and the tokens (S2). */
+export class Oracle {
+  /** Every lease of the run, with the latest deadline that its client has had. */
+  readonly #leases = new Map<Reliance, number>();
+
+  constructor(
+    private readonly run: Run,
+    private readonly store: Keeper,
+  ) {}
+
+  add(lease: Reliance): void {
+    if (lease.remainingMs() <= 0) return;
+    this.run.note(`${lease.who} holds token ${lease.token}`);
+    for (const other of this.#leases.keys()) {
+      if ((lease.isShared && other.isShared) || !other.resources.some((key) => lease.resources.includes(key))) continue;
+      if (other.remainingMs() > 0) this.run.fail(`two holders: ${other.who} and ${lease.who}`);
+      if (other.token >= lease.token) this.run.fail(`token out of order: ${lease.token} follows ${other.token}`);
+    }
+    this.#leases.set(lease, 0);
+  }
+
+  /** Also releases the held messages after a grant or an extension, when they can do the most harm. */
+  check(): void {
+    const { run } = this;
+    for (const [lease, knownMs] of this.#leases) {
+      const remainingMs = lease.remainingMs();
+      if (remainingMs <= 0) continue;
+      if (run.world.nowMs + remainingMs > knownMs + 1) {
+        this.#leases.set(lease, run.world.nowMs + remainingMs);
+        run.flush();
+      }
+      for (const resource of lease.resources) {
+        const keptMs = Math.max(0, this.store.keptMs(resource, lease));
+        if (keptMs >= remainingMs) continue;
+        run.fail(
+          `lease not kept: ${lease.who} relies on ${remainingMs.toFixed()} ms, the store has ${keptMs.toFixed()}`,
+        );
+      }
+    }
+  }
+}

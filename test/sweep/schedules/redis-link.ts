@@ -1,0 +1,127 @@
+import type {
+  BatchOperation,
+  BatchReply,
+  ControlCommand,
+  ControlReply,
+  NodeBatch,
+  NodeFault,
+  NodeListener,
+  RedisNode,
+} from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
+import { payloadOf, readBatchReply } from '../../../server/src/store/redlock/node/scripts/batch-scripts.js';
+import { runControlCommand } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
+import type { RedisProcess, ScriptCall } from './lua-engine.js';
+import { ANSWER_FAULTS, breaks, type Fault, ignore, type Pipe, REQUEST_FAULTS, type Run } from './run.js';
+import { type Host, isAlive } from './servers.js';
+
+const RECONNECT_MS = 10;
+const CLOSED: NodeFault = { kind: 'unreachable', message: 'closed the connection' };
+const FACTS = { promotion: '', version: 'redis 7', evictedKeys: 0, isFull: false, hasReplicas: false };
+
+type Outcome =
+  | { readonly kind: 'reply'; readonly reply: unknown }
+  | { readonly kind: 'fault'; readonly fault: NodeFault };
+type Settle = (outcome: Outcome) => void;
+export type RunScript = (name: string, args: ScriptCall['args'], done: (reply: unknown) => void) => void;
+
+export interface Node extends RedisProcess {
+  readonly id: string;
+  isUp: boolean;
+  /** The listeners of the links that are connected. */
+  readonly links: Map<RedisLink, NodeListener>;
+}
+
+/** Stands in for `IoredisNode`. Each batch and each reply is a point, and polls and pings are not. */
+export class RedisLink implements RedisNode {
+  readonly id: string;
+  readonly reconnectIfMoved = ignore;
+  #listener: NodeListener | undefined;
+  #line: { readonly up: Pipe; readonly down: Pipe; readonly pending: Set<Settle> } | undefined;
+
+  constructor(
+    private readonly run: Run,
+    private readonly server: Host,
+    private readonly node: Node,
+    private readonly runScript: RunScript,
+    /** If set, all copies of a batch have one fault, and so have all replies. */
+    private readonly together: Map<object, (Fault | undefined)[]> | undefined,
+  ) {
+    this.id = node.id;
+    server.onExit.add(() => void this.close());
+  }
+
+  open(listener: NodeListener): void {
+    const { node, run } = this;
+    this.#listener = listener;
+    run.send(() => {
+      if (!isAlive(this.server)) return;
+      if (!node.isUp) return listener.down(CLOSED);
+      this.#line = { up: run.newPipe(), down: run.newPipe(), pending: new Set() };
+      node.links.set(this, listener);
+      listener.verified({ ...FACTS, identity: node.identity, v1Identity: `${node.identity}:1` });
+    });
+  }
+
+  batch<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
+    const { entries, longestMs } = payloadOf(batch);
+    const args = [entries, this.server.id, batch.expectedStamps?.[this.id] ?? '', longestMs];
+    const settle: Settle = (outcome) =>
+      answered(outcome.kind === 'fault' ? outcome : readBatchReply(batch, outcome.reply));
+    this.#send(batch.operation, args, settle, batch);
+  }
+
+  command(command: ControlCommand, answered: (reply: ControlReply) => void): void {
+    void runControlCommand(command, (name, args) => new Promise((settle) => this.#send(name, args, settle))).then(
+      answered,
+    );
+  }
+
+  broadcast(message: string): void {
+    this.#line?.up(() => {
+      for (const listener of this.node.links.values()) listener.onMessage(message);
+    });
+  }
+
+  reconnect(): void {
+    const [line, listener] = [this.#line, this.#listener];
+    if (line === undefined || listener === undefined) return;
+    void this.close();
+    for (const settle of line.pending) settle({ kind: 'fault', fault: CLOSED });
+    listener.down(CLOSED);
+    this.server.clock.after(RECONNECT_MS, () => this.open(listener));
+  }
+
+  async close(): Promise<void> {
+    this.#line = undefined;
+    this.node.links.delete(this);
+  }
+
+  #choose(batch: NodeBatch, leg: 0 | 1, label: string, faults: readonly Fault[]): Fault | undefined {
+    const chosen = this.together?.get(batch) ?? [];
+    this.together?.set(batch, chosen);
+    if (!(leg in chosen)) chosen[leg] = this.run.choose(label, faults);
+    return chosen[leg];
+  }
+
+  #send(name: string, args: ScriptCall['args'], settle: Settle, batch?: NodeBatch): void {
+    const { id, node, run } = this;
+    const [line, from, { identity }] = [this.#line, this.server.clock.name, node];
+    if (line === undefined) return void settle({ kind: 'fault', fault: CLOSED });
+    line.pending.add(settle);
+    const reset = (): void => run.send(() => line === this.#line && this.reconnect());
+    const answer = (reply: unknown): void => {
+      if (line !== this.#line) return void (batch && run.choose(`${id} runs a late ${summaryOf(batch, reply)}`));
+      const back = batch && this.#choose(batch, 1, `${id} > ${from} ${summaryOf(batch, reply)}`, ANSWER_FAULTS);
+      line.down(() => line === this.#line && line.pending.delete(settle) && settle({ kind: 'reply', reply }), back);
+      if (breaks(back)) reset();
+    };
+    const fault = batch && this.#choose(batch, 0, `${from} > ${id} ${name}`, REQUEST_FAULTS);
+    line.up(() => node.identity === identity && this.runScript(name, args, answer), fault);
+    if (breaks(fault)) reset();
+  }
+}
+
+function summaryOf(batch: NodeBatch, raw: unknown): string {
+  const reply = readBatchReply(batch, raw);
+  return `${batch.operation}: ${reply.kind === 'votes' ? reply.votes.map(({ kind }) => kind) : reply.kind}`;
+}

@@ -1,0 +1,58 @@
+import type { Kind } from './client.js';
+import { embedded } from './embedded.js';
+import type { LuaEngine } from './lua-engine.js';
+import { PostgresBackend } from './postgres.js';
+import { RedisBackend } from './redis.js';
+import type { Run } from './run.js';
+import type { Backend } from './servers.js';
+import type { SqlEngine } from './sql-engine.js';
+
+export interface Engines {
+  readonly sql: SqlEngine;
+  readonly lua: LuaEngine;
+}
+
+export const STORES = {
+  embedded: (run) => embedded(run, false),
+  'embedded-deferring': (run) => embedded(run, true),
+  postgres: (run, { sql }) => new PostgresBackend(run, sql, {}),
+  'postgres-deaf': (run, { sql }) => new PostgresBackend(run, sql, { isDeaf: true }),
+  'postgres-advisory': (run, { sql }) => new PostgresBackend(run, sql, { isAdvisory: true }),
+  'postgres-standby': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true }),
+  redis: (run, { lua }) => new RedisBackend(run, lua, {}),
+  'redis-together': (run, { lua }) => new RedisBackend(run, lua, { failsTogether: true }),
+  'redis-degraded': (run, { lua }) => new RedisBackend(run, lua, { isDegraded: true }),
+} satisfies Record<string, (run: Run, engines: Engines) => Backend>;
+
+export const KINDS = {
+  lock: { names: ['a'] },
+  read: { names: ['a'], isShared: true },
+  names: { names: ['a', 'b'] },
+  permit: { names: ['a'], permitsOf: 1 },
+  weight: { names: ['a'], permitsOf: 3, weight: 2 },
+  'minimum-hold': { names: ['a'], holdLeastMs: 500 },
+} satisfies Record<string, Kind>;
+
+/** `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. */
+export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release';
+
+/** What a client does with the lock, which it releases at the end. */
+export const PLANS = {
+  brief: ['acquire'],
+  try: ['try'],
+  idle: ['try', 'work', 'work', 'work', 'work'],
+  twice: ['acquire', 'release', 'acquire'],
+  extend: ['acquire', 'extend'],
+  early: ['acquire', 'extend', 'work', 'work', 'work'],
+  long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
+} satisfies Record<string, readonly Step[]>;
+
+/** A client, the servers that it lists, and its plan. The address `balancer` leads to servers 1 and 2 in turn. */
+export type Client = `${'session' | 'unary'}/${'1' | '2' | '12' | '21' | 'balancer'}/${keyof typeof PLANS}`;
+
+/** Clients that want one lock. They start in this order, each while the one before holds the lock. */
+export interface Scenario {
+  readonly store: keyof typeof STORES;
+  readonly kind: keyof typeof KINDS;
+  readonly clients: readonly Client[];
+}

@@ -1,0 +1,111 @@
+import assert from 'node:assert/strict';
+import { RecordedTelemetry, SETTINGS } from '#support/core-rig.js';
+import { SeededRandom } from '#support/seeded-random.js';
+import type { SimProcess } from '#support/sim-process.js';
+import type { ResourceKey } from '../../../server/src/core/names.js';
+import type { LeaseStore } from '../../../server/src/core/ports/index.js';
+import { ServerCore } from '../../../server/src/core/server-core.js';
+import { LeaseDirectory } from '../../../server/src/handlers/admin/lease-directory.js';
+import { Replicas } from '../../../server/src/handlers/admin/replicas.js';
+import { Revoker } from '../../../server/src/handlers/admin/revoker.js';
+import { Authorizer } from '../../../server/src/handlers/authorizer.js';
+import { type LockHandlers, lockHandlers } from '../../../server/src/handlers/locks/lock-handlers.js';
+import type { Keeper } from './oracle.js';
+import { ignore, type Run } from './run.js';
+
+/** The `--max-ttl` before an operator has raised it, and after it was lowered. */
+export const LOW_TTL_MS = 1_000;
+/** Long enough for a server to leave the rate limits of its first polls behind. */
+const START_MS = 150;
+
+/** A server process as its store sees it. */
+export interface Host {
+  readonly id: string;
+  readonly clock: SimProcess;
+  readonly random: SeededRandom;
+  readonly maxTtlMs: number;
+  /** Called when the process dies, to break its connections. */
+  readonly onExit: Set<() => void>;
+}
+
+/** The store of one run. It adds its own events to the run. */
+export interface Backend extends Keeper {
+  open(host: Host): LeaseStore;
+  /** Prepares the store, before the servers start. */
+  prepare?(servers: Servers): Promise<void>;
+}
+
+export interface Server extends Host {
+  readonly store: LeaseStore;
+  readonly core: ServerCore;
+  readonly locks: LockHandlers;
+}
+
+/** Randomness without jitter, so that the timers of different schedules fire at equal times. */
+export class SteadyRandom extends SeededRandom {
+  override unit(): number {
+    return 0.5;
+  }
+}
+
+/** The running servers of one run, by number. */
+export class Servers {
+  readonly #running = new Map<number, Server>();
+  #starts = 0;
+
+  constructor(
+    private readonly run: Run,
+    private readonly backend: Backend,
+  ) {}
+
+  at(number: number): Server {
+    return this.#running.get(number) ?? this.start(number, this.run.ttlMs);
+  }
+
+  /** Starts a server, and kills the one that had its number. */
+  start(number: number, maxTtlMs: number): Server {
+    this.kill(number);
+    this.#starts += 1;
+    const [clock, random] = [this.run.newProcess(`S${number}`), new SteadyRandom(this.#starts)];
+    const host = { id: `S${number}-${this.#starts}`, clock, random, maxTtlMs, onExit: new Set<() => void>() };
+    const store = this.backend.open(host);
+    const settings = {
+      ...SETTINGS,
+      serverId: host.id,
+      limits: { ...SETTINGS.limits, maxTtlMs, defaultTtlMs: maxTtlMs },
+    };
+    const core = new ServerCore(settings, { store, clock, random, telemetry: new RecordedTelemetry() });
+    const locks = lockHandlers({ core, clock, authorizer: new Authorizer(ignore), maxStreamsPerConnection: 100 });
+    const server = { ...host, store, core, locks };
+    this.#running.set(number, server);
+    return server;
+  }
+
+  kill(number: number): void {
+    const server = this.#running.get(number);
+    this.#running.delete(number);
+    server?.clock.kill();
+    for (const listener of server?.onExit ?? []) listener();
+  }
+
+  restartAll(maxTtlMs?: number): void {
+    for (const [number, server] of [...this.#running]) this.start(number, maxTtlMs ?? server.maxTtlMs);
+  }
+
+  /** Lets the servers connect, after which all must be able to grant. */
+  async ready(): Promise<void> {
+    await this.run.sleep(START_MS);
+    for (const { store } of this.#running.values()) assert.equal(store.nodes?.blockingReason(), undefined);
+  }
+}
+
+export function isAlive({ clock }: Host): boolean {
+  return clock.generation === 0;
+}
+
+/** Does what `holdfast revoke` does without `--now`. */
+export async function revoke({ clock, core, id, store }: Server, resource: ResourceKey): Promise<void> {
+  const reports = { receivesPeerMessages: () => true, reportInternalError: ignore, reportOldServer: ignore };
+  const directory = new LeaseDirectory(core, new Replicas({ serverId: id, peers: core.peers, clock, ...reports }));
+  await new Revoker(core, store.nodes, directory, clock).revoke(resource, false);
+}

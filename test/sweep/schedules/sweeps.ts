@@ -1,0 +1,135 @@
+import { type Client, KINDS, type Scenario, STORES } from './scenarios.js';
+import type { Choice } from './search.js';
+
+/** Scenarios, and the schedules that are enumerated for each. */
+export interface Sweep {
+  readonly title: string;
+  readonly scenarios: readonly Scenario[];
+  readonly choices: readonly Choice[];
+}
+
+type Store = Scenario['store'];
+type KindName = Scenario['kind'];
+type Cast = readonly Client[];
+
+const ALL_STORES = Object.keys(STORES) as Store[];
+const ALL_KINDS = Object.keys(KINDS) as KindName[];
+const SHARED: readonly Store[] = ['postgres', 'redis-together'];
+const BASIC: readonly Store[] = ['embedded', ...SHARED];
+const CHANGING: readonly Store[] = ['postgres-standby', 'redis-together'];
+
+const ANY_FAULT = /reset|delay|slow|hold|stray|flush/;
+const FAULT = /reset|hold|stray|flush/;
+const LOCAL_EVENT = /restart|away|purge|revoke|forget|lower-max-ttl|clock-back|wipe/;
+const EVENT = new RegExp(`${LOCAL_EVENT.source}|reconfigure|promote|failover|return`);
+
+const SESSION: Cast = ['session/1/brief'];
+const ALONE: readonly Cast[] = [SESSION, ['unary/1/try']];
+const IDLE: Cast = ['unary/1/idle'];
+const PAIRS: readonly Cast[] = [
+  ['unary/12/brief', 'session/1/brief'],
+  ['session/12/brief', 'unary/21/extend'],
+];
+const CROWDS: readonly Cast[] = [
+  ['session/12/twice', 'session/21/extend'],
+  ['unary/balancer/twice', 'unary/balancer/extend'],
+  ['session/balancer/long', 'unary/12/brief'],
+  ['unary/balancer/extend', 'session/1/brief', 'session/21/try'],
+];
+
+function each(stores: readonly Store[], kinds: readonly KindName[], casts: readonly Cast[]): readonly Scenario[] {
+  const all = stores.flatMap((store) => kinds.flatMap((kind) => casts.map((clients) => ({ store, kind, clients }))));
+  // The advisory scope has no read locks.
+  return all.filter(({ kind, store }) => store !== 'postgres-advisory' || kind !== 'read');
+}
+
+function sweep(title: string, scenarios: readonly Scenario[], ...choices: readonly (RegExp | Choice)[]): Sweep {
+  return { title, scenarios, choices: choices.map((among) => (among instanceof RegExp ? { among } : among)) };
+}
+
+function near(within: number, among: RegExp): Choice {
+  return { among, within };
+}
+
+/** What runs before every merge. */
+export const SWEEPS: readonly Sweep[] = [
+  sweep('one fault, with every kind of lock', each(BASIC, ALL_KINDS, ALONE), FAULT),
+  sweep('one fault in the advisory scope', each(['postgres-advisory'], ALL_KINDS, ALONE), ANY_FAULT),
+  sweep('one fault, with a waiter', each(BASIC, ['lock'], PAIRS), FAULT),
+  sweep(
+    'a reset and two more faults',
+    each(['embedded', 'postgres'], ['lock', 'read'], [SESSION]),
+    /reset/,
+    near(5, FAULT),
+    near(2, FAULT),
+  ),
+  sweep(
+    'two late messages, without notifications',
+    each(['postgres-deaf'], ['lock'], PAIRS.slice(0, 1)),
+    /stray/,
+    near(10, /hold/),
+    near(6, /flush/),
+  ),
+  sweep('one event', each([...BASIC, 'embedded-deferring'], ['lock'], [['unary/1/early']]), LOCAL_EVENT),
+  sweep('a lower TTL, with a waiter', each(BASIC, ['lock'], [['unary/1/early', 'session/1/brief']]), /lower-max-ttl/),
+  sweep('a new primary or key template', each(CHANGING, ['lock'], [['unary/1/long']]), /promote|failover|reconfigure/),
+  sweep(
+    'a changed TTL or clock, and another event',
+    each(SHARED, ['lock'], [IDLE]),
+    /lower-max-ttl|clock-back/,
+    near(2, /forget|wipe|purge/),
+  ),
+  sweep(
+    'a new primary or key template, and a late message',
+    each(CHANGING, ['lock'], [['unary/1/brief'], ['session/1/try']]),
+    /promote|reconfigure/,
+    near(4, /delay|hold/),
+  ),
+  sweep(
+    'a lossy failover while a client is away',
+    each(
+      ['postgres-standby'],
+      ['lock'],
+      [
+        ['unary/1/brief', 'unary/1/long'],
+        ['session/1/brief', 'unary/2/long'],
+      ],
+    ),
+    near(4, /away-A/),
+    near(1, /failover/),
+    near(1, /slow/),
+  ),
+];
+
+/** What is added every night. */
+export const NIGHTLY_SWEEPS: readonly Sweep[] = [
+  sweep('three faults', each(['embedded', 'postgres'], ['lock'], [SESSION]), FAULT, near(6, FAULT), near(5, FAULT)),
+  sweep('two faults, with every kind of lock', each(BASIC, ALL_KINDS, ALONE), FAULT, near(3, FAULT)),
+  sweep(
+    'a reset and two more faults on single nodes',
+    each(['redis-degraded'], ['read'], [SESSION]),
+    /reset/,
+    near(6, FAULT),
+    near(3, FAULT),
+  ),
+  sweep(
+    'two events at once',
+    each([...BASIC, 'postgres-standby'], ['lock'], [['session/1/try']]),
+    EVENT,
+    near(1, EVENT),
+  ),
+  sweep(
+    'an operator acts after a lossy failover',
+    each(['postgres-standby'], ['lock'], [['unary/1/brief', 'unary/1/long']]),
+    near(3, /away-A/),
+    near(1, /failover/),
+    near(1, /slow/),
+    near(30, /revoke|return/),
+  ),
+];
+
+/** The scenarios from which longer schedules are sampled, with every fault and event. */
+export const SAMPLED = ALL_STORES.map((store) => ({
+  store,
+  scenarios: each([store], ALL_KINDS, [...PAIRS, ...CROWDS]),
+}));
