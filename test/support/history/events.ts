@@ -34,6 +34,9 @@ export type OutcomeEvent =
       readonly operation: string;
       readonly token: string;
       readonly deadlineUs: number;
+      readonly isShared?: boolean;
+      /** Replaces the requested resource, to name the slot of a permit. */
+      readonly resource?: string;
     }
   /** The resource was held, the wait expired, or the request was cancelled. */
   | { readonly kind: 'denial'; readonly client: string; readonly operation: string }

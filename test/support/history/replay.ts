@@ -12,10 +12,13 @@ export interface ReplayOptions extends HistoryOptions {
 
 /** A grant with a recorded deadline. */
 class RecordedGrant implements Grant {
+  resource?: string;
+
   constructor(
     readonly token: bigint,
     public deadlineUs: number,
     private readonly now: () => number,
+    readonly isShared: boolean,
   ) {}
 
   remainingMs(): number {
@@ -131,8 +134,10 @@ class Player {
     if (operation === undefined) throw new RangeError(`${event.kind} of ${key}, which was never invoked`);
     switch (event.kind) {
       case 'grant': {
-        const grant = new RecordedGrant(BigInt(event.token), event.deadlineUs, () => this.#nowUs);
-        this.#grants.set(`${event.client} ${operation.resource} ${grant.token}`, grant);
+        const { deadlineUs, isShared = false, resource = operation.resource, token } = event;
+        const grant = new RecordedGrant(BigInt(token), deadlineUs, () => this.#nowUs, isShared);
+        if (resource !== operation.resource) grant.resource = resource;
+        this.#grants.set(`${event.client} ${resource} ${grant.token}`, grant);
         this.#history.granted(operation, grant);
         return;
       }

@@ -35,6 +35,23 @@ describe('the history checker', () => {
     });
   });
 
+  it('lets recorded readers and different slots overlap, but no reader with a writer and no equal slots', () => {
+    const overlaps = (...grants: readonly { isShared?: boolean; resource?: string }[]): boolean => {
+      const story = new Story();
+      for (const [index, grant] of grants.entries()) {
+        const id = String(index + 1);
+        story
+          .invoke(index, id)
+          .at(index, { kind: 'grant', client: id, operation: id, token: id, deadlineUs: 99, ...grant });
+      }
+      return story.broken().includes('S1/I3');
+    };
+    expect(overlaps({ isShared: true }, { isShared: true })).to.equal(false);
+    expect(overlaps({ isShared: true }, {})).to.equal(true);
+    expect(overlaps({ resource: 'r#0' }, { resource: 'r#1' })).to.equal(false);
+    expect(overlaps({ resource: 'r#0' }, { resource: 'r#0' })).to.equal(true);
+  });
+
   describe('I2: the fenced resource', () => {
     const held = (): Story => new Story().holds(0, 'a', 1).holds(2_000, 'b', 2);
 

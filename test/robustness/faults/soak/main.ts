@@ -1,6 +1,7 @@
 /**
  * `make soak`: injects random faults for MINUTES (default 5) into a store, its servers and their clients. STORE is
- * redlock (the default), sentinel, postgres or embedded. SEED=k repeats the faults, but not the processes' timing.
+ * redlock (the default), sentinel, postgres, advisory (PostgreSQL in that scope) or embedded. SEED=k repeats the faults,
+ * but not the processes' timing.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,11 +21,12 @@ const MAIN = fileURLToPath(new URL('./soak-main.ts', import.meta.url));
 const FOLDER = join(ROOT, 'build/soak');
 /** Extra time for startup, shutdown, settling and checking. */
 const OVERHEAD_MS = 400_000;
-/** A shared store's control needs only two contending servers; the embedded one needs a broken connection. */
+/** The advisory and embedded controls need a broken connection; the others need only two contending servers. */
 const CONTROL_MINUTES: Readonly<Record<StoreName, number>> = {
   redlock: 0.4,
   sentinel: 0.2,
   postgres: 0.4,
+  advisory: 1,
   embedded: 1,
 };
 const MOST_SEED = 1_000_000;
@@ -39,8 +41,8 @@ const group = new ProcessGroup<SoakEvent>();
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
 
 function storeOf(text: string): StoreName {
-  if (text === 'redlock' || text === 'sentinel' || text === 'postgres' || text === 'embedded') return text;
-  throw new RangeError(`STORE is ${text}; it can be redlock, sentinel, postgres or embedded`);
+  if (Object.hasOwn(CONTROL_MINUTES, text)) return text as StoreName;
+  throw new RangeError(`STORE is ${text}; it can be ${Object.keys(CONTROL_MINUTES).join(', ')}`);
 }
 
 function positive(name: string, text: string): number {

@@ -5,18 +5,20 @@ import { NO_HOLDER_CHECK, NO_HOLDER_CHECK_IN_SQL, NO_OWN_CLOCK } from '../scenar
 import type { SoakEvent, StoreName } from './result.js';
 import { Soak, type SoakControl } from './soak.js';
 
+const FREED_AT_DETACH: SoakControl = {
+  control: {
+    ...NO_OWN_CLOCK,
+    without: "keeping leases after a stream ends, and the client's own clock check",
+    edits: [...NO_OWN_CLOCK.edits, ...guard('no-freeing-at-detach')],
+  },
+  by: 'cut_door',
+};
 const CONTROLS: Readonly<Record<StoreName, SoakControl>> = {
   redlock: { control: NO_HOLDER_CHECK },
   sentinel: { control: NO_HOLDER_CHECK },
   postgres: { control: NO_HOLDER_CHECK_IN_SQL },
-  embedded: {
-    control: {
-      ...NO_OWN_CLOCK,
-      without: "keeping leases after a stream ends, and the client's own clock check",
-      edits: [...NO_OWN_CLOCK.edits, ...guard('no-freeing-at-detach')],
-    },
-    by: 'cut_door',
-  },
+  advisory: FREED_AT_DETACH,
+  embedded: FREED_AT_DETACH,
 };
 
 const [named = '', seed = '1', minutes = '1', folder = '', as = ''] = process.argv.slice(2);

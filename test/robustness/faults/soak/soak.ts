@@ -11,12 +11,14 @@ import { type Control, Stage } from '../harness/stage.js';
 import { seconds } from '../scenarios/scenario.js';
 import { sleepUntil } from '../scenarios/steps.js';
 import { Crowd, KEPT_TTL_MS, NAMES } from './crowd.js';
+import { EveryKind } from './every-kind.js';
 import { goLaunch, goWork } from './go-clients.js';
 import { type Inspection, Inspector } from './inspection.js';
 import { type LeakRow, leakRows, leaksOf } from './leaks.js';
 import { type Clocks, Nemesis } from './nemesis.js';
 import { NODE_STEP_MS, roundsOf } from './nemesis-plan.js';
 import type { SoakResult, StoreName } from './result.js';
+import { SoakDatabase } from './soak-database.js';
 import type { Fault, Round, Topology } from './strikes.js';
 
 /** The nodes persist their data, and a fault can wipe their disks. */
@@ -29,12 +31,13 @@ const CASTS: Readonly<Record<StoreName, Topology>> = {
   redlock: { nodes: 5, servers: 3, clients: 6 },
   sentinel: { group: GROUP, nodes: 3, servers: 3, clients: 6 },
   postgres: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
+  advisory: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
   embedded: { nodes: 0, servers: 1, clients: 6 },
 };
 /** Errors that a valid acquire may fail with under any fault. */
 const FAILURE_CODES = ['UnavailableError', 'WaitTimeoutError', 'LeaseLostError'];
 const GRACE_MS = 3_000;
-const SERVER_ARGS = ['--grace', `${GRACE_MS}ms`, '--drain-timeout', '2s'];
+const SERVER_ARGS = ['--grace', `${GRACE_MS}ms`, '--drain-timeout', '2s', '--http-listen', '127.0.0.1:0'];
 /** Time allowed for the last leftover state to expire. */
 const QUIET_MS = NODE_STEP_MS + 40_000;
 /** Length of the warm-up, which opens lazily created resources before the baseline is taken. */
@@ -66,11 +69,12 @@ export class Soak {
   readonly #heaps: number[] = [];
   readonly #baseline: Inspection[] = [];
   #crowd: Crowd | undefined;
+  #everyKind: EveryKind | undefined;
   #leaks: readonly LeakRow[] = [];
   #rounds = 0;
 
   constructor(
-    store: StoreName,
+    private readonly store: StoreName,
     private readonly seed: number,
     private readonly minutes: number,
     folder: string,
@@ -119,7 +123,7 @@ export class Soak {
 
   get #keysAllowed(): KeysAllowed {
     // The workload's resources, plus one per server for the FIFO check.
-    const names = (this.#crowd?.names ?? 0) + this.#topology.servers;
+    const names = (this.#crowd?.names ?? 0) + (this.#everyKind?.names ?? 0) + this.#topology.servers;
     return { names, ballotMs: BALLOT_MS + NODE_STEP_MS };
   }
 
@@ -132,17 +136,39 @@ export class Soak {
     const prober = await deployment.addClient('prober');
     await prober.connect(...deployment.clientProxies);
     const nemesis = new Nemesis(this.#topology, deployment, this.#stage, crowd, this.#clocks);
-    const endUs = nowUs() + this.minutes * 60_000_000;
-    for (const round of roundsOf(this.seed, this.#topology)) {
-      if (nowUs() >= endUs) break;
-      if (!this.#shows(round)) continue;
-      await this.#play(round, nemesis, deployment, prober);
-    }
+    const playRounds = async (): Promise<void> => {
+      const endUs = nowUs() + this.minutes * 60_000_000;
+      for (const round of roundsOf(this.seed, this.#topology)) {
+        if (nowUs() >= endUs) break;
+        if (this.#shows(round)) await this.#play(round, nemesis, deployment, prober);
+      }
+    };
+    await (this.control === undefined ? this.#withEveryKind(deployment, playRounds) : playRounds());
     await crowd.rest();
     if (this.control !== undefined) return;
     await this.#lines(deployment);
     await Promise.all([...deployment.clients, prober].map((client) => client.kill()));
     await this.#quiet(deployment);
+  }
+
+  /** Takes every kind of lock before, during and after the faults. On PostgreSQL, purges run meanwhile. */
+  async #withEveryKind(deployment: ProxiedDeployment, playRounds: () => Promise<void>): Promise<void> {
+    const database =
+      this.#topology.store === 'postgres'
+        ? new SoakDatabase(this.#stage, deployment.postgres.url('postgres'), this.store === 'advisory')
+        : undefined;
+    const everyKind = new EveryKind(this.#stage, deployment, database, this.seed);
+    this.#everyKind = everyKind;
+    try {
+      await everyKind.expectGrants();
+      await playRounds();
+      await everyKind.expectGrants();
+    } finally {
+      await everyKind.stop();
+    }
+    await database?.stop();
+    this.say(everyKind.summary);
+    if (database !== undefined) this.say(database.summary);
   }
 
   /** Whether to run a round. A control is short, so it runs only rounds with its fault. */
@@ -158,7 +184,7 @@ export class Soak {
     return this.#stage.deployment({
       ...this.#topology,
       ...(this.#topology.group && { maxTtlMs: KEPT_TTL_MS }),
-      serverArgs: SERVER_ARGS,
+      serverArgs: [...SERVER_ARGS, ...(this.store === 'advisory' ? ['--postgres-scope', 'advisory'] : [])],
       redis: { directives: REDIS_DIRECTIVES },
       redisEnv: (number) => nodes[number - 1]?.env ?? {},
       serverEnv: (number) => ({ ...servers[number - 1]?.env, ...inspected }),
