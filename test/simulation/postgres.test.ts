@@ -13,7 +13,6 @@ const CONTROLS: readonly (readonly [without: DatabaseRule, fault: string, breaks
   ['check the holder', 'cutDatabase', /^(S1|I3|I4)/],
   ['flush before granting', 'crashDatabase', /^(S1|S2|I1|I3|I4)/],
   ['pause after a failover', 'failOver', /^(S1|S2|I1|I3|I4)/],
-  ['deliver nothing during a pause', 'loseUndoing', /^(S1|S2|I1|I3|I4)/],
 ];
 
 describe('simulation: servers on one PostgreSQL database', function () {

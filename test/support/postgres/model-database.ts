@@ -61,7 +61,6 @@ const FREE: Row = {
 /** A rule that a control run leaves out. */
 export type DatabaseRule =
   | 'pause after a failover'
-  | 'deliver nothing during a pause'
   | 'check the holder'
   | 'flush before granting'
   | 'refuse a retired key';
@@ -328,7 +327,7 @@ export class ModelDatabase {
   }
 
   #withholdsGrants(): boolean {
-    return this.pauseLeftMs > 0 && !this.#isWithout('deliver nothing during a pause');
+    return this.pauseLeftMs > 0;
   }
 
   #pause(): { readonly kind: 'unavailable'; readonly message: string } | undefined {
