@@ -370,7 +370,8 @@ def _pass_call(fence: Grant | Mapping[str, int], namespace: str | None) -> tuple
             raise ValueError("invalid lease: a shared lease guards no writes; use an exclusive lease")
         # Each semaphore permit has its own token sequence, and therefore its own row.
         rows = [f"{name} (permit {slot})" for name in fence.names for slot in fence.slots] or fence.names
-        fence, namespace = dict.fromkeys(rows, fence.token), namespace or fence.namespace
+        namespace = namespace or fence.namespace
+        fence = dict.fromkeys(rows, fence.token)
     if not fence or not all(type(token) is int for token in fence.values()):
         raise ValueError("invalid fence: give a lease, or at least one name with an integer token")
     names, tokens = ", ".join(map(_literal, fence)), ", ".join(map(str, fence.values()))
