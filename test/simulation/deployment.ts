@@ -62,6 +62,8 @@ export interface SimDeployment {
   begin(): void;
   /** Called when a hold begins or may have been extended. */
   checkHold?(hold: Hold): void;
+  /** For how much more true time the store keeps a lease, or grants nothing in its place. */
+  keptMs?(hold: Hold): number;
   /** Whether the store still holds a lease. Omitted for stores in which a crash can briefly undo a release. */
   stands?(resource: string, token: bigint): boolean;
   /** Whether a documented limitation now allows holds to overlap for `forMs`. */

@@ -15,7 +15,7 @@ import type { SimNetwork } from './network.js';
 const USUAL_MS = { least: 0.1, most: 2 };
 /** The timeout of a database call. */
 const DEADLINE_MS = 300;
-/** A call that reaches the database later than this has no effect. */
+/** A grant that reaches the database later than this has no effect. No other call is slow enough to be refused. */
 const LATE_MS = 100;
 /** The loss rate of peer messages, until the last fault. */
 const LOST_HINTS = 0.1;
@@ -89,7 +89,7 @@ export class PostgresServer implements SimServer {
     const { generation } = process;
     const later = (): number => world.nowMs + random.between(USUAL_MS.least, this.slowestMs);
     return {
-      call: (run, lost) => {
+      call: (run, lost, grants) => {
         const sentMs = world.nowMs;
         let isOpen = true;
         const settle = (notify: () => void): void => {
@@ -99,7 +99,7 @@ export class PostgresServer implements SimServer {
         process.schedule(sentMs + DEADLINE_MS, undefined, () => settle(lost), generation);
         if (this.isCut === 'requests') return;
         world.at(later(), () => {
-          if (world.nowMs > sentMs + LATE_MS) return;
+          if (grants && world.nowMs > sentMs + LATE_MS) return;
           this.#answerDelayMs = 0;
           const received = run();
           if (this.isCut !== undefined) return;

@@ -1,8 +1,9 @@
 import { SETTINGS } from '#support/core-rig.js';
 import { findLeaks } from '#support/history/leaks.js';
+import type { Hold } from '#support/history/types.js';
 import { type DatabaseRule, ModelDatabase } from '#support/postgres/model-database.js';
 import type { SeededRandom } from '#support/seeded-random.js';
-import { keyParts, type ResourceKey } from '../../server/src/core/names.js';
+import { keyParts, type ResourceKey, resourceKey } from '../../server/src/core/names.js';
 import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from './deployment.js';
 import type { Outcome } from './outcome.js';
 import { PostgresServer } from './postgres-server.js';
@@ -98,6 +99,10 @@ class PostgresDeployment implements SimDeployment {
 
   begin(): void {
     for (const server of this.servers) server.start();
+  }
+
+  keptMs({ grant, resource }: Hold): number {
+    return this.#database.keptMs(resourceKey('default', resource), grant.token);
   }
 
   holdsMayOverlap(): boolean {

@@ -13,6 +13,7 @@ const CONTROLS: readonly (readonly [without: DatabaseRule, fault: string, breaks
   ['check the holder', 'cutDatabase', /^(S1|I3|I4)/],
   ['flush before granting', 'crashDatabase', /^(S1|S2|I1|I3|I4)/],
   ['pause after a failover', 'failOver', /^(S1|S2|I1|I3|I4)/],
+  ['pause after a failover', 'failOver', /^S3.* the store keeps it/],
 ];
 
 describe('simulation: servers on one PostgreSQL database', function () {
@@ -31,7 +32,7 @@ describe('simulation: servers on one PostgreSQL database', function () {
   });
 
   for (const [without, fault, breaks] of CONTROLS) {
-    it(`control: finds a violation without the rule "${without}"`, async () => {
+    it(`control: finds ${breaks} without the rule "${without}"`, async () => {
       for (let seed = 1; seed <= CONTROL_SEEDS; seed += 1) {
         const { violations } = await simulatePostgres(seed, {}, { without: [without], kinds: [fault] });
         if (violations.some((violation) => breaks.test(violation))) return;

@@ -74,6 +74,7 @@ class Simulation<Rule extends string, C extends Scenario> {
   #callers: readonly LockCaller[] = [];
   #watchers: readonly NameWatcher[] = [];
   /** Since when all servers have been able to reach the store and each other. */
+  #hasUnkeptLease = false;
   #calmFromMs = Number.POSITIVE_INFINITY;
   readonly #network: SimNetwork;
   readonly #polling: PollingChecker;
@@ -192,8 +193,27 @@ class Simulation<Rule extends string, C extends Scenario> {
 
   /** Advances time. Stops at the first violation, because later ones may be its consequences. */
   async #until(untilMs: number, isOver: () => boolean = () => false): Promise<void> {
-    const failed = (): boolean => !this.#goesOn && this.history.found.length > 0;
-    if (!failed()) await this.world.runUntil(untilMs, () => failed() || isOver());
+    const failed = (): boolean => !this.#goesOn && this.history.found.length > (this.#hasUnkeptLease ? 1 : 0);
+    if (failed()) return;
+    await this.world.runUntil(untilMs, () => {
+      this.#checkLeasesKept();
+      return failed() || isOver();
+    });
+  }
+
+  /** Reports the first lease that the store keeps for less time than its client. The run goes on, to show the harm. */
+  #checkLeasesKept(): void {
+    if (this.#deployment.keptMs === undefined || this.history.found.length > 0) return;
+    for (const hold of this.history.holds) {
+      const { client, grant, resource } = hold;
+      const reliedMs = grant.remainingMs() / (client as SimProcess).rate;
+      const keptMs = reliedMs > 0 ? Math.max(0, this.#deployment.keptMs(hold)) : 0;
+      if (keptMs >= reliedMs) continue;
+      const what = `${client.name} relies on ${resource} (${grant.token}) for ${reliedMs.toFixed(1)} ms`;
+      this.history.violated('S3', `${what}, and the store keeps it for ${keptMs.toFixed(1)} ms`, resource);
+      this.#hasUnkeptLease = true;
+      return;
+    }
   }
 
   /** Runs the periodic liveness checks. */

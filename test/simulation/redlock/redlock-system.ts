@@ -3,6 +3,7 @@ import { findLeaks } from '#support/history/leaks.js';
 import { findLeftoverKeys, type KeyLeft } from '#support/history/leftover-keys.js';
 import type { Hold } from '#support/history/types.js';
 import { RETIRED_PREFIX } from '#support/redlock/model-operations.js';
+import { sharersIn } from '#support/redlock/model-readers.js';
 import { ModelRedis } from '#support/redlock/model-redis.js';
 import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '#support/redlock/script-context.js';
 import type { SimProcess } from '#support/sim-process.js';
@@ -157,6 +158,21 @@ class RedlockDeployment implements SimDeployment {
     const key = this.#keys.keyOf(resourceKey('default', resource));
     const having = this.#redises.filter(({ keys }) => keys.get(key)?.endsWith(`:${token}`) === true);
     return having.length >= Math.max(...this.servers.map(({ store }) => store?.nodes.quorum ?? this.#quorum));
+  }
+
+  /** The quarantine stands in for a node that has lately lost its data. Other faults can end a lease early. */
+  keptMs({ grant, resource, sinceMs }: Hold): number {
+    const { clockFaults, evicts, isRebuilt, maxTtlMs } = this.parts.scenario;
+    if (evicts || isRebuilt || (clockFaults !== 'none' && clockFaults !== 'walls')) return Infinity;
+    const [key, suffix] = [this.#keys.keyOf(resourceKey('default', resource)), `:${grant.token}`];
+    const kept = this.#redises.map(({ clockUs, forgotMs, keys, rate }) => {
+      if (forgotMs > sinceMs - LONGER * maxTtlMs) return Number.MAX_VALUE;
+      const value = keys.get(key) ?? '';
+      const records = grant.isShared ? sharersIn(value, clockUs) : [{ value, endsUs: Infinity }];
+      const own = records.find((record) => record.value.endsWith(suffix));
+      return own === undefined ? 0 : Math.min(keys.expiresInMs(key), (own.endsUs - clockUs) / 1_000) / rate;
+    });
+    return kept.sort((one, other) => other - one)[this.#quorum - 1] ?? 0;
   }
 
   /** If a lease has a bare quorum, one node that loses its key early can free it. */

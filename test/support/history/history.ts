@@ -107,6 +107,10 @@ export class History {
     this.#seen = new WatchOrder(reporter, (resource, token) => this.#tokens.holderOf(resource, token));
   }
 
+  get holds(): Iterable<Hold> {
+    return this.#exclusion.holds;
+  }
+
   get violations(): readonly string[] {
     return this.found.map(({ text }) => text);
   }

@@ -30,6 +30,10 @@ export class MutualExclusion {
     private readonly checkHold: (hold: Hold) => void = () => undefined,
   ) {}
 
+  get holds(): Iterable<Hold> {
+    return this.#byGrant.values();
+  }
+
   get(grant: Grant): Hold | undefined {
     return this.#byGrant.get(grant);
   }

@@ -111,6 +111,13 @@ export class ModelDatabase {
       .sort((one, other) => (one.resource < other.resource ? -1 : 1));
   }
 
+  /** For how long the database keeps a lease, or grants nothing. A reader needs both of its records. */
+  keptMs(resource: ResourceKey, token: bigint): number {
+    const row = this.#row(resource);
+    const lease = (row.shares ?? [row]).find((each) => each.token === token);
+    return Math.max(this.pauseLeftMs, Math.min(row.expiresMs, lease?.expiresMs ?? 0) - this.nowMs());
+  }
+
   lockOf(resource: ResourceKey): NodeLock {
     const row = this.#row(resource);
     if (!this.#stands(row)) return { id: 'postgres', state: 'free' };

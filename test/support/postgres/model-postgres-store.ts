@@ -1,5 +1,5 @@
 import { MemoryInspection } from '../../../server/src/core/leases/memory-inspection.js';
-import { type ResourceKey, slotKeys } from '../../../server/src/core/names.js';
+import { type ResourceKey, sharedKey, slotKeys } from '../../../server/src/core/names.js';
 import type {
   AcquireAnswer,
   AcquireEntry,
@@ -28,13 +28,15 @@ import type { ModelDatabase } from './model-database.js';
 
 const UNANSWERED = 'the database has not answered';
 
+type AnyEntry = AcquireEntry | AdoptEntry | ExtendEntry | HandOffEntry | ReleaseEntry;
+
 /** One server's connection to the database. */
 export interface DatabaseLink {
   /**
    * Schedules `run` at the database and its returned callback at the server. On failure calls `lost`, although `run`
-   * may still execute.
+   * may still execute. The database refuses a call that `grants` if it is late.
    */
-  call(run: () => () => void, lost: () => void): void;
+  call(run: () => () => void, lost: () => void, grants?: boolean): void;
   /** Notifies other servers, best-effort. */
   announce(notify: (listener: StoreListener) => void): void;
 }
@@ -71,7 +73,7 @@ export class ModelPostgresStore implements LeaseStore {
 
   acquire(requests: readonly AcquireEntry[], answered: Answered<AcquireAnswer>): void {
     const failed = { kind: 'unavailable', message: UNANSWERED } as const;
-    this.#each(requests, claimed, (entry) => this.database.acquire(this.serverId, entry), failed, answered);
+    this.#each(requests, claimed, (entry) => this.database.acquire(this.serverId, entry), failed, answered, true);
   }
 
   freeSlots({ of, semaphore, waits }: SlotQuery, answered: (answer: SlotsAnswer) => void): void {
@@ -90,7 +92,7 @@ export class ModelPostgresStore implements LeaseStore {
 
   handOff(requests: readonly HandOffEntry[], answered: Answered<HandOffAnswer>): void {
     const failed = { kind: 'unavailable', message: UNANSWERED } as const;
-    this.#each(requests, only, (entry) => this.database.handOff(this.serverId, entry), failed, answered);
+    this.#each(requests, only, (entry) => this.database.handOff(this.serverId, entry), failed, answered, true);
   }
 
   adopt(requests: readonly AdoptEntry[], answered: Answered<AdoptAnswer>): void {
@@ -161,29 +163,39 @@ export class ModelPostgresStore implements LeaseStore {
   }
 
   /** Makes one call per entry, after all earlier calls on its resources have completed. */
-  #each<Entry, Answer>(
+  #each<Entry extends AnyEntry, Answer>(
     requests: readonly Entry[],
     resources: (entry: Entry) => readonly ResourceKey[],
     run: (entry: Entry) => Answer,
     failed: Answer,
     answered: Answered<Answer>,
+    grants = false,
   ): void {
     for (const [index, entry] of requests.entries()) {
       const notify = (answer: Answer): void => {
         this.#turns.leave(turn);
         answered(index, answer);
       };
-      const turn = this.#turns.enter(resources(entry), () =>
+      const turn = this.#turns.enter(orderedBy(entry, resources(entry)), () =>
         this.link.call(
           () => {
             const answer = run(entry);
             return () => notify(answer);
           },
           () => notify(failed),
+          grants,
         ),
       );
     }
   }
+}
+
+/** Like the real store, orders the calls of each reader by its token, and those without a token not at all. */
+function orderedBy(entry: AnyEntry, resources: readonly ResourceKey[]): readonly ResourceKey[] {
+  const mode = 'claims' in entry ? entry.claims[0]?.mode : 'mode' in entry && entry.mode;
+  if (mode !== 'shared') return resources;
+  const token = 'token' in entry ? entry.token : undefined;
+  return token === undefined ? [] : resources.map((resource) => sharedKey(resource, token));
 }
 
 function only({ resource }: { readonly resource: ResourceKey }): readonly ResourceKey[] {

@@ -56,6 +56,8 @@ export class ModelRedis {
   /** Writes that need memory are refused. */
   outOfMemory = false;
   evictedKeys = 0;
+  /** When the node last lost its data. */
+  forgotMs = Number.NEGATIVE_INFINITY;
   witness: Witness | undefined;
   #offsetMs: number;
   #rate: number;
@@ -139,6 +141,7 @@ export class ModelRedis {
   /** FLUSHALL: connections stay. */
   wipe(): void {
     this.keys.clear();
+    this.forgotMs = this.world.nowMs();
     this.witness?.forgot();
   }
 
@@ -160,8 +163,7 @@ export class ModelRedis {
     this.#life += 1;
     if (memory === 'kept') return;
     this.#history += 1;
-    this.keys.clear();
-    this.witness?.forgot();
+    this.wipe();
   }
 
   /** SIGSTOP: calls wait, and run at `resume`, even those whose sender has gone away. */
