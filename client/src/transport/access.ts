@@ -21,6 +21,27 @@ async function load<T>(what: string, get: () => T | PromiseLike<T>): Promise<T> 
   }
 }
 
+/**
+ * Keeps a closed channel from connecting. If an attempt has failed, grpc-js makes one more after the close, and never
+ * ends that connection. Each restart of a server would leave several of them. `TlsCredentials` refuse too.
+ */
+function refusingAfterClose(channelCredentials: ChannelCredentials): ChannelCredentials {
+  const create = channelCredentials._createSecureConnector.bind(channelCredentials);
+  channelCredentials._createSecureConnector = (...args) => {
+    const connector = create(...args);
+    let isClosed = false;
+    return {
+      ...connector,
+      waitForReady: () => (isClosed ? Promise.reject(new Error('the channel is closed')) : connector.waitForReady()),
+      destroy: () => {
+        isClosed = true;
+        connector.destroy();
+      },
+    };
+  };
+  return channelCredentials;
+}
+
 /** The channel credentials and call metadata of one connection. */
 export class ConnectionCredentials {
   private constructor(
@@ -36,7 +57,7 @@ export class ConnectionCredentials {
     const bearer = token && (await load('the access token', token));
     if (bearer !== undefined) metadata.set('authorization', `Bearer ${bearer}`);
     const encrypted = tls && (await load('the TLS settings', async () => new TlsCredentials(await tls(), target)));
-    return new ConnectionCredentials(target, encrypted ?? credentials.createInsecure(), metadata);
+    return new ConnectionCredentials(target, encrypted ?? refusingAfterClose(credentials.createInsecure()), metadata);
   }
 
   /** Converts a call's status, reporting TLS failures. `answered` is true if the call received a message. */

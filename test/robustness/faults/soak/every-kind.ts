@@ -82,11 +82,11 @@ export class EveryKind {
 
   async #work(api: Api, index: number, random: SeededRandom): Promise<void> {
     const name = `${api}-${index + 1}`;
-    // Stopping these proxies ends the client's connections before the servers' leak check, as killing a process does.
     const { clientProxies, servers } = this.deployment;
-    const addresses = api === 'unary' ? servers.map(({ httpUrl }) => new URL(httpUrl).host) : clientProxies;
-    const proxies = await Promise.all(addresses.map((address) => TcpProxy.start(address)));
-    const all = proxies.map(({ address }) => (api === 'unary' ? `http://${address}` : address));
+    // `fetch` cannot close its idle connections before the servers' leak check, so stopping these proxies does.
+    const hosts = api === 'unary' ? servers.map(({ httpUrl }) => new URL(httpUrl).host) : [];
+    const proxies = await Promise.all(hosts.map((host) => TcpProxy.start(host)));
+    const all = api === 'unary' ? proxies.map(({ address }) => `http://${address}`) : clientProxies;
     const targets = [...all.slice(index), ...all.slice(0, index)];
     const settings = { name, maxBackoffMs: 100, answerTimeoutMs: CALL_MS };
     await using session = api === 'session' ? await connect(targets, settings) : undefined;
@@ -105,7 +105,6 @@ export class EveryKind {
       if (wasGranted) this.#grants.set(kind, (this.#grants.get(kind) ?? 0) + 1);
       await sleepUntil(nowUs() + 1_000 * random.unit() * SHORT_MS);
     }
-    await session?.close();
     await Promise.all(proxies.map((proxy) => proxy.stop()));
   }
 
