@@ -128,7 +128,7 @@ export function sourceText(name: OptionName, source: Source): string {
 
 /** Variables that the `holdfast` CLI reads or passes to its child processes. */
 const CLI_VARIABLE =
-  /^HOLDFAST_((HTTP_)?SERVER|NAMESPACE|TLS|CA|TLS_SERVER_NAME|CLIENT_(CERT|KEY)|ACCESS_TOKEN(_FILE)?|TOKEN|LEASE_ID|OUTER_LEASE_IDS|NAME|KEY|SLOTS?|HANDLE|RUN_ID|TICK)$/;
+  /^HOLDFAST_((HTTP_)?SERVER|NAMESPACE|TLS|CA|TLS_SERVER_NAME|CLIENT_(CERT|KEY)|ACCESS_TOKEN(_FILE)?|TOKEN|SEQUENCER|LEASE_ID|OUTER_LEASE_IDS|NAME|KEY|SLOTS?|HANDLE|RUN_ID|TICK)$/;
 /** Variables that Kubernetes injects for services whose names begin with "holdfast". */
 const KUBERNETES_VARIABLE = /_(SERVICE_(HOST|PORT(_\w+)?)|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?)$/;
 const KUBERNETES_ADDRESS = /^(tcp|udp|sctp):/;
