@@ -4,6 +4,8 @@
  * ```ts
  * const deposit = unary(({ request }, signal) => client.using(`accounts/${request.account}`, { signal }, work));
  * ```
+ *
+ * @module @holdfast/client/grpc
  */
 
 export { type IdempotentUnaryOptions, idempotentUnary } from './idempotent-unary.js';
