@@ -59,9 +59,11 @@ export class RedisBackend implements Backend {
     await run.sleep(1);
     servers.kill(ADMIN);
     run.events.set('reconfigure', () => this.#changeTemplate(servers));
+    (this.#nodes[0] as Node).isUp = !this.setup.isDegraded;
+    // These events cost nodes their votes. A cluster without a quorum recovers only once all nodes answer.
+    if (this.setup.isDegraded) return;
     run.events.set('clock-back', () => this.#clock.stepWall(-run.ttlMs));
-    if (this.setup.isDegraded) (this.#nodes[0] as Node).isUp = false;
-    else for (const count of [1, 2]) run.events.set(`wipe-${count}`, () => this.#wipe(count));
+    for (const count of [1, 2]) run.events.set(`wipe-${count}`, () => this.#wipe(count));
   }
 
   open(server: Host): RedlockStore {
