@@ -101,9 +101,7 @@ export class Resumption {
         // Heartbeats on the new stream extend only the leases in `held`.
         held.add(request.id, lease.leaseId, outbox.lastId);
         if (validity !== undefined) this.leases.raise(lease, Number(validity.anchor), validity.durationMs);
-        // Sends an `extend` call that was waiting for the new stream, if there is one.
-        this.leases.sendExtend(lease);
-        return;
+        break;
       case IS_LOST:
       case IS_RELEASED:
         this.leases.lost(lease, 'expired');
@@ -112,6 +110,8 @@ export class Resumption {
         // Outcome unknown: the current deadline stands, and the server retries on every heartbeat.
         held.add(request.id, lease.leaseId, outbox.lastId);
     }
+    // Sends an `extend` call that was waiting for the new stream, if there is one. Nothing else would settle it.
+    this.leases.sendExtend(lease);
   }
 
   #givenUpResumed(request: SentRequest, { outcome }: ResumedLease): void {

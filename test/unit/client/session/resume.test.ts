@@ -91,6 +91,17 @@ describe('client: resume', () => {
     expect(lease.remainingMs()).to.be.greaterThan(29_000);
   });
 
+  it('repeats a pending extend call for such a lease (S5)', async () => {
+    const harness = await ClientHarness.connected();
+    const { lease, id } = await harness.hold('r');
+    lease.extend().catch(() => undefined);
+    await harness.clock.settle();
+    const stream = await harness.breakAndReconnect();
+    stream.resumed({ request: id, outcome: ResumedLease_Outcome.OUTCOME_UNKNOWN });
+    await harness.clock.settle();
+    expect(stream.sent('extend')).to.have.length(1);
+  });
+
   it('keeps the request id and queue position of a waiter', async () => {
     const harness = await ClientHarness.connected();
     const pending = harness.client.acquire('r', { waitMs: 10_000 });
