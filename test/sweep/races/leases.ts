@@ -131,6 +131,7 @@ export const LEASES: Subject<LeaseCall> = {
     'forget always': plain('forget', ['{default}', '{b}', 0], { ends: ({ name }) => name === 'b' }),
     lengthen_leases: plain('lengthen_leases', [HOUR_MS, CEILING_MS]),
     purge: plain('purge', ['', '', 10]),
+    grant_obstacle: plain('grant_obstacle', []),
   },
   // A reader lasts only as long as its name's row keeps writers out.
   contents: `select name, replace(coalesce(s.hash, l.hash)::text, '-', '') as hash, coalesce(s.token, l.token) as token,
