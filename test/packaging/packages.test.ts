@@ -21,7 +21,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'client',
-    /^(fetch|index|nestjs|node-cron|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|jobs|locks|middleware|nestjs|node-cron|once|postgres|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
+    /^(fetch|grpc|index|nestjs|node-cron|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|grpc|jobs|locks|middleware|nestjs|node-cron|once|postgres|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
   ],
   [
     'server',
