@@ -74,7 +74,6 @@ class Simulation<Rule extends string, C extends Scenario> {
   #callers: readonly LockCaller[] = [];
   #watchers: readonly NameWatcher[] = [];
   /** Since when all servers have been able to reach the store and each other. */
-  #hasUnkeptLease = false;
   #calmFromMs = Number.POSITIVE_INFINITY;
   readonly #network: SimNetwork;
   readonly #polling: PollingChecker;
@@ -83,6 +82,7 @@ class Simulation<Rule extends string, C extends Scenario> {
   readonly #random: SeededRandom;
   readonly #clockFaults: ClockFaults;
   #named = 0;
+  #hasUnkeptLease = false;
   readonly #goesOn: boolean;
   readonly #seed: number;
   /** The number of grants when the faults ended. */

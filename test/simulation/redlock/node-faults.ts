@@ -108,6 +108,7 @@ export class NodeFaults {
     if (!redis.keys.has(BOOKKEEPING.record)) return false;
     this.cluster.world.note(redis.id, 'has its clock leap far ahead and back');
     for (const key of redis.keys.keys()) if (redis.keys.expiresInMs(key) >= 0) redis.keys.delete(key);
+    redis.forgotMs = this.cluster.world.nowMs;
     redis.witness?.forgot();
     return true;
   }
