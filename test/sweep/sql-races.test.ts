@@ -125,7 +125,9 @@ describe('races of the SQL functions', function () {
       const hasThird = IS_NIGHTLY || state === 'absent';
       it(`keep the guarantees for ${subjectName} that are ${state}, with a commit at any step`, async () => {
         let lastStep = 0;
-        for (const committed of await changing()) {
+        const changes = await changing();
+        // No call changes a finished record on its own, but a race still might.
+        for (const committed of changes.length > 0 ? changes : names) {
           const thirds = hasThird ? await changing(committed) : [];
           for (const stopped of names) {
             for (let step = 1; ; step += 1) {
