@@ -172,6 +172,7 @@ export class TestServer implements AsyncDisposable {
     await Promise.all([server.close(), clock.advance(SETTLE_TIMEOUT_MS)]);
   }
 
+  /** Stops the server at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -28,6 +28,7 @@ export interface HttpProblem {
   readonly detail: string;
 }
 
+/** Options of an idempotent HTTP route. */
 export interface IdempotentOptions<Request>
   extends KeyOptions<Request>,
     Omit<OnceOptions<HttpAnswer>, 'fingerprint' | 'under'> {

@@ -45,10 +45,12 @@ export class HoldfastModule {
   /** Nest creates the module. */
   private constructor() {}
 
+  /** Configures the module with fixed options. */
   static forRoot(options: HoldfastModuleOptions): DynamicModule {
     return HoldfastModule.forRootAsync({ useFactory: () => options });
   }
 
+  /** Configures the module with options from a factory. */
   static forRootAsync({ imports = [], inject = [], useFactory }: HoldfastModuleAsyncOptions): DynamicModule {
     return {
       module: HoldfastModule as unknown as DynamicModule['module'],

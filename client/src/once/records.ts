@@ -72,6 +72,7 @@ export interface IntentAttempt extends IntentKey {
   readonly token: bigint;
 }
 
+/** Options for beginning an attempt in `IntentRecords`. */
 export interface BeginOptions {
   /** Identifies the request in at most 2 KiB; `''` if the caller gave no fingerprint. */
   readonly fingerprint: string;

@@ -30,6 +30,7 @@ export interface GuardingLease {
   readonly ttlMs?: number;
 }
 
+/** Options of the deprecated `guard` and `guardedTransaction`. */
 export interface GuardOptions extends TransactionOptions {
   /**
    * The only namespace whose rows are checked. Default: `default`, and then also the lease's namespace if it has another.
@@ -38,6 +39,7 @@ export interface GuardOptions extends TransactionOptions {
   readonly namespace?: string | undefined;
 }
 
+/** Options of `fence` and `fencedTransaction`. */
 export interface FenceOptions extends GuardOptions {
   /** The lock or semaphore that the sender of a sequencer must hold, or several locks. Required with a sequencer. */
   readonly name?: string | readonly string[] | undefined;

@@ -30,11 +30,13 @@ import {
 } from '../sql/transaction.js';
 import { PostgresRecords, type PostgresRecordsOptions } from './records.js';
 
+/** Options of `postgresOnce`, which apply to all its calls. */
 export interface PostgresOnceOptions extends PostgresRecordsOptions, Omit<TransactionOptions, 'signal'> {
   /** The namespace of the keys. It must equal that of any client that uses the same keys. Default: `default`. */
   readonly namespace?: string | undefined;
 }
 
+/** Options of one call that `postgresOnce` runs. */
 export interface PostgresOnceCallOptions
   extends Pick<OnceOptions<unknown>, 'fingerprint' | 'waitMs' | 'signal'>,
     Omit<TransactionOptions, 'signal'> {

@@ -25,6 +25,7 @@ const MAX_RESULT_BYTES = 65_536;
 /** How many expired records one purge deletes. One new key in 256 triggers a purge, so purging outpaces inserts. */
 const PURGE_BATCH = 1_000;
 
+/** Options of `postgresRecords`. */
 export interface PostgresRecordsOptions {
   /** How long a finished record is kept and replayed, in milliseconds; at least a minute. Default: 7 days. */
   readonly keepMs?: number | undefined;

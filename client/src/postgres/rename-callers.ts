@@ -3,6 +3,7 @@ import { rowsOf } from '../sql/database.js';
 import { textLiteral } from '../sql/sql-text.js';
 import { inTransaction, type Pool, type PooledClient } from '../sql/transaction.js';
 
+/** The result of `renameCallers`. */
 export interface RenamedCallers {
   /** The number of records that belonged to a renamed caller. */
   readonly renamed: number;

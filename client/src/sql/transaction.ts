@@ -11,6 +11,7 @@ const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] a
 const MARK = "set local holdfast.guard = 'on'";
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
+/** Options of a transaction that completes an idempotent operation. */
 export interface TransactionOptions {
   /**
    * Ends the transaction when a statement, or a pause between two, takes longer. Pass `lease.remainingMs()` to stop
@@ -36,6 +37,7 @@ export interface Pool<Client extends PooledClient> {
   connect(callback: never): unknown;
 }
 
+/** A connection from a `Pool`, such as pg's `PoolClient`. */
 export interface PooledClient {
   query(text: string): PromiseLike<unknown>;
   release(broken?: boolean): void;
