@@ -17,6 +17,9 @@ import { storedKey } from '../../../client/src/once/key.js';
 import { leaseName } from '../../../client/src/once/once.js';
 import { GUARD_SCHEMA } from '../../../client/src/postgres/guard-schema.js';
 
+/** The limit for a whole run of Python's tests. */
+const SUITE_MS = 8 * PATIENCE_MS;
+
 describe('the Python SDK', function () {
   this.timeout(4 * PATIENCE_MS);
   let server: ServerProcess;
@@ -47,14 +50,15 @@ client = holdfast.Client(sys.argv[2])`;
   async function passes(modules: readonly string[], env: Record<string, string>, interpreter = PYTHON): Promise<void> {
     const servers = { TEST_SERVER: server.address, TEST_GRPC_SERVER: server.address, TEST_HTTP_SERVER: server.httpUrl };
     const options = { cwd: join(ROOT, 'sdks/python/tests'), env: { ...process.env, ...servers, ...env } };
-    const report = await new PythonProgram(['-m', 'unittest', ...modules], options, interpreter).finish();
+    const suite = new PythonProgram(['-m', 'unittest', ...modules], options, interpreter);
+    const report = await suite.finish(undefined, SUITE_MS);
     expect(report).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n/m);
   }
 
   it('passes all its own tests, with a real server', async () => {
     const database = await (await sharedPostgres()).newDatabase();
     await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
-  }).timeout(8 * PATIENCE_MS);
+  }).timeout(SUITE_MS);
 
   it('passes the tests of its features over HTTP too', () =>
     passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl }));
