@@ -145,9 +145,11 @@ class Jobs(unittest.TestCase):
 
         client = self.enterContext(holdfast.Client("http://127.0.0.1:1"))
         for options in ({}, {"cron": "* * * * *"}, {"every": 1, "time_zone": "UTC"}, {"every": 1, "ttl": -1}):
-            self.assertRaises(ValueError, client.schedule, self.name, print, **options)
+            with self.assertLogs("holdfast", "ERROR"):
+                self.assertRaises(ValueError, client.schedule, self.name, print, **options)
         for work, options in ((later, {}), (lambda: 1, {}), (print, {"on_error": later}), (print, {"catch_up": 6})):
-            self.assertRaises(TypeError, client.schedule, self.name, work, every=1, **options)
+            with self.assertLogs("holdfast", "ERROR"):
+                self.assertRaises(TypeError, client.schedule, self.name, work, every=1, **options)
         client.close()
         self.assertRaisesRegex(holdfast.HoldfastError, "client closed", client.schedule, self.name, print, every=1)
 
