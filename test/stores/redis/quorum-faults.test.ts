@@ -9,7 +9,6 @@ import { StoreOperations } from '#support/stores/store-operations.js';
 import type { Clock } from '../../../server/src/core/ports/index.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import type { RedlockStore } from '../../../server/src/store/redlock/coordinator/redlock-store.js';
-import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 
 const TTL_MS = 30_000;
 const WAIT_MS = 15_000;
@@ -102,19 +101,6 @@ describe('the Redis store on five real nodes', () => {
       expect(await on.extend('r', 'r', token, TTL_MS)).to.equal('renewed');
     });
 
-    it('only shortens a lease that seems too long because the clocks were set back', async () => {
-      await extendUntilRepaired(await hold('r'));
-      const { lastGrant, latestExpiry } = nodeKeys('test');
-      await onNodes(ALL, async ({ client }) => {
-        for (const key of [lastGrant, latestExpiry]) await client.incrby(key, HOUR_MS * 1_000);
-        await client.pexpireat(lockKey('r'), (await client.pexpiretime(lockKey('r'))) + HOUR_MS);
-      });
-      expect((await store.nodes.forget(resource('r'), false)).kind).to.equal('refused');
-      for (const leftMs of await onNodes(ALL, ({ client }) => client.pttl(lockKey('r')))) {
-        expect(leftMs).to.be.within(TTL_MS / 2, 2 * TTL_MS);
-      }
-    });
-
     it('removes a live lease only by force, and then reports it as lost (E3)', async () => {
       const token = await hold('r');
       const refused = await store.nodes.forget(resource('r'), false);
@@ -145,36 +131,32 @@ describe('the Redis store on five real nodes', () => {
       expect(await Promise.all(results)).to.include('conflict');
     });
 
-    for (const [what, templates] of [
-      ['has changed', ['locks:{ns}:{name}']],
-      ['has changed and changed back', ['locks:{ns}:{name}', 'holdfast:{ns}:lock:{name}']],
-    ] as const) {
-      it(`grants nothing to a retried acquire after the key template ${what}`, async () => {
-        // This server's timers can be held back, so that its retry follows its reading of the new record.
-        let held: (() => void)[] | undefined;
-        const after: Clock['after'] = (ms, due) => systemClock.after(ms, () => (held ? held.push(due) : due()));
-        store = await cluster.openNew({ clock: { ...systemClock, after } });
-        const others = templates.map((keyTemplate) => cluster.open({ keyTemplate }));
-        const generationAt = ({ nodes }: RedlockStore, generation: number) =>
-          eventually(WAIT_MS, 'the record', () => nodes.members.generation === generation || undefined);
-        for (const other of others) await cluster.admitted(other, ALL.length);
-        await hold('warm');
-        held = [];
-        for (const [index, other] of others.entries()) {
-          // A read makes the server notice the previous change.
-          await other.inspection.holders([resource('r')]);
-          await generationAt(other, index + 1);
-          expect((await other.nodes.members.reconfigure([])).kind).to.equal('done');
-          await cluster.admitted(other, ALL.length);
-        }
-        const answer = on.acquire('r', grantee('r', { ttlMs: TTL_MS }));
-        await generationAt(store, others.length + 1);
-        const due = held;
-        held = undefined;
-        for (const run of due) run();
-        expect((await answer).kind).to.equal('unavailable');
-      });
-    }
+    it('grants nothing to a retried acquire after the key template has changed and changed back', async () => {
+      const templates = ['locks:{ns}:{name}', 'holdfast:{ns}:lock:{name}'];
+      // This server's timers can be held back, so that its retry follows its reading of the new record.
+      let held: (() => void)[] | undefined;
+      const after: Clock['after'] = (ms, due) => systemClock.after(ms, () => (held ? held.push(due) : due()));
+      store = await cluster.openNew({ clock: { ...systemClock, after } });
+      const others = templates.map((keyTemplate) => cluster.open({ keyTemplate }));
+      const generationAt = ({ nodes }: RedlockStore, generation: number) =>
+        eventually(WAIT_MS, 'the record', () => nodes.members.generation === generation || undefined);
+      for (const other of others) await cluster.admitted(other, ALL.length);
+      await hold('warm');
+      held = [];
+      for (const [index, other] of others.entries()) {
+        // A read makes the server notice the previous change.
+        await other.inspection.holders([resource('r')]);
+        await generationAt(other, index + 1);
+        expect((await other.nodes.members.reconfigure([])).kind).to.equal('done');
+        await cluster.admitted(other, ALL.length);
+      }
+      const answer = on.acquire('r', grantee('r', { ttlMs: TTL_MS }));
+      await generationAt(store, others.length + 1);
+      const due = held;
+      held = undefined;
+      for (const run of due) run();
+      expect((await answer).kind).to.equal('unavailable');
+    });
 
     it('bootstraps again only after the maximum TTL of a stopped server, which one node remembers', async () => {
       await cluster.close(await cluster.openNew(short));

@@ -474,8 +474,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: 'return true ?',
       },
     ],
-    tests: ['test/stores/redis/quorum-faults.test.ts'],
-    test: 'grants nothing to a retried acquire after the key template has changed',
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'a new primary or key template, and a late message',
   },
   {
     id: 'greatest-ttl-script',
@@ -499,7 +499,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
         replacement: '(latestExpiry - now)',
       },
     ],
-    test: 'only shortens a lease that seems too long because the clocks were set back',
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'a changed TTL or clock, and another event',
   },
   {
     id: 'founded-by-all',

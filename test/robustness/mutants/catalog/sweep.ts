@@ -6,8 +6,8 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a reset and two more faults': ['own-grant-replaced'],
   'two late messages, without notifications': ['postgres-hand-off-replay'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
-  'a changed TTL or clock, and another event': ['postgres-forget', 'greatest-ttl-script', 'forget-set-back-script'],
-  'a new primary or key template, and a late message': ['postgres-late-extension', 'old-key-template-retry'],
+  'a changed TTL or clock, and another event': ['postgres-forget', 'greatest-ttl-script'],
+  'a new primary or key template, and a late message': ['postgres-late-extension'],
   'a lossy failover while a client is away': ['pause-adoption'],
 };
 
