@@ -93,7 +93,7 @@ test-quick: build ## run the unit tests that need only Node.js
 test-stores: tools build ## run each store's own tests, beyond the contract
 	@scripts/build-releases && scripts/test stores
 
-test-simulation: build ## run the simulator and the fuzzers with fixed seeds
+test-simulation: tools build ## run the simulator and the fuzzers with fixed seeds
 	@scripts/test simulation
 
 test-sweep: tools build ## search schedules and SQL races for two holders; SWEEP=nightly searches further

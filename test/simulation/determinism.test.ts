@@ -6,15 +6,16 @@ import { text } from 'node:stream/consumers';
 import timers from 'node:timers';
 import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
+import { POSTGRES_SEEDS_FROM } from '#support/seed-ranges.js';
 import { digestOf } from './seed-digest.js';
 
 /** Covers both Redis and the embedded store. */
 const SEEDS = [1, 3];
 const OTHER_PLACE = { TZ: 'Pacific/Chatham', LANG: 'de_DE.UTF-8' };
 
-async function digestInChild(): Promise<string> {
+async function digestInChild(seeds = SEEDS): Promise<string> {
   const args = ['--import', './support/prefer-import.mjs', '--import', 'tsx', '--conditions', '@holdfast/source'];
-  const child = spawn(process.execPath, [...args, 'simulation/seed-process.ts', ...SEEDS.map(String)], {
+  const child = spawn(process.execPath, [...args, 'simulation/seed-process.ts', ...seeds.map(String)], {
     cwd: join(ROOT, 'test'),
     stdio: ['ignore', 'pipe', 'inherit'],
     env: { ...process.env, ...OTHER_PLACE },
@@ -74,5 +75,10 @@ describe('simulation: determinism', () => {
     expect(first.match(/lines, 0 violations/g)).to.have.length(SEEDS.length);
     expect(second).to.equal(first);
     expect(await digestInChild()).to.equal(first);
+  });
+
+  it('repeats a trace on PostgreSQL, whatever its scratch database has run before', async () => {
+    await digestOf(POSTGRES_SEEDS_FROM + 1);
+    expect(await digestInChild([POSTGRES_SEEDS_FROM])).to.equal(await digestOf(POSTGRES_SEEDS_FROM));
   });
 });

@@ -88,16 +88,6 @@ export class SimNetwork implements NetworkPorts {
     for (const connection of [...this.#live]) if (connection.client === client) this.#lose(connection, 'both', false);
   }
 
-  /** Breaks the streams of the client with this name. Its servers notice at once, and the client after `forMs`. */
-  interrupt(name: string, forMs: number): void {
-    for (const connection of [...this.#live].filter(({ client }) => client.name === name)) {
-      this.world.note('network', `interrupts ${name}`);
-      connection.lose('both');
-      connection.closeServer();
-      this.world.after(forMs, () => connection.closeClient(UNREACHABLE));
-    }
-  }
-
   /** Partitions a client from a server, including new streams. */
   sever(client: SimProcess, server: Reachable, random: SeededRandom): void {
     const direction = random.pick(DIRECTIONS);

@@ -1,12 +1,13 @@
 import { RecordedTelemetry } from '#support/core-rig.js';
 import type { PollingChecker } from '#support/history/polling-checker.js';
-import type { ModelDatabase } from '#support/postgres/model-database.js';
-import { type DatabaseLink, ModelPostgresStore } from '#support/postgres/model-postgres-store.js';
+import type { DatabaseLink } from '#support/postgres/virtual/virtual-connection.js';
+import type { VirtualDatabase } from '#support/postgres/virtual/virtual-database.js';
 import type { SeededRandom } from '#support/seeded-random.js';
 import type { SimProcess } from '#support/sim-process.js';
 import type { World } from '#support/world.js';
 import { ServerCore } from '../../server/src/core/server-core.js';
 import type { CoreSettings } from '../../server/src/core/session-api.js';
+import type { PostgresStore } from '../../server/src/store/postgres/postgres-store.js';
 import type { SimServer } from './deployment.js';
 import type { ActiveFaults } from './faults/active-faults.js';
 import type { SimNetwork } from './network.js';
@@ -15,8 +16,6 @@ import type { SimNetwork } from './network.js';
 const USUAL_MS = { least: 0.1, most: 2 };
 /** The timeout of a database call. */
 const DEADLINE_MS = 300;
-/** A grant that reaches the database later than this has no effect. No other call is slow enough to be refused. */
-const LATE_MS = 100;
 /** The loss rate of peer messages, until the last fault. */
 const LOST_HINTS = 0.1;
 
@@ -26,21 +25,19 @@ export interface PostgresServerParts {
   readonly process: SimProcess;
   readonly random: SeededRandom;
   readonly core: CoreSettings;
-  readonly database: ModelDatabase;
+  readonly database: VirtualDatabase;
   readonly polling: PollingChecker;
-  readonly neighbours: () => readonly PostgresServer[];
 }
 
-/** The real core on a model of PostgreSQL, in a process that can crash. */
-export class PostgresServer implements SimServer {
+/** The real core and PostgreSQL store, in a process that can crash. */
+export class PostgresServer implements SimServer, DatabaseLink {
   core: ServerCore | undefined;
   readonly fatal: readonly string[] = [];
   /** The database cannot be reached, or its answers do not come back. */
   isCut: 'requests' | 'answers' | undefined;
   /** The longest a message may take. */
   slowestMs = USUAL_MS.most;
-  #store: ModelPostgresStore | undefined;
-  #answerDelayMs = 0;
+  #store: PostgresStore | undefined;
 
   constructor(private readonly parts: PostgresServerParts) {}
 
@@ -52,10 +49,16 @@ export class PostgresServer implements SimServer {
     return this.core !== undefined;
   }
 
+  /** Why the server cannot grant, or does not hear the others. */
+  get problem(): string | undefined {
+    if (this.#store === undefined) return 'it is not running';
+    return this.#store.nodes.blockingReason() ?? this.#store.messagingFault;
+  }
+
   start(): void {
     const { polling, core, database, process, random, world } = this.parts;
     world.note(process.name, 'starts');
-    const store = new ModelPostgresStore(process.name, database, this.#link());
+    const store = database.openStore(this, { random, callDeadlineMs: DEADLINE_MS, maxTtlMs: core.limits.maxTtlMs });
     this.#store = store;
     this.core = new ServerCore(
       { ...core, serverId: process.runId },
@@ -79,41 +82,10 @@ export class PostgresServer implements SimServer {
     network.serverDied(this);
   }
 
-  /** Delays the answer to the call that the database is running, if it is this server's. */
-  delayAnswer(byMs: number): void {
-    this.#answerDelayMs = byMs;
-  }
-
-  #link(): DatabaseLink {
-    const { neighbours, process, random, world } = this.parts;
-    const { generation } = process;
-    const later = (): number => world.nowMs + random.between(USUAL_MS.least, this.slowestMs);
-    return {
-      call: (run, lost, grants) => {
-        const sentMs = world.nowMs;
-        let isOpen = true;
-        const settle = (notify: () => void): void => {
-          if (isOpen) notify();
-          isOpen = false;
-        };
-        process.schedule(sentMs + DEADLINE_MS, undefined, () => settle(lost), generation);
-        if (this.isCut === 'requests') return;
-        world.at(later(), () => {
-          if (grants && world.nowMs > sentMs + LATE_MS) return;
-          this.#answerDelayMs = 0;
-          const received = run();
-          if (this.isCut !== undefined) return;
-          process.schedule(later() + this.#answerDelayMs, undefined, () => settle(received), generation);
-        });
-      },
-      announce: (notify) => {
-        for (const other of neighbours()) {
-          const store = other.#store;
-          if (other === this || store === undefined || (random.chance(LOST_HINTS) && !this.parts.activeFaults.over))
-            continue;
-          other.process.schedule(later(), undefined, () => store.listener !== undefined && notify(store.listener));
-        }
-      },
-    };
+  delayMs(kind: 'request' | 'answer' | 'hint'): number | undefined {
+    const { activeFaults, random } = this.parts;
+    if (kind === 'request' ? this.isCut === 'requests' : this.isCut !== undefined) return undefined;
+    if (kind === 'hint' && random.chance(LOST_HINTS) && !activeFaults.over) return undefined;
+    return random.between(USUAL_MS.least, this.slowestMs);
   }
 }

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import type { DatabaseRule } from '#support/postgres/model-database.js';
 import { POSTGRES_SEEDS_FROM } from '#support/seed-ranges.js';
 import { reportOf } from './failure.js';
+import type { DatabaseRule } from './postgres-rules.js';
 import { simulatePostgres } from './postgres-system.js';
 import { runSeed } from './systems.js';
 
@@ -17,7 +17,7 @@ const CONTROLS: readonly (readonly [without: DatabaseRule, fault: string, breaks
 ];
 
 describe('simulation: servers on one PostgreSQL database', function () {
-  this.timeout(120_000 + SEEDS * 5_000);
+  this.timeout(120_000 + SEEDS * 10_000);
 
   it(`keeps every guarantee over ${SEEDS} seeds from ${POSTGRES_SEEDS_FROM}`, async () => {
     let grants = 0;

@@ -1,6 +1,9 @@
 /** Runs every n-th seed of a range and sends each summary to the parent. Arguments: first seed, end, n. */
 import { runSeed } from './systems.js';
 
+// The exit handlers stop PostgreSQL.
+process.once('SIGTERM', () => process.exit(1));
+
 const [first = 0, end = 0, step = 1] = process.argv.slice(2).map(Number);
 
 for (let seed = first; seed < end; seed += step) {

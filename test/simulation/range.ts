@@ -55,7 +55,7 @@ export async function runRange(first: number, seeds: number, seen: (summary: Sum
     await Promise.all(
       children.map(async (child) => {
         if (child.exitCode !== null || child.signalCode !== null) return;
-        child.kill('SIGKILL');
+        child.kill();
         await once(child, 'exit');
       }),
     );

@@ -1,7 +1,7 @@
-import type { DatabaseRule } from '#support/postgres/model-database.js';
 import { SeededRandom } from '#support/seeded-random.js';
 import { simulateEmbedded } from './embedded-system.js';
 import type { Outcome } from './outcome.js';
+import type { DatabaseRule } from './postgres-rules.js';
 import { simulatePostgres } from './postgres-system.js';
 import type { RunOptions, Sabotage } from './scenario.js';
 import {

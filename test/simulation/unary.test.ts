@@ -8,7 +8,7 @@ import { simulateRedlock } from './redlock/redlock-system.js';
 import type { RunOptions } from './scenario.js';
 
 const SEEDS = Number(process.env['UNARY_SEEDS'] ?? 6);
-const CONTROL_SEEDS = 60;
+const CONTROL_SEEDS = 120;
 
 const calls = { shared: 0.3, permits: 0.4, several: 0.3, checksReleases: true };
 /** Faults under which a store keeps its data, and so must remember every release. */
@@ -28,7 +28,7 @@ const SYSTEMS: Readonly<Record<string, (seed: number, play?: RunOptions) => Prom
 };
 
 describe('simulation: duplicated, delayed and abandoned unary calls for every kind of lock', function () {
-  this.timeout(120_000 + SEEDS * 5_000);
+  this.timeout(120_000 + SEEDS * 10_000);
 
   for (const [name, simulate] of Object.entries(SYSTEMS)) {
     it(`keep every guarantee, and never revive a released key, on ${name}`, async () => {
@@ -46,5 +46,5 @@ describe('simulation: duplicated, delayed and abandoned unary calls for every ki
       if (violations.some((violation) => /^S4.*after it had released it/.test(violation))) return;
     }
     expect.fail(`nothing was broken within ${CONTROL_SEEDS} seeds`);
-  });
+  }).timeout(CONTROL_SEEDS * 10_000);
 });

@@ -86,7 +86,7 @@ type OutgoingFrame = ClientFrame extends infer F ? (F extends ClientFrame ? Omit
 /** The server interface that a manual client needs. */
 export interface ManualClientServer {
   readonly core: ServerCore;
-  readonly clock: VirtualClock;
+  readonly clock: Pick<VirtualClock, 'nowMs'>;
 }
 
 /** A client driven frame by frame by the test. Records the frames that it receives. */

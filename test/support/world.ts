@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import type { SeededRandom } from './seeded-random.js';
 
 interface WorldEvent {
@@ -50,7 +51,10 @@ const STEPS_AT_A_TIME = 256;
 export class World {
   readonly trace: TraceLine[] = [];
   nowMs = 0;
+  /** The work of a real store, which must end before the next step. */
+  blocking: Promise<void> | undefined;
   #order = 0;
+  #steps = 0;
   readonly #events: WorldEvent[] = [];
   #turnTakers: TurnTaker[] = [];
 
@@ -82,32 +86,21 @@ export class World {
     return alarm;
   }
 
-  /** Runs events until `untilMs`, or until `isOver` returns true. */
-  runUntil(untilMs: number, isOver: () => boolean = () => false): Promise<void> {
-    return new Promise((resolve, reject) => {
-      let planned = 0;
-      let done = false;
-      const take = (): void => {
-        planned -= 1;
-        if (done) return;
-        try {
-          done = !this.step(untilMs, isOver);
-        } catch (error) {
-          done = true;
-          reject(error);
-        }
-        if (done) resolve();
-        else if (planned === 0) plan();
-      };
-      // Node settles all promises between two immediates.
-      const plan = (): void => {
-        while (planned < STEPS_AT_A_TIME) {
-          planned += 1;
-          setImmediate(take);
-        }
-      };
-      plan();
+  /** Stops the time while a real store works. */
+  block(work: Promise<void>): void {
+    assert.equal(this.blocking, undefined, 'a step may call a real store only once');
+    this.blocking = work.finally(() => {
+      this.blocking = undefined;
     });
+  }
+
+  /** Runs events until `untilMs`, or until `isOver` returns true. */
+  async runUntil(untilMs: number, isOver: () => boolean = () => false): Promise<void> {
+    do {
+      // Outside a promise, the first tick would come before the promises that are pending.
+      await this.blocking;
+      await new Promise(++this.#steps % STEPS_AT_A_TIME === 0 ? setImmediate : afterPromises);
+    } while (this.step(untilMs, isOver));
   }
 
   /** Runs one event or the end of a turn. Returns false when done. */
@@ -158,6 +151,11 @@ export class World {
     }
     this.#events[index] = last;
   }
+}
+
+/** A tick that a promise has queued runs after all other promises have settled. */
+export function afterPromises(resolve: (value?: unknown) => void): void {
+  process.nextTick(resolve);
 }
 
 function isBefore(left: WorldEvent, right: WorldEvent): boolean {

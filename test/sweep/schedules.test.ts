@@ -9,7 +9,7 @@ const { Connection } = await import('../../server/src/store/postgres/connection/
 const { LuaEngine } = await import('./schedules/lua-engine.js');
 const { play } = await import('./schedules/play.js');
 const { ignore, REQUEST_FAULTS, Run } = await import('./schedules/run.js');
-const { SqlEngine } = await import('./schedules/sql-engine.js');
+const { SqlEngine } = await import('#support/postgres/virtual/sql-engine.js');
 const { NIGHTLY_SWEEPS, SAMPLED, SWEEPS } = await import('./schedules/sweeps.js');
 
 const REPLAY = process.env['SCHEDULE'];
@@ -33,7 +33,7 @@ describe('schedules keep each lease, order the tokens and serve each waiter (S1,
   after(async () => {
     Connection.open = open;
     Error.stackTraceLimit = stackTraceLimit;
-    await Promise.all([engines.sql.stop(), engines.lua.stop()]);
+    await engines.lua.stop();
     console.log(`${played} schedules played`);
   });
 

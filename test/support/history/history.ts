@@ -249,11 +249,6 @@ export class History {
     this.#recovery.finish();
   }
 
-  /** Whether a client has received this grant. */
-  wasGranted(resource: string, token: bigint): boolean {
-    return this.#tokens.holderOf(resource, token) !== undefined;
-  }
-
   /** Records a violation that the scenario found itself. */
   violated(guarantee: string, what: string, resource?: string): void {
     this.#report(guarantee, what, this.scene.nowMs, resource);

@@ -15,7 +15,7 @@ export class Memo<Result> {
       done(result);
     };
     const known = this.#recent.get(key) ?? this.#older.get(key);
-    if (known === undefined) run.block(compute().then(keep));
+    if (known === undefined) run.world.block(compute().then(keep));
     else keep(known);
   }
 }

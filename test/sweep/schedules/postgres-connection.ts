@@ -1,13 +1,10 @@
+import { fixedAnswerTo, notificationsOf } from '#support/postgres/virtual/connection-statements.js';
+import type { SqlResult } from '#support/postgres/virtual/sql-engine.js';
 import type { ConnectionOptions } from '../../../server/src/store/postgres/connection/connection.js';
 import { ConnectionError, connectionError } from '../../../server/src/store/postgres/connection/connection-error.js';
 import type { Row, SqlCall } from '../../../server/src/store/postgres/sql-call.js';
 import { ANSWER_FAULTS, breaks, type Fault, type Pipe, REQUEST_FAULTS, type Run } from './run.js';
 import { type Host, isAlive } from './servers.js';
-import type { SqlResult } from './sql-engine.js';
-
-/** Statements about the connection itself, and the probe of commits, which get an empty answer. */
-const WITHOUT_EFFECT =
-  /pg_stat_activity|idle_session_timeout|listen holdfast|count_commit\(\$1, 0|^(begin|rollback|select 1)$/;
 
 /** The database host at the other end of a connection. */
 export interface Peer {
@@ -42,13 +39,10 @@ export class ScheduledConnection {
   }
 
   async ask(call: SqlCall): Promise<readonly Row[]> {
-    const { text, values } = call;
     if (this.isOver) throw new ConnectionError('the connection was closed', undefined);
-    if (text === 'select pg_backend_pid()') return [[this.id]];
-    if (WITHOUT_EFFECT.test(text)) return [];
-    if (!text.startsWith('select pg_notify')) return await this.#exchange(call);
-    const quoted = values[0]?.match(/"([^"\\]|\\.)*"/g) ?? [];
-    this.peer.notify(quoted.map((payload) => payload.slice(1, -1).replace(/\\(.)/g, '$1')));
+    const payloads = notificationsOf(call);
+    if (payloads === undefined) return fixedAnswerTo(call, this.id) ?? (await this.#exchange(call));
+    this.peer.notify(payloads);
     return [];
   }
 

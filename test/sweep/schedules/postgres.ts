@@ -1,4 +1,6 @@
 import { defaults } from '#support/postgres/postgres-stores.js';
+import { type Contents, type Database, keptUntilMs, READERS, timeOf } from '#support/postgres/virtual/contents.js';
+import type { SqlEngine, SqlResult, Transaction } from '#support/postgres/virtual/sql-engine.js';
 import type { SimProcess } from '#support/sim-process.js';
 import { keyParts, type ResourceKey } from '../../../server/src/core/names.js';
 import type { LeaseStore } from '../../../server/src/core/ports/index.js';
@@ -8,16 +10,17 @@ import { Connection, type ConnectionOptions } from '../../../server/src/store/po
 import { ConnectionError } from '../../../server/src/store/postgres/connection/connection-error.js';
 import { openPostgresStore } from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { SqlCall } from '../../../server/src/store/postgres/sql-call.js';
+import { Memo } from './memo.js';
 import type { Reliance } from './oracle.js';
 import { type Peer, ScheduledConnection } from './postgres-connection.js';
 import { ignore, type Run } from './run.js';
 import type { Backend, Host } from './servers.js';
-import type { Contents, Database, SqlEngine, SqlResult } from './sql-engine.js';
 
 /** For how long after a promotion a server may still use the old primary, if the guarantees' assumptions hold. */
 const DETECTION_MS = 2_700;
-const READERS = '00000000-0000-0000-0000-000000000000';
 const REFUSED = new ConnectionError('the connection was refused', undefined);
+
+const transactions = new Memo<Transaction>();
 
 export interface PostgresSetup {
   /** Servers receive no notifications from each other. */
@@ -88,13 +91,13 @@ export class PostgresBackend implements Backend {
     const [nowMs, { name }] = [this.#clock.wallMs(), keyParts(resource)];
     const lacksLocks = this.setup.isAdvisory && this.#primary.contents.rows('advisory').length < lease.resources.length;
     if (lacksLocks && !this.#hasLostLocks) return 0;
-    const untilMs = keptUntilMs(this.#primary, name, lease);
+    const untilMs = keptUntilMs(this.#primary, name, lease.token, lease.isShared);
     if (this.#primary === this.#first || !this.#first.isUp) return untilMs - nowMs;
     // The old primary can grant the name while it may be in use, and a return to it would revive a rival's lease.
     const row = this.#first.contents.rows('leases').find((each) => each['name'] === name);
     const isOwn = lease.isShared ? row?.['hash'] === READERS : Number(row?.['token']) === Number(lease.token);
     if (!isOwn && timeOf(row?.['expires_at']) > nowMs) return 0;
-    const freeMs = Math.max(nowMs, keptUntilMs(this.#first, name, lease));
+    const freeMs = Math.max(nowMs, keptUntilMs(this.#first, name, lease.token, lease.isShared));
     return Math.min(untilMs, freeMs < this.#promotedMs + DETECTION_MS ? freeMs : Infinity) - nowMs;
   }
 
@@ -119,7 +122,7 @@ export class PostgresBackend implements Backend {
   }
 
   #administer(machine: Machine, text: string, ...values: readonly string[]): void {
-    this.engine.execute(this.run, machine, { text, values }, this.#clock.wallMs(), '', ignore);
+    this.#transact(machine, { text, values }, this.#clock.wallMs(), '', ignore);
   }
 
   #connect(options: ConnectionOptions, onClosed: (error: ConnectionError) => void): ScheduledConnection {
@@ -150,29 +153,20 @@ export class PostgresBackend implements Backend {
 
   /** Leaves out what a call does not depend on, so that more calls are equal. One without values only reads. */
   #execute(machine: Machine, call: SqlCall, session: string, done: (result: SqlResult) => void): void {
-    const { engine, run } = this;
     if (call.values.length > 0) {
-      engine.execute(run, machine, call, this.#clock.wallMs(), call.text.includes('advisory') ? session : '', done);
+      this.#transact(machine, call, this.#clock.wallMs(), call.text.includes('advisory') ? session : '', done);
     } else {
       const contents = call.text.includes('holdfast.leases') ? machine.contents : machine.contents.state;
-      engine.execute(run, { contents, timeline: machine.timeline }, call, 0, '', done);
+      this.#transact({ contents, timeline: machine.timeline }, call, 0, '', done);
     }
   }
-}
 
-/** Returns when one host could grant the name to a rival. A reader needs both of its rows. */
-function keptUntilMs({ contents, timeline }: Database, name: string, { isShared, token }: Reliance): number {
-  const [state] = contents.rows('state');
-  // The first heartbeat on a new primary starts the pause, and nothing is granted before it.
-  if (Number(state?.['identity']?.split('/')[1]) !== timeline) return Infinity;
-  const endOf = (table: string, column: string, value: unknown): number =>
-    timeOf(contents.rows(table).find((row) => row['name'] === name && row[column] === value)?.['expires_at']);
-  const endMs = isShared
-    ? Math.min(endOf('leases', 'hash', READERS), endOf('shares', 'token', Number(token)))
-    : endOf('leases', 'token', Number(token));
-  return Math.max(endMs, timeOf(state?.['resumes_at']));
-}
-
-function timeOf(timestamp = ''): number {
-  return Date.parse(timestamp) || 0;
+  #transact(on: Database, call: SqlCall, atMs: number, session: string, done: (result: SqlResult) => void): void {
+    const key = `${on.contents.id} ${on.timeline} ${atMs} ${session} ${call.plan ?? call.text} ${call.values}`;
+    const execute = (): Promise<Transaction> => this.engine.execute(on, call, atMs, session);
+    transactions.get(this.run, key, execute, ({ contents, result }) => {
+      on.contents = contents;
+      done(result);
+    });
+  }
 }

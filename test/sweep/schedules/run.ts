@@ -1,7 +1,6 @@
-import assert from 'node:assert/strict';
 import { SeededRandom } from '#support/seeded-random.js';
 import { SimProcess } from '#support/sim-process.js';
-import { World } from '#support/world.js';
+import { afterPromises, World } from '#support/world.js';
 
 /**
  * What can happen to a message:
@@ -49,7 +48,6 @@ export class Run {
   disturbedMs = 0;
   readonly #seen = new Map<string, number>();
   readonly #held = new Set<() => void>();
-  #blocking: Promise<void> | undefined;
   #burst = { atMs: 0, messages: 0 };
 
   constructor(
@@ -139,12 +137,6 @@ export class Run {
     return new Promise((resolve) => void this.world.after(delayMs, resolve));
   }
 
-  /** Stops the time while a real store works. */
-  block(work: Promise<void>): void {
-    assert.equal(this.#blocking, undefined, 'a step may call a real store only once');
-    this.#blocking = work;
-  }
-
   /** Takes steps until `work` has ended or something is violated. Calls `check` after each. */
   async complete(work: Promise<unknown>, check: () => void): Promise<void> {
     let isDone = false;
@@ -156,8 +148,7 @@ export class Run {
     for (let steps = 0; !isDone && this.violation === undefined; steps += 1) {
       if (steps === MAX_STEPS) this.fail('the run does not end');
       this.world.step(Infinity, never);
-      if (this.#blocking !== undefined) await this.#blocking;
-      this.#blocking = undefined;
+      if (this.world.blocking !== undefined) await this.world.blocking;
       await new Promise(afterPromises);
       check();
     }
@@ -175,9 +166,4 @@ export function ignore(): undefined {
 
 function never(): boolean {
   return false;
-}
-
-/** A tick that a promise has queued runs after all other promises have settled. */
-function afterPromises(resolve: (value?: unknown) => void): void {
-  process.nextTick(resolve);
 }

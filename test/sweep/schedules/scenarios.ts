@@ -1,3 +1,4 @@
+import type { SqlEngine } from '#support/postgres/virtual/sql-engine.js';
 import type { Kind } from './client.js';
 import { embedded } from './embedded.js';
 import type { LuaEngine } from './lua-engine.js';
@@ -5,7 +6,6 @@ import { PostgresBackend } from './postgres.js';
 import { RedisBackend } from './redis.js';
 import type { Run } from './run.js';
 import type { Backend } from './servers.js';
-import type { SqlEngine } from './sql-engine.js';
 
 export interface Engines {
   readonly sql: SqlEngine;

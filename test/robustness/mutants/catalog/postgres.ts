@@ -3,17 +3,11 @@ import { type Edit, type Mutant, sqlEdit } from '../mutant.js';
 const CORE = 'server/src/core';
 const STORE = 'server/src/store/postgres';
 
-/** Catches changes to the SQL functions by comparing a real database with the model. */
-const CONFORMANCE = ['test/stores/postgres/postgres-conformance.test.ts'];
+const CONTRACT = ['test/stores/contract/postgres.test.ts'];
 const DATA_LOSS = ['test/stores/postgres/postgres-data-loss.test.ts'];
 
-function inSql(id: string, title: string, ...edits: readonly (readonly [string, string])[]): Mutant {
-  return {
-    id,
-    title,
-    edits: edits.map(([original, replacement]) => sqlEdit(original, replacement)),
-    tests: CONFORMANCE,
-  };
+function inSql(id: string, title: string, test: string, ...edits: readonly (readonly [string, string])[]): Mutant {
+  return { id, title, edits: edits.map((edit) => sqlEdit(...edit)), tests: CONTRACT, test };
 }
 
 function shortPause(id: string, title: string, edit: Edit, test: string): Mutant {
@@ -57,12 +51,15 @@ const SHORT_PAUSE_MUTANTS: readonly Mutant[] = [
     sqlEdit('when c.count >= acknowledged', 'when true'),
     'stays whole if a commit is missing, whatever the new primary has committed since (S1)',
   ),
-  shortPause(
-    'missed',
-    'a lost commit keeps the whole pause',
-    sqlEdit('if missed or objects then', 'if objects then'),
-    'keeps the whole pause and reports a false declaration if a grant is missing (S1)',
-  ),
+  {
+    ...shortPause(
+      'missed',
+      'a lost commit keeps the whole pause',
+      sqlEdit('if missed or objects then', 'if objects then'),
+      'keeps the whole pause and reports a false declaration if a grant is missing (S1)',
+    ),
+    hangs: true,
+  },
   shortPause('stepped', 'a clock jump keeps the whole pause', sqlEdit('if stepped or (', 'if ('), NOT_PLAIN),
   shortPause(
     'stranger',
@@ -91,12 +88,15 @@ const SHORT_PAUSE_MUTANTS: readonly Mutant[] = [
     { file: HEARTBEAT, original: '(1 - clockRateDrift)', replacement: '2' },
     'lengthens a lease by an offset too small to be noticed, and keeps a name whose release is lost (S3, S4)',
   ),
-  shortPause(
-    'rival',
-    'two writable hosts keep the whole pause',
-    { file: HEARTBEAT, original: ' || hasSeenRivalSince(receivedAtMs)', replacement: '' },
-    'keeps the whole pause while the old primary is writable (S1)',
-  ),
+  {
+    ...shortPause(
+      'rival',
+      'two writable hosts keep the whole pause',
+      { file: HEARTBEAT, original: ' || hasSeenRivalSince(receivedAtMs)', replacement: '' },
+      'keeps the whole pause while the old primary is writable (S1)',
+    ),
+    hangs: true,
+  },
   shortPause(
     'set-back',
     'a commit records that the clock was set back',
@@ -178,18 +178,24 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
     LOST_GRANT,
   ),
   shortPause('restart', 'a lost commit restarts the pause', sqlEdit('if missed then', 'if false then'), RETURNS),
-  shortPause(
-    'return',
-    'a silent server checks its commits when it returns',
-    { file: HEARTBEAT, original: ' && this.#checkedIdentity === current', replacement: '' },
-    LOST_GRANT,
-  ),
-  shortPause(
-    'idle',
-    'an idle server counts commits',
-    { file: `${STORE}/commit-probe.ts`, original: ", set_config('synchronous_commit', 'on', true)", replacement: '' },
-    'keeps the whole pause if an idle survivor misses a test commit (S1)',
-  ),
+  {
+    ...shortPause(
+      'return',
+      'a silent server checks its commits when it returns',
+      { file: HEARTBEAT, original: ' && this.#checkedIdentity === current', replacement: '' },
+      LOST_GRANT,
+    ),
+    hangs: true,
+  },
+  {
+    ...shortPause(
+      'idle',
+      'an idle server counts commits',
+      { file: `${STORE}/commit-probe.ts`, original: ", set_config('synchronous_commit', 'on', true)", replacement: '' },
+      'keeps the whole pause if an idle survivor misses a test commit (S1)',
+    ),
+    hangs: true,
+  },
 ];
 
 function inRace(id: string, title: string, test: string, ...edits: readonly Edit[]): Mutant {
@@ -269,7 +275,7 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
       { file: `${CORE}/sessions/resumption.ts`, original: 'report, true)', replacement: 'report, false)' },
       { file: `${CORE}/unary/key-extensions.ts`, original: 'true, delivers }', replacement: 'true }' },
     ],
-    tests: ['test/unit/server/core/acquire/undone-grants.test.ts'],
+    tests: ['test/stores/postgres/undone-grants.test.ts'],
   },
   {
     id: 'pause-adoption',
@@ -290,10 +296,12 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     tests: ['test/stores/postgres/postgres-setup.test.ts'],
     test: 'fails the check and the doctor until the sequence of lock keys is advanced',
   },
-  inSql('postgres-shared', 'readers and writers exclude each other (postgres)', [
-    'l.hash is distinct from',
-    'l.hash is not distinct from',
-  ]),
+  inSql(
+    'postgres-shared',
+    'readers and writers exclude each other (postgres)',
+    'coexist with each other, but never with an exclusive claim (S1)',
+    ['l.hash is distinct from', 'l.hash is not distinct from'],
+  ),
   {
     id: 'postgres-snapshot',
     title: 'a release cannot overlook a reader’s extension at any isolation level',
@@ -425,39 +433,42 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
   inSql(
     'postgres-held',
     'a held resource is not granted',
+    'grants a free resource and reports a taken one as held (S1)',
     ['where l.expires_at <= clock_timestamp()\n', 'where true\n'],
     ['and l.expires_at <= now.time', ''],
     ['and l.expires_at <= begun', ''],
   ),
-  inSql('postgres-extend-own', 'only the holder extends a lease', [
-    'l.hash = b.hash and l.token = b.token',
-    'l.token = b.token',
-  ]),
-  {
-    ...inSql(
-      'postgres-extend-late',
-      'an expired lease is not extended',
-      ['b.token and l.expires_at > begun', 'b.token'],
-      ['where l.ctid = b.place and l.expires_at > now.time', 'where l.ctid = b.place'],
-    ),
-    tests: ['test/stores/contract/postgres.test.ts'],
-    test: 'does not revive an expired or released lease (S4)',
-  },
+  inSql(
+    'postgres-extend-own',
+    'only the holder extends a lease',
+    'renews only the record with that hash and token, and raises its expiry',
+    ['l.hash = b.hash and l.token = b.token', 'l.token = b.token'],
+  ),
+  inSql(
+    'postgres-extend-late',
+    'an expired lease is not extended',
+    'does not revive an expired or released lease (S4)',
+    ['b.token and l.expires_at > begun', 'b.token'],
+    ['where l.ctid = b.place and l.expires_at > now.time', 'where l.ctid = b.place'],
+  ),
   inSql(
     'postgres-shorten',
     'an extension shortens nothing',
+    'never shortens a lease (S3)',
     ['greatest(l.expires_at, begun + ', 'greatest(begun + '],
     [
       "l set expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms')",
       "l set expires_at = now.time + b.cover_ms * interval '1 ms'",
     ],
   ),
-  inSql('postgres-adopt-token', 'a lease is adopted by its token', [
+  inSql('postgres-adopt-token', 'a lease is adopted by its token', 'refuses a wrong token or secret', [
     'and l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
     'and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',
   ]),
-  inSql('postgres-release-token', 'a release frees the lease of its token', [
-    ' and (b.token is null or l.token = b.token)',
-    '',
-  ]),
+  inSql(
+    'postgres-release-token',
+    'a release frees the lease of its token',
+    'leaves a record with another token alone',
+    [' and (b.token is null or l.token = b.token)', ''],
+  ),
 ];

@@ -83,6 +83,7 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/unit/wire/hostile-bytes.test.ts'],
     test: 'rejects ten thousand headers [H11]',
+    hangs: true,
   },
   {
     id: 'listen-deletes-files',
