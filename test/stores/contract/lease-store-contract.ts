@@ -6,6 +6,7 @@ import {
   extendEntry,
   grantee,
   hashOf,
+  LONG_TTL_MS,
   namesOf,
   releaseEntry,
   resource,
@@ -224,8 +225,8 @@ function describeExtend(subject: Subject): void {
 
     it('never shortens a lease (S3)', async () => {
       const token = await on.granted('a', grantee('h'));
-      expect(await on.extend('a', 'h', token, TTL_MS / 2)).to.equal('renewed');
-      await subject.passTime(TTL_MS - 1);
+      for (const ttlMs of [LONG_TTL_MS, TTL_MS]) expect(await on.extend('a', 'h', token, ttlMs)).to.equal('renewed');
+      await subject.passTime(LONG_TTL_MS - 1);
       expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'held' });
       expect(await on.extend('a', 'h', token)).to.equal('renewed');
     });

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { grantee, resource, TTL_MS } from '#support/stores/store-entries.js';
+import { grantee, LONG_TTL_MS, resource, TTL_MS } from '#support/stores/store-entries.js';
 import { expectRising, tokenOf } from '#support/stores/store-operations.js';
 import type { Subject } from './store-under-test.js';
 
@@ -36,9 +36,9 @@ export function describeAdopt(subject: Subject): void {
       await subject.passTime(TTL_MS / 2);
       await on.adopt('a', ['h'], token, grantee('h', { secret: 'h2' }));
       await subject.passTime(TTL_MS - 1);
-      await on.adopt('a', ['h2'], token, grantee('h', { secret: 'h3', ttlMs: 2 * TTL_MS }));
+      await on.adopt('a', ['h2'], token, grantee('h', { secret: 'h3', ttlMs: LONG_TTL_MS }));
       expect(await on.adopt('a', ['h3'], token, grantee('h', { secret: 'h4' }))).to.include({ kind: 'adopted' });
-      await subject.passTime(2 * TTL_MS - 1);
+      await subject.passTime(LONG_TTL_MS - 1);
       expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'held' });
     });
 
@@ -111,8 +111,8 @@ export function describeHandOff(subject: Subject): void {
     it('starts a full TTL', async () => {
       const first = await on.granted('a', grantee('h'));
       await subject.passTime(TTL_MS - 1);
-      await on.handedOff('a', { secret: 'h', token: first }, grantee('n'));
-      await subject.passTime(TTL_MS - 1);
+      await on.handedOff('a', { secret: 'h', token: first }, grantee('n', { ttlMs: LONG_TTL_MS }));
+      await subject.passTime(LONG_TTL_MS - 1);
       expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'held' });
     });
   });

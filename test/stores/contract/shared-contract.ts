@@ -6,6 +6,7 @@ import {
   extendEntry,
   grantee,
   hashOf,
+  LONG_TTL_MS,
   releaseEntry,
   TTL_MS,
 } from '#support/stores/store-entries.js';
@@ -40,6 +41,7 @@ export function describeShared(subject: Subject): void {
       expect(new Set(tokens)).to.have.property('size', 3);
       const held = await on.acquire('a', grantee('w'));
       expect(held).to.include({ kind: 'held', resource: claims('a')[0]?.resource });
+      expect(await release('a', 'r1', tokens[1])).to.equal('gone');
       expect(await release('a', 'r1', tokens[0])).to.equal('released');
       expect(await release('a', 'r1', tokens[0])).to.equal('gone');
       expect(await release('a', 'r2')).to.equal('released');
@@ -72,6 +74,24 @@ export function describeShared(subject: Subject): void {
       await on.granted('a', grantee('w'));
       expect(await extend('a', 'r2', long)).to.equal('lost');
     });
+
+    for (const call of ['extension', 'adoption']) {
+      it(`are lengthened, but neither shortened nor revived, by an ${call} (S3, S4)`, async () => {
+        const token = tokenOf(await share('a', grantee('r1')));
+        const keeps = async (ttlMs: number): Promise<boolean> => {
+          if (call === 'extension') return (await extend('a', 'r1', token, ttlMs)) === 'renewed';
+          const entry = { ...adoptEntry('a', ['r1'], token, grantee('r1', { ttlMs })), claims: shared('a') };
+          return (await on.batch.adopt([entry]))[0]?.kind === 'adopted';
+        };
+        expect([await keeps(LONG_TTL_MS), await keeps(TTL_MS)]).to.deep.equal([true, true]);
+        await subject.passTime(LONG_TTL_MS - 1);
+        expect(await on.acquire('a', grantee('w'))).to.include({ kind: 'held' });
+        expect(await keeps(TTL_MS)).to.equal(true);
+        await share('a', grantee('r2', { ttlMs: LONG_TTL_MS }));
+        await subject.pastExpiry();
+        expect(await keeps(TTL_MS)).to.equal(false);
+      });
+    }
 
     it('cannot be extended once the resource is sealed', async () => {
       const tokens = [tokenOf(await share('a', grantee('r1'))), tokenOf(await share('a', grantee('r2')))] as const;

@@ -18,6 +18,8 @@ import type {
 
 /** Much longer than a call takes on a busy machine. Tests reach expiry by advancing virtual time. */
 export const TTL_MS = 10_000;
+/** Exceeds `TTL_MS` by more than any tested store's clock margin, which would hide a smaller difference. */
+export const LONG_TTL_MS = 30_000;
 
 export function hashOf(secret: string): Hash {
   return createHash('sha256').update(secret).digest('hex').slice(0, 32) as Hash;
