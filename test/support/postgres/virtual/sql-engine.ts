@@ -21,6 +21,8 @@ const STAND_INS: readonly SqlEdit[] = [
   [/pg_(try_advisory_lock|advisory_unlock)\(/g, 'public.$1('],
   // The order of a batch's answers would depend on the plan, and so on earlier runs.
   [/string_agg\(entry::text, ' '/g, '$& order by entry'],
+  // Loading contents must fire no trigger.
+  [/enable always trigger/g, 'enable trigger'],
   // The purge takes every free row, however young.
   [/interval '10 min'/g, `interval '-1 s'`],
 ];
