@@ -44,8 +44,8 @@ class Ringing extends Alarm implements WorldEvent {
   }
 }
 
-/** The number of simulation steps per turn of Node's event loop. */
-const STEPS_AT_A_TIME = 256;
+/** The number of simulation steps per turn of Node's event loop. A call to a real store wastes the rest of a turn. */
+const STEPS_AT_A_TIME = 16;
 
 /** A deterministic discrete-event scheduler that owns true time. Each event's promises settle before the next event. */
 export class World {
@@ -54,7 +54,6 @@ export class World {
   /** The work of a real store, which must end before the next step. */
   blocking: Promise<void> | undefined;
   #order = 0;
-  #steps = 0;
   readonly #events: WorldEvent[] = [];
   #turnTakers: TurnTaker[] = [];
 
@@ -95,12 +94,31 @@ export class World {
   }
 
   /** Runs events until `untilMs`, or until `isOver` returns true. */
-  async runUntil(untilMs: number, isOver: () => boolean = () => false): Promise<void> {
-    do {
-      // Outside a promise, the first tick would come before the promises that are pending.
-      await this.blocking;
-      await new Promise(++this.#steps % STEPS_AT_A_TIME === 0 ? setImmediate : afterPromises);
-    } while (this.step(untilMs, isOver));
+  runUntil(untilMs: number, isOver: () => boolean = () => false): Promise<void> {
+    return new Promise((resolve, reject) => {
+      let planned = 0;
+      let done = false;
+      const take = (): void => {
+        planned -= 1;
+        if (done) return;
+        try {
+          done = this.blocking === undefined && !this.step(untilMs, isOver);
+        } catch (error) {
+          done = true;
+          reject(error);
+        }
+        if (done) resolve();
+        else if (planned === 0) Promise.resolve(this.blocking).then(plan, reject);
+      };
+      // Node settles all promises, and reports unhandled rejections, between two immediates.
+      const plan = (): void => {
+        while (planned < STEPS_AT_A_TIME) {
+          planned += 1;
+          setImmediate(take);
+        }
+      };
+      plan();
+    });
   }
 
   /** Runs one event or the end of a turn. Returns false when done. */
@@ -151,11 +169,6 @@ export class World {
     }
     this.#events[index] = last;
   }
-}
-
-/** A tick that a promise has queued runs after all other promises have settled. */
-export function afterPromises(resolve: (value?: unknown) => void): void {
-  process.nextTick(resolve);
 }
 
 function isBefore(left: WorldEvent, right: WorldEvent): boolean {

@@ -1,6 +1,6 @@
 import { SeededRandom } from '#support/seeded-random.js';
 import { SimProcess } from '#support/sim-process.js';
-import { afterPromises, World } from '#support/world.js';
+import { World } from '#support/world.js';
 
 /**
  * What can happen to a message:
@@ -166,4 +166,9 @@ export function ignore(): undefined {
 
 function never(): boolean {
   return false;
+}
+
+/** A tick that a promise has queued runs after all other promises have settled. */
+function afterPromises(resolve: (value?: unknown) => void): void {
+  process.nextTick(resolve);
 }

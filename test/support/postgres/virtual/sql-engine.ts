@@ -41,7 +41,7 @@ const ADVISORY_LOCKS = `create unlogged table holdfast.advisory (key bigint, ses
   end $$`;
 /** A server does not search a newer schema for missing parts, which would take most of a run's time. */
 const NEWER_SCHEMA = 'insert into holdfast.migrations (version, needs_server) values (9999, 1)';
-const TABLES = `select relname, relpersistence = 'u' from pg_class where relnamespace = 'holdfast'::regnamespace
+const TABLES = `select relname, relpersistence = 'p' from pg_class where relnamespace = 'holdfast'::regnamespace
   and relkind = 'r' and relname not in ('migrations', 'intents', 'lock_keys') order by 1`;
 const SETTINGS = `set virtual.ms = 0; set virtual.timeline = 1; set synchronous_commit = off; set jit = off;
   set plan_cache_mode = force_generic_plan`;
@@ -65,7 +65,7 @@ export interface Transaction {
 export class SqlEngine {
   initial = new Contents({});
   #loaded = this.initial;
-  #tables: readonly Row[] = [];
+  #tables: readonly { readonly name: string; readonly isLogged: boolean }[] = [];
   #calls = 0;
   /** The settings of the last call that committed. */
   #place = '';
@@ -83,10 +83,11 @@ export class SqlEngine {
   }
 
   async #createSchema(schema: string): Promise<void> {
-    this.#tables = (await this.#query([SETTINGS, schema, ADVISORY_LOCKS, NEWER_SCHEMA, TABLES])).at(-1) ?? [];
-    const dumps = this.#tables.map(([name]) => `(select json_agg(t order by t) from holdfast.${name} t)`);
+    const tables = (await this.#query([SETTINGS, schema, ADVISORY_LOCKS, NEWER_SCHEMA, TABLES])).at(-1) ?? [];
+    this.#tables = tables.map(([name, isLogged]) => ({ name: String(name), isLogged: isLogged === 't' }));
+    const dumps = this.#tables.map(({ name }) => `(select json_agg(t order by t) from holdfast.${name} t)`);
     const loads = this.#tables.map(
-      ([name]) => `alter table holdfast.${name} set unlogged, set (autovacuum_enabled = off);
+      ({ name }) => `alter table holdfast.${name} set unlogged, set (autovacuum_enabled = off);
         prepare clear_${name} as delete from holdfast.${name};
         prepare fill_${name} as insert into holdfast.${name}
           select * from json_populate_recordset(null::holdfast.${name}, $1)`,
@@ -98,14 +99,14 @@ export class SqlEngine {
 
   /** Returns what a standby has of these contents: nothing of the unlogged tables. */
   replicate({ tables }: Contents): Contents {
-    const unlogged = this.#tables.filter(([, isUnlogged]) => isUnlogged === 't');
-    return new Contents({ ...tables, ...Object.fromEntries(unlogged.map(([name]) => [name, '[]'])) });
+    const unlogged = this.#tables.filter(({ isLogged }) => !isLogged);
+    return new Contents({ ...tables, ...Object.fromEntries(unlogged.map(({ name }) => [name, '[]'])) });
   }
 
   /** Runs a call as one transaction. `session` owns the advisory locks that the call takes. */
   async execute({ contents, timeline }: Database, call: SqlCall, atMs: number, session = ''): Promise<Transaction> {
     if (++this.#calls % VACUUM_EVERY === 0)
-      await this.#query([`vacuum ${this.#tables.map(([name]) => `holdfast.${name}`)}`]);
+      await this.#query([`vacuum ${this.#tables.map(({ name }) => `holdfast.${name}`)}`]);
     const loads = Object.entries(contents.tables)
       .filter(([name, rows]) => this.#loaded.tables[name] !== rows)
       .map(([name, rows]) => `execute clear_${name}; execute fill_${name}(${pg.escapeLiteral(rows)})`);
@@ -120,12 +121,8 @@ export class SqlEngine {
       const [result = [], [dump] = []] = (await this.#query([...statements, 'execute dump'])).slice(-2);
       this.#place = place;
       const next = this.#read(dump);
-      const isFlushed =
-        dump?.at(-1) === 'on' &&
-        this.#tables.some(
-          ([name, isUnlogged]) => isUnlogged === 'f' && next.tables[`${name}`] !== contents.tables[`${name}`],
-        );
-      return { result, contents: next, isFlushed };
+      const changed = this.#tables.filter(({ name }) => next.tables[name] !== contents.tables[name]);
+      return { result, contents: next, isFlushed: dump?.at(-1) === 'on' && changed.some(({ isLogged }) => isLogged) };
     } catch (error) {
       // Only an error that the product's SQL raises on purpose is an answer.
       if (!(error instanceof pg.DatabaseError && error.routine === 'exec_stmt_raise')) throw error;
@@ -142,7 +139,7 @@ export class SqlEngine {
 
   /** A transaction that has written nothing has no dump. */
   #read(dump: Row | undefined): Contents {
-    const next = dump && new Contents(Object.fromEntries(this.#tables.map(([name], at) => [name, dump[at] ?? '[]'])));
+    const next = dump && new Contents(Object.fromEntries(this.#tables.map(({ name }, at) => [name, dump[at] ?? '[]'])));
     if (next?.equals(this.#loaded) === false) this.#loaded = next;
     return this.#loaded;
   }
