@@ -71,7 +71,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'lets a reader pass a multi-resource writer when another of its resources is taken (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 115,
+    firstSeed: SHARING_SEEDS_FROM + 179,
   },
   {
     id: 'nominees-behind-a-key',
@@ -441,7 +441,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
-    firstSeed: POSTGRES_SEEDS_FROM,
+    firstSeed: POSTGRES_SEEDS_FROM + 31,
   },
   {
     id: 'several-outdated',

@@ -18,7 +18,7 @@ const FAILOVER_TESTS = ['test/unit/server/store/redlock/coordinator/group/failov
 export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-majority',
-    firstSeed: SENTINEL_SEEDS_FROM + 10,
+    firstSeed: SENTINEL_SEEDS_FROM + 22,
     title: 'a majority of the Sentinels confirms the primary',
     edits: [{ file: WATCH, original: '2 * ids.size > opinions.length', replacement: 'ids.size > 0' }],
     test: 'needs a majority of the listed Sentinels for one address and epoch',
@@ -52,7 +52,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'a confirmation ends',
     edits: [{ file: WATCH, original: 'opinionOf(replies, askedMs +', replacement: 'opinionOf(replies, 1e9 +' }],
     test: 'stop using a primary T after the last confirmation, and say what the Sentinels do',
-    firstSeed: SENTINEL_SEEDS_FROM + 10,
+    firstSeed: SENTINEL_SEEDS_FROM + 22,
   },
   {
     id: 'group-confirmation-begins',
@@ -169,7 +169,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'no lease is extended while the old primary may be in use',
     edits: [{ file: SYNC, original: 'sinceMs + overlapMs(settings) +', replacement: 'sinceMs +' }],
     test: KEEPS,
-    firstSeed: SENTINEL_SEEDS_FROM + 12,
+    firstSeed: SENTINEL_SEEDS_FROM + 25,
   },
   {
     id: 'group-survivors-clock',

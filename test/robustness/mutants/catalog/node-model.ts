@@ -141,7 +141,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'extends, adopts and repairs, and never shortens an expiry',
-    firstSeed: 12,
+    firstSeed: 23,
   },
   {
     id: 'hand-off-owner-model',

@@ -335,7 +335,7 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never repairs beyond the lease’s expiry when a vote arrives late',
-    firstSeed: 39,
+    firstSeed: 215,
   },
   {
     id: 'store-outlasts',
