@@ -40,7 +40,7 @@ export interface Database {
   timeline: number;
 }
 
-/** Returns when a host grants again. The first heartbeat on a new primary starts the pause, and no grant precedes it. */
+/** Returns when a host grants again. A new primary's pause has no end until the first heartbeat sets one. */
 export function pausedUntilMs({ contents, timeline }: Database): number {
   const [state] = contents.rows('state');
   return Number(state?.['identity']?.split('/')[1]) === timeline ? timeOf(state?.['resumes_at']) : Infinity;
