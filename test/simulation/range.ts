@@ -2,6 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
+import { PATIENCE_MS } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
 import type { Outcome } from './outcome.js';
 
@@ -56,7 +57,9 @@ export async function runRange(first: number, seeds: number, seen: (summary: Sum
       children.map(async (child) => {
         if (child.exitCode !== null || child.signalCode !== null) return;
         child.kill();
-        await once(child, 'exit');
+        // A seed that never yields cannot handle the first signal.
+        const overdue = setTimeout(() => child.kill('SIGKILL'), PATIENCE_MS);
+        await once(child, 'exit').finally(() => clearTimeout(overdue));
       }),
     );
   }
