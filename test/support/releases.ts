@@ -56,4 +56,5 @@ export const V0_6 = new Release('0.6.0', 18);
 export const V0_7 = new Release('0.7.0', 18);
 export const V0_8 = new Release('0.8.0', 20);
 export const V0_9 = new Release('0.9.0', 21);
-export const RELEASES = [V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9] as const;
+export const V0_10 = new Release('0.10.0', 22);
+export const RELEASES = [V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10] as const;

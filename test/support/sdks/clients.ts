@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { ROOT } from '../project-root.js';
-import { V0_4, V0_5, V0_6, V0_7, V0_8, V0_9 } from '../releases.js';
+import { V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10 } from '../releases.js';
 
 /** The Python that has the built wheel on its path. */
 export const PYTHON = required('SDK_PYTHON');
@@ -54,6 +54,9 @@ const RELEASED = {
   'typescript-0.9.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_9.file('client/dist') } },
   'python-0.9.0': { ...CURRENT.python, env: { PYTHONPATH: V0_9.file('sdks/python/src') } },
   'go-0.9.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.9.0')] },
+  'typescript-0.10.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_10.file('client/dist') } },
+  'python-0.10.0': { ...CURRENT.python, env: { PYTHONPATH: V0_10.file('sdks/python/src') } },
+  'go-0.10.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.10.0')] },
 } satisfies Record<string, WorkerProgram>;
 
 export type Sdk = keyof typeof CURRENT | keyof typeof RELEASED;
