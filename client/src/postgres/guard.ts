@@ -108,8 +108,8 @@ export async function fencedTransaction<Client extends PooledClient, Result>(
  * @deprecated Use {@link fence}, which keeps a frozen holder from blocking its successor.
  * @throws LeaseLostError if the guard has seen a greater token.
  */
-export async function guard(database: Database, fence: Fence, options: GuardOptions = {}): Promise<void> {
-  await passGuard(database, fence, options, NO_LIMITS);
+export async function guard(database: Database, lease: Fence, options: GuardOptions = {}): Promise<void> {
+  await passGuard(database, lease, options, NO_LIMITS);
 }
 
 /**
