@@ -18,7 +18,7 @@ MUTANTS ?=
 VARIANTS ?=
 TEST_TOOLS := redis-server postgres pgbouncer pgpool promtool openssl curl ps strace gcc
 
-# Where scripts/install-tools puts programs.
+# Where scripts/tools/install-tools puts programs.
 export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-tools/bin
 
 .DEFAULT_GOAL := help
@@ -39,7 +39,7 @@ help help-all:
 
 node:
 	@command -v node >/dev/null || { echo 'Node.js is missing: install version 20.19 or later from https://nodejs.org' >&2; exit 1; }
-	@node scripts/check-node.cjs
+	@node scripts/compile/check-node.cjs
 
 install: $(INSTALLED) ### install the dependencies named in package-lock.json, unless they are there
 
@@ -51,17 +51,17 @@ $(INSTALLED): package-lock.json | node
 generate: $(GENERATED) ### generate only proto/gen
 
 generate-all: $(INSTALLED) ## regenerate every generated file; needs protoc, and Helm or micromamba
-	scripts/generate
+	scripts/generators/generate
 	scripts/build
 	node scripts/current-schema.mjs
-	scripts/list-chart-variables
-	go=$$(scripts/go-toolchain) && PATH=$$go:$$PATH node scripts/generate-openapi.mjs
-	scripts/generate-go-stubs
-	scripts/generate-python-sdk
-	manifest=$$(scripts/render-manifest) && printf '%s\n' "$$manifest" >ops/kubernetes/holdfast.yaml
+	scripts/generators/list-chart-variables
+	go=$$(scripts/tools/go-toolchain) && PATH=$$go:$$PATH node scripts/generators/generate-openapi.mjs
+	scripts/generators/generate-go-stubs
+	scripts/generators/generate-python-sdk
+	manifest=$$(scripts/generators/render-manifest) && printf '%s\n' "$$manifest" >ops/kubernetes/holdfast.yaml
 
-$(GENERATED): $(PROTOS) buf.yaml buf.gen.yaml scripts/generate | $(INSTALLED)
-	@scripts/generate
+$(GENERATED): $(PROTOS) buf.yaml buf.gen.yaml scripts/generators/generate | $(INSTALLED)
+	@scripts/generators/generate
 
 build: $(INSTALLED) ## compile what changed
 	@scripts/build
@@ -76,10 +76,10 @@ else
 endif
 
 docs: build ## write the reference of the TypeScript API to build/api
-	@scripts/api-docs
+	@scripts/generators/api-docs
 
 tools:
-	@scripts/install-tools $(TEST_TOOLS)
+	@scripts/tools/install-tools $(TEST_TOOLS)
 
 ##@ Tests that must pass before a merge
 
@@ -91,7 +91,7 @@ test-quick: build ## run the unit tests that need only Node.js
 	@scripts/test quick
 
 test-stores: tools build ## run each store's own tests, beyond the contract
-	@scripts/build-releases && scripts/test stores
+	@scripts/releases/build-releases && scripts/test stores
 
 test-simulation: tools build ## run the simulator and the fuzzers with fixed seeds
 	@scripts/test simulation
@@ -100,7 +100,7 @@ test-sweep: tools build ## search schedules and SQL races for two holders; SWEEP
 	@scripts/test sweep
 
 test-e2e: tools build ## run servers, clients, commands, examples and upgrades as real processes
-	@scripts/build-releases && scripts/test e2e
+	@scripts/releases/build-releases && scripts/test e2e
 
 test-console: tools build ## drive the web console in Chromium
 	@scripts/test console
@@ -122,13 +122,13 @@ test-overload: tools $(INSTALLED) ### send rushes of CALLERS=3000 callers to eac
 	@SDK_SUITE=robustness/overload scripts/test-sdks
 
 test-failover: tools $(INSTALLED) ### fail PostgreSQL over, also under a real Patroni, and check the history; installs Patroni
-	@scripts/test-failover
+	@scripts/checks/test-failover
 
 test-sentinel: tools build ### run all tests of Redis with Sentinel, with killed primaries and splits
-	@scripts/build-releases && scripts/test sentinel
+	@scripts/releases/build-releases && scripts/test sentinel
 
 test-install: tools $(INSTALLED) ### install everything that make dist builds outside the checkout, and take a lock with it; needs root
-	@BASE_IMAGE=stand-in scripts/dist
+	@BASE_IMAGE=stand-in scripts/packaging/dist
 	@cd test && BUILT=1 exec ../$(BIN)/mocha 'packaging/install/*.test.ts'
 
 coverage: $(INSTALLED) ### measure the line coverage of the unit, wire and contract tests, or of TESTS=; see build/coverage
@@ -149,7 +149,7 @@ faults: $(INSTALLED) ### run the fault scenarios with real processes, each with 
 
 soak: $(INSTALLED) ### run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=postgres, advisory, sentinel or embedded runs only its faults
 	@scripts/build
-	@PATH=$$(scripts/go-toolchain):$$PATH && cd test/e2e/sdks && \
+	@PATH=$$(scripts/tools/go-toolchain):$$PATH && cd test/e2e/sdks && \
 	  CGO_ENABLED=1 CC=gcc go build -race -buildvcs=false -o ../../../build/soak-client ./workers/soak
 ifeq ($(origin STORE),file)
 	@cd test && LIFE_MINUTES='$(or $(MINUTES),5)' SEED='$(SEED)' BUILT=1 ../$(BIN)/mocha robustness/daily-life.test.ts
@@ -188,14 +188,14 @@ fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 ##@ Measurements
 
 bench: $(INSTALLED) ### run the benchmarks on the Node.js of the image; needs micromamba
-	@scripts/stage build/staged && $(BIN)/tsc -b test
-	@tools=$$(scripts/conda-tools node) && PATH=$$tools:$$PATH npm run --silent bench -w test -- $(ARGS)
+	@scripts/packaging/stage build/staged && $(BIN)/tsc -b test
+	@tools=$$(scripts/tools/conda-tools node) && PATH=$$tools:$$PATH npm run --silent bench -w test -- $(ARGS)
 
 bench-sentinel: tools build ### measure the outage of a Redis failover, and a group's rate; ARGS=outage or rate selects one
 	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts $(ARGS)
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one
-	@scripts/stage build/staged && $(BIN)/tsc -b test
+	@scripts/packaging/stage build/staged && $(BIN)/tsc -b test
 	@node test/dist/bench/capacity/main.js $(ARGS)
 
 ##@ Demonstrations
@@ -215,13 +215,13 @@ payments: $(INSTALLED) ### run the payments example with a temporary PostgreSQL 
 ##@ Packages
 
 pack: $(INSTALLED) ## make the npm packages, in build/packages
-	@scripts/pack build/packages
+	@scripts/packaging/pack build/packages
 
 dist: $(INSTALLED) ### build the image, chart, executable and packages in build/dist; BASE_IMAGE=stand-in needs no registry
-	@scripts/dist
+	@scripts/packaging/dist
 
 release: $(INSTALLED) ### build the same for the tag that is checked out, in build/release, after comparing it with the last release
-	@scripts/release
+	@scripts/releases/release
 
 clean: ### remove what was built and installed; data directories stay
 	rm -rf build */dist node_modules

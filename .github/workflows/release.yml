@@ -55,7 +55,7 @@ jobs:
         with:
           name: release
           path: build/release
-      - run: scripts/publish
+      - run: scripts/releases/publish
         env:
           NPM_URL: https://registry.npmjs.org
           PYPI_URL: https://pypi.org

@@ -7,7 +7,7 @@ FROM --platform=$BUILDPLATFORM $BASE_IMAGE AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
 WORKDIR /source
 COPY . .
-RUN npm ci --ignore-scripts && scripts/pack /packages && rm -rf node_modules
+RUN npm ci --ignore-scripts && scripts/packaging/pack /packages && rm -rf node_modules
 RUN install_for() { npm install --global --ignore-scripts --prefix "/installed/$1" --cpu "$2" /packages/holdfast-server-*.tgz \
   /packages/holdfast-client-*.tgz; } && install_for amd64 x64 && install_for arm64 arm64 && mkdir /empty
 

@@ -1,4 +1,4 @@
-# Generated from ops/helm/holdfast by scripts/render-manifest: three replicas on PostgreSQL, with TLS and access tokens.
+# Generated from ops/helm/holdfast by scripts/generators/render-manifest: three replicas on PostgreSQL, with TLS and access tokens.
 # Create the secret as docs/operations/kubernetes.md shows, and set the image. Then add this line to `env`, because
 # otherwise every token may take any lock, revoke leases and administer the store:
 #   - { name: HOLDFAST_PERMISSIONS, value: /secrets/permissions }

@@ -10,7 +10,7 @@ export const DOCUMENT = join(ROOT, 'docs/internals/benchmark-results.md');
 export const DEVELOPER_DOCUMENT = join(ROOT, 'docs/internals/performance.md');
 export const CAPACITY = join(ROOT, 'docs/internals/capacity.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');
-export const CONDA_TOOLS = join(ROOT, 'scripts/conda-tools');
+export const CONDA_TOOLS = join(ROOT, 'scripts/tools/conda-tools');
 export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');
 export const PYTHON_SDK = join(ROOT, 'sdks/python/src');
 /** `CONDA_TOOLS` provides this program. */

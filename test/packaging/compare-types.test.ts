@@ -67,7 +67,7 @@ describe('the comparison of client types with a release', () => {
       const exports = changes.map(([name]) => [`./${name}`, { require: { types: `./dist/${name}/index.d.ts` } }]);
       writeFileSync(manifest, JSON.stringify({ exports: Object.fromEntries(exports) }));
       symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
-      await runNode('--import', 'tsx', 'scripts/compare-types.ts', folder, manifest, manifest);
+      await runNode('--import', 'tsx', 'scripts/checks/compare-types.ts', folder, manifest, manifest);
       const { stdout } = spawnSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', '.'], { cwd: folder, encoding: 'utf8' });
       const reported = new Set([...stdout.matchAll(/^(\S+?)(?:-index\.ts)?\(/gm)].map(([, name]) => name));
       expect([...reported], stdout).to.have.members(Object.keys(BREAKING));

@@ -82,7 +82,7 @@ describe('packages', () => {
     folder = await mkdtemp(join(tmpdir(), 'holdfast-packages-'));
     project = join(folder, 'project');
     await mkdir(project);
-    await run(ROOT, join(ROOT, 'scripts/pack'), folder);
+    await run(ROOT, join(ROOT, 'scripts/packaging/pack'), folder);
     const tarballs = (await readdir(folder)).filter((name) => name.endsWith('.tgz')).map((name) => `../${name}`);
     await writeFile(join(project, 'package.json'), '{ "private": true, "type": "module" }');
     // Install scripts are switched off: nothing may depend on them.

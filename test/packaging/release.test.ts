@@ -12,15 +12,15 @@ describe('make release', () => {
     execFileSync('git', ['-C', folder, ...who, ...args], { stdio: 'ignore' });
   };
   const refusal = (): string => {
-    const { status, stderr } = spawnSync(join(folder, 'scripts/release'), { encoding: 'utf8' });
+    const { status, stderr } = spawnSync(join(folder, 'scripts/releases/release'), { encoding: 'utf8' });
     expect(status).to.equal(1);
     return stderr;
   };
 
   before(() => {
     folder = mkdtempSync(join(tmpdir(), 'holdfast-release-'));
-    mkdirSync(join(folder, 'scripts'));
-    cpSync(join(ROOT, 'scripts/release'), join(folder, 'scripts/release'));
+    mkdirSync(join(folder, 'scripts/releases'), { recursive: true });
+    cpSync(join(ROOT, 'scripts/releases/release'), join(folder, 'scripts/releases/release'));
     writeFileSync(join(folder, 'package.json'), '{ "version": "1.2.3" }');
     writeFileSync(join(folder, 'CHANGELOG.md'), '## [1.2.3] - unreleased\n');
     git('init');

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { ROOT } from './project-root.js';
 import { type ServerOptions, type ServerProcess, startServer } from './server-process.js';
 
-/** A released version, as `scripts/build-releases` builds it. */
+/** A released version, as `scripts/releases/build-releases` builds it. */
 class Release {
   constructor(
     readonly version: string,
@@ -20,7 +20,7 @@ class Release {
   /** Returns the path of a file in the build. */
   file(path: string): string {
     const file = join(ROOT, 'build/releases', this.version, path);
-    if (!existsSync(file)) throw new Error(`${file} is missing: run scripts/build-releases`);
+    if (!existsSync(file)) throw new Error(`${file} is missing: run scripts/releases/build-releases`);
     return file;
   }
 

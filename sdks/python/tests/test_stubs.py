@@ -23,5 +23,5 @@ class Stubs(unittest.TestCase):
             self.assertEqual(
                 schema(generated),
                 schema(current[generated.name.replace("holdfast/rpc", "google/rpc")]),
-                "stale stubs: run scripts/generate-python-sdk and commit the result",
+                "stale stubs: run scripts/generators/generate-python-sdk and commit the result",
             )

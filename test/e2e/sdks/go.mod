@@ -34,7 +34,7 @@ replace holdfast => ../../../sdks/go
 
 replace holdfast/grpcdriver => ../../../sdks/go/grpcdriver
 
-// scripts/generate-go-stubs runs these. In the driver's own module, they would become dependencies of its users.
+// scripts/generators/generate-go-stubs runs these. In the driver's own module, they would become dependencies of its users.
 tool (
 	google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	google.golang.org/protobuf/cmd/protoc-gen-go

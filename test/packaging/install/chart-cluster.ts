@@ -20,8 +20,8 @@ export class Cluster {
 
   async start(): Promise<void> {
     const tools = [
-      await runIn(ROOT, 'scripts/conda-tools', 'kubernetes'),
-      await runIn(ROOT, 'scripts/conda-tools', 'helm'),
+      await runIn(ROOT, 'scripts/tools/conda-tools', 'kubernetes'),
+      await runIn(ROOT, 'scripts/tools/conda-tools', 'helm'),
     ];
     const kubeconfig = join(this.folder, 'kubeconfig');
     mkdirSync(join(this.folder, 'bin'));

@@ -20,13 +20,13 @@ describe('the Helm chart', function () {
 
   before(async () => {
     chart = artifact('holdfast-chart-*.tgz');
-    helmProgram = join(await runIn(ROOT, 'scripts/conda-tools', 'helm'), 'helm');
+    helmProgram = join(await runIn(ROOT, 'scripts/tools/conda-tools', 'helm'), 'helm');
   });
 
   it('passes helm lint, and is the source of the plain manifest', async () => {
     await helm('lint', '--strict', chart, ...sets('monitoring.enabled=true'));
     const manifest = readFileSync(join(ROOT, 'ops/kubernetes/holdfast.yaml'), 'utf8');
-    expect(await runIn(ROOT, 'scripts/render-manifest')).to.equal(manifest.trim());
+    expect(await runIn(ROOT, 'scripts/generators/render-manifest')).to.equal(manifest.trim());
   });
 
   const REFUSALS: Readonly<Record<string, string>> = {

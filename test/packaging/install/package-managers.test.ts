@@ -38,7 +38,9 @@ describe(`installing outside the checkout, on Node.js ${process.versions.node}`,
   const env = { ...process.env, YARN_CACHE_FOLDER: join(folder, 'yarn-cache') };
   const run = async (cwd: string, [program = '', ...args]: readonly string[]): Promise<string> => {
     // npm 12 does not run on Node.js 20.
-    const node = args.includes('npm@12.2.3') ? (await runIn(ROOT, 'scripts/conda-tools', 'node')) + delimiter : '';
+    const node = args.includes('npm@12.2.3')
+      ? (await runIn(ROOT, 'scripts/tools/conda-tools', 'node')) + delimiter
+      : '';
     const options = { cwd, env: { ...env, PATH: node + process.env['PATH'] }, maxBuffer: 2 ** 26 };
     return (await promisify(execFile)(program, args, options)).stdout;
   };

@@ -60,7 +60,7 @@ func main() {
 `;
 
 // Each test continues from the state that the previous one left.
-describe('scripts/publish, in a network that has only loopback', function () {
+describe('scripts/releases/publish, in a network that has only loopback', function () {
   this.timeout(600_000);
   const folder = suiteFolder();
   const checkout = join(folder, 'checkout');
@@ -85,7 +85,7 @@ describe('scripts/publish, in a network that has only loopback', function () {
     writeFileSync(join(folder, 'refuse'), refused);
     writeFileSync(join(folder, 'uploads'), '');
     const variables = Object.entries({ ...DESTINATIONS, ...CREDENTIALS, ...changes }).map((pair) => pair.join('='));
-    const result = await inside(checkout, ...variables, 'scripts/publish').then(
+    const result = await inside(checkout, ...variables, 'scripts/releases/publish').then(
       (output) => output.split('\n').at(-1) ?? '',
       (error: { stderr: string }) => `failed: ${error.stderr}`,
     );
@@ -112,8 +112,8 @@ describe('scripts/publish, in a network that has only loopback', function () {
 
   before(async () => {
     requireTools('docker-registry', 'ip');
-    path = `${await runIn(ROOT, 'scripts/release-tools', 'gh', 'jq', 'skopeo')}:${process.env['PATH']}`;
-    path = `${await runIn(ROOT, 'scripts/go-toolchain')}:${path}`;
+    path = `${await runIn(ROOT, 'scripts/tools/release-tools', 'gh', 'jq', 'skopeo')}:${process.env['PATH']}`;
+    path = `${await runIn(ROOT, 'scripts/tools/go-toolchain')}:${path}`;
     goCache = await runIn(ROOT, 'env', `PATH=${path}`, 'go', 'env', 'GOCACHE');
     writeFileSync(join(folder, 'package.json'), '{}');
     await runIn(folder, 'npm', 'install', '--ignore-scripts', '--no-audit', 'verdaccio@6.1.6');

@@ -71,7 +71,9 @@ describe('package manifests', () => {
   it('come with an OpenAPI description of the current proto files', () => {
     const { info } = JSON.parse(readFileSync(join(ROOT, 'proto/openapi.json'), 'utf8'));
     const hash = createHash('sha256').update(readFileSync(join(ROOT, 'proto/gen/holdfast.binpb')));
-    expect(info['x-descriptor-sha256'], 'run node scripts/generate-openapi.mjs').to.equal(hash.digest('hex'));
+    expect(info['x-descriptor-sha256'], 'run node scripts/generators/generate-openapi.mjs').to.equal(
+      hash.digest('hex'),
+    );
   });
 
   it('have a version that is in the changelog', () => {

@@ -50,7 +50,7 @@ describe('the fencing recipes for other stores', function () {
 
   before(async function () {
     this.timeout(1_200_000);
-    tools = (await run('scripts/conda-tools', 'fencing')).trim();
+    tools = (await run('scripts/tools/conda-tools', 'fencing')).trim();
     cpSync(join(ROOT, 'test/e2e/examples/fencing/drivers'), FOLDER, { recursive: true });
     await run(
       'sh',

@@ -1,6 +1,6 @@
 /** How an application uses a library, as source text that sees the database's `url`. */
 interface Library {
-  /** A package that needs a newer Node.js, so that only `scripts/test-newest-libraries` installs it. */
+  /** A package that needs a newer Node.js, so that only `scripts/checks/test-newest-libraries` installs it. */
   readonly onlyWith?: string;
   /** The value of `db`. */
   readonly open: string;

@@ -1,0 +1,56 @@
+// Builds the `holdfast` command as one file that contains the Node.js that runs this script. Needs a build of the client.
+// usage: node scripts/packaging/build-executable.mjs <folder for the archive> [<architecture> <this version of Node.js for it>]
+import { execFileSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import { inject } from 'postject';
+import { bundleCli, licenceOf } from './bundle.mjs';
+
+const ROOT = join(import.meta.dirname, '../..');
+const [folderArgument, architecture = process.arch, runtime = process.execPath] = process.argv.slice(2);
+/** The marker that tells Node.js to run the embedded program. */
+const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
+
+const [major, minor] = process.versions.node.split('.').map(Number);
+// Earlier versions silently ignore `execArgvExtension`.
+const isTooOld = major < 24 || (major === 24 && minor < 7);
+if (isTooOld || process.platform !== 'linux' || String(process.config.variables.node_shared) === 'true') {
+  throw new Error(
+    'unsuitable Node.js: the executable needs a self-contained 24.7 or later for Linux, as from nodejs.org',
+  );
+}
+
+function nodeLicence() {
+  const prefix = dirname(dirname(process.execPath));
+  const node = [prefix, join(prefix, 'share/doc/nodejs')].find((folder) => fs.existsSync(join(folder, 'LICENSE')));
+  if (node === undefined) throw new Error(`licence missing: no LICENSE of Node.js below ${prefix}`);
+  return licenceOf('Node.js', node);
+}
+
+const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
+const work = fs.mkdtempSync(join(tmpdir(), 'holdfast-executable-'));
+try {
+  const [main, output, config, executable] = ['main.cjs', 'blob', 'sea.json', 'holdfast'].map((name) =>
+    join(work, name),
+  );
+  const licences = await bundleCli('main.js', main);
+  // NODE_OPTIONS is meant for the command that `holdfast` runs.
+  const settings = { main, output, disableExperimentalSEAWarning: true, execArgvExtension: 'none' };
+  fs.writeFileSync(config, JSON.stringify(settings));
+  execFileSync(process.execPath, ['--experimental-sea-config', config], { stdio: ['ignore', 'ignore', 'pipe'] });
+  fs.copyFileSync(runtime, executable);
+  fs.chmodSync(executable, 0o755);
+  await inject(executable, 'NODE_SEA_BLOB', fs.readFileSync(output), { sentinelFuse: FUSE });
+
+  fs.copyFileSync(join(ROOT, 'LICENSE'), join(work, 'LICENSE'));
+  fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), [nodeLicence(), ...licences].join('\n'));
+  const archive = resolve(
+    folderArgument,
+    `holdfast-${readJson(join(ROOT, 'package.json')).version}-linux-${architecture}.tar.gz`,
+  );
+  const files = ['holdfast', 'LICENSE', 'THIRD-PARTY-LICENSES'];
+  execFileSync('tar', ['--create', '--gzip', '--owner=0', '--group=0', '--file', archive, ...files], { cwd: work });
+} finally {
+  fs.rmSync(work, { recursive: true });
+}
