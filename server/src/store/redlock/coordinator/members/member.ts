@@ -300,7 +300,7 @@ export class Member {
       onReply?.(reply);
       if (reply.kind === 'done') this.sendNext();
     };
-    this.#sender.send(command, deadlineMs, take, () => this.#onTimeout());
+    this.#sender.send(command, deadlineMs, take, (sinceMs) => this.#onTimeout(sinceMs));
   }
 
   #onReply({ outcome, status }: Extract<ControlReply, { kind: 'done' }>, sentMs: number, receivedMs: number): void {
@@ -310,10 +310,12 @@ export class Member {
     if (outcome === this.tracker.lastPoll) this.ports.onPolled(this, receivedMs);
   }
 
-  /** Marks the node as faulty, unless it has answered another call since the command was sent. */
-  #onTimeout(): void {
-    const { sentMs } = this.#sender;
-    if (sentMs === undefined || this.#answeredMs <= sentMs) this.#markFaulty(this.#timedOut());
+  /**
+   * Marks the node as faulty, unless it has answered another call since this time. No ping follows an overdue command,
+   * so the check is repeated. Otherwise one late reply would make a silent node count as responding.
+   */
+  #onTimeout(sinceMs: number): void {
+    if (this.#answeredMs <= sinceMs) this.#markFaulty(this.#timedOut());
   }
 
   #markFaulty(fault: NodeFault): void {

@@ -3,6 +3,8 @@ import { replyTimeout } from '../../../../core/time/reply-timeout.js';
 import type { ControlCommand, ControlReply, RedisNode } from './redis-node.js';
 
 export type ControlCallback = (reply: ControlReply, sentMs: number, receivedMs: number) => void;
+/** `sinceMs` is the start of the period that has just passed without the command's reply. */
+type OverdueCallback = (sinceMs: number) => void;
 
 interface InFlight {
   readonly sentMs: number;
@@ -35,18 +37,23 @@ export class ControlSender {
   }
 
   /**
-   * Sends a command; call only while idle. Calls `overdue` once if no reply arrives within `deadlineMs`. A late reply
-   * is still delivered, unless the command was abandoned.
+   * Sends a command; call only while idle. Calls `overdue` after every `deadlineMs` without its reply. A late reply is
+   * still delivered, unless the command was abandoned.
    */
-  send(command: ControlCommand, deadlineMs: number, answered: ControlCallback, overdue: () => void): void {
+  send(command: ControlCommand, deadlineMs: number, answered: ControlCallback, overdue: OverdueCallback): void {
     const inFlight: InFlight = { sentMs: this.clock.nowMs(), answered, deadline: undefined, isOverdue: false };
     this.#inFlight = inFlight;
     this.node.command(command, (reply) => this.#take(inFlight, reply));
     // If the command was answered synchronously, it needs no deadline.
-    if (this.#inFlight !== inFlight) return;
+    if (this.#inFlight === inFlight) this.#awaitReply(inFlight, deadlineMs, overdue);
+  }
+
+  #awaitReply(inFlight: InFlight, deadlineMs: number, overdue: OverdueCallback): void {
+    const sinceMs = this.clock.nowMs();
     inFlight.deadline = replyTimeout(this.clock, deadlineMs, () => {
       inFlight.isOverdue = true;
-      overdue();
+      this.#awaitReply(inFlight, deadlineMs, overdue);
+      overdue(sinceMs);
     });
   }
 

@@ -100,6 +100,28 @@ describe('the membership', () => {
     ]);
   });
 
+  it('counts a node with an overdue ping as responding only while other replies keep arriving', async () => {
+    const rig = new MembershipRig(1);
+    const { membership, nodes, clock } = await rig.ready();
+    let receiveLateReply = (): void => expect.fail('the node has not answered');
+    const sentMs = clock.nowMs();
+    nodes[0]?.command({ kind: 'pulse' }, (reply) => {
+      if (reply.kind === 'done') receiveLateReply = () => membership.observed(0, reply.status, sentMs, clock.nowMs());
+    });
+    await rig.world.advance(1);
+    nodes[0]?.cut('requests');
+    await rig.until(() => !membership.canExtend(), 2_000);
+    for (let replies = 0; replies < 5; replies += 1) {
+      await rig.world.advance(1);
+      receiveLateReply();
+      await rig.world.advance(rig.settings.nodeDeadlineMs - 10);
+      expect(membership.canExtend()).to.equal(true);
+    }
+    await rig.world.advance(rig.settings.nodeDeadlineMs + 10);
+    expect(membership.canExtend()).to.equal(false);
+    expect(membership.blockingReason()).to.contain('timed out');
+  });
+
   it('counts a node that refuses writes as down until a write succeeds, although it answers pings (C13)', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
