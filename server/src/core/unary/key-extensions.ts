@@ -198,10 +198,9 @@ export class KeyExtensions {
     const { request } = owner;
     this.adoptions.present(request, { ...found, heldMs: heldMsOf(found, this.ctx.clock) });
     // The caller may still rely on a validity from before `--max-ttl` was lowered, so the lease must not lapse sooner.
-    if ((found.terms?.ttlMs ?? 0) > request.ttlMs) {
-      const storeMs = found.readAtMs + found.remainingMs;
-      request.raiseDeadlines({ clientMs: 0, serverMs: found.readAtMs + this.#leftMs(found), storeMs });
-    }
+    // Only the stored expiry shows that validity, because an earlier restore has lowered the TTL in the terms.
+    const storeMs = found.readAtMs + found.remainingMs;
+    request.raiseDeadlines({ clientMs: 0, serverMs: found.readAtMs + this.#leftMs(found), storeMs });
     const adopted = new Promise<Outcome<HeldLock>>((resolve) => {
       const report = (adoption: Adoption): void => {
         this.#adopting.delete(owner);

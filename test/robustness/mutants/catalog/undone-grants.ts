@@ -99,7 +99,7 @@ export const UNDONE_GRANTS_MUTANTS: readonly Mutant[] = [
   {
     id: 'restored-beyond-max-ttl',
     title: 'a lower --max-ttl does not end a unary lock from before the restart',
-    edits: [{ file: KEY_EXTENSIONS, original: '(found.terms?.ttlMs ?? 0) > request.ttlMs', replacement: 'false' }],
+    edits: [{ file: KEY_EXTENSIONS, original: 'found.readAtMs + this.#leftMs(found)', replacement: '0' }],
     test: 'lasts as long as its caller was first told (S3)',
   },
 ];

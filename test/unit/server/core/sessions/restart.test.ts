@@ -240,7 +240,7 @@ describe('core: a request whose grant was lost in a restart', () => {
   }
 });
 
-describe('core: a unary lock after a restart with a lower --max-ttl', () => {
+describe('core: a unary lock after restarts with a lower --max-ttl', () => {
   it('lasts as long as its caller was first told (S3)', async () => {
     const server = new RestartableServer();
     const call = async (method: 'acquire' | 'extend', key: string): Promise<string> => {
@@ -250,12 +250,14 @@ describe('core: a unary lock after a restart with a lower --max-ttl', () => {
     };
     const token = await call('acquire', 'key');
     server.settings = { ...SETTINGS, limits: { ...SETTINGS.limits, maxTtlMs: 5_000, defaultTtlMs: 5_000 } };
-    server.crash();
-    // The answer to this extension is lost, and a delayed copy of the Acquire arrives just after its TTL.
-    await call('extend', 'key');
-    await server.clock.advance(5_010);
-    expect(await call('acquire', 'key')).to.equal(token);
-    await server.clock.advance(20_000);
+    for (const restart of ['first', 'second']) {
+      server.crash();
+      // The answer to this extension is lost, and a delayed copy of the Acquire arrives just after its TTL.
+      await call('extend', 'key');
+      await server.clock.advance(5_010);
+      expect(await call('acquire', 'key'), `after the ${restart} restart`).to.equal(token);
+    }
+    await server.clock.advance(15_000);
     expect(await call('acquire', 'rival')).to.equal('HELD');
   });
 });
