@@ -1,5 +1,5 @@
 import { isAnyArrayBuffer } from 'node:util/types';
-import { bytesOf } from '../once/fingerprint.js';
+import { bytesOf } from '../once/json-snapshot.js';
 import type { IntentResult } from '../once/records.js';
 import { encodeResult } from '../once/result.js';
 import { MAX_TRANSACTIONAL_BYTES } from './idempotent-calls.js';
