@@ -18,6 +18,11 @@ updates:
       # Version 2.3 needs Node.js 22.
       - dependency-name: '@connectrpc/*'
         update-types: [version-update:semver-minor]
+      # The OpenTelemetry SDKs for Node.js 20 accept no API from 1.10 on.
+      - dependency-name: '@opentelemetry/api'
+        update-types: [version-update:semver-minor]
+      # Version 4 cannot be loaded from CommonJS, and refuses lone surrogates, which stored fingerprints may contain.
+      - dependency-name: canonicalize
       # The tests need the version that @nestjs/schedule pins.
       - dependency-name: cron
 
