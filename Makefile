@@ -53,7 +53,6 @@ generate: $(GENERATED) ### generate only proto/gen
 generate-all: $(INSTALLED) ## regenerate every generated file; needs protoc, and Helm or micromamba
 	scripts/generators/generate
 	scripts/build
-	node scripts/current-schema.mjs
 	scripts/generators/list-chart-variables
 	go=$$(scripts/tools/go-toolchain) && PATH=$$go:$$PATH node scripts/generators/generate-openapi.mjs
 	scripts/generators/generate-go-stubs

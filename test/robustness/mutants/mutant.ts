@@ -12,7 +12,7 @@ export interface Edit {
   readonly everywhere?: boolean;
 }
 
-/** Edits the PostgreSQL migrations, in every definition: a later migration may repeat a function. */
+/** Edits the PostgreSQL schema, in every function or migration that has the text. */
 export function sqlEdit(original: string, replacement: string): Edit {
   return { file: 'server/src/store/postgres/schema/gen/sql-files.ts', original, replacement, everywhere: true };
 }

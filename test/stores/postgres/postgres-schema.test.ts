@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, openStoreOn } from '#support/postgres/postgres-stores.js';
+import { RELEASES } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -10,7 +10,7 @@ import {
   migrationText,
   missingMigrations,
 } from '../../../server/src/store/postgres/schema/manual-migration.js';
-import { MIGRATIONS } from '../../../server/src/store/postgres/schema/migrations.js';
+import { MIGRATIONS, objectsAt, SCHEMA_VERSION } from '../../../server/src/store/postgres/schema/migrations.js';
 
 /** The tables of schema version 1, without its functions: the starting point of the oldest upgrade. */
 const FIRST_TABLES = `
@@ -38,9 +38,23 @@ union all select concat_ws(' ', relname, relkind, relpersistence, reloptions, pg
 union all select concat_ws(' ', table_name, column_name, ordinal_position, udt_name, collation_name, is_nullable,
   column_default, is_identity) from information_schema.columns where table_schema = 'holdfast'
 union all select pg_get_constraintdef(c.oid) from pg_constraint c join relations r on r.oid = conrelid
-union all select pg_get_triggerdef(t.oid) from pg_trigger t join relations r on r.oid = tgrelid where not tgisinternal
+union all select concat(pg_get_triggerdef(t.oid), tgenabled) from pg_trigger t join relations r on r.oid = tgrelid
+  where not tgisinternal
+union all select description from pg_description join relations r on r.oid = objoid
 order by 1`;
-const LATEST = MIGRATIONS.at(-1)?.version ?? 0;
+const OBJECTS = `select relname as name from pg_class where relnamespace = 'holdfast'::regnamespace and relkind = 'r'
+  union all select proname from pg_proc where pronamespace = 'holdfast'::regnamespace`;
+/** Fills the tables that every release has. */
+const FILL = `select holdfast.pulse(600000, '0/0', false), holdfast.lock_key('numbered');
+  select holdfast.acquire('old', 'infinity', 0, '0/0', false, '{default}', '{held}', array[gen_random_uuid()],
+    '{"{}"}', '{l}', '{s}', '{c}', '{600000}', '{600000}', '{f}');
+  select holdfast.acquire_shared('old', 'infinity', 0, '0/0', '{1}', '{1}', '{default}', '{read}',
+    array[gen_random_uuid()], '{"{}"}', '{l}', '{s}', '{c}', '{600000}', '{600000}', '{f}');
+  select holdfast.begin_intents(600000, '{default}', '{invoice}', '{f}', '{l}', '{7}', '{i}', '{c}', '{f}');
+  insert into holdfast.floors values ('default', 99)`;
+const DATA = ['leases', 'shares', 'floors', 'intents', 'lock_keys', 'state']
+  .map((table) => `(select to_json(t) as row from holdfast.${table} t order by t)`)
+  .join(' union all ');
 
 describe('the PostgreSQL store schema', () => {
   let database: TestDatabase;
@@ -49,6 +63,7 @@ describe('the PostgreSQL store schema', () => {
   });
   afterEach(() => database.stop());
 
+  const sql = async (text: string) => (await database.client.query(text)).rows;
   const options = () => ({ ...defaults(database.url), address: addressOn(database) });
   const record = (version: number, needsServer: number) =>
     database.client.query(
@@ -71,14 +86,31 @@ describe('the PostgreSQL store schema', () => {
     expect(again.stdout).to.match(/^the schema holdfast of postgres:.* was up to date\n$/);
   });
 
-  it('is the one that the reference shows', async () => {
-    await database.client.query(pageText('docs/reference/postgres-schema.sql'));
-    const shown = await database.client.query(DEFINITIONS);
-    await database.client.query('drop schema holdfast cascade');
-    await applyMigrations(options());
-    expect(shown.rows).to.have.length.greaterThan(100);
-    expect(shown.rows).to.deep.equal((await database.client.query(DEFINITIONS)).rows);
-  });
+  for (const release of RELEASES) {
+    it(`of ${release.version} is upgraded to that of a new database, with its data and without a pause`, async () => {
+      await sql((await runServer({ program: release.program, args: ['migrate', '--print'] })).stdout);
+      expect((await sql(OBJECTS)).map(({ name }) => name)).to.have.members(objectsAt(release.schema));
+      await sql(FILL);
+      const before = await sql(DATA);
+      expect(before).to.have.length(7);
+
+      const newer = MIGRATIONS.map(({ version }) => version).filter((version) => version > release.schema);
+      expect(await applyMigrations(options()), 'no repair').to.deep.equal(newer);
+      const after = await sql(DATA);
+      for (const [at, { row }] of before.entries()) expect(after[at].row).to.deep.include(row);
+      const store = await openStoreOn(database);
+      const on = new StoreOperations(() => store);
+      const answers = await Promise.all(['held', 'read', 'free'].map((name) => on.acquire(name, grantee(name))));
+      await store.close();
+      expect(answers.map(({ kind }) => kind)).to.deep.equal(['held', 'held', 'granted']);
+
+      const upgraded = await sql(DEFINITIONS);
+      await sql('drop schema holdfast cascade');
+      await applyMigrations(options());
+      expect(upgraded).to.have.length.greaterThan(100);
+      expect(upgraded).to.deep.equal(await sql(DEFINITIONS));
+    });
+  }
 
   it('preserves leases, token order and role privileges when migrated (S1, S2)', async () => {
     const token = 99_999_999_999_999_999n;
@@ -109,20 +141,34 @@ describe('the PostgreSQL store schema', () => {
   });
 
   it('does not mistake an older, shorter database identity for another database', async () => {
-    await database.client.query(migrationText(MIGRATIONS.slice(0, 1)));
-    await database.client.query(`update holdfast.migrations set version = 3;
-      insert into holdfast.state (identity) values (substring(holdfast.identity() from '^[^/]+/[^/]+'))`);
+    await applyMigrations(options());
+    await sql(`truncate holdfast.migrations;
+      update holdfast.state set identity = substring(holdfast.identity() from '^[^/]+/[^/]+')`);
+    await record(3, 1);
     await applyMigrations(options());
     const { rows } = await database.client.query('select identity = holdfast.identity() as same from holdfast.state');
     expect(rows).to.deep.equal([{ same: true }]);
   });
 
+  it('keeps its functions if it is newer than a server or a printed script, even if it lacks some', async () => {
+    await applyMigrations(options());
+    await record(SCHEMA_VERSION + 1, 1);
+    await sql('alter function holdfast.acquire reset jit; drop function holdfast.pulse');
+    const newer = await sql(DEFINITIONS);
+    await applyMigrations(options());
+    expect(await sql(migrationText()).catch(String)).to.include('schema too new');
+    await sql('commit');
+    expect(await sql(DEFINITIONS)).to.deep.equal(newer);
+  });
+
   it('may be newer than the server unless it is marked incompatible', async () => {
     await applyMigrations(options());
-    await record(LATEST + 1, LATEST);
+    await record(SCHEMA_VERSION + 1, SCHEMA_VERSION);
     expect(await applyMigrations(options())).to.deep.equal([]);
-    await record(LATEST + 2, LATEST + 2);
+    await record(SCHEMA_VERSION + 2, SCHEMA_VERSION + 2);
     const refusal = await applyMigrations(options()).catch((error: Error) => error.message);
-    expect(refusal).to.include(`is version ${LATEST + 2}, and this server knows ${LATEST}: upgrade this server`);
+    expect(refusal).to.include(
+      `is version ${SCHEMA_VERSION + 2}, and this server knows ${SCHEMA_VERSION}: upgrade this server`,
+    );
   });
 });

@@ -31,7 +31,7 @@ export type StoreChanges = Partial<OpenPostgresStoreOptions> & {
 /** Creates a database with the store schema and a role that has only the documented privileges. */
 export async function newLeaseDatabase(server: PostgresServer): Promise<TestDatabase> {
   const { name, client } = await server.newDatabase();
-  await client.query(MIGRATIONS.map(sqlOf).join('\n'));
+  await client.query(sqlOf(MIGRATIONS));
   const privileges = blocksOf('', pageText('docs/operations/postgres.md')).find(({ text }) =>
     text.includes('create role'),
   );

@@ -9,10 +9,10 @@ import { PrimaryMonitor } from './failover/primary-monitor.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
 import { onConnection } from './schema/manual-migration.js';
 import { BEGIN, LOCK_SCHEMA, migrationError, missingSteps } from './schema/migrate.js';
-import { MIGRATIONS, objectsOf, sqlOf } from './schema/migrations.js';
+import { MIGRATIONS, objectsAt, SCHEMA_VERSION, sqlOf } from './schema/migrations.js';
 import { plainArray, type Row } from './sql-call.js';
 
-const OBJECTS = `'${plainArray(MIGRATIONS.flatMap(objectsOf))}'::name[]`;
+const OBJECTS = `'${plainArray(objectsAt(SCHEMA_VERSION))}'::name[]`;
 /** Raises an error that lists the privileges that the current role lacks on Holdfast's tables and functions. */
 const CHECK_PRIVILEGES = `do $do$
 declare
@@ -116,7 +116,7 @@ export async function dryRun<Result>(
     // Identifying a primary needs `holdfast.identity()`, which an empty database lacks.
     const hasSchema = steps.length < MIGRATIONS.length;
     if (hasSchema) await primaries.admit(connection);
-    const migration = steps.length === 0 ? '' : LOCK_SCHEMA + steps.map(sqlOf).join('\n');
+    const migration = steps.length === 0 ? '' : LOCK_SCHEMA + sqlOf(steps);
     const [leftMs, ceilingMs, lacksWal, otherScopes, legacy, runningMs, servers, unconfirmed] = await writeAndUndo(
       connection,
       migration,

@@ -75,7 +75,7 @@ export class SqlEngine {
 
   /** Creates the schema. Each of `edits` must apply to its SQL. */
   static async start(edits: readonly SqlEdit[] = []): Promise<SqlEngine> {
-    const schema = MIGRATIONS.map(sqlOf).join('\n');
+    const schema = sqlOf(MIGRATIONS);
     for (const [pattern] of edits) assert.ok(schema.search(pattern) >= 0, `stale edit: the SQL has no ${pattern}`);
     const engine = new SqlEngine((await (await sharedPostgres()).newDatabase()).client);
     await engine.#createSchema(edited(schema, [...edits, ...STAND_INS]));

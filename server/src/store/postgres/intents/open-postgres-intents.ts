@@ -13,7 +13,7 @@ export interface OpenPostgresIntentsOptions extends Omit<PostgresIntentsOptions,
 export function checkPostgresIntents(options: OpenPostgresIntentsOptions): Promise<void> {
   return onConnection(options, async (connection) => {
     const steps = await missingSteps(connection, options.migrates);
-    const migration = steps.length === 0 ? '' : LOCK_SCHEMA + steps.map(sqlOf).join('\n');
+    const migration = steps.length === 0 ? '' : LOCK_SCHEMA + sqlOf(steps);
     const text = `${BEGIN} ${migration} update holdfast.intents set key = key where false; rollback`;
     await connection.ask({ text, values: [] });
   });

@@ -9,7 +9,7 @@ type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'cl
 
 /** Formats migrations as a single-transaction script for `psql`. */
 export function migrationText(steps: readonly Migration[] = MIGRATIONS): string {
-  return steps.length === 0 ? '-- nothing is missing\n' : [`${BEGIN}\n`, ...steps.map(sqlOf), 'commit;\n'].join('\n');
+  return steps.length === 0 ? '-- nothing is missing\n' : `${BEGIN}\n${sqlOf(steps)}commit;\n`;
 }
 
 export function missingMigrations(options: Options): Promise<readonly Migration[]> {

@@ -1,7 +1,7 @@
 import type { Connection } from '../connection/connection.js';
 import { ConnectionError, connectionError } from '../connection/connection-error.js';
 import { UnusableDatabaseError } from '../connection/requirements.js';
-import { MIGRATIONS, type Migration, objectsOf, REPAIR, sqlOf } from './migrations.js';
+import { MIGRATIONS, type Migration, objectsAt, REPAIR, SCHEMA_VERSION, sqlOf } from './migrations.js';
 
 /** With stricter isolation, a migration that waited for another would not see what that one applied. */
 export const BEGIN = 'begin isolation level read committed;';
@@ -31,7 +31,7 @@ export async function migrate(connection: Connection, allowed = true): Promise<r
     await run(LOCK_SCHEMA);
     const steps = await missingSteps(connection);
     // One message, so that no table stays locked if this process stalls.
-    await run(`${steps.map(sqlOf).join('\n')}commit`);
+    await run(`${sqlOf(steps)}commit`);
     return steps.map(({ version }) => version);
   } catch (error) {
     await run('rollback').catch(() => undefined);
@@ -61,15 +61,14 @@ async function findSteps(connection: Connection): Promise<readonly Migration[]> 
   // `REPAIR` reapplies every migration to an incomplete schema, such as one with leases but no migration records.
   if (last === undefined) return objects.has('leases') ? REPAIR : MIGRATIONS;
   const [version = 0, needsServer = 0] = last.map(Number);
-  const known = MIGRATIONS.at(-1)?.version ?? 0;
   // `needsServer` is the lowest schema version that a server must know. A newer schema is usable if this one does.
-  if (needsServer > known) {
+  if (needsServer > SCHEMA_VERSION) {
     const remedy = 'upgrade this server, or use another database';
-    const problem = `its schema holdfast is version ${version}, and this server knows ${known}: ${remedy}`;
+    const problem = `its schema holdfast is version ${version}, and this server knows ${SCHEMA_VERSION}: ${remedy}`;
     throw new UnusableDatabaseError(problem, undefined);
   }
-  if (version > known) return [];
-  const expected = MIGRATIONS.filter((step) => step.version <= version).flatMap(objectsOf);
+  if (version > SCHEMA_VERSION) return [];
+  const expected = objectsAt(version);
   const isPartial = (found: typeof objects): boolean => expected.some((name) => !found.has(name));
   // Another server may have migrated between the two queries above.
   if (isPartial(objects) && isPartial(await list())) return REPAIR;

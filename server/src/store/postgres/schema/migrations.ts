@@ -1,15 +1,20 @@
-import { SQL_FILES } from './gen/sql-files.js';
+import { FUNCTIONS, MIGRATION_FILES } from './gen/sql-files.js';
 
-/** One numbered file of `server/sql`. */
+/** One file of `server/sql/migrations`. */
 export interface Migration {
   readonly version: number;
   /** A server can use the migrated database if it knows at least this schema version. */
   readonly needsServer: number;
-  readonly sql: string;
+  /** Changes tables. */
+  readonly beforeFunctions: string;
+  /** Changes triggers, the view and data. */
+  readonly afterFunctions: string;
 }
 
 /** In ascending order of version. */
-export const MIGRATIONS: readonly Migration[] = SQL_FILES;
+export const MIGRATIONS: readonly Migration[] = MIGRATION_FILES;
+/** The version of this server's functions. */
+export const SCHEMA_VERSION: number = MIGRATIONS.at(-1)?.version ?? 0;
 
 /**
  * Reapplies every migration to a schema that lacks some tables or functions, as after a partial restore. Leases may be
@@ -19,13 +24,32 @@ export const REPAIR: readonly Migration[] = MIGRATIONS.map((step) => {
   // An earlier definition of a view cannot replace a later one that has more columns.
   const before = step === MIGRATIONS[0] ? 'drop view if exists holdfast.locks;\n' : '';
   const after = step === MIGRATIONS.at(-1) ? `update holdfast.state set identity = 'partial copy';\n` : '';
-  return { ...step, sql: before + step.sql + after };
+  return { ...step, beforeFunctions: before + step.beforeFunctions, afterFunctions: step.afterFunctions + after };
 });
 
-/** Returns the names of the tables and functions that a migration creates. */
-export function objectsOf({ sql }: Migration): readonly string[] {
-  return sql.match(/(?<=^create (or replace function|(unlogged )?table if not exists) holdfast\.)\w+/gm) ?? [];
+const TABLE = /(?<=^create (?:unlogged )?table if not exists holdfast\.)\w+/gm;
+const FUNCTION = /^-- since: (\d+)\ncreate or replace function holdfast\.(\w+)/gm;
+/** Every table and function, with the schema version that introduced it. */
+const OBJECTS: readonly { readonly name: string; readonly since: number }[] = [
+  ...MIGRATIONS.flatMap(({ version, beforeFunctions }) =>
+    (beforeFunctions.match(TABLE) ?? []).map((name) => ({ name, since: version })),
+  ),
+  ...[...FUNCTIONS.matchAll(FUNCTION)].map(([, since, name = '']) => ({ name, since: Number(since) })),
+];
+
+/** Returns the names of the tables and functions that a complete schema of that version has. */
+export function objectsAt(version: number): readonly string[] {
+  return OBJECTS.filter(({ since }) => since <= version).map(({ name }) => name);
 }
+
+/** A printed script can be run long after it was made. */
+const REFUSE_NEWER_SCHEMA = `do $do$
+begin
+  if exists (select from holdfast.migrations where version > ${SCHEMA_VERSION}) then
+    raise exception 'schema too new: this script would replace its functions with those of version ${SCHEMA_VERSION}';
+  end if;
+end
+$do$;`;
 
 /** Gives every role that may update `holdfast.leases` access to the tables that a migration has added. */
 const GRANT_NEW_TABLES = `do $do$
@@ -41,8 +65,19 @@ begin
 end
 $do$;`;
 
-/** Returns the statements that apply a migration and record it. */
-export function sqlOf({ version, needsServer, sql }: Migration): string {
-  const record = `insert into holdfast.migrations (version, needs_server) values (${version}, ${needsServer})`;
-  return `${sql}\n${GRANT_NEW_TABLES}\n${record} on conflict do nothing;\n`;
+/**
+ * Returns the statements that apply migrations and record them, to be run in one transaction. `steps` must end with the
+ * latest migration, because the functions are those of the latest version.
+ */
+export function sqlOf(steps: readonly Migration[]): string {
+  if (steps.length === 0) return '';
+  const records = steps.map(({ version, needsServer }) => `(${version}, ${needsServer})`).join(', ');
+  return [
+    ...steps.map(({ beforeFunctions }) => beforeFunctions),
+    REFUSE_NEWER_SCHEMA,
+    FUNCTIONS,
+    ...steps.map(({ afterFunctions }) => afterFunctions),
+    GRANT_NEW_TABLES,
+    `insert into holdfast.migrations (version, needs_server) values ${records} on conflict do nothing;\n`,
+  ].join('\n');
 }

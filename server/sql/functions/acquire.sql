@@ -1,6 +1,4 @@
--- needs-server: 1
--- Delivers no grant during a pause: the old primary may have undone it. The argument is in docs/internals/postgres.md.
-
+-- since: 10
 create or replace function holdfast.acquire(
   server text,
   latest_ms double precision,
@@ -138,6 +136,112 @@ begin
 end
 $function$;
 
+-- since: 10
+create or replace function holdfast.acquire_together(
+  server text,
+  latest_ms double precision,
+  longest_ms double precision,
+  seen pg_lsn,
+  firsts integer[],
+  sizes integer[],
+  namespaces text[],
+  names text[],
+  hashes uuid[],
+  earlier text[],
+  lease_ids text[],
+  session_ids text[],
+  client_names text[],
+  ttls double precision[],
+  covers double precision[],
+  waits boolean[]
+) returns table (entry bigint, outcome text, claim integer, token bigint, hash uuid, lease_id text, client_name text, held_ms double precision, left_ms double precision)
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+#variable_conflict use_column
+declare
+  entries constant integer := cardinality(names);
+  hindrance double precision;
+  own uuid[];
+  claimed_namespaces text[];
+  claimed_names text[];
+  found record;
+  now timestamptz;
+  granted bigint;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+
+  hindrance := holdfast.hindrance(acquire_together.latest_ms, acquire_together.longest_ms, acquire_together.seen);
+  if hindrance = 0 then
+
+  insert into holdfast.leases (namespace, name)
+    select c.namespace, c.name
+    from unnest(namespaces, names) c(namespace, name)
+    where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
+    order by 1, 2
+    on conflict do nothing;
+    for n in 1..cardinality(sizes) loop
+      own := earlier[n]::uuid[] || hashes[n];
+      claimed_namespaces := namespaces[firsts[n]:firsts[n] + sizes[n] - 1];
+      claimed_names := names[firsts[n]:firsts[n] + sizes[n] - 1];
+      select count(*) as rows, array_agg(l.place) as places, bool_and(l.stands) as stand, min(l.last) as least,
+          max(l.last) as last, (array_agg(l.hash))[1] as hash
+        into found
+        from (
+          select l.ctid as place, l.hash, l.expires_at > clock_timestamp() as stands, case when l.token > 0 then l.token
+        else coalesce((select f.token from holdfast.floors f where f.namespace = l.namespace), 0) end as last
+          from unnest(claimed_namespaces, claimed_names) c(namespace, name)
+          join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+          where l.expires_at <= clock_timestamp() or l.hash = any (own)
+          for update of l skip locked
+        ) l;
+      now := clock_timestamp();
+      if found.rows < sizes[n] then
+        return query
+          select n::bigint, 'held', c.claim::integer, l.token, l.hash, l.lease_id, l.client_name,
+            extract(epoch from now - l.granted_at)::double precision * 1000,
+            extract(epoch from l.expires_at - now)::double precision * 1000
+          from unnest(claimed_namespaces, claimed_names) with ordinality c(namespace, name, claim)
+          join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+          where l.expires_at > now and (l.hash = any (own)) is not true
+          order by c.claim limit 1;
+        if waits[n] then
+          insert into holdfast.wants as w (namespace, name, server, until)
+            select c.namespace, c.name, acquire_together.server, now + interval '1 s'
+            from unnest(claimed_namespaces, claimed_names) c(namespace, name) order by 1, 2
+            on conflict (namespace, name, server) do update set until = excluded.until
+              where w.until < excluded.until - interval '0.5 s';
+        end if;
+      elsif found.stand and found.least = found.last then
+        return query select n::bigint, 'mine', 1, found.last, found.hash, null, null,
+          null::double precision, null::double precision;
+      else
+        granted := greatest(found.last + 1, (extract(epoch from now) * 1000000)::bigint);
+        update holdfast.leases l set
+          token = granted, expires_at = now + covers[n] * interval '1 ms',
+          hash = hashes[n], ttl_ms = ttls[n], granted_at = now,
+          lease_id = lease_ids[n], session_id = session_ids[n], client_name = client_names[n]
+        from unnest(found.places) f(place)
+        where l.ctid = f.place;
+        delete from holdfast.wants w using unnest(claimed_namespaces, claimed_names) c(namespace, name)
+          where w.namespace = c.namespace and w.name = c.name and w.server = acquire_together.server;
+        return query select n::bigint, 'granted', 1, granted, hashes[n], null, null,
+          null::double precision, null::double precision;
+      end if;
+    end loop;
+  else
+    entry := 0;
+    outcome := case when hindrance is null then 'late' else 'paused' end;
+    return next;
+  end if;
+end
+$function$;
+
+-- since: 10
 create or replace function holdfast.hand_off(
   server text,
   latest_ms double precision,
@@ -201,208 +305,14 @@ begin
     return next;
   end if;
   if written < entries then
+    -- A row that the next holder has already is lost too: it may expire too soon, or an undo may be on its way.
     return query
-      select b.entry, case when l.hash = b.hash and l.expires_at > clock_timestamp() then 'granted' else 'lost' end,
-        l.token, true, exists (
-        select from holdfast.wants w
-        where w.namespace = l.namespace and w.name = l.name and w.server <> hand_off.server and w.until > clock_timestamp())
+      select b.entry, 'lost', l.token, true, false
       from unnest(namespaces, names, from_hashes, from_tokens, hashes) with ordinality
         b(namespace, name, from_hash, from_token, hash, entry)
       left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
       where (l.hash = b.from_hash and l.token = b.from_token) is not true
         and (hindrance = 0 or l.hash is distinct from b.hash);
   end if;
-end
-$function$;
-
--- Returns the adoptions to refuse: during a pause, those that would deliver a grant. A late call does no harm.
-create or replace function holdfast.withheld_adoptions(seen pg_lsn, delivers boolean[], bids integer[])
-returns integer[] language plpgsql volatile as $function$
-begin
-  if true = any (delivers) then
-    if holdfast.hindrance('infinity', 0, seen) is distinct from 0 then
-      return array(select distinct b.bid from unnest(bids, delivers) b(bid, delivers) where b.delivers);
-    end if;
-  end if;
-  return '{}';
-end
-$function$;
-
--- Moves exclusive leases to new hashes. "delivers" marks the adoptions whose client has not received the grant.
-create or replace function holdfast.adopt_leases(
-  seen pg_lsn,
-  delivers boolean[],
-  bids integer[],
-  sizes integer[],
-  namespaces text[],
-  names text[],
-  presented text[],
-  tokens bigint[],
-  hashes uuid[],
-  lease_ids text[],
-  session_ids text[],
-  client_names text[],
-  ttls double precision[],
-  covers double precision[]
-) returns table (bid integer, outcome text, token bigint)
-language plpgsql volatile
-set plan_cache_mode = force_generic_plan
-set enable_seqscan = off
-set enable_hashjoin = off
-set enable_mergejoin = off
-set jit = off
-as $function$
-#variable_conflict use_column
-declare
-  withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
-  entries constant integer := cardinality(names);
-  written integer;
-begin
-  perform set_config('synchronous_commit', 'on', true);
-
-  return query
-    with locked as materialized (
-      select b.*, l.ctid as place
-      from unnest(
-        bids, sizes, namespaces, names, presented, tokens, hashes, lease_ids, session_ids, client_names, ttls, covers
-      ) b(bid, size, namespace, name, presented, token, hash, lease_id, session_id, client_name, ttl_ms, cover_ms)
-      join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      where l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()
-        and b.bid <> all (withheld)
-      for update of l skip locked
-    ), now as materialized (select clock_timestamp() as time, count(*) from locked), counted as materialized (
-      select b.*, count(*) over (partition by b.bid) as found from locked b
-    )
-    update holdfast.leases l set
-      expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms'),
-      hash = b.hash, ttl_ms = b.ttl_ms,
-      lease_id = b.lease_id, session_id = b.session_id, client_name = b.client_name
-    from counted b, now
-    where l.ctid = b.place and b.found = b.size
-    returning b.bid, 'adopted', l.token;
-  get diagnostics written = row_count;
-  if written < entries then
-    return query
-      select b.bid, 'lost', b.token
-      from unnest(bids, namespaces, names, presented, tokens, hashes) b(bid, namespace, name, presented, token, hash)
-      left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      where (l.token = b.token and (l.hash = b.hash or l.hash = any (b.presented::uuid[]))
-        and l.expires_at > clock_timestamp()) is not true or b.bid = any (withheld);
-  end if;
-end
-$function$;
-
--- Like adopt_leases(), for readers.
-create or replace function holdfast.adopt_shares(
-  seen pg_lsn,
-  delivers boolean[],
-  bids integer[],
-  sizes integer[],
-  namespaces text[],
-  names text[],
-  presented text[],
-  tokens bigint[],
-  hashes uuid[],
-  lease_ids text[],
-  session_ids text[],
-  client_names text[],
-  ttls double precision[],
-  covers double precision[]
-) returns table (bid integer, outcome text, token bigint)
-language plpgsql volatile
-set plan_cache_mode = force_generic_plan
-set enable_seqscan = off
-set enable_hashjoin = off
-set enable_mergejoin = off
-set jit = off
-as $function$
-#variable_conflict use_column
-declare
-  withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
-  readers constant uuid := '00000000-0000-0000-0000-000000000000';
-  now timestamptz;
-begin
-  perform set_config('synchronous_commit', 'on', true);
-
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
-  now := clock_timestamp();
-  return query
-    with there as materialized (
-      select b.*, count(*) over (partition by b.bid) as found
-      from unnest(
-          bids, sizes, namespaces, names, presented, tokens, hashes, covers, lease_ids, session_ids, client_names, ttls)
-        b(bid, size, namespace, name, presented, token, hash, cover_ms, lease_id, session_id, client_name, ttl_ms)
-      join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      join holdfast.shares s on s.hash = any (b.presented::uuid[])
-      where l.hash = readers and l.expires_at > now and b.bid <> all (withheld)
-        and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
-    ), adopted as (
-      update holdfast.shares s set
-        hash = t.hash, expires_at = greatest(s.expires_at, now + t.cover_ms * interval '1 ms'),
-        lease_id = t.lease_id, session_id = t.session_id, client_name = t.client_name, ttl_ms = t.ttl_ms,
-        granted_at = coalesce(s.granted_at, now)
-      from there t
-      where t.found = t.size and s.namespace = t.namespace and s.name = t.name and s.token = t.token
-      returning t.bid
-    )
-    select distinct b.bid, case when a.bid is null then 'lost' else 'adopted' end, b.token
-    from unnest(bids, tokens) b(bid, token) left join adopted a on a.bid = b.bid;
-  -- Writes the row even if its expiry stays, so that release_shared cannot shorten it from an older snapshot.
-  with latest as materialized (
-    select c.namespace, c.name, holdfast.last_reader_expiry(c.namespace, c.name) as ends
-    from (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-  )
-  update holdfast.leases l set expires_at = greatest(l.expires_at, o.ends)
-    from latest o
-    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
-end
-$function$;
-
--- For servers up to 0.8.0, which do not say what an adoption is for. Only a unary lock presents its new hash first, and
--- that adoption delivers the grant unless the lease is stored under that hash already.
-create or replace function holdfast.adopt(
-  bids integer[], sizes integer[], namespaces text[], names text[], presented text[], tokens bigint[], hashes uuid[],
-  lease_ids text[], session_ids text[], client_names text[], ttls double precision[], covers double precision[]
-) returns table (bid integer, outcome text, token bigint)
-language plpgsql volatile
-set plan_cache_mode = force_generic_plan
-set enable_seqscan = off
-set jit = off
-as $function$
-declare
-  delivers constant boolean[] := array(
-    select (b.presented::uuid[])[1] = b.hash and not exists (
-      select from holdfast.leases l where l.namespace = b.namespace and l.name = b.name and l.hash = b.hash)
-    from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
-    order by b.place);
-begin
-  perform set_config('synchronous_commit', 'on', true);
-  return query select * from holdfast.adopt_leases('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
-    hashes, lease_ids, session_ids, client_names, ttls, covers);
-end
-$function$;
-
--- Like adopt(), for readers.
-create or replace function holdfast.adopt_shared(
-  bids integer[], sizes integer[], namespaces text[], names text[], presented text[], tokens bigint[], hashes uuid[],
-  lease_ids text[], session_ids text[], client_names text[], ttls double precision[], covers double precision[]
-) returns table (bid integer, outcome text, token bigint)
-language plpgsql volatile
-set plan_cache_mode = force_generic_plan
-set enable_seqscan = off
-set jit = off
-as $function$
-declare
-  delivers constant boolean[] := array(
-    select (b.presented::uuid[])[1] = b.hash and not exists (select from holdfast.shares s where s.hash = b.hash)
-    from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
-    order by b.place);
-begin
-  perform set_config('synchronous_commit', 'on', true);
-  return query select * from holdfast.adopt_shares('0/0', delivers, bids, sizes, namespaces, names, presented, tokens,
-    hashes, lease_ids, session_ids, client_names, ttls, covers);
 end
 $function$;

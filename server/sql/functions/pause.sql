@@ -1,27 +1,6 @@
--- needs-server: 1
--- Failover safety: the pause after a failover, the TTL ceiling that sets its length, and the operator's commands.
-
-alter table holdfast.state add column if not exists epoch bigint not null default 0;
-
-comment on column holdfast.state.epoch is 'Raised by accept_restore(). A higher epoch outranks any timeline.';
-comment on column holdfast.state.longest_ms is 'The TTL ceiling: no lease that may remain lasts longer.';
-
-create table if not exists holdfast.servers (
-  id text primary key,
-  longest_ms double precision not null,
-  scope text,
-  seen_at timestamptz not null
-) with (fillfactor = 45);
-
-comment on table holdfast.servers is 'Servers that may grant or extend leases, with their longest lease.';
-comment on column holdfast.servers.scope is 'Null for servers up to 0.2.0, whose rows only lower_ceiling() removes.';
-
-insert into holdfast.servers (id, longest_ms, seen_at)
-  select 'legacy ' || longest_ms, longest_ms, '-infinity' from holdfast.state where longest_ms > 0
-  on conflict do nothing;
-
 -- Returns "cluster/timeline/database/table". Without the WAL functions it returns "-/start time/database/table", so
 -- that every restart counts as a failover. Once that form is recorded all roles use it, or they would never agree.
+-- since: 10
 create or replace function holdfast.identity() returns text language plpgsql volatile as $function$
 declare
   objects constant text := '/' || (select oid from pg_database where datname = current_database())
@@ -40,45 +19,23 @@ begin
 end
 $function$;
 
-insert into holdfast.state (identity) values (holdfast.identity()) on conflict do nothing;
--- Schema versions before 4 recorded only the cluster and the timeline.
-update holdfast.state set identity = holdfast.identity() where starts_with(holdfast.identity(), identity || '/');
+-- since: 22
+create or replace function holdfast.note_replacement() returns trigger language plpgsql volatile as $function$
+begin
+  new.replaced_at := clock_timestamp();
+  return new;
+end
+$function$;
 
 -- When a failover pause that starts now ends. Servers may use the old primary for 3 s more: see primary-watch.ts.
+-- since: 11
 create or replace function holdfast.pause_end(ceiling_ms double precision) returns timestamptz
 language sql volatile as $function$
   select clock_timestamp() + interval '3 s' + ceiling_ms * interval '1 ms'
 $function$;
 
--- Returns for how many milliseconds nothing may be granted, or null if the server must send a heartbeat first.
-create or replace function holdfast.hindrance(latest_ms double precision, longest_ms double precision, seen pg_lsn)
-returns double precision language plpgsql volatile as $function$
-declare
-  s holdfast.state;
-  leases constant text := '/' || 'holdfast.leases'::regclass::oid;
-begin
-  select * into s from holdfast.state;
-  if not found or extract(epoch from statement_timestamp()) * 1000 > hindrance.latest_ms
-    or s.longest_ms < hindrance.longest_ms
-  then
-    return null;
-  end if;
-  -- identity() is slow, and a backend never changes its cluster, timeline or database: cache them in the session.
-  if s.identity is distinct from current_setting('holdfast.place', true) || leases then
-    if s.identity <> set_config('holdfast.place', substring(holdfast.identity() from '(.*)/'), false) || leases then
-      return null;
-    end if;
-  end if;
-  if not starts_with(s.identity, '-/') then
-    if pg_current_wal_flush_lsn() < hindrance.seen then
-      return null;
-    end if;
-  end if;
-  return greatest(0, extract(epoch from s.resumes_at) - extract(epoch from clock_timestamp())) * 1000;
-end
-$function$;
-
 -- The longest lease in this database. It can only keep the ceiling up: a promoted standby may lack rows.
+-- since: 11
 create or replace function holdfast.longest_stored_ms() returns double precision language sql volatile as $function$
   select coalesce(max(greatest(ttl_ms, extract(epoch from expires_at - clock_timestamp()) * 1000)), 0)
   from holdfast.leases where expires_at > clock_timestamp()
@@ -86,6 +43,7 @@ $function$;
 
 -- Every server calls this once a second. It pauses grants if the database may have lost leases, registers the server
 -- and maintains the ceiling. seen, known_identity and known_ceiling_ms come from the server's previous heartbeat.
+-- since: 11
 create or replace function holdfast.heartbeat(
   server_id text, server_scope text, latest_ms double precision, server_longest_ms double precision, seen pg_lsn,
   stepped boolean, known_identity text, known_ceiling_ms double precision
@@ -95,11 +53,14 @@ create or replace function holdfast.heartbeat(
 ) language plpgsql volatile as $function$
 declare
   s holdfast.state;
+  p holdfast.promotion;
   replaced boolean;
   renewed_at timestamptz;
   needed_ms double precision;
   urgent boolean;
 begin
+  -- A lower setting would round the clock, the pause and the ceiling in the result.
+  perform set_config('extra_float_digits', '1', true);
   current_identity := holdfast.identity();
   if not starts_with(current_identity, '-/') then
     flushed := pg_current_wal_flush_lsn();
@@ -115,6 +76,21 @@ begin
     perform set_config('synchronous_commit', case when urgent then 'on' else 'off' end, true);
     insert into holdfast.state (identity) values ('partial copy') on conflict do nothing;
     select * into s from holdfast.state for update;
+    if s.identity <> current_identity then
+      delete from holdfast.promotion;
+      -- A pause that is already running has another cause, which no server can confirm away.
+      if holdfast.is_promotion(s.identity, current_identity) and s.resumes_at < clock_timestamp() then
+        insert into holdfast.promotion (old_identity, noticed_at, witnesses)
+          values (s.identity, clock_timestamp(), array(select r.id from holdfast.servers r));
+      end if;
+    end if;
+    select * into p from holdfast.promotion where old_identity = known_identity and server_id = any (witnesses);
+    if stepped or (replaced and not found) then
+      delete from holdfast.promotion;
+    elsif server_id = any (p.confirmed) then
+      -- This heartbeat was overtaken by the server's confirmation.
+      replaced := false;
+    end if;
     insert into holdfast.servers (id, longest_ms, scope, seen_at)
       values (server_id, server_longest_ms, server_scope, clock_timestamp())
       on conflict (id) do update
@@ -127,8 +103,13 @@ begin
     elsif stepped then
       s.resumes_at := greatest(s.resumes_at, clock_timestamp() + s.longest_ms * interval '1 ms');
     elsif s.resumes_at < clock_timestamp() and extract(epoch from statement_timestamp()) * 1000 <= latest_ms then
-      -- Outside a pause the rows are complete, and a server that was silent for this long has stopped: see pulse.ts.
+      -- Outside a pause the rows are complete, and a server that was silent for this long has stopped: see
+      -- database-heartbeat.ts.
       delete from holdfast.servers r where r.scope is not null and r.seen_at < clock_timestamp() - interval '5 min';
+      -- Counters outlast the registration: a server that was only cut off would miss them at the next failover.
+      delete from holdfast.commits c where c.server in (
+        select o.server from holdfast.commits o group by 1 having max(o.written_at) < clock_timestamp() - interval '1 day'
+        except select r.id from holdfast.servers r);
       select max(r.longest_ms) into needed_ms from holdfast.servers r;
       if needed_ms < s.longest_ms then
         if holdfast.longest_stored_ms() <= needed_ms then
@@ -136,8 +117,8 @@ begin
         end if;
       end if;
     end if;
-    update holdfast.state t set identity = current_identity, longest_ms = s.longest_ms, resumes_at = s.resumes_at
-      where (t.identity, t.longest_ms, t.resumes_at) <> (current_identity, s.longest_ms, s.resumes_at);
+    -- Writes the row even if nothing changed, so that no snapshot without this server can lower the ceiling.
+    update holdfast.state t set identity = current_identity, longest_ms = s.longest_ms, resumes_at = s.resumes_at;
   end if;
 
   select string_agg(distinct r.scope, ', ') into other_scopes from holdfast.servers r
@@ -151,17 +132,8 @@ begin
 end
 $function$;
 
--- The heartbeat of servers up to 0.2.0. They extend leases however long they were silent, so they stay registered.
-create or replace function holdfast.pulse(longest_ms double precision, seen pg_lsn, stepped boolean)
-returns table (clock_ms double precision, flushed pg_lsn, left_ms double precision)
-language plpgsql volatile as $function$
-begin
-  return query select h.clock_ms, h.flushed, h.left_ms
-    from holdfast.heartbeat('legacy ' || longest_ms, null, 0, longest_ms, seen, stepped, '', 0) h;
-end
-$function$;
-
 -- For operators: makes this database the one to use, whatever servers have seen before. Returns when grants resume.
+-- since: 11
 create or replace function holdfast.accept_restore() returns timestamptz language sql volatile as $function$
   insert into holdfast.state (identity) values ('restored') on conflict do nothing;
   update holdfast.state set
@@ -173,6 +145,7 @@ $function$;
 
 -- For operators: asserts that no stopped server left a lease longer than max_ttl, and shortens a pause to match.
 -- Running servers and stored leases still count. Returns the new ceiling.
+-- since: 11
 create or replace function holdfast.lower_ceiling(max_ttl interval) returns interval
 language plpgsql volatile as $function$
 declare
@@ -189,17 +162,5 @@ begin
     set longest_ms = least(longest_ms, ceiling_ms), resumes_at = least(resumes_at, holdfast.pause_end(ceiling_ms))
     returning longest_ms into ceiling_ms;
   return ceiling_ms * interval '1 ms';
-end
-$function$;
-
--- Like lock_key(), but returns null while another transaction is registering the name.
-create or replace function holdfast.try_lock_key(name text, namespace text) returns bigint
-language plpgsql volatile
-set lock_timeout = '2ms'
-as $function$
-begin
-  return holdfast.lock_key(name, namespace);
-exception when lock_not_available then
-  return null;
 end
 $function$;

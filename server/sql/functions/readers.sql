@@ -1,19 +1,28 @@
--- needs-server: 1
--- Stores each reader's holder details, and finds readers by index so that no call visits all readers of a resource.
---
--- Plans are cached, often while the table is empty, so each statement must have only one usable index. For that reason
--- the indexes do not share the primary key's prefix, and other conditions are wrapped in "(...) is true".
+-- Locks the rows of the names. Returns the names, with null for each that had no row: such a row can appear at any
+-- moment, and the caller's later statements must not act on it.
+-- since: 22
+create or replace function holdfast.lock_names(namespaces text[], names text[]) returns text[]
+language plpgsql volatile
+set plan_cache_mode = force_generic_plan
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+declare
+  locked constant text[] := array(
+    select array[l.namespace, l.name]::text from holdfast.leases l
+    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
+      on l.namespace = c.namespace and l.name = c.name
+    order by l.namespace, l.name for update of l);
+begin
+  return array(
+    select case when array[c.namespace, c.name]::text = any (locked) then c.name end
+    from unnest(namespaces, names) with ordinality c(namespace, name, place) order by c.place);
+end
+$function$;
 
-alter table holdfast.shares
-  add column if not exists lease_id text,
-  add column if not exists session_id text,
-  add column if not exists client_name text,
-  add column if not exists ttl_ms double precision,
-  add column if not exists granted_at timestamptz;
-
-create index if not exists shares_by_hash on holdfast.shares (hash);
-create index if not exists shares_by_expiry on holdfast.shares ((array[namespace, name]), expires_at);
-
+-- since: 13
 create or replace function holdfast.last_reader_expiry(of_namespace text, of_name text) returns timestamptz
 language plpgsql stable
 set enable_sort = off
@@ -26,6 +35,7 @@ begin
 end
 $function$;
 
+-- since: 10
 create or replace function holdfast.acquire_shared(
   server text,
   latest_ms double precision,
@@ -77,7 +87,8 @@ begin
       where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
       order by 1, 2
       on conflict do nothing;
-    -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call.
+    -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call, and so
+    -- does a row that a purge has just deleted.
     locked := array(
       select array[l.namespace, l.name]::text from holdfast.leases l
       join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
@@ -91,9 +102,9 @@ begin
       c_names := names[firsts[n]:firsts[n] + sizes[n] - 1];
       select c.claim, l.* into other
         from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+        left join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
         where (l.expires_at > now and l.hash is distinct from readers)
-          or array[l.namespace, l.name]::text <> all (locked)
+          or array[c.namespace, c.name]::text <> all (locked)
         order by c.claim limit 1;
       if found then
         return query select n::bigint, 'held', other.claim::integer, other.token, other.hash, other.lease_id,
@@ -160,6 +171,7 @@ begin
 end
 $function$;
 
+-- since: 10
 create or replace function holdfast.extend_shared(
   namespaces text[],
   names text[],
@@ -180,11 +192,9 @@ declare
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with extended as (
@@ -198,18 +208,22 @@ begin
     )
     select b.entry, case when x.entry is null then 'lost' else 'renewed' end
     from unnest(names) with ordinality b(name, entry) left join extended x on x.entry = b.entry;
+  -- Writes the row even if its expiry stays, so that release_shared cannot shorten it from an older snapshot.
   with latest as materialized (
     select c.namespace, c.name, holdfast.last_reader_expiry(c.namespace, c.name) as ends
     from (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
   )
-  update holdfast.leases l set expires_at = o.ends
+  update holdfast.leases l set expires_at = greatest(l.expires_at, o.ends)
     from latest o
-    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now
-      and l.expires_at < o.ends;
+    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;
 
-create or replace function holdfast.adopt_shared(
+-- Like adopt_leases(), for readers.
+-- since: 21
+create or replace function holdfast.adopt_shares(
+  seen pg_lsn,
+  delivers boolean[],
   bids integer[],
   sizes integer[],
   namespaces text[],
@@ -232,15 +246,14 @@ set jit = off
 as $function$
 #variable_conflict use_column
 declare
+  withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
   readers constant uuid := '00000000-0000-0000-0000-000000000000';
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  perform holdfast.require_sole_primary();
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with there as materialized (
@@ -250,7 +263,7 @@ begin
         b(bid, size, namespace, name, presented, token, hash, cover_ms, lease_id, session_id, client_name, ttl_ms)
       join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
       join holdfast.shares s on s.hash = any (b.presented::uuid[])
-      where l.hash = readers and l.expires_at > now
+      where l.hash = readers and l.expires_at > now and b.bid <> all (withheld)
         and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
     ), adopted as (
       update holdfast.shares s set
@@ -263,17 +276,18 @@ begin
     )
     select distinct b.bid, case when a.bid is null then 'lost' else 'adopted' end, b.token
     from unnest(bids, tokens) b(bid, token) left join adopted a on a.bid = b.bid;
+  -- Writes the row even if its expiry stays, so that release_shared cannot shorten it from an older snapshot.
   with latest as materialized (
     select c.namespace, c.name, holdfast.last_reader_expiry(c.namespace, c.name) as ends
     from (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
   )
-  update holdfast.leases l set expires_at = o.ends
+  update holdfast.leases l set expires_at = greatest(l.expires_at, o.ends)
     from latest o
-    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now
-      and l.expires_at < o.ends;
+    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;
 
+-- since: 10
 create or replace function holdfast.release_shared(
   server text,
   namespaces text[],
@@ -296,10 +310,7 @@ declare
 begin
   perform set_config('synchronous_commit', 'on', true);
 
-  perform from holdfast.leases l
-    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l;
+  names := holdfast.lock_names(namespaces, names);
   now := clock_timestamp();
   return query
     with released as (

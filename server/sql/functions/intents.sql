@@ -1,0 +1,271 @@
+-- since: 10
+create or replace function holdfast.intent_row(i holdfast.intents)
+returns table (namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric, identity text,
+  client_name text, finished_ms double precision, outcome text)
+language sql stable as $function$
+  select i.namespace, i.key, i.fingerprint, extract(epoch from i.begun_at)::double precision * 1000, i.lease_id, i.token, i.identity,
+    i.client_name, extract(epoch from i.finished_at)::double precision * 1000, i.outcome
+$function$;
+
+-- PostgreSQL's JSON operators reject a document with an escaped zero byte, which an error message may contain.
+-- The pattern cannot match inside a JSON string, where quotes are escaped.
+-- since: 14
+create or replace function holdfast.outcome_kind(outcome text)
+returns text language sql immutable as $function$
+  select substring(outcome from '"kind":"(done|failed)"')
+$function$;
+
+/* The record of a key, locked; none where it has expired, which deletes it. */
+-- since: 10
+create or replace function holdfast.intent_for_update(namespace text, key text, keep_ms double precision)
+returns holdfast.intents language plpgsql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+#variable_conflict use_column
+declare
+  known holdfast.intents;
+begin
+  select * into known from holdfast.intents i
+    where i.namespace = intent_for_update.namespace and i.key = intent_for_update.key for update;
+  if known.finished_at <= clock_timestamp() - keep_ms * interval '1 ms' then
+    delete from holdfast.intents i where i.namespace = known.namespace and i.key = known.key;
+    known := null;
+  end if;
+  return known;
+end
+$function$;
+
+-- since: 10
+create or replace function holdfast.begin_intents(
+  keep_ms double precision, namespaces text[], keys text[], fingerprints text[], lease_ids text[], tokens numeric[], identities text[],
+  client_names text[], take_overs boolean[]
+) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
+  identity text, client_name text, finished_ms double precision, outcome text) language plpgsql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+#variable_conflict use_column
+declare
+  a record;
+  known holdfast.intents;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  for a in
+    select * from unnest(namespaces, keys, fingerprints, lease_ids, tokens, identities, client_names, take_overs)
+      with ordinality as a (namespace, key, fingerprint, lease_id, token, identity, client_name, take_over, entry)
+    order by a.namespace collate "C", a.key collate "C", a.entry
+  loop
+    loop
+      known := holdfast.intent_for_update(a.namespace, a.key, keep_ms);
+      exit when known.key is not null;
+      insert into holdfast.intents as i
+        values (a.namespace, a.key, a.fingerprint, clock_timestamp(), a.lease_id, a.token, a.identity, a.client_name)
+        on conflict do nothing returning * into known;
+      exit when known.key is not null;
+    end loop;
+    if known.finished_at is not null then
+      state := 'finished';
+    elsif known.lease_id = a.lease_id and known.token = a.token and known.identity in ('', a.identity) then
+      state := 'new';
+    elsif known.token >= a.token then
+      state := 'in_progress';
+    elsif not a.take_over or known.fingerprint <> a.fingerprint then
+      state := 'unknown';
+    else
+      state := 'new';
+      update holdfast.intents i
+        set lease_id = a.lease_id, token = a.token, identity = a.identity, client_name = a.client_name
+        where i.namespace = a.namespace and i.key = a.key returning * into known;
+    end if;
+    return query select a.entry::integer, state, r.* from holdfast.intent_row(known) r;
+  end loop;
+end
+$function$;
+
+-- since: 10
+create or replace function holdfast.finish_intents(
+  keep_ms double precision, namespaces text[], keys text[], lease_ids text[], tokens numeric[], identities text[], outcomes text[]
+) returns table (entry integer, recorded boolean) language plpgsql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+#variable_conflict use_column
+declare
+  a record;
+  known holdfast.intents;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  for a in
+    select * from unnest(namespaces, keys, lease_ids, tokens, identities, outcomes)
+      with ordinality as a (namespace, key, lease_id, token, identity, outcome, entry)
+    order by a.namespace collate "C", a.key collate "C", a.entry
+  loop
+    known := holdfast.intent_for_update(a.namespace, a.key, keep_ms);
+    entry := a.entry;
+    if known.key is null then
+      recorded := a.outcome = '';
+    elsif known.lease_id <> a.lease_id or known.token <> a.token or known.identity not in ('', a.identity) then
+      recorded := false;
+    elsif known.finished_at is not null then
+      recorded := a.outcome <> '' and holdfast.outcome_kind(a.outcome) = holdfast.outcome_kind(known.outcome);
+    else
+      recorded := true;
+      if a.outcome = '' then
+        delete from holdfast.intents i where i.namespace = a.namespace and i.key = a.key;
+      else
+        update holdfast.intents i set finished_at = clock_timestamp(), outcome = a.outcome
+          where i.namespace = a.namespace and i.key = a.key;
+      end if;
+    end if;
+    return next;
+  end loop;
+end
+$function$;
+
+-- since: 10
+create or replace function holdfast.settle_intent(
+  keep_ms double precision, in_namespace text, at_key text, by_lease text, by_token numeric, by_identity text, by_client text,
+  new_outcome text
+) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
+  identity text, client_name text, finished_ms double precision, outcome text) language plpgsql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+#variable_conflict use_column
+declare
+  known holdfast.intents;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  known := holdfast.intent_for_update(in_namespace, at_key, keep_ms);
+  if known.key is null then
+    return;
+  end if;
+  state := 'left';
+  if known.finished_at is not null then
+    if known.lease_id = by_lease and known.token = by_token then
+      state := 'settled';
+    end if;
+  elsif known.token < by_token then
+    state := 'settled';
+    if new_outcome = '' then
+      delete from holdfast.intents i where i.namespace = known.namespace and i.key = known.key;
+    else
+      update holdfast.intents i set lease_id = by_lease, token = by_token,
+          identity = by_identity, client_name = by_client, finished_at = clock_timestamp(),
+          outcome = new_outcome
+        where i.namespace = known.namespace and i.key = known.key;
+    end if;
+  end if;
+  return query select 1, state, r.* from holdfast.intent_row(known) r;
+end
+$function$;
+
+-- Inserts the records whose keys are free. Locks keys in the same order as the other intent functions.
+-- since: 14
+create or replace function holdfast.import_intents(
+  keep_ms double precision, namespaces text[], keys text[], fingerprints text[], begun double precision[],
+  lease_ids text[], tokens numeric[], identities text[], client_names text[], finished double precision[],
+  outcomes text[]
+) returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+) language plpgsql volatile
+as $function$
+#variable_conflict use_column
+declare
+  a record;
+  known holdfast.intents;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  for a in
+    select * from unnest(
+      namespaces, keys, fingerprints, begun, lease_ids, tokens, identities, client_names, finished, outcomes
+    ) with ordinality as a (
+      namespace, key, fingerprint, begun_ms, lease_id, token, identity, client_name, finished_ms, outcome, entry
+    )
+    order by a.namespace collate "C", a.key collate "C", a.entry
+  loop
+    loop
+      state := 'existing';
+      known := holdfast.intent_for_update(a.namespace, a.key, keep_ms);
+      exit when known.key is not null;
+      state := 'expired';
+      exit when to_timestamp((a.finished_ms + keep_ms) / 1000) <= clock_timestamp();
+      state := 'imported';
+      insert into holdfast.intents
+        values (a.namespace, a.key, a.fingerprint, to_timestamp(a.begun_ms / 1000), a.lease_id, a.token, a.identity,
+          a.client_name, to_timestamp(a.finished_ms / 1000), nullif(a.outcome, ''))
+        on conflict do nothing;
+      exit when found;
+    end loop;
+    return query select a.entry::integer, state, r.* from holdfast.intent_row(known) r;
+  end loop;
+end
+$function$;
+
+-- since: 10
+create or replace function holdfast.find_intents(keep_ms double precision, namespaces text[], keys text[])
+returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
+  identity text, client_name text, finished_ms double precision, outcome text) language sql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+  select a.entry::integer, 'found', r.*
+  from unnest(namespaces, keys) with ordinality as a (namespace, key, entry)
+  join holdfast.intents i on i.namespace = a.namespace and i.key = a.key
+  cross join lateral holdfast.intent_row(i) r
+  where i.finished_at is null or i.finished_at > clock_timestamp() - keep_ms * interval '1 ms'
+$function$;
+
+-- Of an outcome, a listing has only the kind and a command's exit code, because results can be large.
+-- since: 10
+create or replace function holdfast.list_intents(
+  keep_ms double precision, only_namespace text, key_prefix text, unfinished boolean, after_namespace text, after_key text, most integer
+) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
+  identity text, client_name text, finished_ms double precision, outcome text) language sql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+  select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name, r.finished_ms,
+    json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
+      '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'))::text
+  from holdfast.intents i
+  cross join lateral holdfast.intent_row(i) r
+  where (i.namespace, i.key) > (after_namespace, after_key)
+    and (only_namespace = '' or i.namespace = only_namespace and i.key >= key_prefix)
+    and starts_with(i.key, key_prefix)
+    and (i.finished_at is null or not unfinished and i.finished_at > clock_timestamp() - keep_ms * interval '1 ms')
+  order by i.namespace, i.key limit most
+$function$;
+
+/* Deletes what has expired, the oldest first; returns how many. */
+-- since: 10
+create or replace function holdfast.forget_intents(keep_ms double precision, most integer)
+returns integer language sql volatile
+set enable_seqscan = off
+set enable_hashjoin = off
+set enable_mergejoin = off
+set jit = off
+as $function$
+  with deleted as (
+    delete from holdfast.intents i using (
+      select e.namespace, e.key from holdfast.intents e
+      where e.finished_at <= clock_timestamp() - keep_ms * interval '1 ms'
+      order by e.finished_at limit most for update skip locked
+    ) as e where i.namespace = e.namespace and i.key = e.key returning 1
+  )
+  select count(*)::integer from deleted
+$function$;

@@ -1,0 +1,2 @@
+-- needs-server: 1
+-- Adds the import of intents, and stops parsing outcomes as JSON.

@@ -1,0 +1,1 @@
+-- needs-server: 1

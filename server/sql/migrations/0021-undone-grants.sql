@@ -1,0 +1,2 @@
+-- needs-server: 1
+-- Delivers no grant during a pause: the old primary may have undone it. The argument is in docs/internals/postgres.md.
