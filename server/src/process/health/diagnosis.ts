@@ -72,7 +72,9 @@ function remedyFor(stall: CommitStall | undefined): string {
 function quarantineAdvice(store: ServerConfig['store']): string {
   if (store.kind === 'postgres') return 'wait; see docs/operations/postgres-failover.md';
   const isGroup = store.kind === 'redlock' && store.group !== undefined;
-  return isGroup ? 'wait; see docs/operations/redis-sentinel.md' : 'find out why it was restarted';
+  return isGroup
+    ? 'wait; see docs/operations/redis-sentinel.md'
+    : 'see docs/operations/runbook.md#holdfastnodequarantined';
 }
 
 /** Reports node problems that the running store has observed. */
