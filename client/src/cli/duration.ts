@@ -1,9 +1,10 @@
 import { UsageError } from './args/usage-error.js';
 
-const DAY_MS = 86_400_000;
+export const HOUR_MS = 3_600_000;
+export const DAY_MS = 24 * HOUR_MS;
 /** The units in which durations are printed. */
 const UNITS: readonly (readonly [unit: string, ms: number])[] = [
-  ['h', 3_600_000],
+  ['h', HOUR_MS],
   ['m', 60_000],
   ['s', 1_000],
   ['ms', 1],

@@ -24,3 +24,5 @@ export const EXIT = {
 
 /** Added to the number of the signal that ended the command, or that interrupted `holdfast` before it started. */
 export const SIGNAL_BASE = 128;
+
+export const MAX_EXIT_CODE = 255;

@@ -1,7 +1,7 @@
 import { UnavailableError } from '../errors.js';
 import { checkAccess } from '../settings/access-options.js';
 import type { Destination } from '../transport/admin-client.js';
-import type { ServerOptions } from './args/command-options.js';
+import type { ServerOptions } from './args/global-flags.js';
 import { NoServerError } from './errors.js';
 
 /** Tries the servers in order until one is available. */

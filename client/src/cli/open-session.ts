@@ -2,7 +2,7 @@ import { DEFAULT_ATTEMPT_TIMEOUT_MS } from '../connect.js';
 import { type Client, connect, UnavailableError } from '../index.js';
 import type { ServerRecords } from '../once/server-records.js';
 import { SystemClock } from '../runtime/system-clock.js';
-import type { ServerOptions } from './args/command-options.js';
+import type { ServerOptions } from './args/global-flags.js';
 import { roughDuration } from './duration.js';
 import { NoServerError } from './errors.js';
 import type { Logger } from './output/logger.js';

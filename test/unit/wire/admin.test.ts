@@ -13,6 +13,7 @@ import { expect } from 'chai';
 import { LEASE_ID, ScriptedCore } from '#support/wire/scripted-core.js';
 import { type Served, serve } from '#support/wire/served.js';
 import { detailsOf } from '#support/wire/wire-client.js';
+import type { Io } from '../../../client/src/cli/args/definition.js';
 import { listCommand } from '../../../client/src/cli/ls/list-command.js';
 import { Output } from '../../../client/src/cli/output/stdout.js';
 import type { ListedLease } from '../../../server/src/core/session-api.js';
@@ -36,6 +37,10 @@ function lease(namespace: string, name: string, differs: Partial<ListedLease> = 
     waiters: 3,
     ...differs,
   };
+}
+
+function io(json: boolean, stdout: PassThrough): Io {
+  return { json, output: new Output(stdout), logger: { log: () => undefined }, environment: {} };
 }
 
 describe('ListLeases', () => {
@@ -102,7 +107,7 @@ describe('ListLeases', () => {
     const shown = async (json: boolean): Promise<string> => {
       const stdout = new PassThrough();
       const server = { servers: [served.target], access: {}, connectTimeoutMs: 5_000, namespace: undefined };
-      await listCommand({ ...server, prefix: '', allNamespaces: false }, json, new Output(stdout));
+      await listCommand({ ...server, prefix: '', allNamespaces: false }, io(json, stdout));
       return String(stdout.read(stdout.readableLength));
     };
     const [listed] = JSON.parse(await shown(true));
@@ -116,7 +121,7 @@ describe('ListLeases', () => {
       failures-- > 0 ? { kind: 'unknown', message: 'ECONNREFUSED' } : { kind: 'known', holders: [] };
     const stdout = new PassThrough();
     const server = { servers: [served.target], access: {}, connectTimeoutMs: 5_000, namespace: undefined };
-    const ls = () => listCommand({ ...server, prefix: '', allNamespaces: false }, true, new Output(stdout));
+    const ls = () => listCommand({ ...server, prefix: '', allNamespaces: false }, io(true, stdout));
     expect(await ls().catch((error: unknown) => error)).to.include({ reason: 'STORE_UNAVAILABLE' });
     await ls();
     expect(String(stdout.read(stdout.readableLength))).to.equal('[]\n');

@@ -1,18 +1,20 @@
 import { HoldfastError } from '../../errors.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import type { ListedNode } from '../../transport/admin-calls.js';
-import { type AdminResult, listNodes, sendAdminCommand } from '../../transport/admin-calls.js';
-import type { AdminOptions, ServerOptions } from '../args/command-options.js';
+import { type AdminCommand, type AdminResult, listNodes, sendAdminCommand } from '../../transport/admin-calls.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { roughDuration } from '../duration.js';
 import { runningKeyHint, runningKeyLock } from '../explain/related-leases.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';
 import { nodeState, problemLines, quorumLines } from '../output/quorum.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
 
+type AdminOptions = ServerOptions & { readonly order: AdminCommand };
+
 /** Runs `holdfast ls --nodes`: prints the store's nodes as a table or one JSON object. */
-export async function nodesCommand(options: ServerOptions, json: boolean, output: Output): Promise<void> {
+export async function nodesCommand(options: ServerOptions, { json, output }: Io): Promise<void> {
   const clock = new SystemClock();
   const store = await firstServer(options, (server) => listNodes(server, clock.wallMs() + options.connectTimeoutMs));
   const { generation, nodes, problem, quorum } = store;
@@ -27,7 +29,7 @@ export async function nodesCommand(options: ServerOptions, json: boolean, output
 }
 
 /** Sends an admin command and prints the result. */
-export async function adminCommand(options: AdminOptions, json: boolean, output: Output): Promise<void> {
+export async function adminCommand(options: AdminOptions, { json, output }: Io): Promise<void> {
   const clock = new SystemClock();
   // `order` is the operator's command, such as `revoke`, with its arguments.
   const { order, namespace = '', connectTimeoutMs } = options;

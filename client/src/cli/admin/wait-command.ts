@@ -1,11 +1,13 @@
 import { HoldfastError, UnavailableError } from '../../errors.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import { type ListedNodes, listNodes } from '../../transport/admin-calls.js';
-import type { ServerOptions, WaitTimes } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { durationText } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { firstServer } from '../first-server.js';
-import type { Output } from '../output/stdout.js';
+
+type WaitOptions = ServerOptions & { readonly settleMs: number; readonly timeoutMs: number };
 
 const POLL_MS = 250;
 
@@ -21,7 +23,7 @@ interface Observation {
  * is still empty, and gets each lease back only with that lease's next extension. So all nodes must have voted for
  * `settleMs`.
  */
-export async function waitCommand(options: ServerOptions & WaitTimes, json: boolean, output: Output): Promise<void> {
+export async function waitCommand(options: WaitOptions, { json, output }: Io): Promise<void> {
   const { settleMs, timeoutMs, connectTimeoutMs } = options;
   const clock = new SystemClock();
   const keepAlive = new KeepAlive();

@@ -13,3 +13,7 @@ export function asUsage<T>(check: () => T): T {
     throw error instanceof InvalidArgumentError ? new UsageError(error.message) : error;
   }
 }
+
+export function requireYes(yes: boolean | undefined, danger: string): void {
+  if (!yes) throw new UsageError(`${danger}; add --yes to confirm`);
+}

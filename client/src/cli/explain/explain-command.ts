@@ -9,21 +9,23 @@ import {
   type ResourceExplanation,
   type ResourceHistory,
 } from '../../transport/resource-explanation.js';
-import type { ResourceOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { roughDuration } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { firstServer } from '../first-server.js';
 import { leaseJson } from '../ls/list-command.js';
 import { escaped, quoted } from '../output/escape.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
 import { explanationLines } from './explain-text.js';
 import { groupReport } from './group-report.js';
 import { groupLines } from './group-text.js';
 import { relatedLeases, runningKeyHint, runningKeyLock } from './related-leases.js';
 
+type ResourceOptions = ServerOptions & { readonly name: string };
+
 /** Runs `holdfast explain`: prints why a resource is not free, as text or one JSON object. */
-export async function explainCommand(options: ResourceOptions, json: boolean, output: Output): Promise<void> {
+export async function explainCommand(options: ResourceOptions, { json, output }: Io): Promise<void> {
   const { name, namespace = '', connectTimeoutMs } = options;
   const clock = new SystemClock();
   const deadline = (): number => clock.wallMs() + connectTimeoutMs;

@@ -8,18 +8,22 @@ import { parseHandle } from '../../unary/handle-text.js';
 import { type HandleHost, LockHandle } from '../../unary/lock-handle.js';
 import { ServerRotation } from '../../unary/server-rotation.js';
 import { WEB_RUNTIME } from '../../unary/web-runtime.js';
-import type { AcquireCommandOptions, HandleOptions, ServerOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
+import type { LeaseOptions, LockOptions } from '../args/lease-flags.js';
 import { UsageError } from '../args/usage-error.js';
 import { durationText } from '../duration.js';
 import { InterruptedError, NoServerError } from '../errors.js';
-import type { Logger } from '../output/logger.js';
-import { type Output, OutputError } from '../output/stdout.js';
+import { OutputError } from '../output/stdout.js';
+
+type AcquireCommandOptions = ServerOptions & LeaseOptions & LockOptions;
+export type HandleOptions = ServerOptions & { readonly handle: string };
 
 /**
  * Runs `holdfast acquire`: takes a lock that outlives this process, and prints its handle. The handle is secret text
  * with which later commands extend or release the lock.
  */
-export async function acquireCommand(options: AcquireCommandOptions, json: boolean, logger: Logger): Promise<void> {
+export async function acquireCommand(options: AcquireCommandOptions, { json, logger }: Io): Promise<void> {
   const { names, permits, permitsOf: of, isResizable, isShared, ttlMs, waitMs, holdLeastMs, value } = options;
   const { namespace = '', clientName = hostname(), maxHoldMs } = options;
   const host = { ...hostFor(options), namespace, clientName };
@@ -50,7 +54,7 @@ export async function acquireCommand(options: AcquireCommandOptions, json: boole
 }
 
 /** Runs `holdfast extend`. */
-export async function extendCommand(options: HandleOptions, json: boolean, output: Output): Promise<void> {
+export async function extendCommand(options: HandleOptions, { json, output }: Io): Promise<void> {
   const lock = new LockHandle(parseHandle(options.handle), hostFor(options));
   await lock.extend().catch((error: unknown) => {
     throw explained(error, options);
@@ -61,7 +65,7 @@ export async function extendCommand(options: HandleOptions, json: boolean, outpu
 }
 
 /** Runs `holdfast release`. Succeeds if the lock has already ended, but warns, because work may have run without it. */
-export async function releaseCommand(options: HandleOptions, logger: Logger): Promise<void> {
+export async function releaseCommand(options: HandleOptions, { logger }: Io): Promise<void> {
   const lock = new LockHandle(parseHandle(options.handle), hostFor(options));
   // The extension only finds out whether the lock is still held.
   await lock.extend().catch((error: unknown) => {

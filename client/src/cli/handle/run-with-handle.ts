@@ -1,26 +1,24 @@
 import { LeaseLostError } from '../../errors.js';
 import { namesOf, parseHandle } from '../../unary/handle-text.js';
 import { LockHandle } from '../../unary/lock-handle.js';
-import type { HandleRunOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
 import { UsageError } from '../args/usage-error.js';
 import { InterruptedError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
-import type { Logger } from '../output/logger.js';
 import { exitCodeOf } from '../run/command-process.js';
-import { type CommandLease, HeldCommand } from '../run/held-command.js';
+import { type CommandLease, HeldCommand, type HeldOptions } from '../run/held-command.js';
 import { trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
-import { explained, hostFor, refuseRevoked } from './handle-commands.js';
+import { explained, type HandleOptions, hostFor, refuseRevoked } from './handle-commands.js';
+
+/** The handle must hold `name`. */
+type HandleRunOptions = HandleOptions & HeldOptions & { readonly name: string };
 
 /**
  * Runs `holdfast run --use-handle`: extends a lock from `holdfast acquire` while a command runs. It never releases the
  * lock, so that the steps of a script can run under it one after another.
  */
-export async function runWithHandle(
-  options: HandleRunOptions,
-  environment: NodeJS.ProcessEnv,
-  logger: Logger,
-): Promise<number> {
+export async function runWithHandle(options: HandleRunOptions, { environment, logger }: Io): Promise<number> {
   const state = parseHandle(options.handle);
   const lock = new LockHandle(state, hostFor(options));
   if (!namesOf(state.lock).includes(options.name)) {

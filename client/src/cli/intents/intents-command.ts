@@ -1,11 +1,15 @@
 import { HoldfastError, InProgressError, WaitTimeoutError } from '../../index.js';
 import { leaseName } from '../../once/once.js';
 import type { ServerIntent } from '../../transport/intent-calls.js';
-import type { IntentsOptions, SettleOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { withRecords } from '../open-session.js';
 import { escaped } from '../output/escape.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
+
+type IntentsOptions = ServerOptions & Readonly<{ prefix: string; allNamespaces: boolean; unfinished: boolean }>;
+/** `result` is JSON text, or `undefined` if nothing was done. */
+type SettleOptions = ServerOptions & { readonly key: string; readonly result: string | undefined };
 
 const DEFAULT_NAMESPACE = 'default';
 
@@ -24,7 +28,7 @@ const COLUMNS: readonly Column<ServerIntent>[] = [
 ];
 
 /** Runs `holdfast intents`: prints idempotency records as a table or one JSON array. */
-export async function intentsCommand(options: IntentsOptions, json: boolean, output: Output): Promise<void> {
+export async function intentsCommand(options: IntentsOptions, { json, output }: Io): Promise<void> {
   const { allNamespaces, namespace = DEFAULT_NAMESPACE, prefix: keyPrefix, unfinished } = options;
   const query = { namespace: allNamespaces ? '' : namespace, keyPrefix, unfinished };
   const format = json ? jsonArray() : textTable(allNamespaces);
@@ -70,7 +74,7 @@ function jsonArray(): Format {
  * Runs `holdfast intents settle`, with which an operator records whether the work of an interrupted `once` call was
  * done. Holds the idempotency key's lease meanwhile, so that no attempt at the work runs concurrently.
  */
-export async function settleCommand(options: SettleOptions, json: boolean, output: Output): Promise<void> {
+export async function settleCommand(options: SettleOptions, { json, output }: Io): Promise<void> {
   const { key, result, namespace = DEFAULT_NAMESPACE } = options;
   const message = await withRecords(options, async (client, records) => {
     // The lease name of a long key is a hash. The server needs the key to check permissions, so it goes in the value.

@@ -1,7 +1,8 @@
 import { createReadStream } from 'node:fs';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import { type ImportOutcome, IntentTransfer } from '../../transport/intent-transfer.js';
-import type { TransferOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { EXIT } from '../exit-codes.js';
 import { firstServer } from '../first-server.js';
 import { quoted } from '../output/escape.js';
@@ -9,16 +10,13 @@ import type { Logger } from '../output/logger.js';
 import type { Output } from '../output/stdout.js';
 import { HEADER, readRecords, recordLine } from './export-file.js';
 
+type TransferOptions = ServerOptions & { readonly operation: 'export' | 'import'; readonly file: string };
+
 /**
  * Runs `holdfast intents export` or `import`, which move idempotency records (intents) from one store to another.
  * Returns the exit code: not 0 if exported work was still in progress, or an imported record was in conflict.
  */
-export async function transferCommand(
-  options: TransferOptions,
-  json: boolean,
-  output: Output,
-  logger: Logger,
-): Promise<number> {
+export async function transferCommand(options: TransferOptions, { json, output, logger }: Io): Promise<number> {
   const { operation, file } = options;
   // A pause between retries must not let the process exit as if it had finished.
   const keepAlive = new KeepAlive();

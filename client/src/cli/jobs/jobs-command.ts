@@ -3,17 +3,18 @@ import { leaseName } from '../../once/once.js';
 import type { ServerRecords } from '../../once/server-records.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { explainResource } from '../../transport/resource-explanation.js';
-import type { JobsOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { UsageError } from '../args/usage-error.js';
 import { durationText, roughDuration } from '../duration.js';
 import { EXIT } from '../exit-codes.js';
 import { firstServer } from '../first-server.js';
 import { withRecords } from '../open-session.js';
 import { escaped } from '../output/escape.js';
-import type { Logger } from '../output/logger.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
 import { PAGE_SIZE, type Run, readRuns } from './job-runs.js';
+
+type JobsOptions = ServerOptions & { readonly name: string | undefined; readonly expectWithinMs: number | undefined };
 
 const RECENT_TICKS = 20;
 
@@ -31,7 +32,7 @@ const COLUMNS: readonly Column<Run>[] = [
 ];
 
 /** Runs `holdfast jobs`: prints the latest tick of every job, or the recent ticks of one. */
-export function jobsCommand(options: JobsOptions, json: boolean, output: Output, logger: Logger): Promise<void> {
+export function jobsCommand(options: JobsOptions, { json, output, logger }: Io): Promise<void> {
   const { expectWithinMs, name, namespace = 'default' } = options;
   return withRecords(options, async (_client, records) => {
     const history = new JobHistory(records, namespace);

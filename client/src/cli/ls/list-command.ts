@@ -3,28 +3,31 @@ import { SystemClock } from '../../runtime/system-clock.js';
 import { checkAccess } from '../../settings/access-options.js';
 import { type ListedLease, listLeases } from '../../transport/lease-listing.js';
 import type { OnUnanswered } from '../../transport/server-listing.js';
-import type { ListOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { durationText } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { escaped, quoted } from '../output/escape.js';
-import type { Output } from '../output/stdout.js';
+import { warnUnanswered } from '../output/unanswered.js';
 import { LeaseTable } from './lease-table.js';
+
+export interface ListOptions extends ServerOptions {
+  readonly prefix: string;
+  readonly allNamespaces: boolean;
+  /** The minimum age of listed leases. Default: 0. */
+  readonly olderMs?: number;
+}
 
 export const DEFAULT_NAMESPACE = 'default';
 
 /** Runs `holdfast ls`: prints leases as a table or one JSON array. */
-export async function listCommand(
-  options: ListOptions,
-  json: boolean,
-  output: Output,
-  onUnanswered?: OnUnanswered,
-): Promise<void> {
+export async function listCommand(options: ListOptions, { json, output, logger }: Io): Promise<void> {
   const clock = new SystemClock();
   const format = json ? new JsonArray() : new Table(options, clock);
   const { olderMs = 0 } = options;
   const isOldEnough = ({ grantedAtWallMs }: ListedLease): boolean =>
     olderMs === 0 || clock.wallMs() - grantedAtWallMs >= olderMs;
-  for await (const page of leasePages(options, clock, onUnanswered))
+  for await (const page of leasePages(options, clock, warnUnanswered(logger)))
     output.write(format.page(page.filter(isOldEnough)));
   output.write(format.end());
 }

@@ -2,7 +2,9 @@ import { type Attempt, type Client, LeaseLostError, NothingDoneError } from '../
 import { compactJson } from '../../once/exact-json.js';
 import { ON_REPLAY } from '../../once/intent.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import type { OnceCommandOptions } from '../args/command-options.js';
+import type { ChildOptions, Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
+import type { LeaseOptions } from '../args/lease-flags.js';
 import { EXIT } from '../exit-codes.js';
 import { escaped } from '../output/escape.js';
 import type { Logger } from '../output/logger.js';
@@ -13,6 +15,17 @@ import { Interruption } from '../run/interruption.js';
 import { connectInterruptibly, trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
 import { bytesOf, OutputRecorder, type RecordedStream } from './output-recorder.js';
+
+export interface OnceCommandOptions extends ServerOptions, ChildOptions, LeaseOptions {
+  readonly key: string;
+  readonly fingerprint: string | undefined;
+  readonly ifUnknown: 'fail' | 'retry';
+  /** Exit codes that mean the command had no effect and may run again. */
+  readonly againOn: readonly number[];
+  /** Ranges of such codes, which apply only to a command that was neither stopped nor killed. */
+  readonly againOnRanges: readonly (readonly [from: number, to: number])[];
+  readonly unknownIfStopped: boolean;
+}
 
 /** The recorded result of a command that exited normally. */
 interface CommandResult {
@@ -34,11 +47,7 @@ class UnfinishedError extends Error {
  * Runs `holdfast once`: executes a command once per idempotency key, and replays its recorded output and exit code to
  * later calls. Returns the exit code.
  */
-export async function onceCommand(
-  options: OnceCommandOptions,
-  environment: NodeJS.ProcessEnv,
-  logger: Logger,
-): Promise<number> {
+export async function onceCommand(options: OnceCommandOptions, { environment, logger }: Io): Promise<number> {
   const signals = trapSignals(logger);
   const { client, waitMs } = await connectInterruptibly(options, signals, logger);
   const run = new LocalRun(client, options, environment, signals, logger);

@@ -2,14 +2,19 @@ import type { Lease } from '../../index.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { randomId } from '../../runtime/system-random.js';
 import { abortMarginMs, defaultKillAfterMs, maxStopMs } from '../../timeline.js';
-import { checkKillAfter } from '../args/command-line.js';
-import type { RunOptions } from '../args/command-options.js';
+import type { ChildOptions } from '../args/definition.js';
+import { checkKillAfter, type LeaseOptions } from '../args/lease-flags.js';
 import { UsageError } from '../args/usage-error.js';
 import { durationText, roughDuration } from '../duration.js';
 import type { Logger } from '../output/logger.js';
 import { type CommandEnd, type CommandOutput, CommandProcess } from './command-process.js';
 import type { SignalTrap } from './signal-trap.js';
 import { type Stop, type SupervisedLease, Supervisor } from './supervisor.js';
+
+export interface HeldOptions extends ChildOptions, Pick<LeaseOptions, 'killAfterMs' | 'maxHoldMs'> {
+  /** Forwarded signals do not reach the command's descendants. */
+  readonly signalCommandOnly?: boolean;
+}
 
 /** How long to wait for killed processes to exit. */
 const EXIT_TIMEOUT_MS = 2_000;
@@ -34,7 +39,7 @@ export class HeldCommand {
 
   constructor(
     private readonly lease: CommandLease,
-    private readonly options: Pick<RunOptions, 'command' | 'killAfterMs' | 'maxHoldMs' | 'signalCommandOnly' | 'under'>,
+    private readonly options: HeldOptions,
     private readonly signals: SignalTrap,
     private readonly logger: Logger,
   ) {}

@@ -7,7 +7,9 @@ import {
   WaitTimeoutError,
 } from '../../index.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import type { RunOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
+import type { LeaseOptions, LockOptions } from '../args/lease-flags.js';
 import { durationText } from '../duration.js';
 import { InterruptedError } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
@@ -15,8 +17,12 @@ import { awaitSession, type OpenedSession, type WaitingOptions } from '../open-s
 import type { Logger } from '../output/logger.js';
 import { terminalSession } from './command-group.js';
 import { type CommandEnd, exitCodeOf } from './command-process.js';
-import { HeldCommand } from './held-command.js';
+import { HeldCommand, type HeldOptions } from './held-command.js';
 import { SignalTrap } from './signal-trap.js';
+
+interface RunOptions extends ServerOptions, HeldOptions, LeaseOptions, LockOptions {
+  readonly conflictExitCode?: number;
+}
 
 /** Transient errors, which may clear within the wait. */
 const TRANSIENT = [WaitTimeoutError, UnavailableError, LimitReachedError];
@@ -24,7 +30,7 @@ const TRANSIENT = [WaitTimeoutError, UnavailableError, LimitReachedError];
 const RELEASE_TIMEOUT_MS = 5_000;
 
 /** Runs `holdfast run`: a command under a lease. Resolves with the exit code; rejects if the lease was not granted. */
-export async function runCommand(options: RunOptions, environment: NodeJS.ProcessEnv, logger: Logger): Promise<number> {
+export async function runCommand(options: RunOptions, { environment, logger }: Io): Promise<number> {
   const signals = trapSignals(logger);
   const { client, waitMs } = await connectInterruptibly(options, signals, logger);
   try {

@@ -6,12 +6,12 @@ import { AdminClient, type Destination } from '../../transport/admin-client.js';
 import { diagnose, type Symptom } from '../../transport/diagnosis.js';
 import { listIntentsAfter } from '../../transport/intent-listing.js';
 import { listSessions } from '../../transport/session-listing.js';
-import type { ServerOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { firstServer } from '../first-server.js';
 import { PAGE_SIZE, type Run, readRuns } from '../jobs/job-runs.js';
 import { escaped } from '../output/escape.js';
 import { shellWord } from '../output/shell-word.js';
-import type { Output } from '../output/stdout.js';
 import { findSeparateServices } from './service-survey.js';
 
 const WORST_FIRST: readonly Symptom['severity'][] = ['error', 'warning', 'note'];
@@ -21,7 +21,7 @@ const MARGIN = ' '.repeat(9);
  * Runs `holdfast doctor`: prints the problems that the servers and this command find, as text or a JSON array. Then
  * rejects if a server cannot grant leases, or if the servers seem to use different stores.
  */
-export async function doctorCommand(options: ServerOptions, json: boolean, output: Output): Promise<void> {
+export async function doctorCommand(options: ServerOptions, { json, output }: Io): Promise<void> {
   const clock = new SystemClock();
   const reported = await firstServer(options, async (server) => {
     const found = await diagnose(server, clock.wallMs() + options.connectTimeoutMs);

@@ -1,22 +1,18 @@
 import { type NameHolder, UnavailableError } from '../../index.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import type { LeaderOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { durationText } from '../duration.js';
 import { EXIT } from '../exit-codes.js';
 import { awaitSession } from '../open-session.js';
-import type { Logger } from '../output/logger.js';
-import type { Output } from '../output/stdout.js';
+
+type LeaderOptions = ServerOptions & { readonly name: string; readonly waitMs: number };
 
 /** `observe` throws `UnavailableError` once its state has been out of date for this long. */
 const RESYNC_TIMEOUT_MS = 1_000;
 
 /** Runs `holdfast leader`: prints the holder's value, or else its client name. Returns the exit code. */
-export async function leaderCommand(
-  options: LeaderOptions,
-  json: boolean,
-  output: Output,
-  logger: Logger,
-): Promise<number> {
+export async function leaderCommand(options: LeaderOptions, { json, output, logger }: Io): Promise<number> {
   const { connectTimeoutMs, name, waitMs } = options;
   const { client, waitMs: leftMs } = await awaitSession(options, logger);
   // A server that returns at the end of the wait still gets the time to answer.

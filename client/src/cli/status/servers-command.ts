@@ -1,11 +1,12 @@
 import { SystemClock } from '../../runtime/system-clock.js';
-import { type ListedServer, listServers, type OnUnanswered } from '../../transport/server-listing.js';
-import type { ServerOptions } from '../args/command-options.js';
+import { type ListedServer, listServers } from '../../transport/server-listing.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { roughDuration } from '../duration.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
+import { warnUnanswered } from '../output/unanswered.js';
 
 const COLUMNS: readonly Column<ListedServer>[] = [
   { head: 'SERVER', cell: ({ name }) => escaped(name), align: 'left' },
@@ -24,15 +25,10 @@ function figure(head: string, cell: (server: ListedServer) => string): Column<Li
 }
 
 /** Lists the servers that share the store, as a table or one JSON array. */
-export async function serversCommand(
-  options: ServerOptions,
-  json: boolean,
-  output: Output,
-  onUnanswered: OnUnanswered,
-): Promise<void> {
+export async function serversCommand(options: ServerOptions, { json, output, logger }: Io): Promise<void> {
   const clock = new SystemClock();
   const servers = await firstServer(options, (server) =>
-    listServers(server, clock.wallMs() + options.connectTimeoutMs, onUnanswered),
+    listServers(server, clock.wallMs() + options.connectTimeoutMs, warnUnanswered(logger)),
   );
   output.write(`${json ? JSON.stringify(servers, null, 2) : new TextTable(COLUMNS).lines(servers).join('\n')}\n`);
 }

@@ -5,7 +5,7 @@ import { AddressRotation } from '../../transport/address-rotation.js';
 import type { Destination } from '../../transport/admin-client.js';
 import type { Symptom } from '../../transport/diagnosis.js';
 import { type ListedServer, listServers } from '../../transport/server-listing.js';
-import type { ServerOptions } from '../args/command-options.js';
+import type { ServerOptions } from '../args/global-flags.js';
 
 /** Connections per address. With this many, a random balancer hides one of three servers in under 0.5% of the runs. */
 const CONNECTIONS = 16;

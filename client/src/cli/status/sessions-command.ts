@@ -1,12 +1,12 @@
 import { SystemClock } from '../../runtime/system-clock.js';
-import type { OnUnanswered } from '../../transport/server-listing.js';
 import { type ListedSession, listSessions } from '../../transport/session-listing.js';
-import type { ServerOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
 import { roughDuration } from '../duration.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';
-import type { Output } from '../output/stdout.js';
 import { type Column, TextTable } from '../output/text-table.js';
+import { warnUnanswered } from '../output/unanswered.js';
 
 const IDENTITY: Column<ListedSession> = { head: 'IDENTITY', cell: ({ identity }) => escaped(identity), align: 'left' };
 const SERVER: Column<ListedSession> = { head: 'SERVER', cell: ({ server = '' }) => escaped(server), align: 'left' };
@@ -22,12 +22,8 @@ const STATUS_COLUMNS: readonly Column<ListedSession>[] = [
 ];
 
 /** Runs `holdfast sessions`: prints sessions, most leases first, as a table or one JSON array. */
-export async function sessionsCommand(
-  options: ServerOptions,
-  json: boolean,
-  output: Output,
-  onUnanswered?: OnUnanswered,
-): Promise<void> {
+export async function sessionsCommand(options: ServerOptions, { json, output, logger }: Io): Promise<void> {
+  const onUnanswered = warnUnanswered(logger);
   const clock = new SystemClock();
   const sessions = await firstServer(options, (server) =>
     listSessions(server, () => clock.wallMs() + options.connectTimeoutMs, onUnanswered),

@@ -1,11 +1,14 @@
 import { type Client, HoldfastError, type Lease, OutcomeUnknownError } from '../../index.js';
 import { NotStartedError } from '../../jobs/owed-tick.js';
+import type { CatchUp } from '../../jobs/schedule-options.js';
 import { tickKey } from '../../jobs/tick-key.js';
 import type { TickSpan } from '../../jobs/tick-times.js';
 import { OutageWait } from '../../once/outage-wait.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import type { ServerIntent } from '../../transport/intent-calls.js';
-import type { TickCommandOptions, TickTimes } from '../args/command-options.js';
+import type { ChildOptions, Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
+import type { LeaseOptions } from '../args/lease-flags.js';
 import { roughDuration } from '../duration.js';
 import { explain } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
@@ -15,6 +18,16 @@ import { HeldCommand, isUnstarted } from '../run/held-command.js';
 import { Interruption } from '../run/interruption.js';
 import { connectInterruptibly, trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
+
+/** When the ticks of a job are due. */
+export type TickTimes = Readonly<{ cron: string; timeZone: string } | { everyMs: number } | { atMs: number }>;
+
+interface TickCommandOptions extends ServerOptions, ChildOptions, LeaseOptions {
+  readonly name: string;
+  readonly times: TickTimes;
+  readonly toleranceMs: number;
+  readonly catchUp: CatchUp;
+}
 
 const POLL_MS = 500;
 const REPORT_EVERY_MS = 60_000;
@@ -32,11 +45,7 @@ const clock = new SystemClock();
 type Ticks = readonly [atMs: number, nextMs: number, afterNextMs: number];
 
 /** Runs `holdfast tick`: handles the latest tick of a job as a replica with `catchUp` does. Returns the exit code. */
-export async function tickCommand(
-  options: TickCommandOptions,
-  environment: NodeJS.ProcessEnv,
-  logger: Logger,
-): Promise<number> {
+export async function tickCommand(options: TickCommandOptions, { environment, logger }: Io): Promise<number> {
   const { catchUp, times, toleranceMs } = options;
   const signals = trapSignals(logger);
   const startMs = clock.wallMs();

@@ -2,11 +2,11 @@ import { HoldfastError } from '../../errors.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import { listNodes, listUngranted } from '../../transport/admin-calls.js';
 import { listSessions } from '../../transport/session-listing.js';
-import type { ViewOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
 import { firstServer } from '../first-server.js';
 import { leaseJson } from '../ls/list-command.js';
 import type { Output } from '../output/stdout.js';
-import { allLeases } from '../watch/watch-command.js';
+import { allLeases, type ViewOptions } from '../watch/watch-command.js';
 import { type ScreenSize, type Snapshot, topLines } from './top-screen.js';
 
 /** Switches to the alternate screen and hides the cursor. */
@@ -21,7 +21,7 @@ const END_KEYS = ['q', 'Q', '\u0003', '\u0004'];
 const NO_END: ScreenSize = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
 
 /** Runs `holdfast top`: refreshes continuously in a terminal, and otherwise prints one snapshot. */
-export async function topCommand(options: ViewOptions, json: boolean, output: Output): Promise<void> {
+export async function topCommand(options: ViewOptions, { json, output }: Io): Promise<void> {
   const clock = new SystemClock();
   const snapshot = await takeSnapshot(options, clock);
   if (json) {

@@ -4,13 +4,18 @@ import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import type { ListedLease } from '../../transport/lease-listing.js';
 import { LeaseWatchState } from '../../transport/lease-watch-state.js';
 import type { OnUnanswered } from '../../transport/server-listing.js';
-import type { ViewOptions } from '../args/command-options.js';
+import type { Io } from '../args/definition.js';
 import { NoServerError } from '../errors.js';
-import { DEFAULT_NAMESPACE, leaseJson, leasePages } from '../ls/list-command.js';
+import { DEFAULT_NAMESPACE, type ListOptions, leaseJson, leasePages } from '../ls/list-command.js';
 import { openSession } from '../open-session.js';
 import type { Logger } from '../output/logger.js';
-import type { Output } from '../output/stdout.js';
 import { byName, changesBetween, changeText, type LeasesByName } from './lease-changes.js';
+
+export interface ViewOptions extends Omit<ListOptions, 'olderMs'> {
+  readonly everyMs: number;
+  /** Whether to show changes immediately, which is the case unless `--every` is given. */
+  readonly isImmediate: boolean;
+}
 
 /** Polling pauses for this multiple of the last listing's duration, to limit the load on a busy server. */
 const POLL_PAUSE_FACTOR = 9;
@@ -22,12 +27,7 @@ const RESYNC_TIMEOUT_MS = 2_000;
 type Show = (before: LeasesByName, now: LeasesByName) => void;
 
 /** Runs `holdfast watch`: prints lease changes on all servers until interrupted. */
-export async function watchCommand(
-  options: ViewOptions,
-  json: boolean,
-  output: Output,
-  logger: Logger,
-): Promise<never> {
+export async function watchCommand(options: ViewOptions, { json, output, logger }: Io): Promise<never> {
   const clock = new SystemClock();
   new KeepAlive().set(true);
   const show: Show = (before, now) => {

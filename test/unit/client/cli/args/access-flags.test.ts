@@ -17,7 +17,7 @@ describe('CLI TLS and authentication flags', () => {
   /** Resolves the current credentials. */
   async function shown(args: readonly string[], environment: Readonly<Record<string, string>> = {}) {
     const line = readCommandLine(['ls', ...args], environment, '1.2.3');
-    if (line.kind !== 'ls') throw new Error(line.kind);
+    if (line.kind !== 'action') throw new Error(line.kind);
     const { tls, token } = line.options.access;
     return {
       tls: typeof tls === 'function' ? await tls() : tls,

@@ -13,8 +13,8 @@ const read = (line: string, environment: Readonly<Record<string, string>> = {}):
 
 describe('the command line', () => {
   it('has defaults', () => {
-    expect(read('run orders/42 -- sh -c x')).to.deep.equal({
-      kind: 'run',
+    expect(read('run orders/42 -- sh -c x')).to.deep.include({
+      kind: 'action',
       json: false,
       options: {
         names: ['orders/42'],
@@ -36,8 +36,8 @@ describe('the command line', () => {
 
   it('takes options before and after the command’s name, and none after --', () => {
     const line = '--server a:1,b:2 run --ttl 1.5s x --server [::1]:3 --wait 1m --kill-after 500ms --json -- y --ttl 1h';
-    expect(read(line)).to.deep.include({ kind: 'run', json: true });
-    const { options } = read(line) as Extract<ReturnType<typeof read>, { kind: 'run' }>;
+    expect(read(line)).to.deep.include({ kind: 'action', json: true });
+    const { options } = read(line) as Extract<ReturnType<typeof read>, { kind: 'action' }>;
     expect(options).to.deep.include({ servers: ['a:1', 'b:2', '[::1]:3'], command: ['y', '--ttl', '1h'] });
     expect(options).to.include({ ttlMs: 1_500, waitMs: 60_000, killAfterMs: 500 });
   });
@@ -48,13 +48,13 @@ describe('the command line', () => {
     ['--server a:1 run --ttl 5s x --wait=1s --json y -h --ttl 1h', ['y', '-h', '--ttl', '1h']],
   ] as const) {
     it(`passes later arguments to the command: ${line}`, () => {
-      expect(read(line)).to.deep.nested.include({ kind: 'run', 'options.command': command });
+      expect(read(line)).to.deep.nested.include({ kind: 'action', 'options.command': command });
       expect(wantsJson(line.split(' '))).to.equal(line.includes('--json y'));
     });
   }
 
   it('accepts a name that starts with a dash after --', () => {
-    expect(read('explain --json -- -v')).to.deep.nested.include({ kind: 'explain', json: true, 'options.name': '-v' });
+    expect(read('explain --json -- -v')).to.deep.nested.include({ kind: 'action', json: true, 'options.name': '-v' });
   });
 
   it('parses read lock and semaphore flags', () => {
@@ -134,13 +134,15 @@ describe('the command line', () => {
       "too many arguments for 'run'. Expected 1 argument but got 2; usage: holdfast run NAME -- COMMAND",
     ],
     ['run -- y', "missing required argument 'name'; see holdfast --help"],
-    ['ls -- y', 'ls takes no command after --; that is for run'],
+    ...['ls', 'intents', 'explain a', 'admin init'].map((command): [string, string] => [
+      `${command} -- y`,
+      'unexpected command after --: only run, once and tick take one',
+    ]),
     ['ls x --nodes', 'ls --nodes lists nodes, not leases; it takes no prefix, no --older and no --all-namespaces'],
     [
       'ls --nodes --all-namespaces',
       'ls --nodes lists nodes, not leases; it takes no prefix, no --older and no --all-namespaces',
     ],
-    ['admin init -- y', 'only run takes a command after --'],
     [
       'admin node reset redis-1',
       'admin node reset takes the vote of redis-1 away until its quarantine is over; add --yes to confirm',
@@ -177,8 +179,8 @@ describe('the command line', () => {
     ['forget --always orders/42 --yes', { kind: 'forget', name: 'orders/42', always: true }],
   ] as const) {
     it(`parses the admin command: ${line}`, () => {
-      expect(read(`${line} --json --server a:1 --namespace x`)).to.deep.equal({
-        kind: 'order',
+      expect(read(`${line} --json --server a:1 --namespace x`)).to.deep.include({
+        kind: 'action',
         json: true,
         options: {
           ...{ order, servers: ['a:1'], namespace: 'x', connectTimeoutMs: 3_000 },
@@ -189,8 +191,8 @@ describe('the command line', () => {
   }
 
   it('distinguishes ls --nodes from ls', () => {
-    expect(read('ls --nodes')).to.deep.include({ kind: 'nodes', json: false });
-    expect(read('ls')).to.deep.include({ kind: 'ls', json: false });
+    expect(read('ls --nodes')).to.nested.include({ 'options.nodes': true, json: false });
+    expect(read('ls')).to.nested.include({ 'options.nodes': false, json: false });
   });
 
   it('shows the help of a command group if the subcommand is missing', () => {

@@ -1,5 +1,13 @@
 import type { Command } from 'commander';
-import { UsageError } from './usage-error.js';
+import type { Definition } from '../args/definition.js';
+import { UsageError } from '../args/usage-error.js';
+
+export const completion: Definition = {
+  name: 'completion',
+  description: 'Print a script that makes a shell complete commands and options.',
+  argument: ['<shell>', 'bash, zsh or fish.'],
+  parse: ({ parent, processedArgs: [shell] }) => ({ kind: 'print', text: completionScript(parent as Command, shell) }),
+};
 
 const ROOT = 'holdfast';
 
@@ -11,7 +19,7 @@ interface Place {
 }
 
 /** Generates the script that `holdfast completion <shell>` prints, from the commands and options of `program`. */
-export function completionScript(program: Command, shell: string): string {
+function completionScript(program: Command, shell: string): string {
   const places = placesOf(program, ROOT);
   switch (shell) {
     case 'bash':

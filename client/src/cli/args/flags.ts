@@ -1,0 +1,34 @@
+import { type Command, Option } from 'commander';
+
+interface Flag {
+  readonly help: string;
+  readonly default?: string;
+  readonly required?: true;
+  readonly repeatable?: true;
+  /** The keys of the flags that cannot be combined with this one. */
+  readonly conflicts?: readonly string[];
+}
+
+/** Flags by their syntax, such as `--max-hold <duration>`, in the order of the help. A string is the help text. */
+export type FlagTable = Readonly<Record<string, string | Flag>>;
+
+/** What Commander parses from a table's flags: `--max-hold <duration>` gives `maxHold: string | undefined`. */
+export type Flags<Table> = { readonly [Key in keyof Table as NameOf<Key>]: ValueOf<Key, Table[Key]> };
+
+type NameOf<Key> = Key extends `--${infer Rest}`
+  ? CamelCase<Rest extends `${infer Name} <${string}` ? Name : Rest>
+  : never;
+type CamelCase<Name> = Name extends `${infer First}-${infer Rest}` ? `${First}${Capitalize<CamelCase<Rest>>}` : Name;
+type ValueOf<Key, Settings> = Settings extends { default: string } | { required: true }
+  ? string
+  : undefined | (Settings extends { repeatable: true } ? string[] : Key extends `${string}>` ? string : boolean);
+
+export function addFlags(command: Command, table: FlagTable): void {
+  for (const [key, entry] of Object.entries(table)) {
+    const flag = typeof entry === 'string' ? { help: entry } : entry;
+    const option = new Option(key, flag.help).default(flag.default).makeOptionMandatory(flag.required === true);
+    if (flag.repeatable) option.argParser((text: string, before: readonly string[] = []) => [...before, text]);
+    if (flag.conflicts) option.conflicts(flag.conflicts.map((other) => new Option(other).attributeName()));
+    command.addOption(option);
+  }
+}

@@ -1,0 +1,19 @@
+import { type Definition, defineCommand } from '../args/definition.js';
+import { readName } from '../args/names.js';
+import { requireYes } from '../args/usage-error.js';
+
+export const forget: Definition = defineCommand({
+  name: 'forget',
+  description: 'Delete a stale lock that would outlast any lease, such as one left by another program.',
+  argument: ['<name>', 'The resource.'],
+  flags: {
+    '--always': 'Delete the key regardless of its expiry or type. Unsafe: the old and the new holder may overlap.',
+    '--yes': 'Confirm. Required with --always.',
+  },
+  read: ({ argument, flags: { always = false, yes }, server }) => {
+    const name = readName('the resource', argument);
+    if (always) requireYes(yes, `forget --always takes ${name} from a holder who may still rely on it`);
+    return { order: { kind: 'forget', name, always } as const, ...server() };
+  },
+  run: async (options, io) => (await import('../admin/admin-command.js')).adminCommand(options, io),
+});
