@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from unittest import mock
 
 import holdfast
-from holdfast import _lock
+from holdfast import _entries
 from support import SERVER, until
 
 ROUNDS = 30
@@ -29,7 +29,7 @@ class Loops(unittest.TestCase):
         self.name = str(uuid.uuid4())
         self.other = self.enterContext(holdfast.Client(SERVER))
         self.other.lock(f"{self.name}/taken", ttl=60).acquire()
-        self.enterContext(mock.patch.object(_lock, "MAX_LOST_ENTRIES", 1))
+        self.enterContext(mock.patch.object(_entries, "MAX_LOST_ENTRIES", 1))
         self.enterContext(mock.patch.object(logging.getLogger("holdfast"), "level", logging.CRITICAL))
 
     def assert_nothing_stays(self, client, call):

@@ -5,16 +5,14 @@ import functools
 import inspect
 import sys
 import threading
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass
-from types import FrameType
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from ._acquisition import Acquisition
 from ._background import Background, end_daemon_at_exit
-from ._blocks import current_block, drop_delay, tracked_exit
+from ._blocks import Block, Statement, calling_block, tracked_exit
 from ._clock import Duration, time_limit
+from ._entries import Entries, Entry
 from ._errors import HeldError, HoldfastError
 from ._future import awaitable, refuse_while_finalizing
 from ._interruption import Interruption
@@ -26,20 +24,6 @@ T = TypeVar("T")
 P = ParamSpec("P")
 L = TypeVar("L", bound=BaseLease)
 F = TypeVar("F", bound=Callable[..., Any])
-
-# How many lost leases from `acquire` a lock object remembers, so that `release` can report them.
-MAX_LOST_ENTRIES = 100
-
-
-@dataclass(eq=False)
-class Entry(Generic[L]):
-    """One use of a lock object. `frame` has the `with` statement, and is `None` for `acquire`."""
-
-    lease: L
-    frame: FrameType | None
-    # The thread or task that made the call, and the task that awaited it, such as one of `asyncio.wait_for`.
-    owners: tuple[object, object]
-    interruption: Interruption | None = None
 
 
 class BaseLock(Generic[L]):
@@ -55,15 +39,12 @@ class BaseLock(Generic[L]):
         self._acquisition_type: Callable[[AcquireRequest, float, dict[str, str]], Acquisition] = Acquisition
         # Whether a loss cancels the block and is raised at its end.
         self._raises_loss = True
-        self._entries: dict[Entry[L], None] = {}
-        self._lost: deque[Entry[L]] = deque()
+        self._entries: Entries[L] = Entries()
 
     @property
     def lease(self) -> L:
         """The latest lease that the current thread or task has through this object."""
-        if entries := self._entries_of(self._owner()):
-            return entries[0].lease
-        raise RuntimeError("lock not held: this thread or task has no lease from this lock object")
+        return self._entries.find_latest(self._owner())
 
     def _acquisition(self, wait: Duration | None = None) -> Acquisition:
         refuse_while_finalizing()
@@ -77,65 +58,25 @@ class BaseLock(Generic[L]):
         self._submit(acquisition)
         return acquisition.state
 
-    def _prepare(self, wait: Duration | None, frame: FrameType | None, caller: object) -> tuple[Acquisition, Entry[L]]:
+    def _prepare(self, wait: Duration | None, block: Block | None, caller: object) -> tuple[Acquisition, Entry[L]]:
         acquisition, runner = self._acquisition(wait), self._owner()
-        acquisition.state.owner = caller or runner
-        return acquisition, Entry(self._lease_type(acquisition.state), frame, (caller or runner, runner))
+        entry = Entry(self._lease_type(acquisition.state), block, caller=caller or runner, runner=runner)
+        acquisition.state.owner = entry.caller
+        return acquisition, entry
 
     def _send(self, acquisition: Acquisition, entry: Entry[L]) -> None:
         background = self._submit(acquisition)
-        if entry.frame and (exit_method := current_block(self, entry.frame)):
-            # `exit_method` is this `with` statement's own `__exit__`, and lives as long as the block. If an exception
-            # from a signal handler prevents its call, dropping it still releases the lock.
-            exit_method.keywords["entry"] = entry
-            background.when_dropped(exit_method, functools.partial(self._forget, entry), drop_delay(entry.frame))
+        if entry.block and (exit_method := entry.block.track(self, entry)):
+            # If a signal handler's exception prevents the call of `__exit__`, dropping it still releases the lock.
+            abandon = functools.partial(self._entries.abandon, entry)
+            background.when_dropped(exit_method, abandon, entry.block.drop_delay)
 
     def _add(self, entry: Entry[L]) -> None:
         """Records a request that has been answered, or raises unless it was granted."""
         # While the process exits, this ends a daemon thread quietly instead of raising the loss in it.
         end_daemon_at_exit()
         entry.lease.check()
-        self._entries[entry] = None
-        if entry.frame is None:
-            entry.lease._state.given_up.add_done_callback(functools.partial(self._entries.pop, entry, None))
-            entry.lease._state.released.add_done_callback(functools.partial(self._note_end, entry))
-
-    def _forget(self, entry: Entry[L]) -> None:
-        """Ends a use that an exception has interrupted."""
-        self._entries.pop(entry, None)
-        entry.lease._state.give_up()
-
-    def _note_end(self, entry: Entry[L]) -> None:
-        """Remembers a lease that ended without a call of `release`, and forgets the oldest beyond the limit."""
-        if entry in self._entries:
-            self._lost.append(entry)
-            if len(self._lost) > MAX_LOST_ENTRIES:
-                self._entries.pop(self._lost.popleft(), None)
-
-    def _entries_of(self, owner: object) -> list[Entry[L]]:
-        return [entry for entry in reversed(self._entries.copy()) if owner in entry.owners]
-
-    def _acquired(self, *owners: object) -> L:
-        """Returns the latest lease from `acquire`, not from a block, of the first owner that has one."""
-        for owner in owners:
-            for entry in self._entries_of(owner):
-                if entry.frame is None:
-                    return entry.lease
-        raise RuntimeError("lock not held: release it in the thread or task that acquired it, or use lease.release()")
-
-    def _leave(self, entry: Entry[L] | None, frame: FrameType) -> Entry[L]:
-        """Removes the entry of a block that ends. A `with` statement passes its own, and an `ExitStack` none."""
-        if entry is None:
-            blocks = [block for block in reversed(self._entries.copy()) if block.frame is not None]
-            # A generator may have moved to another thread or task meanwhile.
-            found = [block for block in blocks if block.frame is frame]
-            found = found or [block for block in blocks if self._owner() in block.owners]
-            if not found and len(blocks) != 1:
-                raise RuntimeError("lock not held: leave the block in the thread or task that entered it")
-            entry = (found or blocks)[0]
-        self._entries.pop(entry, None)
-        entry.frame = None
-        return entry
+        self._entries.add(entry)
 
     def __repr__(self) -> str:
         request = self._request
@@ -161,16 +102,21 @@ class Lock(BaseLock[Lease]):
 
     def release(self) -> None:
         """Releases what this thread acquired last. Raises `LeaseLostError` if the lease was lost before."""
-        self._acquired(self._owner()).release()
+        self._entries.find_acquired(self._owner()).release()
 
     def __enter__(self) -> Lease:
-        return self._acquire(None, sys._getframe(1))
+        return self._acquire(None, calling_block())
 
     @tracked_exit
     def __exit__(
-        self, _type: object, error: BaseException | None, _traceback: object, *, entry: Entry[Lease] | None = None
+        self,
+        _type: object,
+        error: BaseException | None,
+        _traceback: object,
+        *,
+        statement: Statement[Entry[Lease]] | None = None,
     ) -> None:
-        loss = self._leave(entry, sys._getframe(1)).lease._release()
+        loss = self._entries.leave(statement, calling_block(), self._owner).lease._release()
         _report(loss if self._raises_loss else None, error)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
@@ -193,15 +139,15 @@ class Lock(BaseLock[Lease]):
 
         return locked
 
-    def _acquire(self, wait: Duration | None, frame: FrameType | None) -> Lease:
-        acquisition, entry = self._prepare(wait, frame, None)
+    def _acquire(self, wait: Duration | None, block: Block | None) -> Lease:
+        acquisition, entry = self._prepare(wait, block, None)
         try:
             self._send(acquisition, entry)
             acquisition.state.answered.result()
             self._add(entry)
             return entry.lease
         except BaseException:
-            self._forget(entry)
+            self._entries.abandon(entry)
             raise
 
 
@@ -247,15 +193,20 @@ class AsyncLock(BaseLock[AsyncLease]):
         return self._release(_current_task())
 
     async def __aenter__(self) -> AsyncLease:
-        return await self._acquire(None, sys._getframe(1), None)
+        return await self._acquire(None, calling_block(), None)
 
     @tracked_exit
     @_as_async
     def __aexit__(
-        self, _type: object, error: BaseException | None, _traceback: object, *, entry: Entry[AsyncLease] | None = None
+        self,
+        _type: object,
+        error: BaseException | None,
+        _traceback: object,
+        *,
+        statement: Statement[Entry[AsyncLease]] | None = None,
     ) -> Coroutine[Any, Any, None]:
         # The block counts as ended once this returns, so the entry is removed before the coroutine runs.
-        entry = self._leave(entry, sys._getframe(1))
+        entry = self._entries.leave(statement, calling_block(), self._owner)
         # A cancellation that only the loss caused becomes `LeaseLostError`. One from elsewhere must propagate.
         if entry.interruption and entry.interruption.stop() and isinstance(error, asyncio.CancelledError):
             error = None
@@ -274,17 +225,17 @@ class AsyncLock(BaseLock[AsyncLease]):
 
         return locked
 
-    async def _acquire(self, wait: Duration | None, frame: FrameType | None, caller: object) -> AsyncLease:
-        acquisition, entry = self._prepare(wait, frame, caller)
+    async def _acquire(self, wait: Duration | None, block: Block | None, caller: object) -> AsyncLease:
+        acquisition, entry = self._prepare(wait, block, caller)
         try:
             self._send(acquisition, entry)
             await awaitable(acquisition.state.answered)
             self._add(entry)
-            if frame and self._raises_loss:
-                entry.interruption = Interruption(acquisition.state, frame)
+            if block and self._raises_loss:
+                entry.interruption = Interruption(acquisition.state, block.frame)
             return entry.lease
         except BaseException as error:
-            self._forget(entry)
+            self._entries.abandon(entry)
             if isinstance(error, HoldfastError):
                 # A closed client refuses at once, so a loop that catches errors would starve all other tasks.
                 await asyncio.sleep(0)
@@ -297,7 +248,7 @@ class AsyncLock(BaseLock[AsyncLease]):
             return None
 
     async def _release(self, caller: object) -> None:
-        await self._acquired(self._owner(), caller).release()
+        await self._entries.find_acquired(self._owner(), caller).release()
 
     async def _exit(self, lease: AsyncLease, error: BaseException | None) -> None:
         loss = await lease._release()
