@@ -241,6 +241,8 @@ export class Client implements AsyncDisposable {
   /**
    * Opens the session; `connect` calls this once. Rejects after `timeoutMs`. Without a timeout, resolves immediately
    * and connects in the background.
+   *
+   * @hidden
    */
   async open(timeoutMs?: number): Promise<void> {
     if (timeoutMs === undefined) this.#session.start({ waitsForToken: true });
