@@ -33,6 +33,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Cache the builds of releases
+        if: contains(fromJSON('["upgrades", "overload", "failover"]'), matrix.suite)
+        uses: actions/cache@v5
+        with:
+          path: ~/.cache/holdfast/releases
+          key: releases-all-${{ hashFiles('scripts/releases/releases.txt') }}
+          restore-keys: releases-all-
       - run: .ci/nightly ${{ matrix.suite }}
       - name: Keep the histories of failed runs
         if: failure()

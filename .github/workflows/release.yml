@@ -11,8 +11,28 @@ jobs:
   checks:
     uses: ./.github/workflows/ci.yml
 
+  upgrades:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: node:20-bookworm
+      options: --init --privileged
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Cache the builds of releases
+        uses: actions/cache@v5
+        with:
+          path: ~/.cache/holdfast/releases
+          key: releases-all-${{ hashFiles('scripts/releases/releases.txt') }}
+          restore-keys: releases-all-
+      - run: .ci/nightly upgrades
+
   build:
-    needs: checks
+    needs: [checks, upgrades]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:

@@ -1,4 +1,5 @@
-import { existsSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { ROOT } from './project-root.js';
@@ -12,6 +13,11 @@ class Release {
     readonly schema: number,
   ) {}
 
+  /** Whether the tests of this run use the release. */
+  get isSelected(): boolean {
+    return RELEASES.includes(this);
+  }
+
   /** Whether its servers may share a store with today's. */
   get runsAlongside(): boolean {
     return this.version.localeCompare('0.6.0', 'en', { numeric: true }) >= 0;
@@ -20,7 +26,7 @@ class Release {
   /** Returns the path of a file in the build. */
   file(path: string): string {
     const file = join(ROOT, 'build/releases', this.version, path);
-    if (!existsSync(file)) throw new Error(`${file} is missing: run scripts/releases/build-releases`);
+    if (!existsSync(file)) throw new Error(`${file} is missing: run ALL_RELEASES=1 scripts/releases/build-releases`);
     return file;
   }
 
@@ -48,13 +54,39 @@ class Release {
   }
 }
 
-export const V0_2 = new Release('0.2.0', 10);
-export const V0_3 = new Release('0.3.0', 14);
-export const V0_4 = new Release('0.4.0', 16);
-export const V0_5 = new Release('0.5.0', 17);
-export const V0_6 = new Release('0.6.0', 18);
-export const V0_7 = new Release('0.7.0', 18);
-export const V0_8 = new Release('0.8.0', 20);
-export const V0_9 = new Release('0.9.0', 21);
-export const V0_10 = new Release('0.10.0', 22);
-export const RELEASES = [V0_2, V0_3, V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10] as const;
+const SCRIPTS = join(ROOT, 'scripts/releases');
+const rowsOf = (list: string): readonly string[][] => (list.match(/^\d.*/gm) ?? []).map((line) => line.split(' '));
+const ALL = rowsOf(readFileSync(join(SCRIPTS, 'releases.txt'), 'utf8')).map(
+  ([version = '', schema]) => new Release(version, Number(schema)),
+);
+
+function findRelease(version: string | undefined): Release {
+  const release = ALL.find((each) => each.version === version);
+  if (release === undefined) throw new RangeError(`unknown release: ${version}`);
+  return release;
+}
+
+/** The oldest server that runs beside today's and the previous release, or with `ALL_RELEASES=1` every release. */
+export const RELEASES: readonly Release[] = rowsOf(
+  execFileSync(join(SCRIPTS, 'selected-releases'), { encoding: 'utf8' }),
+).map(([version]) => findRelease(version));
+export const PREVIOUS_RELEASE = findRelease(ALL.at(-1)?.version);
+
+export const V0_2 = findRelease('0.2.0');
+export const V0_3 = findRelease('0.3.0');
+export const V0_4 = findRelease('0.4.0');
+export const V0_5 = findRelease('0.5.0');
+export const V0_6 = findRelease('0.6.0');
+export const V0_8 = findRelease('0.8.0');
+export const V0_9 = findRelease('0.9.0');
+export const V0_10 = findRelease('0.10.0');
+
+/** Defines a test that needs a particular release. Unless that is selected, the nightly suite `upgrades` runs it. */
+export function itWith(release: Release, title: string, test: Mocha.AsyncFunc): void {
+  if (release.isSelected) it(title, test);
+}
+
+/** Like `itWith`, for a suite. */
+export function describeWith(release: Release, title: string, define: () => void): void {
+  if (release.isSelected) describe(title, define);
+}

@@ -12,7 +12,7 @@ import {
   startHoldfast,
 } from '#support/holdfast-command.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
-import { V0_8 } from '#support/releases.js';
+import { itWith, V0_8 } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { run, SnippetFolder } from '#support/snippets.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -203,7 +203,7 @@ describe('holdfast tick', () => {
     expect(caughtUp).to.include({ code: 0, stdout: `ran ${iso(atMs)}\n` });
   });
 
-  it('needs a new server for --cron and finds one, but needs none for --every', async () => {
+  itWith(V0_8, 'needs a new server for --cron and finds one, but needs none for --every', async () => {
     const old = await V0_8.startServer();
     const proxy = await TcpProxy.start(old.address);
     try {

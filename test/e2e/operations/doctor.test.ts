@@ -8,7 +8,7 @@ import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
-import { V0_2, V0_5, V0_6 } from '#support/releases.js';
+import { itWith, V0_2, V0_5, V0_6 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -50,7 +50,7 @@ describe('holdfast doctor at several servers', () => {
     }
   });
 
-  it('warns of a server that is too old to run beside this one, as the log does', async () => {
+  itWith(V0_2, 'warns of a server that is too old to run beside this one, as the log does', async () => {
     const deployment = await deploy(1);
     const current = deployment.server();
     await deployment.addServers([{ program: V0_2.program }, { program: V0_5.program }]);

@@ -6,7 +6,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { addressOn, defaults, openIntentsOn } from '#support/postgres/postgres-stores.js';
 import { LOSSLESS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
-import { V0_4 } from '#support/releases.js';
+import { itWith, V0_4 } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
@@ -135,7 +135,7 @@ describe(`a PostgreSQL failover with ${LOSSLESS}`, () => {
     await eventually(PATIENCE_MS, 'a report of the lost commit', () => isReported || undefined);
   });
 
-  it('keeps the whole pause beside a server of 0.4.0, which goes on extending (S1)', async () => {
+  itWith(V0_4, 'keeps the whole pause beside a server of 0.4.0, which goes on extending (S1)', async () => {
     const [a, released] = await Promise.all([serve(), serve(V0_4.startServer, [])]);
     const lease = await released.client.acquire('job');
     await pair.old.halt('fast');

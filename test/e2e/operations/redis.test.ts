@@ -10,7 +10,7 @@ import { freePort } from '#support/free-port.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '#support/redis-server.js';
-import { V0_2 } from '#support/releases.js';
+import { itWith, V0_2 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
@@ -86,7 +86,7 @@ describe('operating Redis nodes', () => {
     expect((await holdfast(server, 'ls')).stdout).to.include('worker-7');
   });
 
-  it('lists, respects and revokes a lease that a 0.2.0 server has left, which has no metadata', async () => {
+  itWith(V0_2, 'lists, respects and revokes a lease that a 0.2.0 server has left, which has no metadata', async () => {
     const deployment = await started(new Deployment({ store: 'redis', cluster: 'default' }).start());
     const previous = await deployment.addServer({ program: V0_2.program });
     await using previousClient = await connect(previous.address);

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
-import { V0_7 } from '#support/releases.js';
+import { V0_6 } from '#support/releases.js';
 import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
@@ -193,7 +193,7 @@ describe('every SDK follows the rules of schedule:', () => {
     ));
 
   it('2: it reports servers that cannot compute ticks, and keeps the ticks that it has asked for', async () => {
-    const old = await own(V0_7.startServer({ args: HTTP }));
+    const old = await own(V0_6.startServer({ args: HTTP }));
     await withEachSdk(async (sdk) => {
       const { job, moveTo } = await behindProxy(sdk, EACH_SECOND, old);
       expect((await job.next('error')).message, sdk).to.contain('server too old');

@@ -60,10 +60,13 @@ describe('every SDK, together with the others,', function () {
     it('refuses a stale holder after a successor in any language has written', async () => {
       const write = { step: 'write', database: deployment.database.url } as const;
       // Released TypeScript checks the row of `default` unless it is given the namespace. Current TypeScript checks both.
-      const writers = [
-        ...SDKS.map((sdk) => ({ sdk, write, rows: sdk === 'typescript' ? ['default', namespace] : [namespace] })),
+      const released = [
         { sdk: 'typescript-0.4.0', write, rows: ['default'] },
         { sdk: 'typescript-0.4.0', write: { ...write, namespace }, rows: [namespace] },
+      ] as const;
+      const writers = [
+        ...SDKS.map((sdk) => ({ sdk, write, rows: sdk === 'typescript' ? ['default', namespace] : [namespace] })),
+        ...(SDKS_AND_RELEASED.includes('typescript-0.4.0') ? released : []),
       ] as const;
       const names = writers.map((_, index) => `orders/${index}`);
 

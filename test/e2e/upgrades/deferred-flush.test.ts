@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { RELEASES, V0_2, V0_3 } from '#support/releases.js';
+import { itWith, RELEASES, V0_2, V0_3 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 
 const DEFER = '--defer-flush';
@@ -43,7 +43,7 @@ describe('a server with --defer-flush', () => {
   }
 
   async function expectRefusedByReleases(): Promise<void> {
-    for (const release of [V0_2, V0_3]) {
+    for (const release of [V0_2, V0_3].filter(({ isSelected }) => isSelected)) {
       const program = release.file('server/dist/main.js');
       const { code, stderr } = await runServer({ program, args: [...ANY_PORTS, '--data-dir', dataDir] });
       expect(stderr).to.include('store format');
@@ -105,7 +105,7 @@ describe('a server with --defer-flush', () => {
     });
   }
 
-  it('is refused by servers before 0.4.0 after SIGKILL, until the pause is over', async () => {
+  itWith(V0_2, 'is refused by servers before 0.4.0 after SIGKILL, until the pause is over', async () => {
     const killed = await start([DEFER]);
     const lease = await (await newClient()).acquire('a', { ttlMs: SHORT_MS });
     const { token } = lease;
@@ -115,7 +115,7 @@ describe('a server with --defer-flush', () => {
     const recovering = await start([DEFER]);
     await recovering.logged(({ event }) => event === 'grants_resumed');
     await recovering.stop();
-    await start([], RELEASES[0].startServer);
+    await start([], V0_2.startServer);
     expect((await (await newClient()).acquire('a')).token > token).to.equal(true);
   });
 });

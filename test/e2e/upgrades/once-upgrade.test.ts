@@ -6,13 +6,13 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { Hono } from 'hono';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
-import { V0_2 } from '#support/releases.js';
+import { describeWith, V0_2 } from '#support/releases.js';
 import { Fingerprint } from '../../../client/src/once/fingerprint.js';
 
 type Work = (tx: PooledClient) => unknown;
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
 
-describe('once beside 0.2.0 clients', () => {
+describeWith(V0_2, 'once beside 0.2.0 clients', () => {
   let ledger: Ledger;
   let oldClient: Client;
 

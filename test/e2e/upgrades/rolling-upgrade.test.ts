@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { RELEASES, V0_2, V0_3, V0_6 } from '#support/releases.js';
+import { describeWith, RELEASES, V0_2, V0_3 } from '#support/releases.js';
 import type { ServerProcess } from '#support/server-process.js';
 
 const STORES = { Redis: 'redis', PostgreSQL: 'postgres' } as const;
@@ -42,9 +42,7 @@ async function contend(clients: readonly Client[]): Promise<void> {
   await Promise.all(clients.flatMap((client) => [work(client, 'exclusive'), work(client, 'shared')]));
 }
 
-/** The nightly run adds the other releases. */
-const CHOSEN = process.env['ALL_RELEASES'] ? RELEASES : [V0_3, V0_6, ...RELEASES.slice(-1)];
-const UPGRADES = CHOSEN.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
+const UPGRADES = RELEASES.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
 
 for (const [release, storeName, store] of UPGRADES) {
   describe(`an upgrade from ${release.version} on ${storeName}`, () => {
@@ -246,7 +244,7 @@ for (const [release, storeName, store] of UPGRADES) {
   });
 }
 
-describe('the current client at a 0.2.0 server', () => {
+describeWith(V0_2, 'the current client at a 0.2.0 server', () => {
   it('passes lock handles, and refuses what that server would ignore or cannot answer', async () => {
     const old = await V0_2.startServer();
     try {

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { ROOT } from '../project-root.js';
-import { V0_4, V0_5, V0_6, V0_7, V0_8, V0_9, V0_10 } from '../releases.js';
+import { RELEASES, V0_2, V0_3 } from '../releases.js';
 
 /** The Python that has the built wheel on its path. */
 export const PYTHON = required('SDK_PYTHON');
@@ -35,29 +35,15 @@ const CURRENT = {
 } satisfies Record<string, WorkerProgram>;
 
 /** The same workers with the clients of earlier releases, which must work beside the current ones. */
-const RELEASED = {
-  'typescript-0.4.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_4.file('client/dist') } },
-  'python-0.4.0': { ...CURRENT.python, env: { PYTHONPATH: V0_4.file('sdks/python/src') } },
-  'go-0.4.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.4.0')] },
-  'typescript-0.5.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_5.file('client/dist') } },
-  'python-0.5.0': { ...CURRENT.python, env: { PYTHONPATH: V0_5.file('sdks/python/src') } },
-  'go-0.5.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.5.0')] },
-  'typescript-0.6.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_6.file('client/dist') } },
-  'python-0.6.0': { ...CURRENT.python, env: { PYTHONPATH: V0_6.file('sdks/python/src') } },
-  'go-0.6.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.6.0')] },
-  'typescript-0.7.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_7.file('client/dist') } },
-  'python-0.7.0': { ...CURRENT.python, env: { PYTHONPATH: V0_7.file('sdks/python/src') } },
-  'go-0.7.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.7.0')] },
-  'typescript-0.8.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_8.file('client/dist') } },
-  'python-0.8.0': { ...CURRENT.python, env: { PYTHONPATH: V0_8.file('sdks/python/src') } },
-  'go-0.8.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.8.0')] },
-  'typescript-0.9.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_9.file('client/dist') } },
-  'python-0.9.0': { ...CURRENT.python, env: { PYTHONPATH: V0_9.file('sdks/python/src') } },
-  'go-0.9.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.9.0')] },
-  'typescript-0.10.0': { ...CURRENT.typescript, env: { CLIENT_DIST: V0_10.file('client/dist') } },
-  'python-0.10.0': { ...CURRENT.python, env: { PYTHONPATH: V0_10.file('sdks/python/src') } },
-  'go-0.10.0': { ...CURRENT.go, command: [join(BUILT_WORKERS, 'go-worker-0.10.0')] },
-} satisfies Record<string, WorkerProgram>;
+const RELEASED: Record<`${'typescript' | 'python' | 'go'}-${number}.${number}.${number}`, WorkerProgram> = {};
+for (const release of RELEASES.filter((each) => each !== V0_2 && each !== V0_3)) {
+  const { version } = release;
+  Object.assign(RELEASED, {
+    [`typescript-${version}`]: { ...CURRENT.typescript, env: { CLIENT_DIST: release.file('client/dist') } },
+    [`python-${version}`]: { ...CURRENT.python, env: { PYTHONPATH: release.file('sdks/python/src') } },
+    [`go-${version}`]: { ...CURRENT.go, command: [join(BUILT_WORKERS, `go-worker-${version}`)] },
+  });
+}
 
 export type Sdk = keyof typeof CURRENT | keyof typeof RELEASED;
 export const PROGRAMS: Readonly<Record<Sdk, WorkerProgram>> = { ...CURRENT, ...RELEASED };
