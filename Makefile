@@ -16,6 +16,7 @@ STORE ?= embedded
 HOLDFAST_HTTP_LISTEN ?= 127.0.0.1:7422
 MUTANTS ?=
 VARIANTS ?=
+SUITES := stores simulation sweep e2e console robustness packaging sdks
 TEST_TOOLS := redis-server postgres pgbouncer pgpool promtool openssl curl ps strace gcc
 
 # Where scripts/tools/install-tools puts programs.
@@ -24,7 +25,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
-.PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload
+.PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload test-upgrades queue lint-python lint-go
 .PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
@@ -89,42 +90,33 @@ test: $(if $(TESTS),,tools) $(INSTALLED) ## run the unit and wire tests, the sto
 test-quick: build ## run the unit tests that need only Node.js
 	@scripts/test quick
 
-test-stores: tools build ## run each store's own tests, beyond the contract
-	@scripts/releases/build-releases && scripts/test stores
+test-stores: queue ## run each store's own tests, beyond the contract
+test-simulation: queue ## run the simulator and the fuzzers with fixed seeds
+test-sweep: queue ## search schedules and SQL races for two holders; SWEEP=nightly searches further
+test-e2e: queue ## run servers, clients, commands, examples and upgrades as real processes
+test-console: queue ## drive the web console in Chromium
+test-robustness: queue ## run a selection of the fault scenarios and incidents
+test-packaging: queue ## pack the npm packages, and use them outside the checkout
+test-sdks: queue ## test the Python and Go SDKs, also against real servers; installs their toolchains
 
-test-simulation: tools build ## run the simulator and the fuzzers with fixed seeds
-	@scripts/test simulation
-
-test-sweep: tools build ## search schedules and SQL races for two holders; SWEEP=nightly searches further
-	@scripts/test sweep
-
-test-e2e: tools build ## run servers, clients, commands, examples and upgrades as real processes
-	@scripts/releases/build-releases && scripts/test e2e
-
-test-console: tools build ## drive the web console in Chromium
-	@scripts/test console
-
-test-robustness: tools build ## run a selection of the fault scenarios and incidents
-	@scripts/test robustness
-
-test-packaging: tools build ## pack the npm packages, and use them outside the checkout
-	@scripts/test packaging
-
-test-sdks: tools $(INSTALLED) ## check the Python and Go SDKs and run them against real servers; installs their toolchains
-	@scripts/build
-	@scripts/test-sdks
+# The suites of one make command share a queue, which keeps the cores busy.
+queue: tools build
+	@exec scripts/test $(patsubst test-%,%,$(filter $(SUITES:%=test-%),$(MAKECMDGOALS)))
 
 ##@ Slow tests and exercises
 
 test-overload: tools $(INSTALLED) ### send rushes of CALLERS=3000 callers to each store, and check that no holder loses its lease
 	@scripts/build
-	@SDK_SUITE=robustness/overload scripts/test-sdks
+	@ALL_RELEASES=1 SDK_SUITE=robustness/overload scripts/test-sdks
 
 test-failover: tools $(INSTALLED) ### fail PostgreSQL over, also under a real Patroni, and check the history; installs Patroni
 	@scripts/checks/test-failover
 
 test-sentinel: tools build ### run all tests of Redis with Sentinel, with killed primaries and splits
-	@scripts/releases/build-releases && scripts/test sentinel
+	@scripts/test sentinel
+
+test-upgrades: tools build ### run every test that uses a release, with all releases
+	@ALL_RELEASES=1 scripts/test upgrades
 
 test-install: tools $(INSTALLED) ### install everything that make dist builds outside the checkout, and take a lock with it; needs root
 	@BASE_IMAGE=stand-in scripts/packaging/dist
@@ -177,8 +169,14 @@ model: $(INSTALLED) ### search the quorum protocol with spin, and with one rule 
 
 ##@ Static checks
 
-lint: $(INSTALLED) ## check types, style, compatibility and generated code
+lint: $(INSTALLED) ## check TypeScript, protos and pages: types, style, compatibility and generated files
 	@scripts/lint
+
+lint-python: $(INSTALLED) ## run ruff and mypy, and check the stubs; installs the toolchains of the SDKs
+	@scripts/tools/with-sdks scripts/checks/check-python
+
+lint-go: $(INSTALLED) ## run gofmt and go vet, and check the stubs and the API; installs the same toolchains
+	@scripts/tools/with-sdks scripts/checks/check-go
 
 fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 	@$(BIN)/biome check --write .

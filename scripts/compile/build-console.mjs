@@ -1,14 +1,14 @@
 // Bundles the web console into the server package, together with the licences of the libraries that it contains, and
 // copies the OpenAPI description beside it.
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { build } from 'esbuild';
 
 const ROOT = join(import.meta.dirname, '../..');
 const LIBRARIES = ['preact', '@dagrejs/dagre', '@dagrejs/graphlib'];
 
 const licences = LIBRARIES.map((name) => `${name}\n\n${readFileSync(join(ROOT, 'node_modules', name, 'LICENSE'))}`);
-await build({
+const { outputFiles } = await build({
   absWorkingDir: ROOT,
   entryPoints: {
     console: 'console/src/main.tsx',
@@ -24,4 +24,10 @@ await build({
   legalComments: 'none',
   footer: { js: `/*\n${licences.join('\n')}*/` },
   logLevel: 'warning',
+  write: false,
 });
+// Unchanged files are left alone, because a server may be reading them.
+for (const { path, contents } of outputFiles) {
+  mkdirSync(dirname(path), { recursive: true });
+  if (!existsSync(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
+}

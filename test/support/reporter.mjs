@@ -1,3 +1,4 @@
+import { relative } from 'node:path';
 import Mocha from 'mocha';
 
 const SLOWEST = 5;
@@ -20,6 +21,7 @@ export default class SummaryReporter extends Mocha.reporters.Spec {
   constructor(runner, options) {
     super(runner, options);
     run.stats = runner.stats;
+    if (process.env['RECORD']) printDurations(runner);
     /** @type {{ title: string, tookMs: number }[]} */
     const slow = [];
     runner.on('pass', (test) => {
@@ -43,8 +45,25 @@ export default class SummaryReporter extends Mocha.reporters.Spec {
 }
 
 /**
+ * Prints the seconds that each file took, with its hooks, for the plans of `test/queue`.
+ * @param {Mocha.Runner} runner
+ */
+function printDurations(runner) {
+  /** @type {Map<string, number>} */
+  const seconds = new Map();
+  let lastMs = performance.now();
+  runner.on('test end', ({ file = '' }) => {
+    seconds.set(file, (seconds.get(file) ?? 0) + (performance.now() - lastMs) / 1_000);
+    lastMs = performance.now();
+  });
+  runner.on('end', () => {
+    for (const [file, each] of seconds) console.log(`DURATION ${relative('.', file)} ${each}`);
+  });
+}
+
+/**
  * Prints the summary on exit, so that it comes last and appears even if a file fails to load. A run also fails if it
- * has no tests or the process does not exit by itself.
+ * ends early or the process does not exit by itself.
  */
 function summarizedOnExit() {
   /** @type {{ stats?: Mocha.Stats }} */
@@ -53,7 +72,7 @@ function summarizedOnExit() {
   process.on('exit', (code) => {
     if (run.stats === undefined && code === 0) return; // another reporter was asked for
     const { passes = 0, failures = 0 } = run.stats ?? {};
-    const failed = failures === 0 && (code !== 0 || passes === 0) ? 1 : failures;
+    const failed = failures === 0 && (code !== 0 || run.stats?.end === undefined) ? 1 : failures;
     console.log(`${passes} passed, ${failed} failed`);
   });
   return run;

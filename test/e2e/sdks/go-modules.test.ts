@@ -1,0 +1,30 @@
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { Child } from '#support/child.js';
+import { ROOT } from '#support/project-root.js';
+
+const LIMIT_MS = 600_000;
+const TEST = ['test', '-vet', 'off', '-count', '1', '-timeout', '5m', './...'];
+
+async function outputOf(folder: string, ...command: readonly string[]): Promise<string> {
+  const child = new Child(command, { cwd: join(ROOT, folder) });
+  expect((await child.exits(LIMIT_MS)).code, child.output).to.equal(0);
+  return child.stdout.trim();
+}
+
+describe('the Go modules pass their own tests:', function () {
+  this.timeout(LIMIT_MS);
+
+  for (const module of ['sdks/go', 'sdks/go/grpcdriver']) {
+    it(`${module}, with the race detector`, async () => {
+      expect(await outputOf(module, 'go', ...TEST, '-race')).to.match(/^ok\s/m);
+    });
+  }
+
+  it('sdks/go, with the oldest supported Go', async () => {
+    // Debian 12 has Go 1.19.
+    const isDebian = process.env['SDK_TOOLS'] === 'debian';
+    const folder = isDebian ? '/usr/bin' : await outputOf('.', 'scripts/tools/conda-tools', 'oldest-go');
+    expect(await outputOf('sdks/go', join(folder, 'go'), ...TEST)).to.match(/^ok\s/m);
+  });
+});

@@ -1,0 +1,135 @@
+// Runs suites in several Mocha processes at a time. Tests with `(timed)` in their title check a time, so they run
+// afterwards, alone. Prints each result as it arrives, then the failures, then one line: `N passed, N failed`.
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { availableParallelism, cpus } from 'node:os';
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type Batch, planBatches, recordDurations } from './batches.js';
+import { type Prerequisite, SUITES } from './suites.js';
+
+const JOBS = Number(process.env['JOBS']);
+/** Many tests mostly wait, so processes are added up to the maximum while this much of a core is idle. */
+const IDLE_CORES = 0.5;
+const MIN_PROCESSES = JOBS || availableParallelism();
+const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
+const SAMPLE_MS = 3_000;
+const WITH_SDKS = '../scripts/tools/with-sdks';
+const SUMMARY = /^(\d+) passed, (\d+) failed$/;
+const DURATION = /^DURATION (\S+) (\S+)$/;
+
+/** A process that has started, and its output. */
+interface Run {
+  readonly name: string;
+  readonly child: ChildProcess;
+  readonly lines: string[];
+  passed: number;
+  failed: number;
+  hasEnded: boolean;
+}
+
+const runs: Run[] = [];
+const durations: Record<string, number> = {};
+
+async function execute(name: string, [program = '', ...args]: readonly string[], env: object = {}): Promise<void> {
+  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...env } });
+  const run: Run = { name, child, lines: [], passed: 0, failed: 0, hasEnded: false };
+  const label = `[${runs.push(run)}]`;
+  console.log(`${label} == ${name}`);
+  const take = (line: string): void => {
+    const [summary, duration] = [SUMMARY.exec(line), DURATION.exec(line)];
+    if (summary) [run.passed, run.failed] = [Number(summary[1]), Number(summary[2])];
+    // A file's timed tests come later, and do not count for the plan.
+    else if (duration) durations[String(duration[1])] ??= Number(duration[2]);
+    else if (line !== '') {
+      run.lines.push(line);
+      console.log(`${label} ${line}`);
+    }
+  };
+  for (const stream of [child.stdout, child.stderr]) createInterface(stream).on('line', take);
+  const [code] = await once(child, 'close');
+  // A process that crashed has reported no failure.
+  if (code !== 0) run.failed ||= 1;
+  run.hasEnded = true;
+}
+
+function runMocha({ part, files }: Batch, ...flags: readonly string[]): Promise<void> {
+  // A batch may have only timed tests, or only tests for releases that are not selected.
+  const mocha = ['../node_modules/.bin/mocha', ...files, '--no-fail-zero', ...flags];
+  const name = files.length > 3 ? `${files[0]} and ${files.length - 1} more` : files.join(' ');
+  return execute(name, part.needs === 'sdks' ? [WITH_SDKS, ...mocha] : mocha, part.env);
+}
+
+/** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
+async function prepare(batches: readonly Batch[], ready: Set<Prerequisite>): Promise<void> {
+  const needed = batches.flatMap(({ part }) => part.needs ?? []);
+  if (needed.length > 0) await execute('the releases', ['../scripts/releases/build-releases']);
+  ready.add('releases');
+  if (needed.includes('sdks')) await execute('the SDKs', [WITH_SDKS, '../scripts/compile/build-sdk-workers']);
+  ready.add('sdks');
+}
+
+async function measureIdleCores(): Promise<number> {
+  const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const before = idleMs();
+  await sleep(SAMPLE_MS, undefined, { ref: false });
+  return (idleMs() - before) / SAMPLE_MS;
+}
+
+async function runQueue(batches: readonly Batch[]): Promise<void> {
+  const waiting = new Set(batches);
+  const running = new Set<Promise<unknown>>();
+  const track = (work: Promise<void>): void => {
+    const tracked: Promise<unknown> = work.then(() => running.delete(tracked));
+    running.add(tracked);
+  };
+  const ready = new Set<Prerequisite>();
+  track(prepare(batches, ready));
+  let hasIdleCore = false;
+  while (waiting.size > 0) {
+    const next = [...waiting].find(({ part }) => part.needs === undefined || ready.has(part.needs));
+    if (next !== undefined && running.size < (hasIdleCore ? MAX_PROCESSES : MIN_PROCESSES)) {
+      waiting.delete(next);
+      track(runMocha(next, '--fgrep', '(timed)', '--invert'));
+      hasIdleCore = false;
+    } else {
+      hasIdleCore = (await Promise.race([measureIdleCores(), Promise.race(running).then(() => 0)])) >= IDLE_CORES;
+    }
+  }
+  await Promise.all(running);
+}
+
+function report(): void {
+  for (const { name, lines } of runs.filter(({ failed }) => failed > 0)) {
+    const first = lines.findIndex((line) => /^ +\d+ failing$/.test(line));
+    console.log(['', `Failures in ${name}:`, ...lines.slice(first < 0 ? -20 : first)].join('\n'));
+  }
+  const total = (count: 'passed' | 'failed'): number => runs.reduce((sum, run) => sum + run[count], 0);
+  const failed = total('failed') || (total('passed') === 0 ? 1 : 0);
+  console.log(`${total('passed')} passed, ${failed} failed`);
+  process.exitCode = failed === 0 ? 0 : 1;
+}
+
+function interrupt(): never {
+  for (const { name, child, lines } of runs.filter(({ hasEnded }) => !hasEnded)) {
+    console.log(`UNFINISHED ${name}, after: ${lines.at(-1)}`);
+    child.kill();
+  }
+  process.exit(130);
+}
+
+const parts = process.argv.slice(2).flatMap((name) => {
+  if (SUITES[name] !== undefined) return SUITES[name];
+  console.error(`unknown suite: ${name}; choose from ${Object.keys(SUITES).join(', ')}`);
+  return process.exit(2);
+});
+process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
+const batches = planBatches(parts);
+await runQueue(batches);
+for (const batch of batches) {
+  const files = batch.files.filter((file) => readFileSync(file, 'utf8').includes('(timed)'));
+  if (files.length > 0) await runMocha({ ...batch, files }, '--fgrep', '(timed)');
+}
+if (process.env['RECORD']) recordDurations(durations);
+report();
