@@ -1,11 +1,14 @@
 import { leaseKey } from './wait-graph.js';
-import type { ReportedHold, ReportedWait, WaitReport } from './wait-report.js';
+import type { GraphPart, ReportedHold, ReportedWait } from './wait-report.js';
 
 /** Limits the edges followed by all searches of one graph, because searching blocks the event loop. */
 const MAX_STEPS = 200_000;
 
 /** A request and the lease that blocks it. The next request in the cycle waits while holding that lease. */
-export type Link = readonly [wait: ReportedWait, hold: ReportedHold];
+export interface Link {
+  readonly wait: ReportedWait;
+  readonly hold: ReportedHold;
+}
 
 /**
  * A wait, hold, resource or lease. Resource and lease vertices keep the edge count linear when many requests wait for
@@ -43,13 +46,13 @@ export class CycleSearch {
   readonly #waits = new Map<ReportedWait, Vertex>();
   #steps = 0;
 
-  constructor(reports: readonly Pick<WaitReport, 'holds' | 'waits'>[]) {
+  constructor(reports: readonly GraphPart[]) {
     const held = new Map<string, Vertex>();
     const heldExclusively = new Map<string, Vertex>();
     const leases = new Map<string, Vertex>();
     const holds: Vertex[] = [];
     for (const hold of reports.flatMap((report) => report.holds)) {
-      const [id, identity, , resource, isExclusive] = hold;
+      const { id, identity, resource, isExclusive } = hold;
       const vertex = new Vertex(undefined, hold);
       holds.push(vertex);
       vertexAt(held, resource).addEdge(vertex);
@@ -58,7 +61,7 @@ export class CycleSearch {
     }
     if (holds.length === 0) return;
     for (const wait of reports.flatMap((report) => report.waits)) {
-      const [, identity, , under, blockedByAny, blockedByWriter] = wait;
+      const { identity, under, blockedByAny, blockedByWriter } = wait;
       const vertex = new Vertex(wait);
       this.#waits.set(wait, vertex);
       // `under` lists the leases that the client holds while the request waits.
@@ -116,7 +119,7 @@ function linksTo(end: Vertex, cameFrom: ReadonlyMap<Vertex, Vertex | undefined>)
   let hold: ReportedHold | undefined;
   for (let vertex: Vertex | undefined = end; vertex !== undefined; vertex = cameFrom.get(vertex)) {
     hold = vertex.hold ?? hold;
-    if (vertex.wait !== undefined && hold !== undefined) links.push([vertex.wait, hold]);
+    if (vertex.wait !== undefined && hold !== undefined) links.push({ wait: vertex.wait, hold });
   }
   return links.reverse();
 }

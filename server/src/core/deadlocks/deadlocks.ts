@@ -167,18 +167,17 @@ export class Deadlocks {
     const tracked = this.#tracked.get(id);
     if (tracked === undefined) return;
     const { request } = tracked;
-    // Each link pairs a wait, [id, identity, client], with its blocker, [lease id, identity, client, resource].
-    const cycle = links.map(([[, , client], [leaseId, , heldBy, key]]) => ({
-      client,
-      waitsFor: resourceParts(key).name,
-      heldBy,
-      leaseId,
+    const cycle = links.map(({ wait, hold }) => ({
+      client: wait.client,
+      waitsFor: resourceParts(hold.resource).name,
+      heldBy: hold.client,
+      leaseId: hold.id,
     }));
     if (edges === 'declared') this.#failOrDefer(request, cycle);
     else {
       tracked.isSuspected = true;
       const isDue = request.arrivedAtMs + SUSPECT_AFTER_MS <= this.#ctx.nowMs();
-      const requests = links.map(([[each]]) => each);
+      const requests = links.map(({ wait }) => wait.id);
       if (isDue && !this.suspicions.hasLocalCycle(id)) this.#recordSuspicion(tracked, cycle, requests, false);
     }
   }

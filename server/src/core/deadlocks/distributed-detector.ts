@@ -1,46 +1,26 @@
 import type { CoreContext } from '../core-context.js';
 import type { LeaseRequest } from '../model/lease-request.js';
 import type { LeaseId } from '../names.js';
-import type { Topic } from '../peers/topic.js';
-import { Deadline } from '../structures/timer-queue.js';
 import { CycleSearch, type Link } from './cycle-search.js';
 import { localHolds, localWaits } from './local-report.js';
+import { type ReceivedReport, ReportChannel } from './report-channel.js';
+import { RoundPacer } from './round-pacer.js';
 import type { Edges, WaitGraph } from './wait-graph.js';
-import { type ReportedHold, type ReportedWait, reportTopic, type TimedReport, type WaitReport } from './wait-report.js';
-
-/** The bounds of the pause between two rounds. A round searches for cycles, and may send this server's report. */
-const MIN_INTERVAL_MS = 50;
-const MAX_INTERVAL_MS = 2_000;
-/** The store bandwidth and CPU budget of detection rounds, which must not delay extensions. */
-const BYTES_PER_MS = 6_000;
-const CPU_SHARE = 1 / 4;
-/** The share of that budget for `inferred` waits, which a client library infers from nested locks. They fail nothing. */
-const INFERRED_SHARE = 1 / 5;
-/** Older reports cannot confirm a cycle, because a request may have been cancelled since. */
-const FRESH_MS = 1_000;
-/**
- * Above this total report size, `FRESH_MS` grows in proportion. Otherwise overloaded servers could never confirm the
- * deadlock that overloads them.
- */
-const LARGE_BYTES = 250_000;
+import type { GraphPart, ReportedHold, ReportedWait, WaitReport } from './wait-report.js';
 
 type Entry = ReportedWait | ReportedHold;
-type Found = readonly [request: LeaseId, cycle: readonly Link[]];
 
-type Graph = Pick<WaitReport, 'holds' | 'waits'>;
+/** A cycle, and the local request at which it starts. */
+interface Found {
+  readonly request: LeaseId;
+  readonly cycle: readonly Link[];
+}
 
 /** Returns the graph in which every waiting reader waits for all holders of its resources. */
-function behindWriters({ holds, waits }: Graph): Graph {
+function behindWriters({ holds, waits }: GraphPart): GraphPart {
   return {
     holds,
-    waits: waits.map(([id, identity, client, under, blockedByAny, shared]) => [
-      id,
-      identity,
-      client,
-      under,
-      [...blockedByAny, ...shared],
-      shared,
-    ]),
+    waits: waits.map((wait) => ({ ...wait, blockedByAny: [...wait.blockedByAny, ...wait.blockedByWriter] })),
   };
 }
 
@@ -62,9 +42,7 @@ export interface DetectorHost {
  */
 export class DistributedDetector {
   readonly #channel: ReportChannel;
-  readonly #nextRound = new Deadline<DistributedDetector>(this, (cycles) => cycles.#round());
-  #pauseUntilMs = 0;
-  #freshMs = FRESH_MS;
+  readonly #pacer: RoundPacer;
   /** Whether this server wants the other servers' reports, and whether another server wants this one's. */
   #asks = false;
   #isAsked = false;
@@ -80,10 +58,11 @@ export class DistributedDetector {
     private readonly edges: Edges,
     private readonly host: DetectorHost,
   ) {
-    const keptMs = (): number => 2 * this.#freshMs;
+    this.#pacer = new RoundPacer(ctx, edges, () => this.#round());
+    const keptMs = (): number => 2 * this.#pacer.freshMs;
     this.#channel = new ReportChannel(ctx, edges, keptMs, ({ asks }) => {
       this.#isAsked ||= asks;
-      this.#scheduleRound();
+      this.#pacer.schedule();
     });
   }
 
@@ -91,12 +70,7 @@ export class DistributedDetector {
   check(): void {
     if (!this.ctx.peers.isShared) return;
     this.#asks = true;
-    this.#scheduleRound();
-  }
-
-  #scheduleRound(): void {
-    if (!this.#nextRound.isPending)
-      this.ctx.timers.set(this.#nextRound, Math.max(this.ctx.nowMs(), this.#pauseUntilMs));
+    this.#pacer.schedule();
   }
 
   #round(): void {
@@ -108,15 +82,12 @@ export class DistributedDetector {
     const confirmed = this.#confirmed(cycles, others, nowMs);
     const asks = this.#asks || confirmed.length < cycles.length;
     // `after` tells each server which of its reports had arrived before this report was made.
-    const after = others.map(({ server, madeAtMs }) => [server, madeAtMs] as const);
+    const after = new Map(others.map(({ server, madeAtMs }) => [server, madeAtMs]));
     const sentBytes = this.#report({ waits, holds, asks, after }, nowMs);
     const bytes = others.reduce((sum, report) => sum + report.bytes, sentBytes);
-    const costMs = Math.max(bytes / BYTES_PER_MS, (this.ctx.nowMs() - nowMs) / CPU_SHARE);
-    const pauseMs = Math.max(MIN_INTERVAL_MS, this.edges === 'inferred' ? costMs / INFERRED_SHARE : costMs);
-    this.#pauseUntilMs = nowMs + Math.min(pauseMs, MAX_INTERVAL_MS);
-    this.#freshMs = FRESH_MS * Math.max(1, bytes / LARGE_BYTES);
+    this.#pacer.charge(nowMs, bytes);
     // Retry unconfirmed cycles, because messages can be lost.
-    if (confirmed.length < cycles.length) this.#scheduleRound();
+    if (confirmed.length < cycles.length) this.#pacer.schedule();
     this.#notify(confirmed);
     if (this.edges === 'declared') this.#exemptReaders({ waits, holds }, others);
   }
@@ -125,22 +96,22 @@ export class DistributedDetector {
    * A reader behind a remote writer effectively waits for all current readers. If that closes a cycle, the reader may
    * pass the writer. This fails no request, so the cycle needs no confirmation.
    */
-  #exemptReaders(own: Graph, others: readonly Graph[]): void {
+  #exemptReaders(own: GraphPart, others: readonly GraphPart[]): void {
     // Only a reader has resources on which nobody but a writer blocks it.
-    const isReader = ([, , , , , blockedByWriter]: ReportedWait): boolean => blockedByWriter.length > 0;
+    const isReader = ({ blockedByWriter }: ReportedWait): boolean => blockedByWriter.length > 0;
     if (!own.waits.some(isReader)) return;
     const widened = behindWriters(own);
     const search = new CycleSearch([widened, ...others.map(behindWriters)]);
     for (const wait of widened.waits.filter(isReader)) {
-      if (search.findCycle(wait, () => true) !== undefined) this.host.exempt(wait[0]);
+      if (search.findCycle(wait, () => true) !== undefined) this.host.exempt(wait.id);
     }
   }
 
   #notify(confirmed: readonly Found[]): void {
     const victims = new Set<LeaseId>();
-    for (const [request, cycle] of confirmed) {
+    for (const { request, cycle } of confirmed) {
       // An earlier victim has broken this cycle, but the request may be in another one.
-      if (cycle.some(([[id]]) => victims.has(id))) this.#scheduleRound();
+      if (cycle.some(({ wait }) => victims.has(wait.id))) this.#pacer.schedule();
       else {
         if (this.edges === 'declared') victims.add(request);
         this.host.onCycle(request, cycle);
@@ -155,10 +126,9 @@ export class DistributedDetector {
   #findCycles(waits: readonly ReportedWait[], search: CycleSearch): readonly Found[] {
     const found: Found[] = [];
     for (const wait of [...waits].reverse()) {
-      const [id] = wait;
       // Ids start with their creation time, so all servers agree on the youngest request.
-      const cycle = search.findCycle(wait, ([other]) => this.edges === 'inferred' || other < id);
-      if (cycle !== undefined) found.push([id, cycle]);
+      const cycle = search.findCycle(wait, (other) => this.edges === 'inferred' || other.id < wait.id);
+      if (cycle !== undefined) found.push({ request: wait.id, cycle });
     }
     return found.reverse();
   }
@@ -177,21 +147,21 @@ export class DistributedDetector {
     /** A local time after which each remote entry was reported. Local entries are current. */
     const reportedAfterMs = new Map<Entry, number>();
     for (const { after, holds, waits } of others) {
-      const receivedMs =
-        after.find(([server]) => server === this.ctx.settings.serverId)?.[1] ?? Number.NEGATIVE_INFINITY;
+      const receivedMs = after.get(this.ctx.settings.serverId) ?? Number.NEGATIVE_INFINITY;
       for (const entry of [...waits, ...holds]) reportedAfterMs.set(entry, receivedMs);
     }
-    return cycles.filter(([, cycle]) => {
-      let seenMs = nowMs - this.#freshMs;
+    return cycles.filter(({ cycle }) => {
+      let seenMs = nowMs - this.#pacer.freshMs;
       // A request and its lease share an id but exist at different times, so they get separate keys.
-      for (const [[request], [lease]] of cycle) seenMs = Math.max(seenMs, note(`request ${request}`), note(lease));
-      return cycle.every((link) => link.every((entry) => (reportedAfterMs.get(entry) ?? nowMs) >= seenMs));
+      for (const { wait, hold } of cycle) seenMs = Math.max(seenMs, note(`request ${wait.id}`), note(hold.id));
+      const isConfirmed = (entry: Entry): boolean => (reportedAfterMs.get(entry) ?? nowMs) >= seenMs;
+      return cycle.every(({ wait, hold }) => isConfirmed(wait) && isConfirmed(hold));
     });
   }
 
   /** Sends the report if another server needs it. Returns the number of bytes sent. */
   #report(report: WaitReport, nowMs: number): number {
-    const holds = report.holds.map(([id, , , resource]) => `${id} ${resource}`);
+    const holds = report.holds.map(({ id, resource }) => `${id} ${resource}`);
     // An empty report is worth sending only to replace one that was not empty.
     const hasAnswer = report.waits.length + holds.length + this.#sentWaits + this.#sentHolds.size > 0;
     // A new hold is sent unasked, because only other servers' reports may reveal that it links two waits.
@@ -202,53 +172,5 @@ export class DistributedDetector {
     this.#sentHolds = new Set(holds);
     this.#sentWaits = report.waits.length;
     return this.#channel.send(report, nowMs);
-  }
-}
-
-/** The latest report of another server. */
-interface ReceivedReport extends WaitReport {
-  readonly server: string;
-  /** By that server's clock. */
-  readonly madeAtMs: number;
-  readonly bytes: number;
-}
-
-/**
- * Exchanges wait reports, the snapshots of who waits for which lease that find deadlocks across servers. Sends this
- * server's reports, and keeps the latest one of every other server.
- */
-class ReportChannel {
-  readonly #topic: Topic<TimedReport>;
-  readonly #latest = new Map<string, { readonly report: ReceivedReport; readonly expiry: Deadline<string> }>();
-
-  constructor(
-    private readonly ctx: Pick<CoreContext, 'nowMs' | 'peers' | 'timers'>,
-    edges: Edges,
-    /** How long a report is kept. */
-    private readonly keptMs: () => number,
-    private readonly onReport: (report: ReceivedReport) => void,
-  ) {
-    this.#topic = reportTopic(edges);
-    ctx.peers.on(this.#topic, ({ report, madeAtMs, bytes = 0 }, server) => {
-      this.#receive({ ...report, server, madeAtMs, bytes });
-    });
-  }
-
-  get reports(): readonly ReceivedReport[] {
-    return [...this.#latest.values()].map(({ report }) => report);
-  }
-
-  /** Returns the number of bytes sent. */
-  send(report: WaitReport, madeAtMs: number): number {
-    return this.ctx.peers.send(this.#topic, { report, madeAtMs });
-  }
-
-  #receive(report: ReceivedReport): void {
-    const previous = this.#latest.get(report.server);
-    if (previous !== undefined && report.madeAtMs <= previous.report.madeAtMs) return;
-    const expiry = previous?.expiry ?? new Deadline(report.server, (server) => this.#latest.delete(server));
-    this.#latest.set(report.server, { report, expiry });
-    this.ctx.timers.set(expiry, this.ctx.nowMs() + this.keptMs());
-    this.onReport(report);
   }
 }

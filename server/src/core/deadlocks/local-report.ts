@@ -2,7 +2,7 @@ import type { LeaseRequest, Resource, ResourceTable } from '../model/lease-reque
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import type { ResourceKey } from '../names.js';
 import { type Edges, enclosingLeases, type WaitGraph } from './wait-graph.js';
-import type { ReportedHold, ReportedWait } from './wait-report.js';
+import { encodeHold, encodeWait, type ReportedHold, type ReportedWait } from './wait-report.js';
 
 /** The size limit for a report's waits, and separately for its holds: about 5,000 entries with typical names. */
 const MAX_CHARACTERS = 750_000;
@@ -13,7 +13,7 @@ const MAX_CHARACTERS = 750_000;
  * omitted until earlier ones end.
  */
 export function localWaits(requests: readonly LeaseRequest[], graph: WaitGraph, edges: Edges): readonly ReportedWait[] {
-  const waits = new BoundedList<ReportedWait>();
+  const waits = new BoundedList(encodeWait);
   const readersAt = new Map<Resource, ReadonlySet<LeaseRequest>>();
   for (const request of requests) {
     const { leaseId, owner, places, use } = request;
@@ -26,7 +26,8 @@ export function localWaits(requests: readonly LeaseRequest[], graph: WaitGraph, 
       if (use !== EXCLUSIVE && !readersAt.has(resource)) readersAt.set(resource, readersBeforeWriters(resource, graph));
       (readersAt.get(resource)?.has(request) ? blockedByWriter : blockedByAny).push(resource.key);
     }
-    if (!waits.add([leaseId, owner.identity, owner.clientName, under, blockedByAny, blockedByWriter])) break;
+    const { identity, clientName: client } = owner;
+    if (!waits.add({ id: leaseId, identity, client, under, blockedByAny, blockedByWriter })) break;
   }
   return waits.entries;
 }
@@ -37,13 +38,13 @@ export function localHolds(
   graph: WaitGraph,
   resources: ResourceTable,
 ): readonly ReportedHold[] {
-  const holds = new BoundedList<ReportedHold>();
-  const waitedUnder = new Set(waits.flatMap(([, , , under]) => under));
-  for (const key of new Set(
-    waits.flatMap(([, , , , blockedByAny, blockedByWriter]) => [...blockedByAny, ...blockedByWriter]),
-  )) {
+  const holds = new BoundedList(encodeHold);
+  const waitedUnder = new Set(waits.flatMap(({ under }) => under));
+  for (const key of new Set(waits.flatMap((wait) => [...wait.blockedByAny, ...wait.blockedByWriter]))) {
     for (const { leaseId, owner, use } of graph.holdersOf(resources.get(key))) {
-      if (waitedUnder.has(leaseId)) holds.add([leaseId, owner.identity, owner.clientName, key, use === EXCLUSIVE]);
+      if (!waitedUnder.has(leaseId)) continue;
+      const { identity, clientName: client } = owner;
+      holds.add({ id: leaseId, identity, client, resource: key, isExclusive: use === EXCLUSIVE });
     }
   }
   return holds.entries;
@@ -63,9 +64,11 @@ class BoundedList<Entry> {
   readonly entries: Entry[] = [];
   #characters = 0;
 
-  /** Returns false if the entry does not fit. */
+  constructor(private readonly encode: (entry: Entry) => unknown) {}
+
+  /** Returns false if the encoded entry does not fit. */
   add(entry: Entry): boolean {
-    this.#characters += JSON.stringify(entry).length;
+    this.#characters += JSON.stringify(this.encode(entry)).length;
     if (this.#characters > MAX_CHARACTERS) return false;
     this.entries.push(entry);
     return true;

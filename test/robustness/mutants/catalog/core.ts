@@ -531,7 +531,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       {
         file: 'server/src/core/deadlocks/distributed-detector.ts',
         original: '(reportedAfterMs.get(entry) ?? nowMs) >= seenMs',
-        replacement: 'entry.length > 0',
+        replacement: 'entry.id.length > 0',
       },
     ],
     test: 'are not reported if a waiter cancels while the cycle is being confirmed',
@@ -542,7 +542,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/deadlocks/distributed-detector.ts',
-        original: 'nowMs - this.#freshMs',
+        original: 'nowMs - this.#pacer.freshMs',
         replacement: '0',
       },
     ],
