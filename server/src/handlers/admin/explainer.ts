@@ -16,14 +16,8 @@ import type { ExplainedWaiter, Explanation } from '../../core/queues/explanation
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { uint64 } from '../wire-integers.js';
 import { historyQuery, mergeHistories } from './history-directory.js';
-import {
-  type LeaseDirectory,
-  leaseInfo,
-  type MayInspect,
-  mostCurrentFirst,
-  redactLease,
-  redactName,
-} from './lease-directory.js';
+import { type LeaseDirectory, type MayInspect, mostCurrentFirst, redactLease, redactName } from './lease-directory.js';
+import { leaseInfo } from './lease-info.js';
 import { obstaclesBeside, obstaclesTo } from './obstacles.js';
 import type { Gather, Gathered, Replicas } from './replicas.js';
 

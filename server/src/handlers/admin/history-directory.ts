@@ -3,7 +3,7 @@ import { HISTORY_PER_NAME, type PastLease } from '../../core/diagnostics/lease-h
 import { resourceKey } from '../../core/names.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import { uint64 } from '../wire-integers.js';
-import { lockMode, timestamp, wallMsOf } from './lease-directory.js';
+import { lockMode, timestamp, wallMsOf } from './lease-info.js';
 import type { Gather, Gathered, Replicas } from './replicas.js';
 
 /**

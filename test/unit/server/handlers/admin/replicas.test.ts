@@ -1,4 +1,4 @@
-import { LeaseInfo_SessionState, ServerInfo_State } from '@holdfast/protocol';
+import { LeaseInfo_SessionState, ListWaitsRequest, ServerInfo_State } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, ManualClient } from '#support/core-rig.js';
@@ -12,7 +12,7 @@ import {
   type PastLease,
 } from '../../../../../server/src/core/diagnostics/lease-history.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
-import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-directory.js';
+import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-info.js';
 
 type Three<T> = [T, T, T];
 const PERMIT = { permit: { of: 3 }, waitMs: 1_000 };
@@ -95,6 +95,18 @@ describe('admin handlers on three replicas', () => {
     for (const each of [lease, ...(await admin.list()).leases]) {
       expect(each?.suspectedDeadlock.map(({ waitsFor }) => waitsFor)).to.have.members(['(hidden)', 'orders/1']);
     }
+  });
+
+  it('describe another program’s lock from the store, because no replica has it', async () => {
+    clients[1].acquire('r');
+    await pass();
+    clients[2].acquire('r', { waitMs: 60_000 });
+    await pass();
+    const foreign = { slot: undefined, token: undefined, details: undefined, hashes: [], remainingMs: 7_000 };
+    rigs[0].core.inspection.holders = async (keys) =>
+      keys.map((key) => ({ kind: 'known', holders: [{ ...foreign, resource: key, mode: 'exclusive' }] }));
+    const { resources } = await admin.call(admin.handlers.listWaits, ListWaitsRequest.create());
+    expect(resources[0]?.holders[0]).to.include({ name: 'r', token: 0n, remainingMs: 7_000, waiters: 1 });
   });
 
   it('list a session that moved once, at its new replica', async () => {
