@@ -163,6 +163,38 @@ describe('operating Redis nodes', () => {
     expect((await check([...nodesFlag(nodes), '--redis-cluster', 'new'])).stderr).to.include('all must answer');
   });
 
+  it('names an added node that has the record of a trial, in --check and doctor', async () => {
+    const nodes = await Promise.all([redis(), redis(), redis(), redis()]);
+    const { client } = await serve(nodesFlag(nodes.slice(0, 3)));
+    await serve(nodesFlag(nodes.slice(3)));
+    await client.acquire('leader');
+    const grown = await serve(nodesFlag(nodes));
+    expect(await grown.client.tryAcquire('leader')).to.equal(undefined);
+    for (const { stdout } of await Promise.all([check(nodesFlag(nodes)), holdfast(grown.server, 'doctor')])) {
+      expect(stdout).to.include('redis-4: stores the record of another cluster');
+    }
+  });
+
+  it('names the --max-ttl behind a long quarantine, which the runbook’s steps end', async () => {
+    const nodes = await Promise.all([redis(), redis(), redis()]);
+    const flags = nodesFlag(nodes);
+    const { server, client } = await serve(flags);
+    const mistaken = await started(startServer({ args: [...flags, '--redis-window', '1s', '--max-ttl', '24h'] }));
+    await succeeds(mistaken, 'run', 'x', '--', 'true');
+    await mistaken.stop();
+    const { token } = await client.acquire('leader');
+    await client.close();
+    await Promise.all(nodes.slice(1).map((node) => node.restart({ empty: true })));
+    await eventually(PATIENCE_MS, 'the finding', async () => {
+      return (await holdfast(server, 'doctor')).stdout.includes('has or had --max-ttl 86400s') || undefined;
+    });
+
+    await server.stop();
+    const renamed = await started(startServer({ args: [...STORE, ...flags, '--redis-cluster', 'second'] }));
+    await using after = await connect(renamed.address);
+    expect((await after.acquire('leader', { waitMs: WITHIN_MS })).token > token).to.equal(true);
+  });
+
   it('recognises a Sentinel port, also with a database or password in the URL', async () => {
     const { directory } = await redis();
     const [port, file] = [await freePort(), join(directory, 'sentinel.conf')];

@@ -1,6 +1,7 @@
 import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { type ClusterRecord, tagEnd, tagOf, termOf } from './coordinator/members/cluster-record.js';
 import { ClusterView } from './coordinator/members/cluster-view.js';
+import { UNRELATED, unrelatedRemedy } from './coordinator/members/stored-records.js';
 import { quarantineMs, type RedlockSettings } from './coordinator/settings.js';
 import type { NodeExamination, UsableNode } from './node/examination.js';
 
@@ -23,17 +24,28 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
   const usable = nodes.flatMap(({ id, address, found }) =>
     typeof found === 'string' ? [] : [{ id, address, ...found }],
   );
-  // The view keeps the newest cluster record (the agreed membership) that any node stores.
+  // The view chooses the cluster record (the agreed membership) as a starting server does.
   const view = new ClusterView(
     settings,
     nodes.map(({ id }) => id),
   );
-  for (const node of usable) {
-    const record = view.screen(node.record);
-    if (record !== undefined) view.learn(record);
-  }
-  const problem = duplicateProblem(usable) ?? view.conflict() ?? quorumProblem(usable, view, settings.windowMs);
+  const stored = usable.map(({ id, facts, record, status }) => {
+    const tag = tagOf(status.stamp);
+    // A server's first poll discards a record that an independent node has loaded from disk.
+    const isKept = settings.group !== undefined || tag?.endsWith(tagEnd(facts.identity)) === true;
+    return { id, tag: isKept ? tag : undefined, record: isKept ? record : undefined };
+  });
+  view.read(stored, false);
+  const own = usable.filter(({ id }) => !view.stored.isUnrelated(id));
+  const problem =
+    duplicateProblem(usable) ??
+    view.conflict() ??
+    view.stored.undecidedProblem() ??
+    quorumProblem(own, view, settings.windowMs);
   const symptoms = nodes.flatMap((node) => node.symptoms);
+  for (const { id } of usable.filter((node) => !own.includes(node))) {
+    symptoms.push({ severity: 'error', subject: id, finding: UNRELATED, remedy: unrelatedRemedy(id) });
+  }
   if (problem !== undefined) {
     const finding = `grants nothing: ${problem}`;
     const remedy = `see docs/operations/redis-${settings.group === undefined ? 'nodes' : 'sentinel'}.md`;

@@ -198,7 +198,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-remembered-ttl',
     title: 'a server tells a new primary the greatest TTL',
-    edits: [{ file: SYNC, original: 'ids.length === 0 ? this.#greatestTtlMs : 0', replacement: '0' }],
+    edits: [{ file: SYNC, original: 'sees.includes(member.node.id) ? 0 : this.#greatestTtlMs', replacement: '0' }],
     test: 'pause for the TTL of a cut-off server, which only another server has seen',
   },
   {
@@ -223,7 +223,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-takeover-pause',
     title: 'a node becomes a group only through a pause',
-    edits: [{ file: VIEW, original: 'return isForeign ? undefined : record;', replacement: 'return record;' }],
+    edits: [{ file: VIEW, original: ' && !isForeign) this.learn', replacement: ') this.learn' }],
     tests: FAILOVER_TESTS,
     test: TAKES_OVER,
   },

@@ -453,12 +453,123 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     test: 'bootstraps again with new settings only if no server has the old ones',
   },
   {
+    id: 'replaced-in-use',
+    title: 'a bootstrap waits from another server’s last use of the replaced nodes',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/bootstrap.ts',
+        original: 'Math.max(usedUntilMs, ...waiting',
+        replacement: 'Math.max(...waiting',
+      },
+    ],
+    tests: ['test/unit/server/store/redlock/coordinator/members/other-clusters.test.ts'],
+    test: 'the quarantine counts from a last use of the old ones in a slow deploy',
+  },
+  {
+    id: 'replaced-unwatched',
+    title: 'a gap between polls counts as a use of the replaced nodes',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/use-elsewhere.ts',
+        original: '? moved : []',
+        replacement: '? [] : []',
+      },
+    ],
+    tests: ['test/unit/server/store/redlock/coordinator/members/other-clusters.test.ts'],
+    test: 'the quarantine counts from a last use of the old ones that it could not see',
+  },
+  {
+    id: 'record-unread',
+    title: 'a starting server counts silent nodes against a record',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/stored-records.ts',
+        original: '(second?.count ?? 0) + unread',
+        replacement: '(second?.count ?? 0)',
+      },
+    ],
+    test: 'a starting server follows no record that the silent nodes could outnumber',
+  },
+  {
+    id: 'record-unrelated',
+    title: 'a node of another cluster is not admitted',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/member-recovery.ts',
+        original: 'if (this.ports.view.stored.isUnrelated(member.node.id)) return undefined;',
+        replacement: '',
+      },
+    ],
+    test: 'a wrong address that outlasts the quarantine stops no grants, and changes neither cluster',
+  },
+  {
+    id: 'record-successor',
+    title: 'a possible successor of the record stops extensions',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/cluster-view.ts',
+        original: 'this.hasKeysOf(this.#record) && !this.mayBeSuperseded',
+        replacement: 'this.hasKeysOf(this.#record)',
+      },
+    ],
+    test: 'a node of a newer cluster with equal addresses stops grants and extensions while it answers',
+  },
+  {
+    id: 'record-successor-kept',
+    title: 'a restart of a node does not erase the successor that it has shown',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/record-sync.ts',
+        original: 'lastPoll.record ?? this.#likelySuccessor(id)',
+        replacement: 'lastPoll.record',
+      },
+    ],
+    tests: ['test/unit/server/store/redlock/coordinator/members/other-clusters.test.ts'],
+    test: 'a server never returns to the old ones if the new record shares an address',
+  },
+  {
+    id: 'record-left-early',
+    title: 'a server changes to an unrelated record only after its leases have expired',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/record-sync.ts',
+        original: 'sentMs > fromMs',
+        replacement: 'sentMs > clock.nowMs()',
+      },
+    ],
+    test: 'a server follows the record on most nodes once its leases have expired, and changes back',
+  },
+  {
+    id: 'ttl-before-vote',
+    title: 'a node stores a server’s maximum TTL before it votes there',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/record-sync.ts',
+        original: 'tracker.reportedTtlMs >= this.ports.settings.maxTtlMs',
+        replacement: 'tracker.reportedTtlMs >= 0',
+      },
+    ],
+    test: 'gives a server no vote on a node that has not stored its TTL',
+  },
+  {
+    id: 'step-without-quorum',
+    title: 'each step of a reconfiguration leaves a working quorum',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/next-record.ts',
+        original: "step && hasWorkingQuorum(nextRecord(record, step, ''), nodes) ? step : undefined",
+        replacement: 'step',
+      },
+    ],
+    test: 'postpones a step that would leave no quorum because a node has died since the command',
+  },
+  {
     id: 'old-key-template',
     title: 'a server with the old key template extends nothing',
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/members/cluster-view.ts',
-        original: 'return hasSameKeys ?',
+        original: 'return mayExtend ?',
         replacement: 'return true ?',
       },
     ],

@@ -5,7 +5,16 @@ import { type ClusterRecord, memberEntries } from './cluster-record.js';
 import { type ClusterView, unknownAdvice } from './cluster-view.js';
 import type { Member } from './member.js';
 import type { MemberRecovery } from './member-recovery.js';
-import { quarantinedEntry, type RecordChange, withMemberEntry, withSharedSettings } from './next-record.js';
+import {
+  absentMembers,
+  keepsWorkingQuorum,
+  nextRecord,
+  quarantinedEntry,
+  type RecordChange,
+  withGoal,
+  withMemberEntry,
+  withSharedSettings,
+} from './next-record.js';
 
 /** Short enough for a waiting operator, and long enough to scan many keys. */
 const ADMIN_DEADLINE_MS = 3_000;
@@ -72,7 +81,7 @@ export async function replaceNode(ports: AdminCommandPorts, nodeId: string): Pro
   const { addressOf, recovery, members } = ports;
   const member = members.find(({ node }) => node.id === nodeId);
   if (member === undefined) return refused(`there is no node ${nodeId}; there are ${names(members)}`);
-  const tag = member.reachable ? member.tracker.tag : undefined;
+  const tag = recovery.votingEntryFor(member)?.tag;
   if (tag === undefined) return refused(`${nodeId} ${member.problem() ?? 'is being checked'}`);
   const address = addressOf(member.index);
   // Succeeds only if too few members are left to change the record. The approval then applies to the next bootstrap, in
@@ -107,18 +116,25 @@ export async function replaceNode(ports: AdminCommandPorts, nodeId: string): Pro
  * list is stored as the record's `goal`, which the servers then reach step by step.
  */
 export async function reconfigure(ports: AdminCommandPorts, without: readonly NodeId[]): Promise<NodesOutcome> {
-  const { members, view } = ports;
+  const { members, recovery, view } = ports;
   const goal = members.map(({ node }) => node.id).filter((id) => !without.includes(id));
   if (goal.length === 0) return refused('cannot remove every node: at least one must remain');
   // Removing a node needs a quorum of the current members, so this server must know all of them.
   const unknown = view.unknownMembers();
   if (unknown.length > 0) return refused(unknownAdvice(unknown));
-  const change = (record: ClusterRecord): RecordChange | string => {
+  const change = (record: ClusterRecord): RecordChange | NodesOutcome | string => {
     const ids = memberEntries(record).map(([id]) => id);
     const isSameList = ids.length === goal.length && goal.every((id) => ids.includes(id));
     const isSame = JSON.stringify(record.terms) === JSON.stringify(view.terms);
     if (isSame && isSameList && record.goal === undefined) return 'the cluster is configured as this server is';
-    return { ...withSharedSettings(record, view.terms), goal: isSameList ? undefined : goal };
+    const settings = withSharedSettings(record, view.terms);
+    if (isSameList) return { ...settings, goal: undefined };
+    const added = members.filter(({ node }) => goal.includes(node.id) && !ids.includes(node.id));
+    const unfit = added.find((member) => recovery.votingEntryFor(member) === undefined);
+    if (unfit !== undefined) return refused(`cannot add ${unfit.node.id}: it ${unfit.problem()}`);
+    const next = { ...settings, ...withGoal(record, goal, recovery.nodes) };
+    if (keepsWorkingQuorum(nextRecord(record, next, ''), recovery.nodes)) return next;
+    return refused(noQuorumText(absentMembers(record, recovery.nodes)));
   };
   return changed(
     ports,
@@ -127,21 +143,32 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
   );
 }
 
-/** Has the nodes agree on a change of the record. `change` returns the change, or the reason why there is none. */
+function noQuorumText(absent: readonly NodeId[]): string {
+  const remedy =
+    absent.length > 0
+      ? `first repair, replace or remove ${absent.join(', ')}`
+      : 'a cluster of one or two nodes must first grow to three';
+  return `too few working nodes for this change: ${remedy}`;
+}
+
+/** Has the nodes agree on a change of the record. `change` returns it, a refusal, or the reason why none is needed. */
 async function changed(
   { recovery, members, view }: AdminCommandPorts,
-  change: (record: ClusterRecord) => RecordChange | string,
+  change: (record: ClusterRecord) => RecordChange | NodesOutcome | string,
   message: string,
 ): Promise<NodesOutcome> {
   const earlier = recovery.v1ServersProblem();
   if (earlier !== undefined) return refused(earlier);
   for (let tries = 0; tries < TRIES; tries += 1) {
     const { record } = view;
+    const doubt = view.mayBeSuperseded ? view.conflict() : view.stored.undecidedProblem();
+    if (doubt !== undefined) return refused(doubt);
     if (record === undefined) return refused('cluster not initialised: the nodes have no cluster record yet');
     if (recovery.needsBootstrap()) return refused(recovery.bootstrapProblem() ?? bootstrapPendingText(recovery));
     const next = change(record);
     // On a retry, a reason is taken to mean that an earlier try has taken effect after all.
     if (typeof next === 'string') return tries === 0 ? refused(next) : done(message);
+    if ('kind' in next) return next;
     if (await recovery.change(record, next)) return done(message);
     await refreshNodes(members);
   }

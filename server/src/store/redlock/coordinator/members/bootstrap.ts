@@ -5,6 +5,7 @@ import { quarantineMs, type RedlockSettings } from '../settings.js';
 import type { ClusterRecord, MemberEntry, SharedSettings, VotingEntry } from './cluster-record.js';
 import type { ClusterView } from './cluster-view.js';
 import type { Member } from './member.js';
+import { UNRELATED } from './stored-records.js';
 
 /**
  * A pseudo node id. Each server stores on the nodes a list of the members that it reaches, which other servers read as
@@ -34,6 +35,11 @@ export function bootstrapProblem(
   settings: RedlockSettings,
   { isInPlace, isSeenElsewhere }: LocationChecks,
 ): string | undefined {
+  const unrelated = nodes.find(({ node }) => view.stored.isUnrelated(node.id));
+  if (unrelated !== undefined) return `${unrelated.node.id} ${UNRELATED}`;
+  const undecided = view.stored.undecidedProblem();
+  if (undecided !== undefined) return undecided;
+  if (view.mayBeSuperseded) return view.conflict();
   const hasMatchingServer = nodes.some(
     ({ tracker }) => tracker.lastPoll?.seenByOthers.includes(SETTINGS_MATCH) === true,
   );
@@ -96,23 +102,29 @@ function isSame(one: ClusterConfiguration, other: ClusterConfiguration): boolean
 
 /**
  * Returns when every lease that the nodes may have lost has expired, or `undefined` if that is not yet known. The wait
- * starts when this server first saw the newest tag (`sinceMs`), and covers the greatest TTL of any server that has
- * polled. A node that voted for servers of release 0.1.0 has lost nothing.
+ * starts when this server first saw the newest tag (`sinceMs`), or when another server last used a replaced node
+ * (`usedUntilMs`), whichever is later. A node that voted for servers of release 0.1.0 has lost nothing.
  */
 export function bootstrapEndMs(
   nodes: readonly Member[],
   settings: RedlockSettings,
   before: SharedSettings | undefined,
+  usedUntilMs: number,
 ): number | undefined {
   // `windowMs` is how far a token may be from a node's clock. The quarantine lasts at least two windows, so the mean
   // makes it cover the old window plus the new one.
   const windowMs = (settings.windowMs + (before?.windowMs ?? settings.windowMs)) / 2;
-  const greatestTtlMs = Math.max(...nodes.map(({ tracker }) => tracker.lastPoll?.greatestTtlMs ?? 0));
+  const greatestTtlMs = rememberedTtlMs(nodes);
   const waiting = nodes.filter(({ tracker }) => tracker.lastPoll?.earlier.admission !== 'voter');
   if (waiting.length === 0) return Number.NEGATIVE_INFINITY;
-  const endMs =
-    Math.max(...waiting.map(({ tracker }) => tracker.sinceMs)) + quarantineMs({ ...settings, windowMs }, greatestTtlMs);
+  const startMs = Math.max(usedUntilMs, ...waiting.map(({ tracker }) => tracker.sinceMs));
+  const endMs = startMs + quarantineMs({ ...settings, windowMs }, greatestTtlMs);
   return Number.isFinite(endMs) ? endMs : undefined;
+}
+
+/** Returns the greatest maximum TTL that any of the nodes remembers. */
+export function rememberedTtlMs(nodes: readonly Member[]): number {
+  return Math.max(...nodes.map(({ tracker }) => tracker.lastPoll?.greatestTtlMs ?? 0));
 }
 
 /** Builds the bootstrap record, which is newer than any earlier record. */

@@ -8,6 +8,7 @@ import {
   bootstrapRecord,
   type LocationChecks,
   relocationProblem,
+  rememberedTtlMs,
 } from './bootstrap.js';
 import {
   type ClusterRecord,
@@ -19,9 +20,17 @@ import {
 } from './cluster-record.js';
 import type { ClusterView } from './cluster-view.js';
 import type { Member } from './member.js';
-import { nextRecord, quarantinedEntry, type RecordChange, towardsGoal, withMemberEntry } from './next-record.js';
+import {
+  type NodeLookup,
+  nextRecord,
+  quarantinedEntry,
+  type RecordChange,
+  towardsGoal,
+  withMemberEntry,
+} from './next-record.js';
 import { type Acceptor, agree } from './paxos.js';
 import { QuarantineTimers } from './quarantine-timers.js';
+import { UseElsewhere } from './use-elsewhere.js';
 
 /** The range of the random delay after a failed proposal, which keeps servers from colliding repeatedly. */
 const MIN_RETRY_MS = 50;
@@ -52,7 +61,8 @@ export interface MemberRecoveryPorts {
  * on a record from scratch. A node at a new address needs `holdfast admin replace`.
  */
 export class MemberRecovery {
-  readonly #quarantines: QuarantineTimers;
+  #quarantines: QuarantineTimers;
+  readonly #useElsewhere = new UseElsewhere();
   /** Whether a proposal is in flight. After a failed one, the next waits until `#notBeforeMs`. */
   #isBusy = false;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
@@ -66,8 +76,34 @@ export class MemberRecovery {
     isSeenElsewhere: (id) => this.#isSeenElsewhere(id),
   };
 
+  /** The state of the nodes, for the steps of a reconfiguration. */
+  readonly nodes: NodeLookup = {
+    votingEntryFor: (id) => {
+      const member = this.ports.members.find(({ node }) => node.id === id);
+      return member && this.votingEntryFor(member);
+    },
+    isOver: (id) => this.leftMs(id) === 0,
+  };
+
   constructor(private readonly ports: MemberRecoveryPorts) {
     this.#quarantines = new QuarantineTimers(ports.waitMs);
+  }
+
+  /** Discards the timers when the record comes from another bootstrap, whose generations may repeat earlier ones. */
+  forgetQuarantines(): void {
+    this.#quarantines = new QuarantineTimers(this.ports.waitMs);
+  }
+
+  /** Notes which replaced members other servers still use, according to the node that was just polled. */
+  polled(member: Member, receivedMs: number): void {
+    const { addressOf, view } = this.ports;
+    // A server that reports to this Redis does not use another one under the same id.
+    const replaced = this.#replaced().filter((other) => other !== member);
+    const used = replaced.filter(({ node }) => this.#seenByOthers(member).includes(node.id));
+    const moved = replaced.filter(
+      ({ index, node }) => view.record && view.memberEntry(node.id)?.at !== addressOf(index),
+    );
+    this.#useElsewhere.polled(member.node.id, receivedMs, idsOf(used), idsOf(moved));
   }
 
   /** Notes that a polled node stores the record. A quarantine starts to count once a quorum stores it. */
@@ -135,7 +171,8 @@ export class MemberRecovery {
   /** Requires a poll after the quarantine, in case a server with a greater maximum TTL has joined meanwhile. */
   #mayBootstrap(): boolean {
     const endMs = this.#bootstrapEndMs();
-    if (endMs === undefined || endMs > this.ports.clock.nowMs() || this.bootstrapProblem() !== undefined) return false;
+    // `bootstrapProblem` goes first, because it requests the polls that show when others stop using a replaced node.
+    if (this.bootstrapProblem() !== undefined || endMs === undefined || endMs > this.ports.clock.nowMs()) return false;
     // `polledSince` also requests the missing poll, so it must run for every node.
     return this.#bootstrapNodes().filter(({ tracker }) => !tracker.polledSince(endMs)).length === 0;
   }
@@ -160,6 +197,11 @@ export class MemberRecovery {
     return endMs === undefined ? undefined : Math.max(0, endMs - this.ports.clock.nowMs());
   }
 
+  /** Returns the greatest maximum TTL that a bootstrap must outlast, according to the nodes. */
+  rememberedTtlMs(): number {
+    return rememberedTtlMs(this.#bootstrapNodes());
+  }
+
   /** Returns a refusal while servers of release 0.1.0 are present. They ignore the record, so it must not change. */
   v1ServersProblem(): string | undefined {
     const isThere = this.ports.members.some(({ tracker }) => hasV1Servers(tracker.lastPoll));
@@ -173,8 +215,9 @@ export class MemberRecovery {
     return endMs === undefined ? undefined : Math.max(0, endMs - this.ports.clock.nowMs());
   }
 
-  /** Returns a voting entry for the node's current tag. */
+  /** Returns a voting entry for the node's current tag, unless the node is unusable or belongs to another cluster. */
   votingEntryFor(member: Member): VotingEntry | undefined {
+    if (this.ports.view.stored.isUnrelated(member.node.id)) return undefined;
     const { tag } = member.tracker;
     return tag === undefined || !member.reachable ? undefined : { tag, at: this.ports.addressOf(member.index) };
   }
@@ -185,8 +228,17 @@ export class MemberRecovery {
     return members.filter(({ node }) => view.record === undefined || view.memberEntry(node.id) !== undefined);
   }
 
+  /** Returns the nodes of a bootstrap that do not show the tag of a voting member. */
+  #replaced(): readonly Member[] {
+    return this.#bootstrapNodes().filter(
+      ({ node, tracker }) => tracker.tag === undefined || tracker.tag !== this.ports.view.memberEntry(node.id)?.tag,
+    );
+  }
+
   #bootstrapEndMs(): number | undefined {
-    return bootstrapEndMs(this.#bootstrapNodes(), this.ports.settings, this.ports.view.record?.terms);
+    const { settings, view } = this.ports;
+    const usedUntilMs = this.#useElsewhere.untilMs(idsOf(this.#replaced()));
+    return bootstrapEndMs(this.#bootstrapNodes(), settings, view.record?.terms, usedUntilMs);
   }
 
   /**
@@ -217,13 +269,7 @@ export class MemberRecovery {
     const { closedSince } = record;
     if (closedSince !== undefined)
       return this.suspensionLeftMs(closedSince) === 0 ? { closedSince: undefined } : undefined;
-    return towardsGoal(record, {
-      votingEntryFor: (id) => {
-        const member = members.find(({ node }) => node.id === id);
-        return member && this.votingEntryFor(member);
-      },
-      isOver: (id) => this.leftMs(id) === 0,
-    });
+    return towardsGoal(record, this.nodes);
   }
 
   /** Quarantines a member whose tag has changed, or gives a member its vote back when the quarantine has ended. */
@@ -267,9 +313,14 @@ export class MemberRecovery {
    */
   #isSeenElsewhere(id: NodeId): boolean {
     const { clock, members } = this.ports;
-    const isSeen = members.some(({ tracker }) => tracker.lastPoll?.seenByOthers.includes(id) === true);
+    const isSeen = members.some((member) => this.#seenByOthers(member).includes(id));
     if (isSeen) for (const { tracker } of members) tracker.polledSince(clock.nowMs() - REACHABILITY_RECHECK_MS);
     return isSeen;
+  }
+
+  /** Ignores the reports on a node of another cluster, whose members may have the same ids. */
+  #seenByOthers({ node, tracker }: Member): readonly NodeId[] {
+    return this.ports.view.stored.isUnrelated(node.id) ? [] : (tracker.lastPoll?.seenByOthers ?? []);
   }
 
   #acceptors(members: readonly Member[]): readonly Acceptor[] {
@@ -304,6 +355,10 @@ export class MemberRecovery {
   #newKey(): string {
     return [...this.ports.random.bytes(KEY_BYTES)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
   }
+}
+
+function idsOf(members: readonly Member[]): readonly NodeId[] {
+  return members.map(({ node }) => node.id);
 }
 
 function hasV1Servers(lastPoll: PollResult | undefined): boolean {

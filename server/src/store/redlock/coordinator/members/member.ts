@@ -31,7 +31,7 @@ export interface MemberPorts {
   readonly clockMonitor: ClockMonitor;
   /** Returns the node's voting status under the current cluster record, the agreed list of voting nodes. */
   votingStatusOf(member: Member): VotingStatus;
-  pollReport(): PollReport;
+  pollReport(member: Member): PollReport;
   /** Returns an `install` command if the node is a voting member of a record that it does not store yet. */
   recordFor(member: Member): ControlCommand | undefined;
   /** Called after each successful poll. */
@@ -282,7 +282,8 @@ export class Member {
 
   #next(nowMs: number, pingAfterMs: number): ControlCommand | undefined {
     const isSuspect = this.ports.clockMonitor.suspects(this.index);
-    const command = this.tracker.next(nowMs, () => this.ports.pollReport(), isSuspect) ?? this.ports.recordFor(this);
+    const command =
+      this.tracker.next(nowMs, () => this.ports.pollReport(this), isSuspect) ?? this.ports.recordFor(this);
     if (command !== undefined) return command;
     const isUrgent = this.#measure || (this.needsMeasuring && !isSuspect);
     return isUrgent || nowMs - this.#askedMs >= pingAfterMs ? { kind: 'pulse' } : undefined;

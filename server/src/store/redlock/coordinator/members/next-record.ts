@@ -47,8 +47,55 @@ export interface NodeLookup {
 }
 
 /**
- * Returns the next step towards the target node list (`goal`), or `undefined` if none is possible yet. Removals go
- * first. Every quorum after a step must include a node that stores each current lease, or one lock could be granted
+ * Returns the next step towards the target node list (`goal`), or `undefined` if none is possible yet. A step must leave
+ * a quorum of working members, because only such a quorum can grant, or take the step back.
+ */
+export function towardsGoal(record: ClusterRecord, nodes: NodeLookup): RecordChange | undefined {
+  const step = nextStep(record, nodes, absentMembers(record, nodes));
+  return step && hasWorkingQuorum(nextRecord(record, step, ''), nodes) ? step : undefined;
+}
+
+/**
+ * Returns a change that stores a goal. It also takes the vote from one member that is to leave and does not work,
+ * because servers up to 0.10.0 could begin with one that does.
+ */
+export function withGoal(record: ClusterRecord, goal: readonly NodeId[], nodes: NodeLookup): RecordChange {
+  const isAbsentLeaving = absentMembers(record, nodes).some((id) => !goal.includes(id));
+  return { ...(isAbsentLeaving && towardsGoal({ ...record, goal }, { ...nodes, isOver: () => false })), goal };
+}
+
+/**
+ * Whether every step to the record's goal leaves a working quorum, if the nodes stay as they are. A server up to 0.10.0
+ * may take any of the steps. It checks nothing, and removes members in the order of their ids.
+ */
+export function keepsWorkingQuorum(record: ClusterRecord, nodes: NodeLookup): boolean {
+  if (!hasWorkingQuorum(record, nodes)) return false;
+  if (record.goal === undefined) return true;
+  const later: NodeLookup = { ...nodes, isOver: () => true };
+  const steps = [absentMembers(record, nodes), []].flatMap((first) => nextStep(record, later, first) ?? []);
+  const distinct = new Map(steps.map((step) => [JSON.stringify(step), nextRecord(record, step, '')]));
+  if (distinct.size > 0) return [...distinct.values()].every((next) => keepsWorkingQuorum(next, nodes));
+  // The next step waits for a quarantined member to vote again.
+  const [id] = memberEntries(record).find(([, { tag }]) => tag === undefined) ?? [];
+  const entry = id === undefined || !record.goal.includes(id) ? undefined : nodes.votingEntryFor(id);
+  if (id === undefined || entry === undefined) return false;
+  return keepsWorkingQuorum(nextRecord(record, withMemberEntry(record, id, entry), ''), nodes);
+}
+
+/** Returns the members that do not work: they are quarantined, do not answer, or have lost their data. */
+export function absentMembers(record: ClusterRecord, { votingEntryFor }: NodeLookup): readonly NodeId[] {
+  return memberEntries(record).flatMap(([id, { tag }]) =>
+    tag !== undefined && votingEntryFor(id)?.tag === tag ? [] : id,
+  );
+}
+
+function hasWorkingQuorum(record: ClusterRecord, nodes: NodeLookup): boolean {
+  return memberEntries(record).length - absentMembers(record, nodes).length >= record.quorum;
+}
+
+/**
+ * Returns the next step, whether or not it leaves a working quorum. Removals go first, beginning with the members in
+ * `first`. Every quorum after a step must include a node that stores each current lease, or one lock could be granted
  * twice. A quarantined member has no vote but counts towards the cluster's size, and by the end of its quarantine every
  * lease from before has expired or been extended on a quorum without it.
  *
@@ -58,12 +105,17 @@ export interface NodeLookup {
  * - From 5 to 3, one node is quarantined. Afterwards each lease is on 3 of the other 4, and so still on 2 of 3 when a
  *   second node leaves.
  */
-export function towardsGoal(record: ClusterRecord, { votingEntryFor, isOver }: NodeLookup): RecordChange | undefined {
+function nextStep(
+  record: ClusterRecord,
+  { votingEntryFor, isOver }: NodeLookup,
+  first: readonly NodeId[],
+): RecordChange | undefined {
   const { goal } = record;
   if (goal === undefined) return undefined;
   const seats = new Map(memberEntries(record));
   const toAdd = goal.filter((id) => !seats.has(id)).sort();
   const toRemove = [...seats.keys()].filter((id) => !goal.includes(id)).sort();
+  toRemove.sort((one, other) => Number(first.includes(other)) - Number(first.includes(one)));
   const quarantinedIds = [...seats].flatMap(([id, { tag }]) => (tag === undefined ? [id] : []));
   if (toAdd.length === 0 && toRemove.length === 0) return quarantinedIds.length === 0 ? { goal: undefined } : undefined;
   const [leaving] = toRemove;

@@ -1,6 +1,7 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
 import type { ControlCommand, PollResult } from '../nodes/control-command.js';
-import { nodeQuarantineMs, overlapMs, type RedlockSettings } from '../settings.js';
+import type { NodeId, NodeReplyStatus } from '../nodes/redis-node.js';
+import { nodeQuarantineMs, overlapMs, quarantineMs, type RedlockSettings } from '../settings.js';
 import type { VoterSet } from '../voters.js';
 import { SETTINGS_MATCH } from './bootstrap.js';
 import { type ClusterRecord, memberEntries, recordKeyOf, tagsOf, termOf } from './cluster-record.js';
@@ -8,6 +9,7 @@ import { ClusterView } from './cluster-view.js';
 import type { Member, VotingStatus } from './member.js';
 import { MemberRecovery } from './member-recovery.js';
 import type { MembershipEvents } from './membership-events.js';
+import { UNRELATED, unrelatedRemedy } from './stored-records.js';
 import type { PollReport } from './tag-tracker.js';
 
 export interface RecordSyncPorts {
@@ -25,6 +27,8 @@ const VOTES: VotingStatus = { votes: true };
 const SERVER_BYTES = 8;
 /** A group's foreign record is discarded when none of its servers has been seen for this long. They poll every 2 s. */
 const ABANDONED_MS = 5_000;
+/** How long a starting server waits for a node to show a record, before it reports its maximum TTL without one. */
+const FIRST_POLLS_MS = 1_000;
 
 /**
  * Keeps this server and the nodes on one cluster record: the agreed list of nodes that may vote. With different lists,
@@ -48,6 +52,11 @@ export class RecordSync {
   #greatestTtlMs = 0;
   /** Since when a group's foreign record has been without servers. */
   #abandonedSinceMs: number | undefined;
+  #firstPolledMs = Number.POSITIVE_INFINITY;
+  /** Until when leases may remain from the time when this server had the cluster's key template. */
+  #leasesUntilMs = Number.NEGATIVE_INFINITY;
+  /** For each node, the last call that it answered as a voting member: when it was sent, and the node's clock. */
+  readonly #lastVotes = new Map<NodeId, { readonly sentMs: number; readonly clockUs: number }>();
 
   constructor(private readonly ports: RecordSyncPorts) {
     const { members, settings, random } = ports;
@@ -60,7 +69,7 @@ export class RecordSync {
       ...ports,
       view: this.view,
       medianUs: () => this.medianUs(),
-      learn: (record) => this.#learn(record),
+      learn: (record) => this.#updateView(() => this.view.learn(record)),
       waitMs: (longestMs) => nodeQuarantineMs(settings, longestMs),
     });
   }
@@ -81,7 +90,7 @@ export class RecordSync {
     if (settings.group === undefined || member === undefined || this.view.conflict() !== undefined) return undefined;
     const { lastPoll, stamp, sinceMs } = member.tracker;
     // No record says which keys are in use, so the first server to poll decides.
-    if (lastPoll?.keyTemplate !== settings.keyTemplate) return undefined;
+    if (lastPoll?.keyTemplate !== settings.keyTemplate || !this.#knowsMaxTtl(member)) return undefined;
     if (stamp === undefined || recordKeyOf(stamp) !== '' || !member.connected) return undefined;
     if (clock.nowMs() < sinceMs + overlapMs(settings) + settings.group.clockLagMs) return undefined;
     return { ...this.voterSet, stamps: { [member.node.id]: stamp }, isPaused: true };
@@ -106,7 +115,7 @@ export class RecordSync {
 
   /** Proposes any record change that is due, and tells other servers at once if the reachable members have changed. */
   reconcile(): void {
-    const sees = this.pollReport().sees.join(' ');
+    const sees = this.#reachability().join(' ');
     // `polledSince(now)` requests a new poll of each node, and every poll stores this server's report on the node.
     if (sees !== this.#sees)
       for (const { tracker } of this.ports.members) tracker.polledSince(this.ports.clock.nowMs());
@@ -143,11 +152,15 @@ export class RecordSync {
   /** A node votes only with the stamp of the current record. Otherwise this says what it waits for. */
   votingStatusOf(member: Member): VotingStatus {
     const { id } = member.node;
-    if (this.view.holds(id, member.tracker.stamp)) return VOTES;
     const { record } = this.view;
+    if (this.view.holds(id, member.tracker.stamp)) {
+      // A node must know how long this server's leases can be before it votes for one.
+      return this.#knowsMaxTtl(member) || !this.view.hasKeysOf(record) ? VOTES : without('is being checked');
+    }
     const { tag } = member.tracker;
     if (tag === undefined) return without('is being checked');
     if (this.view.isForeign) return without('belongs to servers with another --redis-sentinels');
+    if (this.view.stored.isUnrelated(id)) return without(`${UNRELATED}: ${unrelatedRemedy(id)}`);
     if (record === undefined) return this.#bootstrapStatus(member);
     const entry = record.seats[id];
     if (entry === undefined) return without('is not a member: `holdfast admin reconfigure` makes it one');
@@ -164,20 +177,45 @@ export class RecordSync {
   }
 
   /** What a poll leaves on a node for other servers to read: which members this server reaches, and its longest TTL. */
-  pollReport(): PollReport {
-    const { members, settings } = this.ports;
-    const sees = members.filter((member) => {
+  pollReport(member: Member): PollReport {
+    const { settings } = this.ports;
+    // The servers of another cluster would take the report for one about their own members.
+    const sees = this.view.stored.isUnrelated(member.node.id) ? [] : this.#reachability();
+    // Only a new tag gets the remembered value, so that the group can forget the TTL of a server that is gone.
+    const maxTtlMs = Math.max(this.#maxTtlFor(member), sees.includes(member.node.id) ? 0 : this.#greatestTtlMs);
+    const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
+    const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
+    return { maxTtlMs, server: this.#server, sees, ...group };
+  }
+
+  /** Returns the voting members that this server reaches. */
+  #reachability(): readonly NodeId[] {
+    const sees = this.ports.members.filter((member) => {
       const entry = this.view.memberEntry(member.node.id);
       return member.reachable && entry?.tag !== undefined && entry.tag === member.tracker.tag;
     });
     // The pseudo node id `SETTINGS_MATCH` tells other servers that this server has the cluster's settings.
     const follows = this.view.record !== undefined && this.view.conflict() === undefined ? [SETTINGS_MATCH] : [];
-    const ids = sees.map(({ node }) => node.id);
-    // Only a new tag gets the remembered value, so that the group can forget the TTL of a server that is gone.
-    const maxTtlMs = Math.max(settings.maxTtlMs, ids.length === 0 ? this.#greatestTtlMs : 0);
-    const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
-    const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
-    return { maxTtlMs, server: this.#server, sees: [...ids, ...follows], ...group };
+    return [...sees.map(({ node }) => node.id), ...follows];
+  }
+
+  /** Returns the maximum TTL that a node must remember. One without leases would only lengthen a later quarantine. */
+  #maxTtlFor({ node }: Member): number {
+    return this.#mayHaveLeases() && !this.view.stored.isUnrelated(node.id) ? this.ports.settings.maxTtlMs : 0;
+  }
+
+  #mayHaveLeases(): boolean {
+    const { clock, members } = this.ports;
+    const { record, stored } = this.view;
+    if (record !== undefined) return this.view.hasKeysOf(record) || clock.nowMs() < this.#leasesUntilMs;
+    // If the nodes have lost the record, this server may have had leases before it restarted.
+    const isAllRead = members.every(({ tracker }) => tracker.lastPoll !== undefined);
+    if (!isAllRead && clock.nowMs() < this.#firstPolledMs + FIRST_POLLS_MS) return false;
+    return stored.records.every((each) => this.view.hasKeysOf(each));
+  }
+
+  #knowsMaxTtl({ tracker }: Member): boolean {
+    return tracker.reportedTtlMs >= this.ports.settings.maxTtlMs;
   }
 
   /** Returns an `install` command for a voting member that does not store the current record yet. */
@@ -192,13 +230,19 @@ export class RecordSync {
     return { kind: 'install', record, earlier };
   }
 
+  /** Notes any reply of a node. */
+  onAnswered({ node }: Member, { stamp, clockUs }: NodeReplyStatus, sentMs: number): void {
+    if (this.view.holds(node.id, stamp)) this.#lastVotes.set(node.id, { sentMs, clockUs });
+  }
+
   onPolled(member: Member, receivedMs: number): void {
-    const { lastPoll } = member.tracker;
+    const { lastPoll, tag } = member.tracker;
     if (lastPoll === undefined) return;
-    const before = this.view.conflict();
-    const stored = this.view.screen(lastPoll.record);
-    this.#reportConflict(before);
-    if (stored !== undefined) this.#learn(stored);
+    this.#firstPolledMs = Math.min(this.#firstPolledMs, receivedMs);
+    const { id } = member.node;
+    const stored = lastPoll.record ?? this.#likelySuccessor(id);
+    this.#updateView(() => this.view.read([{ id, tag, record: stored }], this.#mayLeave()));
+    this.recovery.polled(member, receivedMs);
     if (this.ports.settings.group !== undefined) this.#onGroupPolled(member, lastPoll, receivedMs);
     const { record } = this.view;
     if (record === undefined) return;
@@ -221,14 +265,38 @@ export class RecordSync {
     if (receivedMs >= (this.#abandonedSinceMs ?? receivedMs) + ABANDONED_MS) member.distrust();
   }
 
-  #learn(record: ClusterRecord): void {
-    const before = this.view.conflict();
-    if (!this.view.learn(record)) return;
-    const { events } = this.ports;
-    const members = memberEntries(record).flatMap(([id, { tag }]) => (tag === undefined ? [] : [id]));
-    events.event({ kind: 'members_changed', generation: record.generation, members });
-    this.#reportConflict(before);
-    this.ports.onRecordChanged();
+  /**
+   * Returns a possible successor that the node has shown, if it was founded after the node last voted here. A restart
+   * of the node must not erase that evidence, or this server would grant on the replaced machines again.
+   */
+  #likelySuccessor(id: NodeId): ClusterRecord | undefined {
+    const record = this.view.stored.possibleSuccessor(id);
+    const votedUs = this.#lastVotes.get(id)?.clockUs ?? Number.POSITIVE_INFINITY;
+    return record !== undefined && record.foundedUs > votedUs ? record : undefined;
+  }
+
+  /** Whether this server's leases have expired, so that it may follow a cluster that does not know them. */
+  #mayLeave(): boolean {
+    const { clock, settings } = this.ports;
+    const fromMs = clock.nowMs() - quarantineMs(settings, 0);
+    return [...this.#lastVotes.values()].filter(({ sentMs }) => sentMs > fromMs).length < this.voterSet.quorum;
+  }
+
+  /** Runs an update of the view, and acts on what has changed. */
+  #updateView(update: () => void): void {
+    const { clock, events, members, settings } = this.ports;
+    const [before, conflict] = [this.view.record, this.view.conflict()];
+    if (this.view.hasKeysOf(before)) this.#leasesUntilMs = clock.nowMs() + quarantineMs(settings, 0);
+    update();
+    const { record } = this.view;
+    if (record?.foundedUs !== before?.foundedUs) this.recovery.forgetQuarantines();
+    if (record !== undefined && record !== before) {
+      const voting = memberEntries(record).flatMap(([id, { tag }]) => (tag === undefined ? [] : [id]));
+      events.event({ kind: 'members_changed', generation: record.generation, members: voting });
+      this.ports.onRecordChanged();
+    }
+    this.#reportConflict(conflict);
+    for (const member of members) if (member.tracker.requestTtlReport(this.#maxTtlFor(member))) member.sendNext();
   }
 
   #reportConflict(before: string | undefined): void {
@@ -243,17 +311,21 @@ export class RecordSync {
     const problem = this.recovery.bootstrapProblem();
     if (problem !== undefined) return { votes: false, why: `waits: ${problem}`, leftMs: undefined };
     if (leftMs === undefined) return without('is being checked');
-    if (this.ports.settings.group === undefined) return quarantined(leftMs);
+    const { settings } = this.ports;
+    const ttlMs = this.recovery.rememberedTtlMs();
+    const isLonger = quarantineMs(settings, ttlMs) > quarantineMs(settings, Math.ceil(settings.maxTtlMs));
+    const cause = isLonger ? ` (a server has or had --max-ttl ${ttlMs / 1_000}s)` : '';
+    if (settings.group === undefined) return quarantined(leftMs, cause);
     const before = this.view.memberEntry(node.id)?.tag;
     const isFailover = before !== undefined && tracker.tag !== undefined && termOf(before) !== termOf(tracker.tag);
     const otherCause = before === undefined ? 'is new or has had a failover' : 'may have lost data';
-    const pause = `nothing is granted for another ${Math.ceil(leftMs / 1_000)} s`;
+    const pause = `nothing is granted for another ${Math.ceil(leftMs / 1_000)} s${cause}`;
     return { votes: false, why: `${isFailover ? 'has had a failover' : otherCause}: ${pause}`, leftMs, isFailover };
   }
 }
 
-function quarantined(leftMs: number): VotingStatus {
-  return { votes: false, why: `is quarantined for another ${Math.ceil(leftMs / 1_000)} s`, leftMs };
+function quarantined(leftMs: number, cause = ''): VotingStatus {
+  return { votes: false, why: `is quarantined for another ${Math.ceil(leftMs / 1_000)} s${cause}`, leftMs };
 }
 
 function without(why: string): VotingStatus {

@@ -37,6 +37,9 @@ export class TagTracker {
   #askedMs = Number.NEGATIVE_INFINITY;
   /** A poll is due until one has been answered at or after this time. */
   #neededMs = Number.NEGATIVE_INFINITY;
+  /** The maximum TTL in the last poll that was sent. `#reportedTtlMs` is that of the last one that was answered. */
+  #sentTtlMs = 0;
+  #reportedTtlMs = 0;
   #sinceMs = Number.POSITIVE_INFINITY;
   /** Whether the node must be retagged before its stamp is trusted again. */
   #distrusted = false;
@@ -76,6 +79,18 @@ export class TagTracker {
   /** Whether the last poll has read the record that the current stamp names. Any reply can change the stamp. */
   get isRecordRead(): boolean {
     return this.#polledStamp === this.#stamp;
+  }
+
+  /** The maximum TTL that the last poll has stored on the node. */
+  get reportedTtlMs(): number {
+    return this.#reportedTtlMs;
+  }
+
+  /** Makes a poll due at once, unless the last one has carried at least this maximum TTL. Returns whether it did so. */
+  requestTtlReport(ttlMs: number): boolean {
+    if (this.#sentTtlMs >= ttlMs) return false;
+    this.#askedMs = Number.NEGATIVE_INFINITY;
+    return true;
   }
 
   /** Whether this server has seen the tag at this address. */
@@ -123,6 +138,7 @@ export class TagTracker {
     if (outcome.kind !== 'poll' || status.stamp === '') return;
     this.seen(status, receivedMs);
     this.#lastPoll = outcome;
+    this.#reportedTtlMs = this.#sentTtlMs;
     this.#polledStamp = status.stamp;
     this.#polledMs = receivedMs;
   }
@@ -132,8 +148,12 @@ export class TagTracker {
     const facts = this.#facts;
     if (facts === undefined) return undefined;
     if (this.#distrusted) return { kind: 'retag', tag: this.#newTag(facts) };
+    const isRequested = this.#askedMs === Number.NEGATIVE_INFINITY || this.#reportedTtlMs < this.#sentTtlMs;
     const isDue =
-      this.#lastPoll === undefined || nowMs - this.#polledMs >= this.#pollEveryMs || this.#polledMs < this.#neededMs;
+      isRequested ||
+      this.#lastPoll === undefined ||
+      nowMs - this.#polledMs >= this.#pollEveryMs ||
+      this.#polledMs < this.#neededMs;
     if (!isDue || nowMs - this.#askedMs < POLL_RETRY_MS) return undefined;
     this.#askedMs = nowMs;
     // A stamp expires either because no server polled the node, which is harmless, or because the node's clock jumped,
@@ -141,7 +161,9 @@ export class TagTracker {
     // empties `#stamp` and reveals any jump, and the next poll restores the stamp unless the clock is now suspect. A
     // server's very first poll has no earlier clock reading to compare with, and restores the stamp at once.
     const skipIfExpired = isClockSuspect || Boolean(this.#stamp);
-    return { kind: 'poll', tag: this.#newTag(facts), v1Identity: facts.v1Identity, skipIfExpired, ...terms() };
+    const report = terms();
+    this.#sentTtlMs = report.maxTtlMs;
+    return { kind: 'poll', tag: this.#newTag(facts), v1Identity: facts.v1Identity, skipIfExpired, ...report };
   }
 
   /** Tags are unique, so that a node that lost data is never mistaken for one that still has it. */

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { MembershipRig } from '#support/redlock/membership-rig.js';
+import { MembershipRig, type MembershipServer } from '#support/redlock/membership-rig.js';
 import { ModelNode } from '#support/redlock/model-node.js';
 import { BOOKKEEPING } from '#support/redlock/script-context.js';
 import { SeededRandom } from '#support/seeded-random.js';
@@ -135,6 +135,40 @@ describe('a cluster of nodes', () => {
     await long.membership.close();
     const tookMs = await rig.until(() => short.votes().includes(true), 10_000);
     expect(tookMs + 1_100).to.be.within(5_080, 5_380);
+  });
+
+  for (const when of ['before', 'after']) {
+    it(`ignores the TTL of a server with another key template that starts ${when} most nodes restart`, async () => {
+      const rig = new MembershipRig(3);
+      const server = await rig.ready();
+      const stray = { keyTemplate: 'locks:{ns}:{name}', maxTtlMs: 3_600_000 };
+      if (when === 'before') rig.server(stray);
+      await rig.world.advance(3_000);
+      for (const index of [0, 1]) rig.redis(index).restart('empty');
+      if (when === 'after') rig.server(stray);
+      await rig.world.advance(2 * rig.waitMs);
+      expect(server.membership.blockingReason()).to.equal(undefined);
+    });
+  }
+
+  it('waits for the TTL of a server with another window, which can extend leases, and names that TTL', async () => {
+    const rig = new MembershipRig(3);
+    const server = await rig.ready();
+    const other = rig.server({ windowMs: 700, maxTtlMs: 3_600_000 });
+    await rig.world.advance(100);
+    await other.membership.close();
+    for (const index of [0, 1]) rig.redis(index).restart('empty');
+    await rig.world.advance(3 * rig.waitMs);
+    expect(server.membership.blockingReason()).to.contain('(a server has or had --max-ttl 3600s)');
+  });
+
+  it('gives a server no vote on a node that has not stored its TTL', async () => {
+    const rig = new MembershipRig(3);
+    await rig.ready();
+    const long = rig.server({ maxTtlMs: 3_600_000 });
+    for (const node of long.nodes) node.requestMs = () => 20;
+    await rig.until(() => long.votes()[0] === true, 100);
+    expect(rig.redis(0).keys.get(BOOKKEEPING.serverTtls)).to.contain('"3600000"');
   });
 
   it('recovers after all nodes restart empty, once all answer and their leases have expired', async () => {
@@ -395,6 +429,59 @@ describe('reconfiguring a cluster', () => {
     expect(await rig.during(server.membership.reconfigure(gone))).to.include({ kind: 'done' });
     await rig.until(() => again.membership.blockingReason() === undefined, 5_000);
     expect(server.votes()).to.deep.equal([true, false, false]);
+  });
+
+  /** Returns a server that lists all nodes of the rig, of which the first `size` are members. */
+  async function serverWithMembers(rig: MembershipRig, size: number): Promise<MembershipServer> {
+    const founder = rig.server({}, {}, size);
+    await rig.until(() => founder.votes().every(Boolean), 2 * rig.waitMs);
+    await founder.membership.close();
+    const server = rig.server();
+    await rig.world.advance(100);
+    return server;
+  }
+
+  const idsOf = (numbers: readonly number[]): string[] => numbers.map((number) => `redis-${number}`);
+
+  for (const { what, size, listed = size, dead = [], without = [], why } of [
+    { what: 'a fourth node beside a dead one', size: 3, listed: 4, dead: [3], why: 'replace or remove redis-3' },
+    { what: 'a dead node as a new member', size: 3, listed: 5, dead: [5], why: 'cannot add redis-5' },
+    { what: 'to keep only a dead node', size: 3, dead: [1], without: [2, 3], why: 'too few working nodes' },
+    { what: 'to exchange the only node', size: 1, listed: 4, without: [1], why: 'must first grow to three' },
+    { what: 'what an older server would get wrong', size: 5, dead: [4, 5], without: [2, 3, 4, 5], why: 'too few' },
+  ]) {
+    it(`refuses ${what}, and stores no goal`, async () => {
+      const rig = new MembershipRig(listed);
+      const { membership } = await serverWithMembers(rig, size);
+      for (const number of dead) rig.redis(number - 1).stop();
+      await rig.world.advance(100);
+      const { kind, message } = await rig.during(membership.reconfigure(idsOf(without)));
+      expect([kind, membership.generation]).to.deep.equal(['refused', 1]);
+      expect(message).to.contain(why);
+    });
+  }
+
+  it('removes a dead node first, in the record that stores the goal', async () => {
+    const rig = new MembershipRig(3);
+    const { membership } = await rig.ready();
+    rig.redis(2).stop();
+    await rig.world.advance(100);
+    expect(await rig.during(membership.reconfigure(idsOf([2, 3])))).to.include({ kind: 'done' });
+    expect(membership.generation).to.equal(2);
+    expect(membership.voterSet.stamps).to.have.keys(idsOf([1, 2]));
+    await rig.until(() => membership.voterSet.size === 1 && membership.blockingReason() === undefined, 2 * rig.waitMs);
+  });
+
+  it('postpones a step that would leave no quorum because a node has died since the command', async () => {
+    const rig = new MembershipRig(5);
+    const server = await rig.ready();
+    const { membership } = server;
+    expect(await rig.during(membership.reconfigure(idsOf([2, 3, 4, 5])))).to.include({ kind: 'done' });
+    server.nodes[0].cut('both');
+    await rig.world.advance(5 * rig.waitMs);
+    expect([membership.voterSet.size, membership.blockingReason()]).to.deep.equal([3, undefined]);
+    server.nodes[0].heal();
+    await rig.until(() => membership.voterSet.size === 1, 3 * rig.waitMs);
   });
 
   it('changes the window, and the other servers report the conflict', async () => {
