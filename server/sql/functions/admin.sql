@@ -1,10 +1,10 @@
+-- The commands "holdfast forget" and "holdfast revoke".
+
 -- Ends a lease if longest_ms is 0. Otherwise only shortens it to the TTL ceiling: its holder may rely on it for that
 -- long, whatever the caller's own limit is and however the clock has moved.
 -- since: 10
 create or replace function holdfast.forget(
-  namespaces text[],
-  names text[],
-  longest_ms double precision
+  namespaces text[], names text[], longest_ms double precision
 ) returns table (forgotten boolean, left_ms double precision)
 language plpgsql volatile
 set plan_cache_mode = force_generic_plan

@@ -1,3 +1,6 @@
+-- The keys of advisory locks. Applications call lock_key() too.
+
+-- Returns the key of a name: "hold" in ASCII, followed by the number of the name. Registers a new name.
 -- since: 10
 create or replace function holdfast.lock_key(name text, namespace text default 'default') returns bigint
 language plpgsql volatile

@@ -1,3 +1,5 @@
+-- What a call checks before it grants or lengthens a lease.
+
 -- Returns for how many milliseconds nothing may be granted, or null if the server must send a heartbeat first.
 -- since: 10
 create or replace function holdfast.hindrance(latest_ms double precision, longest_ms double precision, seen pg_lsn)

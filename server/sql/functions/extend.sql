@@ -1,10 +1,9 @@
+-- Extensions and adoptions of exclusive locks and permits. See "Idioms" in ../README.md.
+
+-- Raises the expiry of each unexpired row that has the hash and the token. Answers "renewed" or "lost".
 -- since: 10
 create or replace function holdfast.extend(
-  namespaces text[],
-  names text[],
-  hashes uuid[],
-  tokens bigint[],
-  covers double precision[]
+  namespaces text[], names text[], hashes uuid[], tokens bigint[], covers double precision[]
 ) returns table (entry bigint, outcome text)
 language plpgsql volatile
 set plan_cache_mode = force_generic_plan
@@ -24,14 +23,20 @@ begin
   perform set_config('synchronous_commit', 'on', true);
   perform holdfast.require_sole_primary();
 
+  -- The fast path.
   return query
-    update holdfast.leases l set expires_at = greatest(l.expires_at, begun + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
+    update holdfast.leases l set
+      expires_at = greatest(l.expires_at, begun + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
     from unnest(namespaces, names, hashes, tokens, covers) with ordinality
       b(namespace, name, hash, token, cover_ms, entry)
-    where b.entry between 1 and 1000000 and l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
-      and l.hash = b.hash and l.token = b.token and l.expires_at > begun and age(l.xmax) > horizon
+    where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
+      and l.hash = b.hash and l.token = b.token and l.expires_at > begun
+      and b.entry between 1 and 1000000 -- Makes the planner use the key.
+      and age(l.xmax) > horizon -- No running transaction has touched the row.
     returning b.entry, 'renewed';
   get diagnostics answered = row_count;
+
+  -- The slow path, for rows that another transaction has touched lately.
   if answered < entries then
     if cardinality(namespaces) < entries then namespaces := array_fill(namespaces[1], array[entries]); end if;
     if cardinality(covers) < entries then covers := array_fill(covers[1], array[entries]); end if;
@@ -41,14 +46,16 @@ begin
         from unnest(namespaces, names, hashes, tokens, covers) with ordinality
           b(namespace, name, hash, token, cover_ms, entry)
         join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-        where l.hash = b.hash and l.token = b.token and l.xmin <> pg_current_xact_id()::xid
+        where l.hash = b.hash and l.token = b.token
+          and l.xmin <> pg_current_xact_id()::xid -- Skips the rows that the fast path has written.
         for update of l skip locked
-      ), now as materialized (select clock_timestamp() as time, count(*) from locked)
+      ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
       update holdfast.leases l set expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms')
       from locked b, now
       where l.ctid = b.place and l.expires_at > now.time
       returning b.entry, 'renewed';
     get diagnostics written = row_count;
+    -- A valid lease whose row was skipped is not lost. It gets no answer, and the server tries again.
     if answered + written < entries then
       return query
         select b.entry, 'lost'
@@ -74,22 +81,13 @@ begin
 end
 $function$;
 
--- Moves exclusive leases to new hashes. "delivers" marks the adoptions whose client has not received the grant.
+-- Moves exclusive leases from one of the presented hashes to a new one, and extends them. Answers "adopted" or "lost".
+-- The arrays have an element for each name: bids numbers its request, and sizes counts the names of that request.
+-- "delivers" marks the adoptions whose client has not received the grant.
 -- since: 21
 create or replace function holdfast.adopt_leases(
-  seen pg_lsn,
-  delivers boolean[],
-  bids integer[],
-  sizes integer[],
-  namespaces text[],
-  names text[],
-  presented text[],
-  tokens bigint[],
-  hashes uuid[],
-  lease_ids text[],
-  session_ids text[],
-  client_names text[],
-  ttls double precision[],
+  seen pg_lsn, delivers boolean[], bids integer[], sizes integer[], namespaces text[], names text[], presented text[],
+  tokens bigint[], hashes uuid[], lease_ids text[], session_ids text[], client_names text[], ttls double precision[],
   covers double precision[]
 ) returns table (bid integer, outcome text, token bigint)
 language plpgsql volatile

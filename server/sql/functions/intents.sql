@@ -1,10 +1,15 @@
+-- Idempotency records. Batches lock their keys in sorted order, so that they cannot deadlock. A finished record expires
+-- after keep_ms.
+
+-- Converts a record to the columns that servers read.
 -- since: 10
-create or replace function holdfast.intent_row(i holdfast.intents)
-returns table (namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric, identity text,
-  client_name text, finished_ms double precision, outcome text)
+create or replace function holdfast.intent_row(i holdfast.intents) returns table (
+  namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric, identity text,
+  client_name text, finished_ms double precision, outcome text
+)
 language sql stable as $function$
-  select i.namespace, i.key, i.fingerprint, extract(epoch from i.begun_at)::double precision * 1000, i.lease_id, i.token, i.identity,
-    i.client_name, extract(epoch from i.finished_at)::double precision * 1000, i.outcome
+  select i.namespace, i.key, i.fingerprint, extract(epoch from i.begun_at)::double precision * 1000, i.lease_id,
+    i.token, i.identity, i.client_name, extract(epoch from i.finished_at)::double precision * 1000, i.outcome
 $function$;
 
 -- PostgreSQL's JSON operators reject a document with an escaped zero byte, which an error message may contain.
@@ -15,7 +20,7 @@ returns text language sql immutable as $function$
   select substring(outcome from '"kind":"(done|failed)"')
 $function$;
 
-/* The record of a key, locked; none where it has expired, which deletes it. */
+-- Locks and returns the record of a key. Deletes an expired record, and returns null for it.
 -- since: 10
 create or replace function holdfast.intent_for_update(namespace text, key text, keep_ms double precision)
 returns holdfast.intents language plpgsql volatile
@@ -38,12 +43,17 @@ begin
 end
 $function$;
 
+-- Starts attempts. Answers "new" if the caller may do the work, "finished", "in_progress" if the record's token is not
+-- lower than the caller's, or "unknown" if an earlier attempt left no outcome and is not taken over.
 -- since: 10
 create or replace function holdfast.begin_intents(
-  keep_ms double precision, namespaces text[], keys text[], fingerprints text[], lease_ids text[], tokens numeric[], identities text[],
-  client_names text[], take_overs boolean[]
-) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
-  identity text, client_name text, finished_ms double precision, outcome text) language plpgsql volatile
+  keep_ms double precision, namespaces text[], keys text[], fingerprints text[], lease_ids text[], tokens numeric[],
+  identities text[], client_names text[], take_overs boolean[]
+) returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+)
+language plpgsql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
@@ -87,10 +97,14 @@ begin
 end
 $function$;
 
+-- Records outcomes, unless another attempt has taken over. An empty outcome means that nothing was done, and deletes
+-- the record.
 -- since: 10
 create or replace function holdfast.finish_intents(
-  keep_ms double precision, namespaces text[], keys text[], lease_ids text[], tokens numeric[], identities text[], outcomes text[]
-) returns table (entry integer, recorded boolean) language plpgsql volatile
+  keep_ms double precision, namespaces text[], keys text[], lease_ids text[], tokens numeric[], identities text[],
+  outcomes text[]
+) returns table (entry integer, recorded boolean)
+language plpgsql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
@@ -129,12 +143,16 @@ begin
 end
 $function$;
 
+-- Gives an outcome to the unfinished attempt of an earlier lease, or deletes the record if new_outcome is empty.
 -- since: 10
 create or replace function holdfast.settle_intent(
-  keep_ms double precision, in_namespace text, at_key text, by_lease text, by_token numeric, by_identity text, by_client text,
-  new_outcome text
-) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
-  identity text, client_name text, finished_ms double precision, outcome text) language plpgsql volatile
+  keep_ms double precision, in_namespace text, at_key text, by_lease text, by_token numeric, by_identity text,
+  by_client text, new_outcome text
+) returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+)
+language plpgsql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
@@ -178,7 +196,8 @@ create or replace function holdfast.import_intents(
 ) returns table (
   entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
   token numeric, identity text, client_name text, finished_ms double precision, outcome text
-) language plpgsql volatile
+)
+language plpgsql volatile
 as $function$
 #variable_conflict use_column
 declare
@@ -212,10 +231,14 @@ begin
 end
 $function$;
 
+-- Returns the unexpired records of the keys.
 -- since: 10
 create or replace function holdfast.find_intents(keep_ms double precision, namespaces text[], keys text[])
-returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
-  identity text, client_name text, finished_ms double precision, outcome text) language sql volatile
+returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+)
+language sql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
@@ -231,17 +254,23 @@ $function$;
 -- Of an outcome, a listing has only the kind and a command's exit code, because results can be large.
 -- since: 10
 create or replace function holdfast.list_intents(
-  keep_ms double precision, only_namespace text, key_prefix text, unfinished boolean, after_namespace text, after_key text, most integer
-) returns table (entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text, token numeric,
-  identity text, client_name text, finished_ms double precision, outcome text) language sql volatile
+  keep_ms double precision, only_namespace text, key_prefix text, unfinished boolean, after_namespace text,
+  after_key text, most integer
+) returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+)
+language sql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
 set jit = off
 as $function$
-  select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name, r.finished_ms,
+  select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
+    r.finished_ms,
     json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
-      '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'))::text
+      '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
+    ))::text
   from holdfast.intents i
   cross join lateral holdfast.intent_row(i) r
   where (i.namespace, i.key) > (after_namespace, after_key)
@@ -251,7 +280,7 @@ as $function$
   order by i.namespace, i.key limit most
 $function$;
 
-/* Deletes what has expired, the oldest first; returns how many. */
+-- Deletes expired records, the oldest first. Returns their number.
 -- since: 10
 create or replace function holdfast.forget_intents(keep_ms double precision, most integer)
 returns integer language sql volatile

@@ -1,3 +1,5 @@
+-- Only servers of earlier releases call these functions.
+
 -- The heartbeat of servers up to 0.2.0. They extend leases however long they were silent, so they stay registered.
 -- since: 10
 create or replace function holdfast.pulse(longest_ms double precision, seen pg_lsn, stepped boolean)

@@ -1,3 +1,5 @@
+-- Notices that the database may have lost leases, and pauses grants until those have expired.
+
 -- Returns "cluster/timeline/database/table". Without the WAL functions it returns "-/start time/database/table", so
 -- that every restart counts as a failover. Once that form is recorded all roles use it, or they would never agree.
 -- since: 10
@@ -19,6 +21,7 @@ begin
 end
 $function$;
 
+-- Records when the identity changes, for require_sole_primary().
 -- since: 22
 create or replace function holdfast.note_replacement() returns trigger language plpgsql volatile as $function$
 begin
@@ -27,7 +30,7 @@ begin
 end
 $function$;
 
--- When a failover pause that starts now ends. Servers may use the old primary for 3 s more: see primary-watch.ts.
+-- When a failover pause that starts now ends. Servers may use the old primary for 3 s more: see primary-monitor.ts.
 -- since: 11
 create or replace function holdfast.pause_end(ceiling_ms double precision) returns timestamptz
 language sql volatile as $function$
@@ -108,7 +111,8 @@ begin
       delete from holdfast.servers r where r.scope is not null and r.seen_at < clock_timestamp() - interval '5 min';
       -- Counters outlast the registration: a server that was only cut off would miss them at the next failover.
       delete from holdfast.commits c where c.server in (
-        select o.server from holdfast.commits o group by 1 having max(o.written_at) < clock_timestamp() - interval '1 day'
+        select o.server from holdfast.commits o group by 1
+          having max(o.written_at) < clock_timestamp() - interval '1 day'
         except select r.id from holdfast.servers r);
       select max(r.longest_ms) into needed_ms from holdfast.servers r;
       if needed_ms < s.longest_ms then

@@ -1,3 +1,9 @@
+-- Read locks. Each reader has a row in holdfast.shares. The name's row in holdfast.leases has a hash of zeros, and
+-- expires with the last reader, so writers need to check only that row. A reader is valid only while both rows are.
+--
+-- No call may visit all readers of a name. Plans are cached, often while the table is empty, so each statement must
+-- have only one usable index. The other conditions are therefore wrapped in "(...) is true".
+
 -- Locks the rows of the names. Returns the names, with null for each that had no row: such a row can appear at any
 -- moment, and the caller's later statements must not act on it.
 -- since: 22
@@ -22,6 +28,7 @@ begin
 end
 $function$;
 
+-- Returns the latest expiry among the readers of a name. Without sorting, the planner must use shares_by_expiry.
 -- since: 13
 create or replace function holdfast.last_reader_expiry(of_namespace text, of_name text) returns timestamptz
 language plpgsql stable
@@ -35,24 +42,12 @@ begin
 end
 $function$;
 
+-- Like acquire_together(), for readers.
 -- since: 10
 create or replace function holdfast.acquire_shared(
-  server text,
-  latest_ms double precision,
-  longest_ms double precision,
-  seen pg_lsn,
-  firsts integer[],
-  sizes integer[],
-  namespaces text[],
-  names text[],
-  hashes uuid[],
-  earlier text[],
-  lease_ids text[],
-  session_ids text[],
-  client_names text[],
-  ttls double precision[],
-  covers double precision[],
-  waits boolean[]
+  server text, latest_ms double precision, longest_ms double precision, seen pg_lsn, firsts integer[], sizes integer[],
+  namespaces text[], names text[], hashes uuid[], earlier text[], lease_ids text[], session_ids text[],
+  client_names text[], ttls double precision[], covers double precision[], waits boolean[]
 ) returns table (
   entry bigint, outcome text, claim integer, token bigint, hash uuid, lease_id text, client_name text,
   held_ms double precision, left_ms double precision
@@ -80,104 +75,104 @@ begin
   perform set_config('synchronous_commit', 'on', true);
 
   hindrance := holdfast.hindrance(acquire_shared.latest_ms, acquire_shared.longest_ms, acquire_shared.seen);
-  if hindrance = 0 then
-    insert into holdfast.leases (namespace, name)
-      select c.namespace, c.name
-      from unnest(namespaces, names) c(namespace, name)
-      where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
-      order by 1, 2
-      on conflict do nothing;
-    -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call, and so
-    -- does a row that a purge has just deleted.
-    locked := array(
-      select array[l.namespace, l.name]::text from holdfast.leases l
-      join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-        on l.namespace = c.namespace and l.name = c.name
-      where l.hash = readers or l.expires_at <= clock_timestamp()
-      order by l.namespace, l.name for update of l);
-    now := clock_timestamp();
-    for n in 1..cardinality(sizes) loop
-      own := earlier[n]::uuid[] || hashes[n];
-      c_namespaces := namespaces[firsts[n]:firsts[n] + sizes[n] - 1];
-      c_names := names[firsts[n]:firsts[n] + sizes[n] - 1];
-      select c.claim, l.* into other
-        from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
-        left join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
-        where (l.expires_at > now and l.hash is distinct from readers)
-          or array[c.namespace, c.name]::text <> all (locked)
-        order by c.claim limit 1;
-      if found then
-        return query select n::bigint, 'held', other.claim::integer, other.token, other.hash, other.lease_id,
-          other.client_name, extract(epoch from now - other.granted_at)::double precision * 1000,
-          extract(epoch from greatest(other.expires_at, now) - now)::double precision * 1000;
-        if waits[n] then
-          insert into holdfast.wants as w (namespace, name, server, until)
-            select c.namespace, c.name, acquire_shared.server, now + interval '1 s'
-            from unnest(c_namespaces, c_names) c(namespace, name) order by 1, 2
-            on conflict (namespace, name, server) do update set until = excluded.until
-              where w.until < excluded.until - interval '0.5 s';
-        end if;
-        continue;
-      end if;
-      select s.token, s.hash into mine
-        from holdfast.shares s
-        where s.hash = any (own) and (s.expires_at > now and exists (
-          select from unnest(c_namespaces, c_names) c(namespace, name)
-          join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
-          where c.namespace = s.namespace and c.name = s.name and l.hash = readers and l.expires_at > now)) is true
-        group by s.token, s.hash having count(*) = sizes[n] limit 1;
-      if found then
-        return query select n::bigint, 'mine', 1, mine.token, mine.hash, null, null,
-          null::double precision, null::double precision;
-        continue;
-      end if;
-      -- Removes expired readers, or all readers if the row no longer represents them.
-      for c in 1..sizes[n] loop
-        delete from holdfast.shares s
-          where array[s.namespace, s.name] = array[c_namespaces[c], c_names[c]] and s.expires_at <= (
-            select case when l.hash = readers and l.expires_at > now then now else 'infinity' end
-            from holdfast.leases l where l.namespace = c_namespaces[c] and l.name = c_names[c]);
-      end loop;
-      select greatest(
-          max(case when l.token > 0 then l.token
-            else coalesce((select f.token from holdfast.floors f where f.namespace = l.namespace), 0) end) + 1,
-          (extract(epoch from now) * 1000000)::bigint)
-        into granted
-        from unnest(c_namespaces, c_names) c(namespace, name)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name;
-      insert into holdfast.shares
-          (namespace, name, token, hash, expires_at, lease_id, session_id, client_name, ttl_ms, granted_at)
-        select c.namespace, c.name, granted, hashes[n], now + covers[n] * interval '1 ms',
-          lease_ids[n], session_ids[n], client_names[n], ttls[n], now
-        from unnest(c_namespaces, c_names) c(namespace, name);
-      update holdfast.leases l set
-        token = granted, hash = readers, ttl_ms = ttls[n], granted_at = now,
-        expires_at = greatest(
-          case when l.hash = readers and l.expires_at > now then l.expires_at end,
-          now + covers[n] * interval '1 ms'),
-        lease_id = lease_ids[n], session_id = session_ids[n], client_name = client_names[n]
-      from unnest(c_namespaces, c_names) c(namespace, name)
-      where l.namespace = c.namespace and l.name = c.name;
-      delete from holdfast.wants w using unnest(c_namespaces, c_names) c(namespace, name)
-        where w.namespace = c.namespace and w.name = c.name and w.server = acquire_shared.server;
-      return query select n::bigint, 'granted', 1, granted, hashes[n], null, null,
-        null::double precision, null::double precision;
-    end loop;
-  else
+  if hindrance is distinct from 0 then
     entry := 0;
     outcome := case when hindrance is null then 'late' else 'paused' end;
     return next;
+    return;
   end if;
+
+  insert into holdfast.leases (namespace, name)
+    select c.namespace, c.name
+    from unnest(namespaces, names) c(namespace, name)
+    where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
+    order by 1, 2
+    on conflict do nothing;
+  -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call, and so
+  -- does a row that a purge has just deleted.
+  locked := array(
+    select array[l.namespace, l.name]::text from holdfast.leases l
+    join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
+      on l.namespace = c.namespace and l.name = c.name
+    where l.hash = readers or l.expires_at <= clock_timestamp()
+    order by l.namespace, l.name for update of l);
+  now := clock_timestamp();
+  for n in 1..cardinality(sizes) loop
+    own := earlier[n]::uuid[] || hashes[n];
+    c_namespaces := namespaces[firsts[n]:firsts[n] + sizes[n] - 1];
+    c_names := names[firsts[n]:firsts[n] + sizes[n] - 1];
+    -- Finds the first name that a writer holds.
+    select c.claim, l.* into other
+      from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
+      left join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+      where (l.expires_at > now and l.hash is distinct from readers)
+        or array[c.namespace, c.name]::text <> all (locked)
+      order by c.claim limit 1;
+    if found then
+      return query select n::bigint, 'held', other.claim::integer, other.token, other.hash, other.lease_id,
+        other.client_name, extract(epoch from now - other.granted_at)::double precision * 1000,
+        extract(epoch from greatest(other.expires_at, now) - now)::double precision * 1000;
+      if waits[n] then
+        insert into holdfast.wants as w (namespace, name, server, until)
+          select c.namespace, c.name, acquire_shared.server, now + interval '1 s'
+          from unnest(c_namespaces, c_names) c(namespace, name) order by 1, 2
+          on conflict (namespace, name, server) do update set until = excluded.until
+            where w.until < excluded.until - interval '0.5 s';
+      end if;
+      continue;
+    end if;
+    -- Finds a grant that an earlier call has made for this request.
+    select s.token, s.hash into mine
+      from holdfast.shares s
+      where s.hash = any (own) and (s.expires_at > now and exists (
+        select from unnest(c_namespaces, c_names) c(namespace, name)
+        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+        where c.namespace = s.namespace and c.name = s.name and l.hash = readers and l.expires_at > now)) is true
+      group by s.token, s.hash having count(*) = sizes[n] limit 1;
+    if found then
+      return query select n::bigint, 'mine', 1, mine.token, mine.hash, null, null,
+        null::double precision, null::double precision;
+      continue;
+    end if;
+    -- Removes expired readers, or all readers if the row no longer represents them.
+    for c in 1..sizes[n] loop
+      delete from holdfast.shares s
+        where array[s.namespace, s.name] = array[c_namespaces[c], c_names[c]] and s.expires_at <= (
+          select case when l.hash = readers and l.expires_at > now then now else 'infinity' end
+          from holdfast.leases l where l.namespace = c_namespaces[c] and l.name = c_names[c]);
+    end loop;
+    select greatest(
+        max(case when l.token > 0 then l.token
+          else coalesce((select f.token from holdfast.floors f where f.namespace = l.namespace), 0) end) + 1,
+        (extract(epoch from now) * 1000000)::bigint)
+      into granted
+      from unnest(c_namespaces, c_names) c(namespace, name)
+      join holdfast.leases l on l.namespace = c.namespace and l.name = c.name;
+    insert into holdfast.shares
+        (namespace, name, token, hash, expires_at, lease_id, session_id, client_name, ttl_ms, granted_at)
+      select c.namespace, c.name, granted, hashes[n], now + covers[n] * interval '1 ms',
+        lease_ids[n], session_ids[n], client_names[n], ttls[n], now
+      from unnest(c_namespaces, c_names) c(namespace, name);
+    update holdfast.leases l set
+      token = granted, hash = readers, ttl_ms = ttls[n], granted_at = now,
+      expires_at = greatest(
+        case when l.hash = readers and l.expires_at > now then l.expires_at end,
+        now + covers[n] * interval '1 ms'),
+      lease_id = lease_ids[n], session_id = session_ids[n], client_name = client_names[n]
+    from unnest(c_namespaces, c_names) c(namespace, name)
+    where l.namespace = c.namespace and l.name = c.name;
+    delete from holdfast.wants w using unnest(c_namespaces, c_names) c(namespace, name)
+      where w.namespace = c.namespace and w.name = c.name and w.server = acquire_shared.server;
+    return query select n::bigint, 'granted', 1, granted, hashes[n], null, null,
+      null::double precision, null::double precision;
+  end loop;
 end
 $function$;
 
+-- Like extend(), for readers.
 -- since: 10
 create or replace function holdfast.extend_shared(
-  namespaces text[],
-  names text[],
-  hashes uuid[],
-  tokens bigint[],
-  covers double precision[]
+  namespaces text[], names text[], hashes uuid[], tokens bigint[], covers double precision[]
 ) returns table (entry bigint, outcome text)
 language plpgsql volatile
 set plan_cache_mode = force_generic_plan
@@ -222,19 +217,8 @@ $function$;
 -- Like adopt_leases(), for readers.
 -- since: 21
 create or replace function holdfast.adopt_shares(
-  seen pg_lsn,
-  delivers boolean[],
-  bids integer[],
-  sizes integer[],
-  namespaces text[],
-  names text[],
-  presented text[],
-  tokens bigint[],
-  hashes uuid[],
-  lease_ids text[],
-  session_ids text[],
-  client_names text[],
-  ttls double precision[],
+  seen pg_lsn, delivers boolean[], bids integer[], sizes integer[], namespaces text[], names text[], presented text[],
+  tokens bigint[], hashes uuid[], lease_ids text[], session_ids text[], client_names text[], ttls double precision[],
   covers double precision[]
 ) returns table (bid integer, outcome text, token bigint)
 language plpgsql volatile
@@ -287,14 +271,10 @@ begin
 end
 $function$;
 
+-- Like release(), for readers. The name's row then expires with the last of the remaining readers.
 -- since: 10
 create or replace function holdfast.release_shared(
-  server text,
-  namespaces text[],
-  names text[],
-  hashes text[],
-  tokens bigint[],
-  waits boolean[]
+  server text, namespaces text[], names text[], hashes text[], tokens bigint[], waits boolean[]
 ) returns table (entry bigint, outcome text, wanted boolean)
 language plpgsql volatile
 set plan_cache_mode = force_generic_plan

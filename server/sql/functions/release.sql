@@ -1,11 +1,10 @@
+-- Releases of exclusive locks and permits, and the removal of unused rows. See "Idioms" in ../README.md.
+
+-- Frees each row that has one of the hashes, and the token unless that is null. Answers "released", or "gone" if the
+-- lease had ended. wanted says that another server has waiters. The row keeps its token.
 -- since: 10
 create or replace function holdfast.release(
-  server text,
-  namespaces text[],
-  names text[],
-  hashes text[],
-  tokens bigint[],
-  waits boolean[]
+  server text, namespaces text[], names text[], hashes text[], tokens bigint[], waits boolean[]
 ) returns table (entry bigint, outcome text, wanted boolean)
 language plpgsql volatile
 set plan_cache_mode = force_generic_plan
@@ -23,22 +22,29 @@ declare
   answered integer;
   written integer;
 begin
+  -- If a crash undoes a release, the name only stays taken until its expiry.
   perform set_config('synchronous_commit', 'off', true);
 
+  -- The fast path.
   return query
     update holdfast.leases l set
       expires_at = '-infinity', hash = null, lease_id = null, session_id = null, client_name = null
     from unnest(namespaces, names, hashes, tokens) with ordinality b(namespace, name, hashes, token, entry)
-    where b.entry between 1 and 1000000 and l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name and l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token)
-      and l.expires_at > begun and age(l.xmax) > horizon
+    where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
+      and l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token) and l.expires_at > begun
+      and b.entry between 1 and 1000000 -- Makes the planner use the key.
+      and age(l.xmax) > horizon -- No running transaction has touched the row.
     returning b.entry, 'released', anybody_waits and exists (
         select from holdfast.wants w
-        where w.namespace = l.namespace and w.name = l.name and w.server <> release.server and w.until > clock_timestamp());
+        where w.namespace = l.namespace and w.name = l.name
+          and w.server <> release.server and w.until > clock_timestamp());
   get diagnostics answered = row_count;
   if answered < entries or true = any (waits) then
     if cardinality(namespaces) < entries then namespaces := array_fill(namespaces[1], array[entries]); end if;
     if cardinality(waits) < entries then waits := array_fill(waits[1], array[entries]); end if;
   end if;
+
+  -- The slow path, for rows that have expired, or that another transaction has touched lately.
   if answered < entries then
     return query
       with locked as materialized (
@@ -47,15 +53,17 @@ begin
         join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
         where l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token)
         for update of l skip locked
-      ), now as materialized (select clock_timestamp() as time, count(*) from locked)
+      ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
       update holdfast.leases l set
         expires_at = '-infinity', hash = null, lease_id = null, session_id = null, client_name = null
       from locked b, now
       where l.ctid = b.place
       returning b.entry, case when b.expires_at > now.time then 'released' else 'gone' end, exists (
         select from holdfast.wants w
-        where w.namespace = l.namespace and w.name = l.name and w.server <> release.server and w.until > clock_timestamp());
+        where w.namespace = l.namespace and w.name = l.name
+          and w.server <> release.server and w.until > clock_timestamp());
     get diagnostics written = row_count;
+    -- A lease whose row was skipped is not gone. It gets no answer, and the server tries again.
     if answered + written < entries then
       return query
         select b.entry, 'gone', false
@@ -64,6 +72,8 @@ begin
         where (l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token)) is not true;
     end if;
   end if;
+
+  -- This server yields these names to other servers, although it has waiters of its own.
   if true = any (waits) then
     insert into holdfast.wants as w (namespace, name, server, until)
       select b.namespace, b.name, release.server, clock_timestamp() + interval '1 s'
@@ -73,7 +83,8 @@ begin
 end
 $function$;
 
--- Always returns true, so that a statement can call it in its "where" clause, before it releases the leases.
+-- Remembers the keys of released unary locks. Always returns true, so that a statement can call it in its "where"
+-- clause, before it releases the leases.
 -- since: 16
 create or replace function holdfast.retire_keys(ids uuid[], keep_ms double precision) returns boolean
 language plpgsql volatile

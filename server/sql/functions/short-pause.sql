@@ -1,3 +1,5 @@
+-- Ends the pause after a promotion early. The argument is in docs/internals/postgres.md.
+
 -- Counts the commit of the calling transaction. A row that lacks an acknowledged commit stays behind for good. It is
 -- written all the same, because only a transaction that writes waits for the standby.
 -- since: 17
@@ -60,7 +62,8 @@ $function$;
 create or replace function holdfast.keep_whole_pause() returns trigger language plpgsql volatile as $function$
 begin
   if exists (
-    select from holdfast.commits c, holdfast.state s where c.set_back_at + s.longest_ms * interval '1 ms' > new.noticed_at
+    select from holdfast.commits c, holdfast.state s
+    where c.set_back_at + s.longest_ms * interval '1 ms' > new.noticed_at
   ) then
     return null;
   end if;

@@ -1,5 +1,5 @@
 -- needs-server: 1
--- The whole schema of release 0.2.0. It also upgrades versions 1 to 9: tables stay, functions are replaced.
+-- The tables of release 0.2.0. It also upgrades versions 1 to 9.
 set local client_min_messages = warning;
 -- Even "create schema if not exists" needs the CREATE privilege on the database, which a schema's owner may lack.
 do $do$
@@ -30,7 +30,6 @@ create table if not exists holdfast.leases (
   primary key (namespace, name)
 ) with (fillfactor = 45);
 
-comment on table holdfast.leases is 'One row for each resource that was ever leased; taken while expires_at lies ahead.';
 comment on column holdfast.leases.token is 'The greatest fencing token granted so far.';
 comment on column holdfast.leases.hash is 'Of the secret that proves the lease; null when it was given back.';
 
@@ -39,7 +38,8 @@ create table if not exists holdfast.floors (
   token bigint not null
 );
 
-comment on table holdfast.floors is 'The greatest token of all rows of a namespace that were deleted after long disuse.';
+comment on table holdfast.floors is
+  'The greatest token of all rows of a namespace that were deleted after long disuse.';
 
 create unlogged table if not exists holdfast.wants (
   namespace text collate "C" not null,
@@ -49,7 +49,8 @@ create unlogged table if not exists holdfast.wants (
   primary key (namespace, name, server)
 ) with (fillfactor = 45);
 
-comment on table holdfast.wants is 'Servers whose clients wait for what a client of another server holds. May get lost.';
+comment on table holdfast.wants is
+  'Servers whose clients wait for what a client of another server holds. May get lost.';
 
 create table if not exists holdfast.state (
   id boolean primary key default true check (id),
@@ -126,4 +127,5 @@ create or replace view holdfast.locks as
   from leases l full join locked k using (namespace, name)
   where strpos(name, e'\x01 ') = 0;
 
-comment on view holdfast.locks is 'What is held: leases, and with a pid the session of PostgreSQL that has an advisory lock.';
+comment on view holdfast.locks is
+  'What is held: leases, and with a pid the session of PostgreSQL that has an advisory lock.';

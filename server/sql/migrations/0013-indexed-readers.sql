@@ -1,8 +1,6 @@
 -- needs-server: 1
 -- Stores each reader's holder details, and finds readers by index so that no call visits all readers of a resource.
---
--- Plans are cached, often while the table is empty, so each statement must have only one usable index. For that reason
--- the indexes do not share the primary key's prefix, and other conditions are wrapped in "(...) is true".
+-- The indexes do not share the primary key's prefix, so that each statement in readers.sql can use only one of them.
 
 alter table holdfast.shares
   add column if not exists lease_id text,

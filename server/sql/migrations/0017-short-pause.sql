@@ -29,4 +29,4 @@ comment on column holdfast.promotion.ahead_ms is 'The most by which the new prim
 -- after the functions
 
 -- A partial copy, or the heartbeat of an earlier schema, may have left a record of another pause.
-do $do$ begin delete from holdfast.promotion; end $do$;
+delete from holdfast.promotion;

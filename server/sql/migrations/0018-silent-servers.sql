@@ -16,4 +16,4 @@ create or replace trigger keep_witness before delete on holdfast.servers
   for each row execute function holdfast.keep_witness();
 
 -- The trigger must also fire for a role whose session_replication_role is replica.
-do $do$ begin alter table holdfast.servers enable always trigger keep_witness; end $do$;
+alter table holdfast.servers enable always trigger keep_witness;

@@ -1,1 +1,2 @@
 -- needs-server: 1
+-- Listings of intents show a command's exit code.

@@ -11,4 +11,4 @@ create or replace trigger keep_whole_pause before insert on holdfast.promotion
   for each row execute function holdfast.keep_whole_pause();
 
 -- The trigger must also fire for a role whose session_replication_role is replica.
-do $do$ begin alter table holdfast.promotion enable always trigger keep_whole_pause; end $do$;
+alter table holdfast.promotion enable always trigger keep_whole_pause;

@@ -1,5 +1,4 @@
 -- needs-server: 1
--- functions: 412c9561fa83066f
 -- Makes every function follow the rules in README.md. The argument is in docs/internals/postgres.md.
 
 alter table holdfast.state add column if not exists replaced_at timestamptz;
@@ -11,4 +10,4 @@ create or replace trigger note_replacement before update on holdfast.state
   for each row when (old.identity <> new.identity) execute function holdfast.note_replacement();
 
 -- The trigger must also fire for a role whose session_replication_role is replica.
-do $do$ begin alter table holdfast.state enable always trigger note_replacement; end $do$;
+alter table holdfast.state enable always trigger note_replacement;

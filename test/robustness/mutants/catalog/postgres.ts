@@ -210,7 +210,7 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     'postgres-purged-reader',
     'a reader is not granted a row that was purged',
     'idle, beside an open transaction',
-    sqlEdit('claim)\n        left join', 'claim) join'),
+    sqlEdit('claim)\n      left join', 'claim) join'),
   ),
   inRace(
     'postgres-unlocked-row',
