@@ -22,7 +22,7 @@ const CALLER: Caller = {
   serverId: 'server',
   clockRateDrift: 0,
   clockMarginMs: 0,
-  grantParameters: () => ['infinity', '0', '0/0'],
+  grantConditions: () => ({ latestMs: Number.POSITIVE_INFINITY, longestMs: 0, seen: '0/0' }),
   extensionDeadlineMs: () => Number.POSITIVE_INFINITY,
 };
 

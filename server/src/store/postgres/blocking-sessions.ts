@@ -5,13 +5,20 @@ import type { Row, SqlCall } from './sql-call.js';
 
 const MAX_SESSIONS = 5;
 
+/** A database session that holds a lock. A prepared transaction has no `pid`. */
+interface Session {
+  readonly pid: string | undefined;
+  /** Its role, application, state and age, as far as they are visible. */
+  readonly facts: string;
+  readonly isAdvisory: boolean;
+  /** Whether it holds more than the weak table locks that come with locking rows. */
+  readonly isStrong: boolean;
+}
+
 /**
  * Lists the sessions that hold the name's advisory lock, or a lock on the lease tables. A table lock is ignored if its
  * transaction is young enough to be one of the store's own calls. PostgreSQL hides the state and the start of another
  * role's transaction. The query reads no lease table, since one may be locked.
- *
- * The last two columns are `isAdvisory` and `isStrong`. A lock is strong unless it is one of the weak table locks that
- * come with locking rows.
  */
 function findSessions(lockKeys: LockKeyKind | undefined): string {
   return `select k.pid, a.usename, a.application_name, a.state,
@@ -41,31 +48,35 @@ export async function blockingSessions(
 ): Promise<readonly StoreBlocker[]> {
   const { namespace, name } = keyParts(baseKey(resource));
   const values = [namespace, name];
-  const sessions = await ask({ text: findSessions(lockKeys), values });
-  const blockers = (rows: readonly Row[], holds: (row: Row) => string, isCertain = true): StoreBlocker[] =>
-    rows.slice(0, MAX_SESSIONS).map((row) => ({ description: describe(row, holds(row)), isCertain }));
+  const sessions = (await ask({ text: findSessions(lockKeys), values })).map(sessionOf);
+  const blockers = (found: readonly Session[], holds: (session: Session) => string, isCertain = true): StoreBlocker[] =>
+    found.slice(0, MAX_SESSIONS).map((session) => ({ description: describe(session, holds(session)), isCertain }));
   // A strong lock explains the blockage by itself. Otherwise, find out which session has locked this name's row.
-  const strong = sessions.filter(([, , , , , , isStrong]) => isStrong === 't');
+  const strong = sessions.filter(({ isStrong }) => isStrong);
   if (strong.length > 0 || sessions.length === 0) {
-    return blockers(strong, ([, , , , , isAdvisory]) =>
-      isAdvisory === 't' ? 'holds its advisory lock' : 'has locked the table of leases',
+    return blockers(strong, ({ isAdvisory }) =>
+      isAdvisory ? 'holds its advisory lock' : 'has locked the table of leases',
     );
   }
-  const lockers = new Set((await ask({ text: FIND_ROW_LOCKERS, values })).map(([pid]) => pid));
-  const certain = sessions.filter(([pid]) => lockers.has(pid));
+  const lockers = new Set((await ask({ text: FIND_ROW_LOCKERS, values })).map(([pid]) => pid ?? undefined));
+  const certain = sessions.filter(({ pid }) => lockers.has(pid));
   if (certain.length > 0) return blockers(certain, () => 'has locked its row');
   // `xmax` does not name a transaction that inserted the row, or several that share a lock on it.
   return blockers(sessions, () => 'has locked lease rows, perhaps this one', false);
 }
 
-function describe([pid, role, application, state, seconds]: Row, holds: string): string {
-  if (pid == null) return `a prepared transaction ${holds}; see pg_prepared_xacts`;
+function sessionOf([pid, role, application, state, seconds, advisory, strong]: Row): Session {
   const facts = [
     `role ${JSON.stringify(role)}`,
     application && `application ${JSON.stringify(application)}`,
     state,
     seconds && `open for ${seconds} s`,
-  ];
+  ].filter(Boolean);
+  return { pid: pid ?? undefined, facts: facts.join(', '), isAdvisory: advisory === 't', isStrong: strong === 't' };
+}
+
+function describe({ pid, facts }: Session, holds: string): string {
+  if (pid === undefined) return `a prepared transaction ${holds}; see pg_prepared_xacts`;
   const remedy = `finish its work, or run: select pg_terminate_backend(${pid})`;
-  return `PostgreSQL session ${pid} (${facts.filter(Boolean).join(', ')}) ${holds}; ${remedy}`;
+  return `PostgreSQL session ${pid} (${facts}) ${holds}; ${remedy}`;
 }

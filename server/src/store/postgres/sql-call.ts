@@ -46,43 +46,44 @@ export const compacted: Compaction = (values) => {
   return values.every((value) => value === first) ? values.slice(0, 1) : values;
 };
 
+/** A part of a statement that has parameters of its own. */
+export interface Clause {
+  /** Becomes part of the statement's name. Each name must always have the same text. */
+  readonly name: string;
+  readonly values: readonly string[];
+  /** Returns the SQL, given the placeholders of `values`. */
+  text(...placeholders: readonly string[]): string;
+}
+
+/** What a statement does besides calling its function. */
+export interface CallShape {
+  /**
+   * For a function whose first column, `entry`, is the 1-based index of a request in the batch. Entries with equal
+   * `columns` share one row that lists their indexes. `order` decides which row comes first if an entry has several.
+   */
+  readonly grouping?: { readonly columns: string; readonly order: string } | undefined;
+  readonly where?: Clause | undefined;
+  /** A query whose rows come before those of the function. */
+  readonly leadingRows?: Clause | undefined;
+}
+
 /** Builds a call to a function in the `holdfast` schema. */
-export function callOf(name: string, values: readonly string[]): SqlCall {
-  return { ...statementOf(name, () => `select * from ${invocation(name, values)}`), values };
+export function callOf(name: string, values: readonly string[], shape: CallShape = {}): SqlCall {
+  const { grouping, where, leadingRows } = shape;
+  const variant = [name, grouping && 'grouped', where?.name, leadingRows?.name].filter(Boolean).join(' ');
+  const { text, plan } = statementOf(variant, () => textOf(name, values, shape));
+  return { text, plan, values: values.concat(where?.values ?? [], leadingRows?.values ?? []) };
 }
 
-/**
- * Like `callOf`, for a function whose first column, `entry`, is the 1-based index of a request in the batch. Entries
- * with equal `columns` are grouped into one row that lists their indexes. `first` is the ORDER BY clause, which decides
- * which row comes first if an entry has several.
- */
-export function callForMany(name: string, values: readonly string[], columns: string, first: string): SqlCall {
-  const statement = statementOf(
-    `${name} grouped`,
-    () =>
-      `select string_agg(entry::text, ' '), ${columns} from ${invocation(name, values)} group by ${columns} order by ${first}`,
-  );
-  return { ...statement, values };
-}
-
-/**
- * Derives a call that has `value` as one more parameter, and whose text is rewritten by `change`. Its statement name is
- * the original name without the trailing hash, followed by `name`.
- */
-export function variantOf(call: SqlCall, name: string, value: string, change: (text: string) => string): SqlCall {
-  return {
-    ...statementOf(`${call.plan?.replace(/ \w+$/, '')} ${name}`, () => change(call.text)),
-    values: [...call.values, value],
-  };
-}
-
-/** Adds a WHERE clause to the text of a call that has none. */
-export function withCondition(text: string, condition: string): string {
-  return text.replace(/ group by |$/, (rest) => ` where ${condition}${rest}`);
-}
-
-function invocation(name: string, values: readonly string[]): string {
-  return `holdfast.${name}(${values.map((_, index) => `$${index + 1}`).join(', ')})`;
+function textOf(name: string, values: readonly string[], { grouping, where, leadingRows }: CallShape): string {
+  let count = 0;
+  const placeholders = (list: readonly string[]): string[] => list.map(() => `$${++count}`);
+  const columns = grouping ? `string_agg(entry::text, ' '), ${grouping.columns}` : '*';
+  const parts = [`select ${columns} from holdfast.${name}(${placeholders(values).join(', ')})`];
+  if (where) parts.push(`where ${where.text(...placeholders(where.values))}`);
+  if (grouping) parts.push(`group by ${grouping.columns} order by ${grouping.order}`);
+  if (leadingRows) parts.unshift(`${leadingRows.text(...placeholders(leadingRows.values))} union all`);
+  return parts.join(' ');
 }
 
 /** Names a statement, so that direct connections prepare it once. */

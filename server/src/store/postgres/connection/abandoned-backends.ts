@@ -25,11 +25,12 @@ export class AbandonedBackends {
     const ended = [...this.#backends].filter(([old]) => old.isOver && old.options.host === connection.options.host);
     const values = [textArray(ended.flatMap(([old, backend]) => (old.mayBeRunning ? (backend ?? []) : [])))];
     const rows = await askIfAllowed(connection, FIND, values);
-    const running = rows.filter(([, , isOwn]) => isOwn === 'f').map(([, backend]) => backend);
+    const found = rows.map(([pid, backend, own]) => ({ pid, backend, isOwn: own === 't' }));
+    const running = found.filter(({ isOwn }) => !isOwn).map(({ backend }) => backend);
     for (const [old, backend] of ended) if (!running.includes(backend)) this.#backends.delete(old);
     // `isProcess` is false if the login reported another process id, as a pooler does.
-    const own = rows.find(([pid, , isOwn]) => isOwn === 't' && connection.isProcess(pid));
-    this.#backends.set(connection, own?.[1] ?? undefined);
+    const own = found.find(({ pid, isOwn }) => isOwn && connection.isProcess(pid));
+    this.#backends.set(connection, own?.backend ?? undefined);
     if (running.length > 0) await askIfAllowed(connection, TERMINATE, values);
     return running.length;
   }

@@ -1,4 +1,5 @@
 import type { Clock, Timer } from '../../../core/ports/index.js';
+import type { GrantConditions } from '../operations/operation.js';
 import { callOf, type Row, type SqlCall } from '../sql-call.js';
 import { ClockFloor } from './clock-floor.js';
 import type { CommitCounter } from './commit-counter.js';
@@ -111,10 +112,10 @@ export class DatabaseHeartbeat {
    * Returns the parameters of `holdfast.hindrance`, which repeats the heartbeat's checks inside each granting
    * transaction. `delayMs` is how long the call may take to reach the database.
    */
-  grantParameters(delayMs = 0): readonly string[] {
+  grantConditions(delayMs = 0): GrantConditions {
     // The database refuses a call that starts after `latestMs`. While a jump is unreported, 0 makes it refuse all.
     const latestMs = this.#stepped ? 0 : this.latestMs(delayMs);
-    return [String(latestMs), String(this.options.longestMs), this.#known.flushed];
+    return { latestMs, longestMs: this.options.longestMs, seen: this.#known.flushed };
   }
 
   /** Returns the latest time that the database's clock is expected to show in `delayMs`. */
@@ -182,7 +183,8 @@ export class DatabaseHeartbeat {
     const memory = [String(stepped), this.#known.identity, this.#known.ceilingMs];
     const name = trustsFailover ? 'trusting_heartbeat' : 'heartbeat';
     const finishReading = this.floor.beginReading();
-    const [row = []] = await ask(callOf(name, [serverId, scope, ...this.grantParameters(), ...memory]));
+    const { latestMs, longestMs, seen } = this.grantConditions();
+    const [row = []] = await ask(callOf(name, [serverId, scope, `${latestMs}`, `${longestMs}`, seen, ...memory]));
     const [databaseMs, flushed, leftMs, ceilingMs, otherScopes, ...primary] = row;
     this.#follow(primaryOf(primary), Number(leftMs));
     const identity = primary[0] ?? '';

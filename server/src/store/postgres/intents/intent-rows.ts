@@ -30,7 +30,8 @@ export function stateOf(row: Row): string {
 
 /** Parses an intent (idempotency record) from a result row, whose first columns are an index and a state. */
 export function intentOf(row: Row): Intent {
-  const [, , namespace, key, fingerprint, begunMs, leaseId, token, identity, clientName, finishedMs, outcome] = row;
+  const [namespace, key, fingerprint, begunMs, leaseId, token, identity, clientName, finishedMs, outcome] =
+    row.slice(2);
   return {
     namespace: namespace ?? '',
     key: key ?? '',

@@ -24,10 +24,9 @@ export const adoptOperation = (name: 'adopt_leases' | 'adopt_shares'): Operation
       claims.map(({ request }) => request.grantee),
       caller,
     );
-    // The last WAL position that this server saw lets the function notice a restore before any heartbeat has.
-    const [, , seenPosition = ''] = caller.grantParameters();
-    const call = callOf(name, [
-      seenPosition,
+    const values = [
+      // The WAL position lets the function notice a restore before any heartbeat has.
+      caller.grantConditions().seen,
       plainArray(claims.map(({ request }) => request.delivers === true)),
       plainArray(claims.map(({ entry }) => entry)),
       plainArray(claims.map(({ size }) => size)),
@@ -37,9 +36,8 @@ export const adoptOperation = (name: 'adopt_leases' | 'adopt_shares'): Operation
       plainArray(claims.map(({ request }) => request.token)),
       hashes,
       ...rest,
-    ]);
-    // Adds the check for released keys, if any request asks for it.
-    return unlessRetired(requests, inTime(call, caller));
+    ];
+    return callOf(name, values, { where: inTime(caller), leadingRows: unlessRetired(requests) });
   },
   answer: ([, outcome, token]) => {
     if (outcome === 'adopted') return { kind: 'adopted', token: BigInt(token ?? 0) };

@@ -1,9 +1,12 @@
 import type { ExtendAnswer, ExtendEntry } from '../../../core/ports/index.js';
 import { hashesProblem, resourcesProblem, ttlProblem } from '../../../core/storage/entry-limits.js';
 import { coverMs } from '../../../core/storage/expiry-rule.js';
-import { callForMany, compacted, plainArray, uncompacted } from '../sql-call.js';
+import { callOf, compacted, plainArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { inTime, type Operation, SHORT_RETRY_MS } from './operation.js';
+
+/** Puts `renewed` first. */
+const GROUPING = { columns: 'outcome', order: 'outcome desc' };
 
 /**
  * Extends exclusive leases, or read locks with `extend_shared`, by calling the SQL function of that name. A lease is
@@ -16,22 +19,15 @@ export const extendOperation = (name: 'extend' | 'extend_shared' = 'extend'): Op
   call: (requests, caller) => {
     // `compacted` sends one value for a column of equal values, which only the SQL function `extend` understands.
     const compact = name === 'extend' ? compacted : uncompacted;
-    // `coverMs` adds the allowance for clock error. The last two arguments group the rows and put `renewed` first.
-    const call = callForMany(
-      name,
-      [
-        ...resourceColumns(
-          requests.map(({ resource }) => resource),
-          compact,
-        ),
-        plainArray(requests.map(({ hash }) => hash)),
-        plainArray(requests.map(({ token }) => token)),
-        plainArray(compact(requests.map(({ ttlMs }) => coverMs(ttlMs, caller)))),
-      ],
-      'outcome',
-      'outcome desc',
-    );
-    return inTime(call, caller);
+    const resources = requests.map(({ resource }) => resource);
+    const values = [
+      ...resourceColumns(resources, compact),
+      plainArray(requests.map(({ hash }) => hash)),
+      plainArray(requests.map(({ token }) => token)),
+      // `coverMs` adds the allowance for clock error.
+      plainArray(compact(requests.map(({ ttlMs }) => coverMs(ttlMs, caller)))),
+    ];
+    return callOf(name, values, { grouping: GROUPING, where: inTime(caller) });
   },
   answer: ([, outcome]) => (outcome === 'renewed' ? 'renewed' : 'lost'),
   busyPausesMs: SHORT_RETRY_MS,

@@ -3,7 +3,7 @@ import { granteeProblem, hashesProblem, resourcesProblem } from '../../../core/s
 import { callOf, plainArray } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { granteeColumns } from './grantee-columns.js';
-import { LONG_RETRY_MS, type Operation } from './operation.js';
+import { grantParameters, LONG_RETRY_MS, type Operation } from './operation.js';
 import { retiring } from './retirement.js';
 
 /**
@@ -20,17 +20,16 @@ export const handOffOperation: Operation<HandOffEntry, HandOffAnswer> = {
       requests.map(({ to }) => to),
       caller,
     );
-    const call = callOf('hand_off', [
-      caller.serverId,
-      ...caller.grantParameters(),
+    const values = [
+      ...grantParameters(caller),
       ...resourceColumns(requests.map(({ resource }) => resource)),
       plainArray(requests.map(({ from }) => from.hash)),
       plainArray(requests.map(({ from }) => from.token)),
       hashes,
       ...rest,
-    ]);
+    ];
     // Also records the keys of released unary (sessionless) locks, so that a delayed request cannot reuse them.
-    return retiring(requests, call);
+    return callOf('hand_off', values, { where: retiring(requests) });
   },
   answer: ([, outcome, token, wasValid, wanted]) =>
     outcome === 'granted'

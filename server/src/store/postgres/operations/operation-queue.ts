@@ -121,7 +121,7 @@ export class OperationQueue<Request, Answer> implements CallSource {
       afterHeartbeat((isSteady) => (isSteady ? deliver() : after(sentAtMs + deadlineMs - nowMs(), deliver)), sentAtMs);
     };
     return {
-      call: this.operation.call(requests, { ...caller, grantParameters: () => caller.grantParameters(deadlineMs) }),
+      call: this.operation.call(requests, { ...caller, grantConditions: () => caller.grantConditions(deadlineMs) }),
       answered: (rows) => whenSafe(() => this.#read(entries, rows)),
       failed: (message) => whenSafe(() => this.#fail(entries, message)),
     };

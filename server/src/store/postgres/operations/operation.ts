@@ -1,28 +1,40 @@
 import type { ResourceKey } from '../../../core/names.js';
 import type { ExpiryRule } from '../../../core/storage/expiry-rule.js';
-import { type Row, type SqlCall, variantOf, withCondition } from '../sql-call.js';
+import type { Clause, Row, SqlCall } from '../sql-call.js';
+
+/** The arguments of `holdfast.hindrance`, which checks that the database has lost no lease. */
+export interface GrantConditions {
+  /** The latest time on the database's clock at which the call may start. */
+  readonly latestMs: number;
+  /** The longest lease of this server. */
+  readonly longestMs: number;
+  /** The last WAL position that this server saw. */
+  readonly seen: string;
+}
 
 /** The calling server's parameters, common to all operations. */
 export interface Caller extends ExpiryRule {
   readonly serverId: string;
-  /**
-   * Returns the parameters with which a granting SQL function checks that the database has lost no lease: the latest
-   * time at which the call may start, this server's longest lease, and the last WAL position that it saw. If a check
-   * fails, the function grants nothing. `delayMs` lets the call start that much later.
-   */
-  grantParameters(delayMs?: number): readonly string[];
+  /** Returns the conditions for a call that is sent now. `delayMs` lets the call start that much later. */
+  grantConditions(delayMs?: number): GrantConditions;
   /** Returns the latest time on the database's clock at which an extension or adoption that is sent now may run. */
   extensionDeadlineMs(): number;
+}
+
+/** Returns the first parameters of every granting function. */
+export function grantParameters(caller: Caller): readonly string[] {
+  const { latestMs, longestMs, seen } = caller.grantConditions();
+  return [caller.serverId, String(latestMs), String(longestMs), seen];
 }
 
 /**
  * Makes an extension or adoption fail without effect if it runs late. On an old primary, it could otherwise keep a lease
  * beyond the pause of the new one, and a return to the old primary would revive that lease.
  */
-export function inTime(call: SqlCall, caller: Caller): SqlCall {
+export function inTime(caller: Caller): Clause {
   // PostgreSQL checks the condition after the function has ended, so the time spent waiting for locks counts too.
-  const condition = `holdfast.require_in_time($${call.values.length + 1})`;
-  return variantOf(call, 'timed', String(caller.extensionDeadlineMs()), (text) => withCondition(text, condition));
+  const text = (deadline: string): string => `holdfast.require_in_time(${deadline})`;
+  return { name: 'timed', values: [String(caller.extensionDeadlineMs())], text };
 }
 
 /** The SQL implementation of one `LeaseStore` operation. */

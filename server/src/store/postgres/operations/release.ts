@@ -1,10 +1,13 @@
 import type { ResourceKey } from '../../../core/names.js';
 import type { ReleaseAnswer, ReleaseEntry } from '../../../core/ports/index.js';
 import { hashesProblem, resourcesProblem } from '../../../core/storage/entry-limits.js';
-import { callForMany, callOf, compacted, plainArray, textArray, uncompacted } from '../sql-call.js';
+import { callOf, compacted, plainArray, textArray, uncompacted } from '../sql-call.js';
 import { resourceColumns } from './claimed-resources.js';
 import { LONG_RETRY_MS, type Operation } from './operation.js';
 import { retiring } from './retirement.js';
+
+/** A request can get both a `released` and a `gone` row. Only its first row counts, which must be `released`. */
+const GROUPING = { columns: 'outcome, wanted', order: 'outcome desc, wanted desc' };
 
 /**
  * Releases leases by calling the SQL function `name`. A lease is `released` if its row is unexpired and has one of the
@@ -20,25 +23,17 @@ export const releaseOperation = (
   call: (requests, { serverId }) => {
     // `compacted` sends one value for a column of equal values, which only the SQL function `release` understands.
     const compact = name === 'release' ? compacted : uncompacted;
-    // `callForMany` merges equal result rows; a single exclusive release skips that work. A request can get both a
-    // `released` and a `gone` row, and only its first row counts, so the last argument sorts `released` first.
-    const call = (name === 'release' && requests.length === 1 ? callOf : callForMany)(
-      name,
-      [
-        serverId,
-        ...resourceColumns(
-          requests.map(({ resource }) => resource),
-          compact,
-        ),
-        textArray(requests.map(({ hashes }) => plainArray(hashes))),
-        plainArray(requests.map(({ token }) => token)),
-        plainArray(compact(requests.map(({ waits }) => waits === true))),
-      ],
-      'outcome, wanted',
-      'outcome desc, wanted desc',
-    );
+    const resources = requests.map(({ resource }) => resource);
+    const values = [
+      serverId,
+      ...resourceColumns(resources, compact),
+      textArray(requests.map(({ hashes }) => plainArray(hashes))),
+      plainArray(requests.map(({ token }) => token)),
+      plainArray(compact(requests.map(({ waits }) => waits === true))),
+    ];
+    const grouping = name === 'release' && requests.length === 1 ? undefined : GROUPING;
     // Also records the keys of released unary (sessionless) locks, so that a delayed request cannot reuse them.
-    return retiring(requests, call);
+    return callOf(name, values, { grouping, where: retiring(requests) });
   },
   answer: ([, outcome, isWanted]) => {
     const answer = outcome === 'released' ? 'released' : 'gone';
