@@ -50,6 +50,13 @@ begin
 end
 $function$;
 
+-- Returns the latest time from which an extension or adoption may count its TTL. The calling statement sets it, because
+-- the functions keep their parameters. It is null for servers up to 0.10.0, and least() ignores a null.
+-- since: 23
+create or replace function holdfast.latest_start() returns timestamptz language sql stable as $function$
+  select to_timestamp(nullif(current_setting('holdfast.latest_start_ms', true), '')::double precision / 1000)
+$function$;
+
 -- Fails the calling statement, and so undoes its writes, if the clock has passed the deadline. Otherwise returns true.
 -- since: 22
 create or replace function holdfast.require_in_time(deadline_ms double precision) returns boolean

@@ -14,6 +14,7 @@ set jit = off
 as $function$
 #variable_conflict use_column
 declare
+  latest_start constant timestamptz := holdfast.latest_start();
   entries constant integer := cardinality(names);
   begun constant timestamptz := clock_timestamp();
   horizon constant integer := age(pg_snapshot_xmin(pg_current_snapshot())::xid);
@@ -26,7 +27,8 @@ begin
   -- The fast path.
   return query
     update holdfast.leases l set
-      expires_at = greatest(l.expires_at, begun + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
+      expires_at = greatest(
+        l.expires_at, least(begun, latest_start) + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
     from unnest(namespaces, names, hashes, tokens, covers) with ordinality
       b(namespace, name, hash, token, cover_ms, entry)
     where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
@@ -50,7 +52,8 @@ begin
           and l.xmin <> pg_current_xact_id()::xid -- Skips the rows that the fast path has written.
         for update of l skip locked
       ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
-      update holdfast.leases l set expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms')
+      update holdfast.leases l set
+        expires_at = greatest(l.expires_at, least(now.time, latest_start) + b.cover_ms * interval '1 ms')
       from locked b, now
       where l.ctid = b.place and l.expires_at > now.time
       returning b.entry, 'renewed';
@@ -100,6 +103,7 @@ as $function$
 #variable_conflict use_column
 declare
   withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
+  latest_start constant timestamptz := holdfast.latest_start();
   entries constant integer := cardinality(names);
   places tid[];
   now timestamptz;
@@ -127,7 +131,7 @@ begin
         b(bid, size, place, hash, lease_id, session_id, client_name, ttl_ms, cover_ms)
     )
     update holdfast.leases l set
-      expires_at = greatest(l.expires_at, now + b.cover_ms * interval '1 ms'),
+      expires_at = greatest(l.expires_at, least(now, latest_start) + b.cover_ms * interval '1 ms'),
       hash = b.hash, ttl_ms = b.ttl_ms,
       lease_id = b.lease_id, session_id = b.session_id, client_name = b.client_name
     from counted b

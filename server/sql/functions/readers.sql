@@ -184,6 +184,7 @@ as $function$
 #variable_conflict use_column
 declare
   readers constant uuid := '00000000-0000-0000-0000-000000000000';
+  latest_start constant timestamptz := holdfast.latest_start();
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
@@ -193,7 +194,8 @@ begin
   now := clock_timestamp();
   return query
     with extended as (
-      update holdfast.shares s set expires_at = greatest(s.expires_at, now + b.cover_ms * interval '1 ms')
+      update holdfast.shares s set
+        expires_at = greatest(s.expires_at, least(now, latest_start) + b.cover_ms * interval '1 ms')
       from unnest(namespaces, names, hashes, tokens, covers) with ordinality
         b(namespace, name, hash, token, cover_ms, entry)
       join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
@@ -232,6 +234,7 @@ as $function$
 declare
   withheld constant integer[] := holdfast.withheld_adoptions(seen, delivers, bids);
   readers constant uuid := '00000000-0000-0000-0000-000000000000';
+  latest_start constant timestamptz := holdfast.latest_start();
   now timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
@@ -251,7 +254,7 @@ begin
         and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
     ), adopted as (
       update holdfast.shares s set
-        hash = t.hash, expires_at = greatest(s.expires_at, now + t.cover_ms * interval '1 ms'),
+        hash = t.hash, expires_at = greatest(s.expires_at, least(now, latest_start) + t.cover_ms * interval '1 ms'),
         lease_id = t.lease_id, session_id = t.session_id, client_name = t.client_name, ttl_ms = t.ttl_ms,
         granted_at = coalesce(s.granted_at, now)
       from there t

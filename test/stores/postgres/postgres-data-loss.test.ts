@@ -12,6 +12,7 @@ import type { PostgresStore } from '../../../server/src/store/postgres/postgres-
 const MAX_TTL_MS = 30_000;
 /** A failover adds the time that servers may need to notice it. */
 const DETECTION_MS = 3_000;
+const DEADLINE_MS = 60_000;
 const EXPIRIES = `select expires_at from holdfast.leases where name = 'a'
   union all select expires_at from holdfast.shares`;
 
@@ -29,8 +30,9 @@ describe('PostgreSQL data-loss detection', () => {
     await database.clear();
   });
 
+  /** The store has one connection, because each new one sends a heartbeat. */
   async function open(changes: Parameters<typeof openStoreOn>[1] = {}): Promise<StoreOperations> {
-    const store = await openStoreOn(database, { maxTtlMs: MAX_TTL_MS, clockMarginMs: 400, ...changes });
+    const store = await openStoreOn(database, { maxTtlMs: MAX_TTL_MS, clockMarginMs: 400, connections: 1, ...changes });
     stores.push(store);
     return new StoreOperations(() => store);
   }
@@ -43,6 +45,13 @@ describe('PostgreSQL data-loss detection', () => {
     const shift = { awakeMs: 0, sinceBootMs: 0 };
     const clock: Clock = { ...systemClock, nowMs: () => systemClock.nowMs() - shift.awakeMs };
     return { shift, clock, sinceBootMs: () => systemClock.nowMs() - shift.sinceBootMs };
+  }
+
+  /** Opens a store that sends no further heartbeat, and so does not notice a shift of its clocks. */
+  async function openWithoutHeartbeats() {
+    const { shift, clock, sinceBootMs } = shiftedClocks();
+    const after = () => ({ cancel: () => undefined });
+    return { shift, on: await open({ sinceBootMs, clock: { ...clock, after }, callDeadlineMs: DEADLINE_MS }) };
   }
 
   /** Expects a data-loss pause. Only that pause exceeds half the maximum TTL, which leaves slack for a slow machine. */
@@ -109,9 +118,10 @@ describe('PostgreSQL data-loss detection', () => {
       const token = tokenOf((await batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0]);
       const shared = wanted[0]?.mode === 'shared' && { mode: 'shared' as const };
       const entry = { resource: resource('a'), hash: hashOf('1'), token, ttlMs: MAX_TTL_MS, ...shared };
+      const resumed = grantee('1', { ttlMs: MAX_TTL_MS });
       return async () => [
         (await batch.extend([entry]))[0],
-        (await batch.adopt([{ ...adoptEntry('a', ['1'], token, grantee('1')), claims: wanted }]))[0]?.kind,
+        (await batch.adopt([{ ...adoptEntry('a', ['1'], token, resumed), claims: wanted }]))[0]?.kind,
       ];
     }
 
@@ -133,18 +143,36 @@ describe('PostgreSQL data-loss detection', () => {
       expect(await keep()).to.deep.equal(['renewed', 'adopted']);
     });
 
-    it(`${kind} is neither lengthened nor lost by a late call (S1, S6)`, async () => {
-      const { shift, clock, sinceBootMs } = shiftedClocks();
-      // Without timers, no heartbeat notices the shift.
-      const keep = await hold(
-        await open({ sinceBootMs, clock: { ...clock, after: () => ({ cancel: () => undefined }) } }),
-      );
+    for (const [title, lateMs] of [
+      ['gets no more from a late call than from one in time (S1, S6)', 15_000],
+      ['gets its whole TTL from a server that was just suspended (S3)', 0],
+    ] as const) {
+      it(`${kind} ${title}`, async () => {
+        const { shift, on } = await openWithoutHeartbeats();
+        const keep = await hold(on);
+        Object.assign(shift, { awakeMs: 15_000, sinceBootMs: lateMs });
+        const sentMs = Date.now() - lateMs;
+        expect(await keep()).to.deep.equal(['renewed', 'adopted']);
+        // A row lock that has just ended beside an older transaction leads to the slow path.
+        const older = await database.server.client(database.name);
+        await older.query('begin; select pg_current_xact_id()');
+        await database.client.query('select from holdfast.leases for update');
+        expect(await keep().finally(() => older.end())).to.deep.equal(['renewed', 'adopted']);
+        for (const { expires_at } of (await database.client.query(EXPIRIES)).rows) {
+          expect(expires_at - MAX_TTL_MS).to.be.within(sentMs, Date.now() - lateMs + 2 * DETECTION_MS);
+        }
+      });
+    }
+
+    it(`${kind} is neither lengthened nor lost by a call after its deadline (S1, S6)`, async () => {
+      const { shift, on } = await openWithoutHeartbeats();
+      const keep = await hold(on);
       const expiries = async () => (await database.client.query(EXPIRIES)).rows;
       const before = await expiries();
-      shift.awakeMs = 2 * DETECTION_MS;
+      shift.sinceBootMs = 2 * DEADLINE_MS;
       expect(await keep()).to.deep.equal(['unknown', 'unknown']);
       expect(await expiries()).to.deep.equal(before);
-      shift.awakeMs = 0;
+      shift.sinceBootMs = 0;
       expect(await keep()).to.deep.equal(['renewed', 'adopted']);
     });
 

@@ -23,7 +23,7 @@ const CALLER: Caller = {
   clockRateDrift: 0,
   clockMarginMs: 0,
   grantConditions: () => ({ latestMs: Number.POSITIVE_INFINITY, longestMs: 0, seen: '0/0' }),
-  extensionDeadlineMs: () => Number.POSITIVE_INFINITY,
+  extensionLimits: () => ({ latestStartMs: Number.POSITIVE_INFINITY, deadlineMs: Number.POSITIVE_INFINITY }),
 };
 
 /** A client relies on a name for this long. */

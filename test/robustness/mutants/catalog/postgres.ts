@@ -255,10 +255,24 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'postgres-late-extension',
-    title: 'a late call lengthens no lease',
+    title: 'a call after its deadline has no effect',
     edits: [sqlEdit('* 1000 > deadline_ms', '< 0')],
     tests: DATA_LOSS,
-    test: 'is neither lengthened nor lost by a late call (S1, S6)',
+    test: 'is neither lengthened nor lost by a call after its deadline (S1, S6)',
+  },
+  {
+    id: 'postgres-capped-extension',
+    title: 'a late call counts its TTL from the limit',
+    edits: [sqlEdit(':= holdfast.latest_start()', ':= null')],
+    tests: DATA_LOSS,
+    test: 'gets no more from a late call than from one in time (S1, S6)',
+  },
+  {
+    id: 'postgres-suspended-extension',
+    title: 'that limit includes the time for which the server was suspended',
+    edits: [{ file: HEARTBEAT, original: 'upperBoundMs(this.options.sinceBootMs())', replacement: 'latestMs(this.options.clock.nowMs())' }],
+    tests: DATA_LOSS,
+    test: 'gets its whole TTL from a server that was just suspended (S3)',
   },
 ];
 
@@ -455,11 +469,8 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     'postgres-shorten',
     'an extension shortens nothing',
     'never shortens a lease (S3)',
-    ['greatest(l.expires_at, begun + ', 'greatest(begun + '],
-    [
-      "l set expires_at = greatest(l.expires_at, now.time + b.cover_ms * interval '1 ms')",
-      "l set expires_at = now.time + b.cover_ms * interval '1 ms'",
-    ],
+    ['l.expires_at, least(begun', 'least(begun'],
+    ['l.expires_at, least(now.time', 'least(now.time'],
   ),
   inSql('postgres-adopt-token', 'a lease is adopted by its token', 'refuses a wrong token or secret', [
     'and l.token = b.token and l.hash = any (b.presented::uuid[]) and l.expires_at > clock_timestamp()\n',

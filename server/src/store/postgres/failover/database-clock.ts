@@ -42,7 +42,7 @@ class OffsetBound {
 export class DatabaseClock {
   /** Distinguishes a database clock jump from a suspension of this machine. */
   readonly #sinceBoot: OffsetBound;
-  /** Used for every call, because this clock is cheaper to read. */
+  /** Used for grants, because this clock is cheaper to read. */
   readonly #awake: OffsetBound;
 
   constructor(clockRateDrift: number) {
@@ -62,5 +62,10 @@ export class DatabaseClock {
    */
   latestMs(awakeMs: number): number {
     return awakeMs + this.#awake.maxMs(awakeMs) + STEP_MS;
+  }
+
+  /** Like `latestMs`, but also an upper bound just after this machine was suspended. */
+  upperBoundMs(sinceBootMs: number): number {
+    return sinceBootMs + this.#sinceBoot.maxMs(sinceBootMs) + STEP_MS;
   }
 }

@@ -114,13 +114,13 @@ export class DatabaseHeartbeat {
    */
   grantConditions(delayMs = 0): GrantConditions {
     // The database refuses a call that starts after `latestMs`. While a jump is unreported, 0 makes it refuse all.
-    const latestMs = this.#stepped ? 0 : this.latestMs(delayMs);
+    const latestMs = this.#stepped ? 0 : this.#clock.latestMs(this.options.clock.nowMs() + delayMs);
     return { latestMs, longestMs: this.options.longestMs, seen: this.#known.flushed };
   }
 
-  /** Returns the latest time that the database's clock is expected to show in `delayMs`. */
-  latestMs(delayMs: number): number {
-    return this.#clock.latestMs(this.options.clock.nowMs() + delayMs);
+  /** Returns the latest time that the database's clock can show now, unless it has jumped. */
+  databaseNowMs(): number {
+    return this.#clock.upperBoundMs(this.options.sinceBootMs());
   }
 
   /** Whether no jump of the database's clock was noticed since that time. */

@@ -9,7 +9,7 @@ const INTERVAL_MS = 500;
 /** A host that takes longer counts as unreachable in that round. Its late answer is still used. */
 const ROUND_TIMEOUT_MS = 1_000;
 /**
- * Calls may be sent and take effect only within this time of the start of the last completed round of host checks. The
+ * Calls are sent, and TTLs begin, only within this time of the start of the last completed round of host checks. The
  * pause in granting after a failover (`holdfast.pause_end`) allows 3 s for it, which leaves room for clock drift.
  */
 export const DETECTION_MS = 2_700;

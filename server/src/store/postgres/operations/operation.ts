@@ -12,13 +12,21 @@ export interface GrantConditions {
   readonly seen: string;
 }
 
+/** Two times on the database's clock that bound an extension or adoption. */
+export interface ExtensionLimits {
+  /** The TTL counts from this time if the call runs later. It must not be before the call is sent. */
+  readonly latestStartMs: number;
+  /** The call fails without effect after this time: nobody waits for it any more, or the clock has jumped. */
+  readonly deadlineMs: number;
+}
+
 /** The calling server's parameters, common to all operations. */
 export interface Caller extends ExpiryRule {
   readonly serverId: string;
   /** Returns the conditions for a call that is sent now. `delayMs` lets the call start that much later. */
   grantConditions(delayMs?: number): GrantConditions;
-  /** Returns the latest time on the database's clock at which an extension or adoption that is sent now may run. */
-  extensionDeadlineMs(): number;
+  /** Returns the limits for a call that is sent now. */
+  extensionLimits(): ExtensionLimits;
 }
 
 /** Returns the first parameters of every granting function. */
@@ -28,13 +36,16 @@ export function grantParameters(caller: Caller): readonly string[] {
 }
 
 /**
- * Makes an extension or adoption fail without effect if it runs late. On an old primary, it could otherwise keep a lease
- * beyond the pause of the new one, and a return to the old primary would revive that lease.
+ * Returns the condition that applies the `ExtensionLimits`. Without them, a late call on an old primary could keep a
+ * lease beyond the pause of the new one, and a return to the old primary would revive that lease.
  */
 export function inTime(caller: Caller): Clause {
-  // PostgreSQL checks the condition after the function has ended, so the time spent waiting for locks counts too.
-  const text = (deadline: string): string => `holdfast.require_in_time(${deadline})`;
-  return { name: 'timed', values: [String(caller.extensionDeadlineMs())], text };
+  const { latestStartMs, deadlineMs } = caller.extensionLimits();
+  // The subquery depends on no row, so PostgreSQL runs it before the function. The deadline is checked on the function's
+  // rows, so the time spent waiting for locks counts too.
+  const text = (start: string, deadline: string): string =>
+    `(select set_config('holdfast.latest_start_ms', ${start}, true) <> '') and holdfast.require_in_time(${deadline})`;
+  return { name: 'timed', values: [String(latestStartMs), String(deadlineMs)], text };
 }
 
 /** The SQL implementation of one `LeaseStore` operation. */
