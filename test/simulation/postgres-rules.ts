@@ -8,7 +8,7 @@ const SHORT_DETECTION: SqlEdit = [/interval '3 s'/g, `interval '10 ms'`];
 
 /** The edit of the SQL that disables each rule. */
 const WITHOUT = {
-  'check the holder': [/and l\.expires_at <= begun/g, ''],
+  'check the holder': [/and l\.expires_at <= holdfast\.checked_time\(\)/g, ''],
   'flush before granting': [/'synchronous_commit', 'on'/g, `'synchronous_commit', 'off'`],
   'pause after a failover': [/ \+ ceiling_ms \* interval '1 ms'/g, ''],
   'refuse a retired key': [/r\.until > clock_timestamp\(\)/g, 'false'],

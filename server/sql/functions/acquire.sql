@@ -51,7 +51,7 @@ begin
         from unnest(namespaces, names, hashes, lease_ids, session_ids, client_names, ttls, covers) with ordinality
           b(namespace, name, hash, lease_id, session_id, client_name, ttl_ms, cover_ms, entry)
         where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
-          and l.expires_at <= begun
+          and l.expires_at <= holdfast.checked_time()
           and b.entry between 1 and 1000000 -- Makes the planner use the key.
           and age(l.xmax) > horizon -- No running transaction has touched the row.
         returning b.entry, 'granted', null::integer, l.token, null::uuid, null, null, null::double precision,
@@ -88,7 +88,7 @@ begin
         from unnest(namespaces, names, hashes, lease_ids, session_ids, client_names, ttls, covers) with ordinality
           b(namespace, name, hash, lease_id, session_id, client_name, ttl_ms, cover_ms, entry)
         join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-        where l.expires_at <= clock_timestamp()
+        where l.expires_at <= holdfast.checked_time()
         for update of l skip locked
       ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
       update holdfast.leases l set
@@ -199,7 +199,7 @@ begin
             else coalesce((select f.token from holdfast.floors f where f.namespace = l.namespace), 0) end as token
         from unnest(claimed_namespaces, claimed_names) c(namespace, name)
         join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
-        where l.expires_at <= clock_timestamp() or l.hash = any (own)
+        where l.expires_at <= holdfast.checked_time() or l.hash = any (own)
         for update of l skip locked
       ) l;
     now := clock_timestamp();

@@ -1,5 +1,12 @@
 -- What a call checks before it grants or lengthens a lease.
 
+-- Returns the time by which a grant judges whether a lease or the pause has ended. hindrance() compares only the start
+-- of the statement with the server's clock, so a later reading could include a jump. An earlier one is always safe.
+-- since: 23
+create or replace function holdfast.checked_time() returns timestamptz language sql volatile as $function$
+  select least(statement_timestamp(), clock_timestamp())
+$function$;
+
 -- Returns for how many milliseconds nothing may be granted, or null if the server must send a heartbeat first.
 -- since: 10
 create or replace function holdfast.hindrance(latest_ms double precision, longest_ms double precision, seen pg_lsn)
@@ -25,7 +32,7 @@ begin
       return null;
     end if;
   end if;
-  return greatest(0, extract(epoch from s.resumes_at) - extract(epoch from clock_timestamp())) * 1000;
+  return greatest(0, extract(epoch from s.resumes_at) - extract(epoch from holdfast.checked_time())) * 1000;
 end
 $function$;
 

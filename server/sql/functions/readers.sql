@@ -70,6 +70,7 @@ declare
   other record;
   mine record;
   now timestamptz;
+  checked timestamptz;
   granted bigint;
 begin
   perform set_config('synchronous_commit', 'on', true);
@@ -94,9 +95,10 @@ begin
     select array[l.namespace, l.name]::text from holdfast.leases l
     join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
       on l.namespace = c.namespace and l.name = c.name
-    where l.hash = readers or l.expires_at <= clock_timestamp()
+    where l.hash = readers or l.expires_at <= holdfast.checked_time()
     order by l.namespace, l.name for update of l);
   now := clock_timestamp();
+  checked := least(now, holdfast.checked_time());
   for n in 1..cardinality(sizes) loop
     own := earlier[n]::uuid[] || hashes[n];
     c_namespaces := namespaces[firsts[n]:firsts[n] + sizes[n] - 1];
@@ -138,7 +140,7 @@ begin
     for c in 1..sizes[n] loop
       delete from holdfast.shares s
         where array[s.namespace, s.name] = array[c_namespaces[c], c_names[c]] and s.expires_at <= (
-          select case when l.hash = readers and l.expires_at > now then now else 'infinity' end
+          select case when l.hash = readers and l.expires_at > checked then checked else 'infinity' end
           from holdfast.leases l where l.namespace = c_namespaces[c] and l.name = c_names[c]);
     end loop;
     select greatest(
@@ -307,16 +309,17 @@ begin
         select from holdfast.wants w where w.namespace = b.namespace and w.name = b.name
           and w.server <> release_shared.server and w.until > now)
     from unnest(namespaces, names) with ordinality b(namespace, name, entry) left join released r on r.entry = b.entry;
+  -- An expiry that seems to have passed stays in the row, because nothing has checked this call's clock.
   with left_over as materialized (
-    select c.namespace, c.name, nullif(greatest(holdfast.last_reader_expiry(c.namespace, c.name), now), now) as ends
+    select c.namespace, c.name, holdfast.last_reader_expiry(c.namespace, c.name) as ends
     from (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
   )
   update holdfast.leases l set
     expires_at = coalesce(o.ends, '-infinity'),
-    hash = case when o.ends is not null then l.hash end,
-    lease_id = case when o.ends is not null then l.lease_id end,
-    session_id = case when o.ends is not null then l.session_id end,
-    client_name = case when o.ends is not null then l.client_name end
+    hash = case when o.ends > now then l.hash end,
+    lease_id = case when o.ends > now then l.lease_id end,
+    session_id = case when o.ends > now then l.session_id end,
+    client_name = case when o.ends > now then l.client_name end
     from left_over o where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;

@@ -1,4 +1,5 @@
 import { expect } from 'chai';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, TestDatabase } from '#support/postgres/postgres-server.js';
 import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { acquireEntry, adoptEntry, claims, grantee, hashOf, resource, TTL_MS } from '#support/stores/store-entries.js';
@@ -91,6 +92,34 @@ describe('PostgreSQL data-loss detection', () => {
     expectPause(await (await open()).acquire('b', grantee('x')));
   });
 
+  /** Lets all leases expire while a call waits for their table, as if the clock jumped during the call. */
+  async function expireDuring<Answer>(call: () => Promise<Answer>): Promise<Answer> {
+    await database.client.query('begin; lock table holdfast.leases in share mode');
+    const answer = call();
+    const waiting = `select from pg_locks where relation = 'holdfast.leases'::regclass and not granted`;
+    await eventually(PATIENCE_MS, 'the call', async () => (await database.client.query(waiting)).rows[0]);
+    await database.client.query(`update holdfast.shares set expires_at = clock_timestamp();
+      update holdfast.leases set expires_at = clock_timestamp(); commit`);
+    return answer;
+  }
+
+  it('does not end the pause by a time that no server has checked (S1)', async () => {
+    await open();
+    const results = await database.client.query(`update holdfast.state set resumes_at = clock_timestamp();
+      select holdfast.hindrance('infinity', 0, '0/0') as ms`);
+    expect(results[1].rows[0].ms).to.be.above(0);
+  });
+
+  it('does not forget a reader by a time that no server has checked (S1)', async () => {
+    const { batch } = await open();
+    const read = (who: string) => batch.acquire([{ ...acquireEntry('a', grantee(who)), claims: KINDS['a read lock'] }]);
+    await read('first');
+    tokenOf((await expireDuring(() => read('second')))[0]);
+    await batch.release([{ resource: resource('a'), hashes: [hashOf('second')], mode: 'shared' }]);
+    const [name, ...readers] = (await database.client.query(EXPIRIES)).rows;
+    expect(readers).to.deep.equal([name]);
+  });
+
   const KINDS = {
     'an exclusive lock': claims('a'),
     'a lock on two names': claims('a', 'b'),
@@ -111,6 +140,14 @@ describe('PostgreSQL data-loss detection', () => {
       await passDetection();
       expect([await adopt('1', true), await adopt('2', true)]).to.deep.equal(['lost', 'lost']);
       expect(await adopt('2', false)).to.equal('adopted');
+    });
+
+    it(`${kind} is not granted by a time that no server has checked (S1)`, async () => {
+      const on = await open();
+      await on.granted('a', grantee('h', { ttlMs: MAX_TTL_MS }));
+      const acquire = async () => (await on.batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0];
+      expect(await expireDuring(acquire)).to.include({ kind: 'held' });
+      expect(await acquire()).to.include({ kind: 'granted' });
     });
 
     /** Grants the lock, and returns a function that extends and then resumes it. */

@@ -62,7 +62,8 @@ export class RaceTrack {
     const definitions = `select pg_get_functiondef(oid) as text from pg_proc
       where pronamespace = 'holdfast'::regnamespace and proname = any ($1)`;
     for (const { text } of (await client.query(definitions, [functions])).rows) {
-      await client.query(text.replace(STATEMENT, 'perform step(); ').replaceAll('clock_timestamp()', 'step()'));
+      const stepped = text.replace(STATEMENT, 'perform step(); ').replaceAll('clock_timestamp()', 'step()');
+      await client.query(stepped.replaceAll('holdfast.checked_time()', 'least(step(), $&)'));
     }
     const clients = await Promise.all([1, 2, 3].map(() => server.client(name)));
     // PostgreSQL then reports every wait for a lock, so nothing has to poll or sleep.

@@ -60,7 +60,7 @@ export const NO_HOLDER_CHECK: Control = {
 /** PostgreSQL grants a lock that is already held. */
 export const NO_HOLDER_CHECK_IN_SQL: Control = {
   without: 'the holder check in the database',
-  edits: [sqlEdit('l.expires_at <= begun', 'true')],
+  edits: [sqlEdit('and l.expires_at <= holdfast.checked_time()', '')],
   breaks: OVERLAPPING_HOLDERS,
 };
 

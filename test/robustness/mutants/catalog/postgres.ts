@@ -274,6 +274,13 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     tests: DATA_LOSS,
     test: 'gets its whole TTL from a server that was just suspended (S3)',
   },
+  {
+    id: 'postgres-checked-time',
+    title: 'a jump of the clock during a grant frees no lock',
+    edits: [sqlEdit('least(statement_timestamp(), clock_timestamp())', 'clock_timestamp()')],
+    tests: DATA_LOSS,
+    test: 'is not granted by a time that no server has checked (S1)',
+  },
 ];
 
 /** Mutants of the store on PostgreSQL. */
@@ -448,9 +455,9 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     'postgres-held',
     'a held resource is not granted',
     'grants a free resource and reports a taken one as held (S1)',
-    ['where l.expires_at <= clock_timestamp()\n', 'where true\n'],
+    ['where l.expires_at <= holdfast.checked_time()\n', 'where true\n'],
     ['and l.expires_at <= now.time', ''],
-    ['and l.expires_at <= begun', ''],
+    ['and l.expires_at <= holdfast.checked_time()', ''],
   ),
   inSql(
     'postgres-extend-own',
