@@ -37,6 +37,13 @@ language sql volatile as $function$
   select clock_timestamp() + interval '3 s' + ceiling_ms * interval '1 ms'
 $function$;
 
+-- No pause needs to last beyond this time. A later end was computed before the clock was set back.
+-- since: 23
+create or replace function holdfast.latest_pause_end(ceiling_ms double precision) returns timestamptz
+language sql volatile as $function$
+  select greatest(holdfast.pause_end(ceiling_ms), (select b.until from holdfast.token_bound b))
+$function$;
+
 -- The longest lease in this database. It can only keep the ceiling up: a promoted standby may lack rows.
 -- since: 11
 create or replace function holdfast.longest_stored_ms() returns double precision language sql volatile as $function$
@@ -72,7 +79,8 @@ begin
   select * into s from holdfast.state;
   select r.seen_at into renewed_at from holdfast.servers r where r.id = server_id;
   urgent := replaced or stepped or s.identity is distinct from current_identity or s.longest_ms < server_longest_ms
-    or renewed_at is null or renewed_at < clock_timestamp() - interval '30 s';
+    or renewed_at is null or renewed_at < clock_timestamp() - interval '30 s'
+    or (s.resumes_at > clock_timestamp() and s.resumes_at > holdfast.latest_pause_end(s.longest_ms));
 
   if urgent or renewed_at < clock_timestamp() - interval '10 s' then
     -- A routine renewal may be lost in a crash, and need not wait for a standby.
@@ -121,6 +129,7 @@ begin
         end if;
       end if;
     end if;
+    s.resumes_at := least(s.resumes_at, holdfast.latest_pause_end(s.longest_ms));
     -- Writes the row even if nothing changed, so that no snapshot without this server can lower the ceiling.
     update holdfast.state t set identity = current_identity, longest_ms = s.longest_ms, resumes_at = s.resumes_at;
   end if;
@@ -162,8 +171,9 @@ begin
   delete from holdfast.servers where seen_at < clock_timestamp() - interval '30 s';
   select greatest(extract(epoch from max_ttl) * 1000, max(longest_ms), holdfast.longest_stored_ms())
     into ceiling_ms from holdfast.servers;
-  update holdfast.state
-    set longest_ms = least(longest_ms, ceiling_ms), resumes_at = least(resumes_at, holdfast.pause_end(ceiling_ms))
+  update holdfast.state set
+    longest_ms = least(longest_ms, ceiling_ms),
+    resumes_at = least(resumes_at, holdfast.latest_pause_end(least(longest_ms, ceiling_ms)))
     returning longest_ms into ceiling_ms;
   return ceiling_ms * interval '1 ms';
 end

@@ -171,6 +171,7 @@ create or replace function holdfast.trusting_confirmation(
 declare
   -- Other servers may use the old primary for 3 s more, as in pause_end().
   last_token_at constant timestamptz := to_timestamp(arrival_ms / 1000) + interval '3 s';
+  bound timestamptz;
   s holdfast.state;
   p holdfast.promotion;
 begin
@@ -184,7 +185,8 @@ begin
     where not ended and old_identity = left_identity;
   select * into p from holdfast.promotion where not ended and noticed_at + interval '5 s' <= clock_timestamp();
   if missed then
-    s.resumes_at := greatest(s.resumes_at, holdfast.pause_end(s.longest_ms), last_token_at);
+    s.resumes_at := greatest(s.resumes_at, holdfast.pause_end(s.longest_ms));
+    bound := last_token_at;
   elsif p.ahead_ms is not null and p.tokens_until is not null
     and not exists (select from holdfast.servers r where not r.trusts_failover)
     -- A witness that has left without confirming may have lacked the option.
@@ -192,8 +194,14 @@ begin
   then
     perform holdfast.lengthen_leases(p.ahead_ms, s.longest_ms);
     s.resumes_at := least(s.resumes_at, clock_timestamp() + p.ahead_ms * interval '1 ms');
-    s.resumes_at := greatest(s.resumes_at, p.tokens_until);
+    bound := p.tokens_until;
     update holdfast.promotion set ended = true;
+  end if;
+  -- Tokens follow the clock, so it must pass those that may be lost.
+  if bound is not null then
+    s.resumes_at := greatest(s.resumes_at, bound);
+    insert into holdfast.token_bound as b (until) values (bound)
+      on conflict (id) do update set until = greatest(b.until, excluded.until);
   end if;
   update holdfast.state t set resumes_at = s.resumes_at where t.resumes_at <> s.resumes_at;
   left_ms := greatest(0, extract(epoch from s.resumes_at) - extract(epoch from clock_timestamp())) * 1000;

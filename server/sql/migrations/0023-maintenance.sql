@@ -1,5 +1,22 @@
 -- needs-server: 1
--- functions: ad5e08e09f3d9cdd
+-- functions: 8471bdc342ddd2bc
+-- Lets a pause follow a corrected clock. Takes no lock that waits for a dump.
 
 comment on table holdfast.leases is
   'One row for each name that was leased lately. The name is taken while expires_at lies ahead.';
+
+create table if not exists holdfast.token_bound (
+  id boolean primary key default true check (id),
+  until timestamptz not null
+);
+
+comment on table holdfast.token_bound is
+  'The latest time in a token that a trusted failover may have lost. A corrected clock ends no pause before it.';
+
+-- after the functions
+
+-- Earlier versions kept the bound only as the end of the pause. Servers that can have set it count their commits.
+insert into holdfast.token_bound (until)
+  select resumes_at from holdfast.state
+  where resumes_at > holdfast.pause_end(longest_ms) and exists (select from holdfast.commits where lane > 0)
+  on conflict do nothing;

@@ -49,7 +49,7 @@ describe('the pause after a PostgreSQL promotion', () => {
   after(() => database.stop());
   beforeEach(async () => {
     await database.clear();
-    await sql('truncate holdfast.servers, holdfast.commits, holdfast.promotion');
+    await sql('truncate holdfast.servers, holdfast.commits, holdfast.promotion, holdfast.token_bound');
     for (const server of ['a', 'b']) await heartbeat(server, '');
   });
 
@@ -62,6 +62,15 @@ describe('the pause after a PostgreSQL promotion', () => {
     expect(await isWhole()).to.equal(false);
     await heartbeat('a', old);
     expect(await isWhole(), 'after a delayed heartbeat').to.equal(false);
+  });
+
+  it('is one whole pause after the clock was set back by a day', async () => {
+    await sql(`insert into holdfast.leases (namespace, name, expires_at) values ('', 'a', now() + interval '1 day')`);
+    for (const correct of [() => heartbeat('a', current), () => sql(`select holdfast.lower_ceiling('1 s')`)]) {
+      await sql(`update holdfast.state set resumes_at = now() + interval '1 day'`);
+      await correct();
+      expect(await leftMs()).to.be.within(CEILING_MS - 30_000, CEILING_MS + 3_000);
+    }
   });
 
   it('lasts for the 3 s in which servers may use the old primary (S1)', async () => {
@@ -277,10 +286,12 @@ describe('the pause after a PostgreSQL promotion', () => {
         [2 * CEILING_MS, 0],
         [2 * CEILING_MS, 1],
       ] as const) {
-        await sql(`update holdfast.state set resumes_at = '-infinity'`);
+        await sql(`update holdfast.state set resumes_at = '-infinity'; truncate holdfast.token_bound`);
         await survive('a');
         await passFiveSeconds();
         await trust('a', { behindMs, commits });
+        await heartbeat('a', current);
+        await sql(`select holdfast.lower_ceiling('1 s')`);
         expect(await leftMs()).to.be.within(behindMs - 30_000, behindMs);
       }
     });

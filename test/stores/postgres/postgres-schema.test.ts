@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { RELEASES } from '#support/releases.js';
+import { RELEASES, V0_10 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -64,6 +64,8 @@ describe('the PostgreSQL store schema', () => {
   afterEach(() => database.stop());
 
   const sql = async (text: string) => (await database.client.query(text)).rows;
+  const install = async ({ program }: { readonly program: string }) =>
+    sql((await runServer({ program, args: ['migrate', '--print'] })).stdout);
   const options = () => ({ ...defaults(database.url), address: addressOn(database) });
   const record = (version: number, needsServer: number) =>
     database.client.query(
@@ -88,7 +90,7 @@ describe('the PostgreSQL store schema', () => {
 
   for (const release of RELEASES) {
     it(`of ${release.version} is upgraded to that of a new database, with its data and without a pause`, async () => {
-      await sql((await runServer({ program: release.program, args: ['migrate', '--print'] })).stdout);
+      await install(release);
       expect((await sql(OBJECTS)).map(({ name }) => name)).to.have.members(objectsAt(release.schema));
       await sql(FILL);
       const before = await sql(DATA);
@@ -111,6 +113,14 @@ describe('the PostgreSQL store schema', () => {
       expect(upgraded).to.deep.equal(await sql(DEFINITIONS));
     });
   }
+
+  it('keeps the token bound of a pause that is running at the upgrade (S2)', async () => {
+    await install(V0_10);
+    await sql(`select holdfast.count_commit('old', 1, 0, 1);
+      update holdfast.state set resumes_at = now() + interval '1 day'`);
+    await applyMigrations(options());
+    expect((await sql(`select left_ms from holdfast.pulse(1, '0/0', false)`))[0].left_ms).to.be.above(80_000_000);
+  });
 
   it('preserves leases, token order and role privileges when migrated (S1, S2)', async () => {
     const token = 99_999_999_999_999_999n;

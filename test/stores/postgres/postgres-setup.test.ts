@@ -84,6 +84,11 @@ describe('a database as administrators set it up', () => {
     }
   });
 
+  it('passes the check if only a server can correct its pause', async () => {
+    await sql(`update holdfast.state set resumes_at = now() + interval '1 day'`);
+    expect(await check()).to.equal('ok');
+  });
+
   it('fails the check and the doctor if a privilege is missing', async () => {
     expect(await check()).to.equal('ok');
     expect(await sql('select from holdfast.servers union all select from holdfast.leases')).to.deep.equal([]);

@@ -34,15 +34,17 @@ end
 $do$;`;
 /**
  * Writes a test row, then reads the columns of `DryRunResult`. Reports only a pause in granting that has already begun.
- * A pause that the first heartbeat would start is ignored, because it cannot end until a server runs: the subquery
- * reads `holdfast.state` as it was before the heartbeat in the same statement. A database identity that starts with
- * `-/` was made without the WAL functions. `witnesses` are the servers that were registered at the last promotion.
+ * A pause that the first heartbeat would start or shorten is ignored, because it cannot end in time until a server
+ * runs: the subquery reads `holdfast.state` as it was before the heartbeat in the same statement. A database identity
+ * that starts with `-/` was made without the WAL functions. `witnesses` are the servers that were registered at the
+ * last promotion.
  */
 const writeAndRead = (
   scope: string,
 ): string => `insert into holdfast.leases (namespace, name) values ('', gen_random_uuid())
     on conflict (namespace, name) do nothing;
-  select (select extract(epoch from resumes_at) - extract(epoch from clock_timestamp()) from holdfast.state) * 1000,
+  select (select extract(epoch from resumes_at) - extract(epoch from clock_timestamp()) from holdfast.state
+      where resumes_at <= holdfast.latest_pause_end(longest_ms)) * 1000,
     h.ceiling_ms, starts_with(h.current_identity, '-/'), h.other_scopes,
     (select bool_or(seen_at > clock_timestamp() - interval '30 s') from holdfast.servers where scope is null),
     (select max(longest_ms) from holdfast.servers where seen_at > clock_timestamp() - interval '30 s'),

@@ -168,7 +168,7 @@ const SILENT_SERVER_MUTANTS: readonly Mutant[] = [
   shortPause(
     'tokens',
     'the pause lasts until the new clock has passed the old one',
-    sqlEdit('greatest(s.resumes_at, p.tokens_until)', 's.resumes_at'),
+    sqlEdit('bound := p.tokens_until;', ''),
     'lasts until the new clock has passed the old one, even beyond the whole pause (S2)',
   ),
   shortPause(
@@ -280,6 +280,18 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     edits: [sqlEdit('least(statement_timestamp(), clock_timestamp())', 'clock_timestamp()')],
     tests: DATA_LOSS,
     test: 'is not granted by a time that no server has checked (S1)',
+  },
+  {
+    id: 'postgres-token-bound',
+    title: 'a heartbeat does not take the token bound for a clock error',
+    edits: [sqlEdit('(select b.until from holdfast.token_bound b)', 'null')],
+    test: 'lasts until the new clock has passed the old one, even beyond the whole pause (S2)',
+  },
+  {
+    id: 'postgres-corrected-clock',
+    title: 'a pause follows a clock that is corrected',
+    edits: [sqlEdit('least(s.resumes_at, holdfast.latest_pause_end(s.longest_ms))', 's.resumes_at')],
+    test: 'is one whole pause after the clock was set back by a day',
   },
 ];
 
