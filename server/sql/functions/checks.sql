@@ -15,6 +15,10 @@ declare
   s holdfast.state;
   leases constant text := '/' || 'holdfast.leases'::regclass::oid;
 begin
+  -- A new server sends this position until it has checked all hosts for a newer primary.
+  if hindrance.seen = 'FFFFFFFF/FFFFFFFF' then
+    return 'infinity';
+  end if;
   select * into s from holdfast.state;
   if not found or extract(epoch from statement_timestamp()) * 1000 > hindrance.latest_ms
     or s.longest_ms < hindrance.longest_ms

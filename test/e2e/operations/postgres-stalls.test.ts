@@ -12,7 +12,7 @@ import {
   type StoreChanges,
 } from '#support/postgres/postgres-stores.js';
 import { startServer } from '#support/server-process.js';
-import { grantee } from '#support/stores/store-entries.js';
+import { adoptEntry, grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
@@ -49,6 +49,14 @@ describe('a PostgreSQL that is slow or stalled', function () {
     const proxy = await TcpProxy.start(`127.0.0.1:${server.port}`);
     cleanups.push(() => proxy.stop());
     return { proxy, port: Number(proxy.address.split(':')[1]) };
+  }
+
+  /** Returns an address with a second host, which answers only once its proxy is healed. */
+  async function withSilentHost() {
+    const { proxy, port } = await startProxy();
+    proxy.treat('up', { kind: 'hold' });
+    const address = addressOn(database);
+    return { proxy, address: { ...address, hosts: [...address.hosts, { host: '127.0.0.1', port }] } };
   }
 
   async function backends(condition = 'true'): Promise<readonly number[]> {
@@ -186,6 +194,30 @@ describe('a PostgreSQL that is slow or stalled', function () {
     stalledMs = 3_000;
     expect(await on.extend('a', 'h', token)).to.equal('renewed');
     expect(proxy.hasBufferedBytes, 'the other host was asked first').to.equal(true);
+  });
+
+  it('gets extensions but no grant from a new server, until every host has answered (S1)', async () => {
+    const long = grantee('h', { ttlMs: 60_000 });
+    const token = await (await open({})).granted('a', long);
+    const { proxy, address } = await withSilentHost();
+    const on = await open({ address, callDeadlineMs: 60_000 });
+    cleanups.push(async () => proxy.heal());
+    const handOff = on.handOff('a', { secret: 'h', token }, grantee('x'));
+    for (const answer of await Promise.all([handOff, on.acquire('a', long), on.acquire('b', grantee('x'))])) {
+      expect(answer).to.have.property('message').that.includes(`${proxy.address} has not answered yet`);
+    }
+    const adoption = adoptEntry('a', ['h'], token, long);
+    const adopted = await on.batch.adopt([{ ...adoption, delivers: true }, adoption]);
+    expect(adopted.map(({ kind }) => kind)).to.deep.equal(['lost', 'adopted']);
+    expect(await on.extend('a', 'h', token)).to.equal('renewed');
+    proxy.heal();
+    await recovers(on);
+  });
+
+  it('gets grants from a new server once the login at a silent host has timed out', async () => {
+    const on = await open({ address: (await withSilentHost()).address, callDeadlineMs: 1_500 });
+    await recovers(on);
+    expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'granted' });
   });
 
   it('grants although every call is delayed', async () => {

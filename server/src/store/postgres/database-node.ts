@@ -8,6 +8,7 @@ import type { CommitProbe } from './commit-probe.js';
 import { connectionError } from './connection/connection-error.js';
 import type { ConnectionPool } from './connection/connection-pool.js';
 import type { DatabaseHeartbeat } from './failover/database-heartbeat.js';
+import type { PrimaryMonitor } from './failover/primary-monitor.js';
 import { resourceColumns } from './operations/claimed-resources.js';
 import { callOf, type Row, type SqlCall } from './sql-call.js';
 
@@ -24,6 +25,7 @@ export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
   readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'fault'>;
   readonly probe: Pick<CommitProbe, 'stall' | 'obstacle'>;
+  readonly primaries: Pick<PrimaryMonitor, 'startDelay'>;
   /** Returns why advisory locks cannot be taken. Set, like `lockKeys`, only if leases also take advisory locks. */
   readonly lockFault: (() => string | undefined) | undefined;
   readonly lockKeys: LockKeyKind | undefined;
@@ -59,9 +61,10 @@ export class DatabaseNode implements StoreNodes {
   constructor(private readonly options: DatabaseNodeOptions) {}
 
   blockingReason(): string | undefined {
-    const { database, heartbeat, probe, lockFault } = this.options;
+    const { database, heartbeat, probe, primaries, lockFault } = this.options;
     if (!database.isConnected) return database.fault?.message ?? 'connecting to the database';
-    return heartbeat.fault ?? stallText(probe.stall) ?? pauseText(heartbeat) ?? lockFault?.() ?? probe.obstacle;
+    const pause = pauseText(heartbeat) ?? primaries.startDelay;
+    return heartbeat.fault ?? stallText(probe.stall) ?? pause ?? lockFault?.() ?? probe.obstacle;
   }
 
   canExtend(): boolean {

@@ -293,6 +293,12 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     edits: [sqlEdit('least(s.resumes_at, holdfast.latest_pause_end(s.longest_ms))', 's.resumes_at')],
     test: 'is one whole pause after the clock was set back by a day',
   },
+  {
+    id: 'postgres-new-server',
+    title: 'a new server grants only after it has checked every host',
+    edits: [{ file: `${STORE}/failover/host-probe.ts`, original: 'hasResult = false', replacement: 'hasResult = true' }],
+    test: 'gets extensions but no grant from a new server, until every host has answered (S1)',
+  },
 ];
 
 /** Mutants of the store on PostgreSQL. */

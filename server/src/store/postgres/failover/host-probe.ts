@@ -6,6 +6,8 @@ import { IDENTIFY_PRIMARY, type Primary, primaryOf } from './lineage.js';
 export class HostProbe {
   /** Why the last check got no answer. */
   problem: string | undefined = 'it does not answer';
+  /** Whether a check has ended, with an answer or without. */
+  hasResult = false;
   readonly #database: ConnectionPool;
   #pending: Promise<void> | undefined;
   #changed: (() => void) | undefined;
@@ -38,6 +40,7 @@ export class HostProbe {
     // A broken connection says nothing about the host, so try once more on a new connection.
     if (wasConnected && !this.#database.isConnected) primary = await this.#identify();
     this.onResult(primary);
+    this.hasResult = true;
   }
 
   async #identify(): Promise<Primary | undefined> {

@@ -73,6 +73,17 @@ export class PrimaryMonitor {
     return DETECTION_MS - Math.max(clock.nowMs() - this.#checkedAt.nowMs, clock.wallMs() - this.#checkedAt.wallMs);
   }
 
+  /**
+   * Why a new server must not grant yet. The pause of an earlier failover may be over, so it does not cover the time that
+   * this server needs to find the new primary.
+   */
+  get startDelay(): string | undefined {
+    for (const [host, { hasResult }] of this.#probes) {
+      if (!hasResult) return `checking the hosts: ${host} has not answered yet, and may be a newer primary`;
+    }
+    return undefined;
+  }
+
   /** Describes the writable hosts if there are several. */
   get split(): string | undefined {
     if (countServers([...this.#writable.values()]) < 2) return undefined;
