@@ -120,6 +120,23 @@ describe('leases with advisory locks', () => {
     expect(await tryLock("holdfast.lock_key('a')")).to.equal(false);
   });
 
+  it('are not granted by an answer that arrives with the end of its session (S1)', async () => {
+    const here = await open();
+    const { ask } = Connection.prototype;
+    Connection.prototype.ask = async function (call) {
+      const rows = await ask.call(this, call);
+      if (call.plan === 'lock by name') {
+        Connection.prototype.ask = ask;
+        this.drop('the database has stopped');
+      }
+      return rows;
+    };
+    expect(await here.acquire('a', grantee('h', LONG))).to.include({ kind: 'unavailable' });
+    const isGranted = async () => (await here.acquire('a', grantee('x', LONG))).kind === 'granted' || undefined;
+    await eventually(PATIENCE_MS, 'a grant', isGranted);
+    expect(await tryLock("holdfast.lock_key('a')")).to.equal(false);
+  });
+
   it('keep the advisory lock throughout a hand-off', async () => {
     const here = await open();
     const token = await here.granted('a', grantee('1', LONG));

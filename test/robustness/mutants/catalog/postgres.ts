@@ -299,6 +299,12 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     edits: [{ file: `${STORE}/failover/host-probe.ts`, original: 'hasResult = false', replacement: 'hasResult = true' }],
     test: 'gets extensions but no grant from a new server, until every host has answered (S1)',
   },
+  {
+    id: 'postgres-ended-session',
+    title: 'an answer from an ended session grants no advisory lock',
+    edits: [{ file: `${STORE}/advisory/session-locks.ts`, original: 'if (connection.isOver)', replacement: 'if (false as boolean)' }],
+    test: 'are not granted by an answer that arrives with the end of its session (S1)',
+  },
 ];
 
 /** Mutants of the store on PostgreSQL. */

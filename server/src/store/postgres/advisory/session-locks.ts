@@ -1,7 +1,7 @@
 import type { ResourceKey } from '../../../core/names.js';
 import type { Timer } from '../../../core/ports/index.js';
 import type { Connection } from '../connection/connection.js';
-import { type ConnectionError, connectionError } from '../connection/connection-error.js';
+import { ConnectionError, connectionError } from '../connection/connection-error.js';
 import { ConnectionPool, type ConnectionPoolOptions } from '../connection/connection-pool.js';
 import { resourceColumns } from '../operations/claimed-resources.js';
 import { numbersIn, plainArray } from '../sql-call.js';
@@ -184,6 +184,8 @@ export class SessionLocks {
     const hasCapacity = this.#locked.size + wanted.length <= this.#capacity;
     try {
       const locked = await this.#change(connection, keys, hasCapacity ? wanted : []);
+      // The answer and the end of the session can arrive together. Nothing would report the loss of these locks.
+      if (connection.isOver) throw new ConnectionError('the connection was closed', undefined);
       if (hasCapacity) this.#serve(requests, locked);
       else this.#refuse(requests);
     } catch (error) {
