@@ -5,6 +5,7 @@ import { RELEASES, V0_10 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
+import { checkCanGrant } from '../../../server/src/store/postgres/dry-run.js';
 import {
   applyMigrations,
   migrationText,
@@ -120,6 +121,40 @@ describe('the PostgreSQL store schema', () => {
       update holdfast.state set resumes_at = now() + interval '1 day'`);
     await applyMigrations(options());
     expect((await sql(`select left_ms from holdfast.pulse(1, '0/0', false)`))[0].left_ms).to.be.above(80_000_000);
+  });
+
+  const FUNCTIONS = 'grant usage on schema holdfast to ROLE; grant execute on function holdfast.acquire to ROLE';
+  for (const [role, privileges] of Object.entries({
+    granted: 'grant usage on schema holdfast to ROLE; grant all on all tables in schema holdfast to ROLE',
+    owning: 'alter schema holdfast owner to ROLE; alter table holdfast.leases owner to ROLE',
+    global: `grant pg_read_all_data, pg_write_all_data to ROLE; ${FUNCTIONS}`,
+  })) {
+    it(`gives a role with ${role} access to the tables what servers need, where functions need a grant`, async () => {
+      await sql('alter default privileges revoke execute on functions from public');
+      await install(V0_10);
+      const user = `${role}_role`;
+      await sql(`create role ROLE login; ${privileges}`.replaceAll('ROLE', user));
+      await applyMigrations(options());
+      await checkCanGrant({ ...options(), address: { ...addressOn(database), user } });
+      const [allowed] = await sql(`select
+        has_function_privilege('${user}', 'holdfast.accept_restore()', 'execute') as operator,
+        has_function_privilege('${user}', 'holdfast.require_sole_primary()', 'execute') as server,
+        has_function_privilege('public', 'holdfast.checked_time()', 'execute') as everyone`);
+      expect(allowed).to.deep.equal({ operator: false, server: true, everyone: false });
+      await sql(`drop owned by ${user} cascade; drop role ${user}`);
+    });
+  }
+
+  it('is upgraded from 0.10.0 during a dump, while a script that has to wait gives up', async () => {
+    await install(V0_10);
+    const tables = await sql(`select 'holdfast.' || tablename as name from pg_tables where schemaname = 'holdfast'`);
+    const dump = await database.server.client(database.name);
+    await dump.query(`begin; lock table ${tables.map(({ name }) => name)} in access share mode`);
+    expect(await sql(migrationText()).catch(String)).to.include('lock timeout');
+    await sql('rollback');
+    await sql(migrationText(await missingMigrations(options())));
+    await dump.end();
+    expect(await missingMigrations(options())).to.deep.equal([]);
   });
 
   it('preserves leases, token order and role privileges when migrated (S1, S2)', async () => {

@@ -9,24 +9,16 @@ import { PrimaryMonitor } from './failover/primary-monitor.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
 import { onConnection } from './schema/manual-migration.js';
 import { BEGIN, LOCK_SCHEMA, migrationError, missingSteps } from './schema/migrate.js';
-import { MIGRATIONS, objectsAt, SCHEMA_VERSION, sqlOf } from './schema/migrations.js';
-import { plainArray, type Row } from './sql-call.js';
+import { MIGRATIONS, missingPrivileges, sqlOf } from './schema/migrations.js';
+import type { Row } from './sql-call.js';
 
-const OBJECTS = `'${plainArray(objectsAt(SCHEMA_VERSION))}'::name[]`;
 /** Raises an error that lists the privileges that the current role lacks on Holdfast's tables and functions. */
 const CHECK_PRIVILEGES = `do $do$
 declare
   missing text;
 begin
-  select string_agg(m.what, ', ') into missing from (
-    select p || ' on holdfast.' || c.relname from pg_class c, unnest('{select,insert,update,delete}'::text[]) p
-    where c.relnamespace = 'holdfast'::regnamespace and c.relname = any (${OBJECTS}) and c.relname <> 'migrations'
-      and not has_table_privilege(c.oid, p)
-    union
-    select 'execute on holdfast.' || f.proname from pg_proc f
-    where f.pronamespace = 'holdfast'::regnamespace and f.proname = any (${OBJECTS})
-      and f.proname not in ('accept_restore', 'lower_ceiling') and not has_function_privilege(f.oid, 'execute')
-  ) m(what);
+  select string_agg(m.privilege || ' on holdfast.' || m.name, ', ') into missing
+    from (${missingPrivileges('current_user')}) m;
   if missing is not null then
     raise exception 'missing privileges: grant % to %', missing, current_user;
   end if;

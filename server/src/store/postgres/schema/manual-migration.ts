@@ -2,14 +2,14 @@ import type { Connection } from '../connection/connection.js';
 import { ConnectionPool, type ServerFacts } from '../connection/connection-pool.js';
 import { checkRequirements } from '../connection/requirements.js';
 import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
-import { BEGIN, migrate, missingSteps } from './migrate.js';
+import { BEGIN, LOCK_SCHEMA, migrate, missingSteps } from './migrate.js';
 import { MIGRATIONS, type Migration, sqlOf } from './migrations.js';
 
 type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'clock' | 'random' | 'withoutFsync'>;
 
 /** Formats migrations as a single-transaction script for `psql`. */
 export function migrationText(steps: readonly Migration[] = MIGRATIONS): string {
-  return steps.length === 0 ? '-- nothing is missing\n' : `${BEGIN}\n${sqlOf(steps)}commit;\n`;
+  return steps.length === 0 ? '-- nothing is missing\n' : `${BEGIN}\n${LOCK_SCHEMA}\n${sqlOf(steps)}commit;\n`;
 }
 
 export function missingMigrations(options: Options): Promise<readonly Migration[]> {

@@ -1,3 +1,4 @@
+import { plainArray } from '../sql-call.js';
 import { FUNCTIONS, MIGRATION_FILES } from './gen/sql-files.js';
 
 /** One file of `server/sql/migrations`. */
@@ -51,16 +52,48 @@ begin
 end
 $do$;`;
 
-/** Gives every role that may update `holdfast.leases` access to the tables that a migration has added. */
-const GRANT_NEW_TABLES = `do $do$
+/** The functions that only operators call. */
+const OPERATOR_FUNCTIONS = ['accept_restore', 'lower_ceiling'];
+const SERVER_OBJECTS = plainArray(objectsAt(SCHEMA_VERSION).filter((name) => !OPERATOR_FUNCTIONS.includes(name)));
+
+/** A query for the privileges that a server needs and a role lacks. `role` is an SQL expression for its name. */
+export function missingPrivileges(role: string): string {
+  return `select privilege, 'table' as kind, relname as name, c.oid::regclass::text as object
+      from pg_class c, unnest('{select,insert,update,delete}'::text[]) privilege
+      where relnamespace = 'holdfast'::regnamespace and relname = any ('${SERVER_OBJECTS}')
+        and (relname <> 'migrations' or privilege = 'select') and not has_table_privilege(${role}, c.oid, privilege)
+      union all
+      select 'execute', 'function', proname, f.oid::regprocedure::text from pg_proc f
+      where pronamespace = 'holdfast'::regnamespace and proname = any ('${SERVER_OBJECTS}')
+        and not has_function_privilege(${role}, f.oid, 'execute')`;
+}
+
+/**
+ * Keeps running servers working, whose calls now use the new tables and functions. A role that may update
+ * `holdfast.leases` gets both. That includes the table's owner, because another role may be migrating. A role that was
+ * granted `acquire` gets the functions, however it reaches the tables.
+ */
+const GRANT_NEW_OBJECTS = `do $do$
 declare
-  grantee text;
+  needed record;
 begin
-  for grantee in
-    select distinct a.grantee::regrole::text from pg_class c, aclexplode(c.relacl) a
-    where c.oid = 'holdfast.leases'::regclass and a.privilege_type = 'UPDATE' and a.grantee not in (0, c.relowner)
+  for needed in
+    select r.role, m.* from (
+      select coalesce(pg_get_userbyid(nullif(a.grantee, 0)), 'public'), true
+      from pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
+      where c.oid = 'holdfast.leases'::regclass and a.privilege_type = 'UPDATE'
+      union
+      select pg_get_userbyid(a.grantee), false from pg_proc f, aclexplode(f.proacl) a
+      where f.pronamespace = 'holdfast'::regnamespace and f.proname = 'acquire' and a.grantee <> 0
+    ) r(role, gets_tables), lateral (
+      ${missingPrivileges('r.role')}
+      union all
+      select 'select', 'table', 'locks', 'holdfast.locks'
+      where not has_table_privilege(r.role, to_regclass('holdfast.locks'), 'select')
+    ) m
+    where r.gets_tables or m.kind = 'function'
   loop
-    execute format('grant select, insert, update, delete on all tables in schema holdfast to %s', grantee);
+    execute format('grant %s on %s %s to %I', needed.privilege, needed.kind, needed.object, needed.role);
   end loop;
 end
 $do$;`;
@@ -77,7 +110,7 @@ export function sqlOf(steps: readonly Migration[]): string {
     REFUSE_NEWER_SCHEMA,
     FUNCTIONS,
     ...steps.map(({ afterFunctions }) => afterFunctions),
-    GRANT_NEW_TABLES,
+    GRANT_NEW_OBJECTS,
     `insert into holdfast.migrations (version, needs_server) values ${records} on conflict do nothing;\n`,
   ].join('\n');
 }
