@@ -220,6 +220,18 @@ describe('a PostgreSQL that is slow or stalled', function () {
     expect(await on.acquire('a', grantee('x'))).to.include({ kind: 'granted' });
   });
 
+  it('finds all lease connections of a quiet server open, also after some have ended', async () => {
+    await open({ connections: 6 });
+    const fills = (condition?: string) =>
+      eventually(BEFORE_EXPIRY_MS, 'a full pool', async () => {
+        const found = await backends(condition);
+        return found.length >= 6 ? found : undefined;
+      });
+    const ended = (await fills()).slice(0, 2);
+    await database.client.query(`select pg_terminate_backend(unnest(array[${ended}]))`);
+    expect(await fills(`pid not in (${ended})`)).to.have.length(6);
+  });
+
   it('grants although every call is delayed', async () => {
     const { proxy, port } = await startProxy();
     const on = await open({ port });

@@ -18,6 +18,11 @@ export interface ConnectionPoolOptions {
   readonly primaries?: { rank(hosts: readonly PostgresHost[]): readonly PostgresHost[] };
   /** Maximum pool size. */
   readonly connections: number;
+  /**
+   * Opens all connections without waiting for demand. Demand rises when the database is slow, which is also when the
+   * round trips of a login take too long.
+   */
+  readonly staysFull?: boolean;
   readonly deadlineMs: number;
   readonly clock: Clock;
   readonly random: Pick<Random, 'unit'>;
@@ -91,6 +96,10 @@ export class ConnectionPool {
     await this.#abandoned.cancelled();
   }
 
+  #refill(): void {
+    if (this.#open.size === 0 || this.options.staysFull) this.#grow();
+  }
+
   /** Opens one more connection, unless the pool is full, is already connecting, or is waiting to retry. */
   #grow(): void {
     if (this.#closed || this.#retry || this.#opening > 0 || this.#open.size >= this.options.connections) return;
@@ -120,6 +129,7 @@ export class ConnectionPool {
     this.#fault = undefined;
     this.#open.add(connection);
     this.#idle.push(connection);
+    this.#refill();
     this.options.changed();
   }
 
@@ -129,7 +139,7 @@ export class ConnectionPool {
     const pauseMs = reconnectDelayMs(this.#failures, this.options.random, LONGEST_RETRY_MS);
     this.#retry = this.options.clock.after(pauseMs, () => {
       this.#retry = undefined;
-      if (this.#open.size === 0) this.#grow();
+      this.#refill();
     });
     this.options.changed();
   }
@@ -138,10 +148,8 @@ export class ConnectionPool {
     if (!this.#open.delete(connection)) return;
     const at = this.#idle.indexOf(connection);
     if (at >= 0) this.#idle.splice(at, 1);
-    if (this.#open.size === 0) {
-      this.#markDown(error);
-      this.#grow();
-    }
+    this.#markDown(error);
+    this.#refill();
     this.options.changed();
   }
 
