@@ -178,6 +178,7 @@ export const LOG_EVENTS = {
     'old rows cannot be deleted, so the lease table may grow; the server keeps trying',
     'cause',
   ),
+  postgres_too_slow: event('warn', 'database too slow: check its load, the pooler and the network', 'tookMs'),
   postgres_split_brain: event('error', 'several PostgreSQL hosts are writable: stop the superseded one', 'cause'),
   postgres_commits_lost: event(
     'error',

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
+import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { PostgresServer, type TestDatabase } from '#support/postgres/postgres-server.js';
 import {
@@ -230,6 +231,18 @@ describe('a PostgreSQL that is slow or stalled', function () {
     const ended = (await fills()).slice(0, 2);
     await database.client.query(`select pg_terminate_backend(unnest(array[${ended}]))`);
     expect(await fills(`pid not in (${ended})`)).to.have.length(6);
+  });
+
+  it('is named by the log and the doctor while it is slow', async () => {
+    const { proxy, port } = await startProxy();
+    const replica = await startServer({ args: postgresFlags(database.url.replace(`:${server.port}`, `:${port}`)) });
+    cleanups.push(() => replica.kill());
+    const doctor = async (): Promise<string> => (await runHoldfast(['doctor', '--server', replica.address])).stdout;
+    proxy.treat('up', { kind: 'delay', ms: 600 });
+    await replica.logged(({ event }) => event === 'postgres_too_slow');
+    expect(await doctor()).to.match(/postgres: takes \d+ ms to answer, which is too slow/);
+    proxy.heal();
+    await eventually(BEFORE_EXPIRY_MS, 'recovery', async () => !(await doctor()).includes('too slow') || undefined);
   });
 
   it('grants although every call is delayed', async () => {

@@ -25,6 +25,8 @@ export interface NodeReport {
   readonly isFull?: boolean;
   /** Set while the node is connected but completes no commit, so that it neither grants nor extends leases. */
   readonly commitStall?: CommitStall | undefined;
+  /** How long a commit takes, while commits complete but keep being slow. */
+  readonly slowCommitMs?: number | undefined;
 }
 
 /** Commits that do not complete in time. */

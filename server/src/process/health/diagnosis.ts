@@ -45,9 +45,11 @@ export async function diagnose(
   nodes: StoreNodes | undefined,
   { isRunning = true, environment = {} }: { readonly isRunning?: boolean; readonly environment?: Environment } = {},
 ): Promise<readonly Symptom[]> {
+  const slowness = slownessSymptoms(nodes);
+  // The store's own diagnosis makes a commit and many round trips, so it would not finish in time.
+  const isTooSlow = slowness.length > 0 || commitStallOf(nodes) !== undefined;
   const symptoms = [
-    // While commits are stalled, skip the store's own diagnosis: it makes a commit, and so would stall too.
-    ...(commitStallOf(nodes) === undefined ? await selectStore(config).diagnose(isRunning) : []),
+    ...(isTooSlow ? slowness : await selectStore(config).diagnose(isRunning)),
     ...nodeSymptoms(config, nodes),
     ...ignoredVariables(environment),
     ...missingPermissions(config),
@@ -55,6 +57,14 @@ export async function diagnose(
     ...ownSymptoms(config, access),
   ];
   return symptoms.sort((one, other) => WORST_FIRST.indexOf(one.severity) - WORST_FIRST.indexOf(other.severity));
+}
+
+function slownessSymptoms(nodes: StoreNodes | undefined): readonly Symptom[] {
+  return (nodes?.report() ?? []).flatMap(({ id, slowCommitMs }) => {
+    if (slowCommitMs === undefined) return [];
+    const finding = `takes ${slowCommitMs} ms to answer, which is too slow for its other checks`;
+    return { severity: 'warning', subject: id, finding, remedy: 'check its load, the pooler and the network' };
+  });
 }
 
 /** Returns the stall of a node that is connected but completes no commit in time, if there is such a node. */

@@ -40,6 +40,7 @@ async function openPostgres(
       paused: (leftMs) => logger.log('node_quarantined', { node, leftMs: Math.ceil(leftMs) }),
       failedOver: (leftMs) => logger.log('postgres_failover', { leftMs: Math.ceil(leftMs) }),
       purgeFailing: (cause) => logger.log('postgres_purge_failing', { cause }),
+      tooSlow: (tookMs) => logger.log('postgres_too_slow', { tookMs }),
       split: (cause) => logger.log('postgres_split_brain', { cause }),
       scopeMismatch: (others) => logger.log('postgres_scope_mismatch', { scope: options.scope, others }),
       commitsLost: () => {

@@ -8,6 +8,9 @@ const INTERVAL_MS = 1_000;
 const RETRY_MS = 100;
 /** How many probes in a row must meet an obstacle. A vacuum or a migration locks a table for a moment. */
 const OBSTRUCTED_PROBES = 3;
+/** The database is too slow if this many probes in a row each take longer than `SLOW_MS`. */
+const SLOW_PROBES = 3;
+const SLOW_MS = 500;
 /**
  * Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. Setting
  * `synchronous_commit` makes a `CommitCounter` count the call, so that even an idle server notices a lagging standby.
@@ -26,7 +29,8 @@ const FIND_WAIT: SqlCall = {
 export interface CommitProbeOptions {
   readonly serverId: string;
   readonly callDeadlineMs: number;
-  readonly clock: Pick<Clock, 'after'>;
+  readonly clock: Pick<Clock, 'after' | 'nowMs'>;
+  readonly events: { tooSlow?(tookMs: number): void };
 }
 
 /**
@@ -45,6 +49,8 @@ export class CommitProbe {
   #waitsFor: string | undefined;
   #obstacle: string | undefined;
   #obstructedProbes = 0;
+  #slowProbes = 0;
+  #tookMs = 0;
   #timer: Timer | undefined;
   #stopped = false;
 
@@ -68,6 +74,11 @@ export class CommitProbe {
     return this.#obstructedProbes >= OBSTRUCTED_PROBES ? this.#obstacle : undefined;
   }
 
+  /** How long the latest commit took, if commits complete but keep being slow. */
+  get slowMs(): number | undefined {
+    return this.#slowProbes >= SLOW_PROBES ? this.#tookMs : undefined;
+  }
+
   stop(): void {
     this.#stopped = true;
     this.#timer?.cancel();
@@ -85,7 +96,9 @@ export class CommitProbe {
       void this.#findCause();
     });
     try {
+      const sentAtMs = this.options.clock.nowMs();
       const [row] = await this.ask(this.#call);
+      this.#recordDuration(this.options.clock.nowMs() - sentAtMs);
       this.#recordObstacle(row?.[0] ?? undefined);
       this.#isStalled = false;
       this.#waitsFor = undefined;
@@ -94,9 +107,16 @@ export class CommitProbe {
       if (!hasWaited && this.database.isConnected)
         this.#recordObstacle(`writes fail: ${connectionError(error).message}`);
       this.#isStalled ||= hasWaited;
+      this.#slowProbes = 0;
     }
     this.#timer.cancel();
     this.#schedule(this.#isStalled ? RETRY_MS : INTERVAL_MS);
+  }
+
+  #recordDuration(tookMs: number): void {
+    this.#tookMs = Math.round(tookMs);
+    this.#slowProbes = tookMs > SLOW_MS ? this.#slowProbes + 1 : 0;
+    if (this.#slowProbes === SLOW_PROBES) this.options.events.tooSlow?.(this.#tookMs);
   }
 
   #recordObstacle(obstacle: string | undefined): void {

@@ -24,7 +24,7 @@ const READ_LEASE = `select token, extract(epoch from expires_at - clock_timestam
 export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
   readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'fault'>;
-  readonly probe: Pick<CommitProbe, 'stall' | 'obstacle'>;
+  readonly probe: Pick<CommitProbe, 'stall' | 'obstacle' | 'slowMs'>;
   readonly primaries: Pick<PrimaryMonitor, 'startDelay'>;
   /** Returns why advisory locks cannot be taken. Set, like `lockKeys`, only if leases also take advisory locks. */
   readonly lockFault: (() => string | undefined) | undefined;
@@ -88,6 +88,7 @@ export class DatabaseNode implements StoreNodes {
         clockOffsetMs: undefined,
         roundTripMs: undefined,
         commitStall: isConnected ? probe.stall : undefined,
+        slowCommitMs: probe.slowMs,
       },
     ];
   }

@@ -270,7 +270,13 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
   {
     id: 'postgres-suspended-extension',
     title: 'that limit includes the time for which the server was suspended',
-    edits: [{ file: HEARTBEAT, original: 'upperBoundMs(this.options.sinceBootMs())', replacement: 'latestMs(this.options.clock.nowMs())' }],
+    edits: [
+      {
+        file: HEARTBEAT,
+        original: 'upperBoundMs(this.options.sinceBootMs())',
+        replacement: 'latestMs(this.options.clock.nowMs())',
+      },
+    ],
     tests: DATA_LOSS,
     test: 'gets its whole TTL from a server that was just suspended (S3)',
   },
@@ -296,13 +302,21 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
   {
     id: 'postgres-new-server',
     title: 'a new server grants only after it has checked every host',
-    edits: [{ file: `${STORE}/failover/host-probe.ts`, original: 'hasResult = false', replacement: 'hasResult = true' }],
+    edits: [
+      { file: `${STORE}/failover/host-probe.ts`, original: 'hasResult = false', replacement: 'hasResult = true' },
+    ],
     test: 'gets extensions but no grant from a new server, until every host has answered (S1)',
   },
   {
     id: 'postgres-ended-session',
     title: 'an answer from an ended session grants no advisory lock',
-    edits: [{ file: `${STORE}/advisory/session-locks.ts`, original: 'if (connection.isOver)', replacement: 'if (false as boolean)' }],
+    edits: [
+      {
+        file: `${STORE}/advisory/session-locks.ts`,
+        original: 'if (connection.isOver)',
+        replacement: 'if (false as boolean)',
+      },
+    ],
     test: 'are not granted by an answer that arrives with the end of its session (S1)',
   },
 ];
