@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { RELEASES, V0_10 } from '#support/releases.js';
+import { itWith, RELEASES, V0_10 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -115,7 +115,7 @@ describe('the PostgreSQL store schema', () => {
     });
   }
 
-  it('keeps the token bound of a pause that is running at the upgrade (S2)', async () => {
+  itWith(V0_10, 'keeps the token bound of a pause that is running at the upgrade (S2)', async () => {
     await install(V0_10);
     await sql(`select holdfast.count_commit('old', 1, 0, 1);
       update holdfast.state set resumes_at = now() + interval '1 day'`);
@@ -126,10 +126,10 @@ describe('the PostgreSQL store schema', () => {
   const FUNCTIONS = 'grant usage on schema holdfast to ROLE; grant execute on function holdfast.acquire to ROLE';
   for (const [role, privileges] of Object.entries({
     granted: 'grant usage on schema holdfast to ROLE; grant all on all tables in schema holdfast to ROLE',
-    owning: 'alter schema holdfast owner to ROLE; alter table holdfast.leases owner to ROLE',
+    owner: 'alter schema holdfast owner to ROLE; alter table holdfast.leases owner to ROLE',
     global: `grant pg_read_all_data, pg_write_all_data to ROLE; ${FUNCTIONS}`,
   })) {
-    it(`gives a role with ${role} access to the tables what servers need, where functions need a grant`, async () => {
+    itWith(V0_10, `gives the functions that servers need to a role with ${role} access to the tables`, async () => {
       await sql('alter default privileges revoke execute on functions from public');
       await install(V0_10);
       const user = `${role}_role`;
@@ -145,7 +145,7 @@ describe('the PostgreSQL store schema', () => {
     });
   }
 
-  it('is upgraded from 0.10.0 during a dump, while a script that has to wait gives up', async () => {
+  itWith(V0_10, 'is upgraded from 0.10.0 during a dump, while a script that has to wait gives up', async () => {
     await install(V0_10);
     const tables = await sql(`select 'holdfast.' || tablename as name from pg_tables where schemaname = 'holdfast'`);
     const dump = await database.server.client(database.name);
