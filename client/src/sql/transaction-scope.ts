@@ -1,3 +1,4 @@
+import { OpenCursors } from './open-cursors.js';
 import { raising, splitStatements } from './sql-text.js';
 
 /** A cheap first test, so that most queries need not be split into statements. */
@@ -13,6 +14,13 @@ const REFUSAL = raising(
     'Nest one transaction at a time, with BEGIN and COMMIT as separate queries',
 );
 
+/** The options of a query, or an object that runs the query itself, such as a cursor. */
+interface Query {
+  readonly text?: string;
+  readonly callback?: unknown;
+  handleError?(error: Error): void;
+}
+
 /**
  * Wraps the pg client that the application's callback gets in a transaction that Holdfast commits. The work must commit
  * together with its idempotency record or fencing check. So a nested transaction becomes a savepoint, any other commit
@@ -21,8 +29,10 @@ const REFUSAL = raising(
 export class TransactionScope<Client extends { query(text: string): unknown }> {
   /** The client to pass to the application. */
   readonly client: Client;
+  readonly cursors = new OpenCursors();
   #isNested = false;
   #isOpen = true;
+  #isCancelled = false;
 
   constructor(private readonly connection: Client) {
     const query = this.#query.bind(this);
@@ -44,13 +54,28 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     return wasOpen;
   }
 
-  #query(query: string | { readonly text?: string; readonly callback?: unknown }, ...rest: unknown[]): unknown {
+  /** Like `close`, for work that is still running. */
+  cancel(): void {
+    this.#isCancelled = true;
+    this.close();
+  }
+
+  #query(query: string | Query, ...rest: unknown[]): unknown {
+    const sent = this.#isOpen ? this.#send(query, rest) : refuse(Object(query), rest);
+    // Without a listener, the error of a refused stream would end the process.
+    if (this.#isCancelled) Object(sent).on?.('error', () => undefined);
+    if (!(sent instanceof Promise)) return sent;
+    const result: Promise<unknown> = sent.catch((error: unknown) => {
+      // A cancellation fails all pending queries, but work that awaits them in turn handles only the first failure.
+      if (this.#isCancelled) result.catch(() => undefined);
+      throw error;
+    });
+    return result;
+  }
+
+  #send(query: string | Query, rest: readonly unknown[]): unknown {
     const { text = '', callback } = typeof query === 'string' ? { text: query, callback: undefined } : query;
-    if (!this.#isOpen) {
-      const error = new Error('transaction already ended: await every query before the work returns or rolls back');
-      const done = [...rest, callback].find((argument) => typeof argument === 'function');
-      return done === undefined ? Promise.reject(error) : queueMicrotask(() => done(error));
-    }
+    if (typeof query !== 'string') this.cursors.add(query);
     const rewritten = KEYWORD.test(text) ? this.#rewrite(text) : text;
     const replacement = typeof query === 'string' ? rewritten : { text: rewritten, callback };
     return Reflect.apply(this.connection.query, this.connection, [rewritten === text ? query : replacement, ...rest]);
@@ -76,4 +101,14 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     // `begin[1]` has the modes that follow BEGIN, such as an isolation level.
     return begin[1] === undefined ? SAVEPOINT : `set transaction${begin[1]}; ${SAVEPOINT}`;
   }
+}
+
+/** Fails a query as pg would: through its callback, through the query object, or as a promise. */
+function refuse(query: Query, rest: readonly unknown[]): unknown {
+  const error = new Error('transaction already ended: await every query before the work returns or rolls back');
+  const done = [...rest, query.callback].find((argument) => typeof argument === 'function');
+  const fail = done ?? query.handleError?.bind(query);
+  if (fail === undefined) return Promise.reject(error);
+  queueMicrotask(() => fail(error));
+  return query.handleError && query;
 }

@@ -1,6 +1,8 @@
 import { throwIfAborted } from '../arguments/validation.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
+import { SystemClock } from '../runtime/system-clock.js';
 import { Cancellation } from './cancellation.js';
+import { beginWithConnectionCheck } from './connection-check.js';
 import { type Database, run } from './database.js';
 import { connectUnlessAborted, interrupt } from './interrupt.js';
 import { adapterError, isConnectionLoss, sqlState, staleError } from './sql-error.js';
@@ -10,6 +12,7 @@ const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] a
 /** Lets Holdfast's SQL functions tell a transaction from autocommit. */
 const MARK = "set local holdfast.guard = 'on'";
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+const CLOCK = new SystemClock();
 
 /** Options of a transaction that completes an idempotent operation. */
 export interface TransactionOptions {
@@ -77,21 +80,25 @@ export async function inTransaction<Client extends PooledClient, Result>(
   const scope = new TransactionScope(client);
   let isBroken = false;
   // The next statement reports a lost connection. Without a listener, pg's event would end the process.
-  const ignore = (): void => undefined;
-  client.on?.('error', ignore);
+  const onLoss = (error: Error): void => void CLOCK.atTurnEnd(() => scope.cursors.fail(error));
+  client.on?.('error', onLoss);
   const release = (isReusable: boolean): void => {
     client.release(!isReusable);
-    client.off?.('error', ignore);
+    client.off?.('error', onLoss);
+    if (!isReusable) onLoss(new Error('Connection terminated'));
   };
   // A cancellation frees the connection at once, even if the work is waiting for something else.
   const cancellation = new Cancellation(() => {
-    scope.close();
+    scope.cancel();
     interrupt(client).then(release, () => release(false));
   });
   const transaction: ManagedTransaction = { isCommitted: false, completions: [], cancellation };
   try {
     cancellation.watch(options.signal);
-    const opened = await runTogether(client, [...begin, ...opening()]);
+    const opened = await beginWithConnectionCheck(pool, begin, opening(), (statements) => {
+      cancellation.throwIfCancelled();
+      return runTogether(client, statements);
+    });
     cancellation.throwIfCancelled();
     MANAGED.set(scope.client, transaction);
     const result = await work(scope.client, transaction, opened);
@@ -104,13 +111,14 @@ export async function inTransaction<Client extends PooledClient, Result>(
     return result;
   } catch (error) {
     cancellation.throwIfCancelled();
-    cancellation.disable();
     scope.close();
+    // The signal can still end this wait, which lasts forever behind a cursor that the work has left open.
     await client.query('rollback').then(undefined, () => {
       isBroken = true;
     });
     throw error;
   } finally {
+    cancellation.disable();
     MANAGED.delete(scope.client);
     if (!cancellation.isCancelled) release(!isBroken);
   }

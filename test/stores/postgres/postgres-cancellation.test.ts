@@ -1,4 +1,6 @@
 import { getEventListeners } from 'node:events';
+import { Writable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
 import { type Client, connect } from '@holdfast/client';
 import {
   fence,
@@ -10,6 +12,7 @@ import {
 } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
+import QueryStream from 'pg-query-stream';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { errorOf } from '#support/postgres/ledger.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
@@ -90,7 +93,7 @@ describe('a cancelled transaction', () => {
       abort();
       expect(await error).to.equal(REASON);
       await waiters(0);
-      expect(await backend(), 'the backend after a cancel request').not.to.equal(first);
+      expect(await backend(), 'the backend after the cancellation').not.to.equal(first);
     });
     await transaction(through, insert);
     expect(await count('entries')).to.equal(1);
@@ -155,6 +158,79 @@ describe('a cancelled transaction', () => {
       await proxy.stop();
     }
   });
+
+  const SERIES = 'select generate_series(1, 1000)';
+  const READERS: Record<string, Work> = {
+    'a query stream': async (tx) => {
+      for await (const _ of tx.query(new QueryStream('select generate_series(1, 1e12)'))) abort();
+    },
+    'a stream whose consumer is stuck': (tx) =>
+      pipeline(tx.query(new QueryStream(SERIES)), new Writable({ objectMode: true, write: abort })),
+    'a stream that starts after the abort': (tx) => {
+      abort();
+      return tx.query(new QueryStream(SERIES)).toArray();
+    },
+    'the close of a cursor': async (tx) => {
+      const { cursor } = new QueryStream(SERIES);
+      await tx.query(cursor);
+      await cursor.read(1);
+      abort();
+      await eventually(PATIENCE_MS, 'the end of the connection', () => pool.totalCount === 0 || undefined);
+      await cursor.read(1).finally(() => cursor.close());
+    },
+    'the last rows of a cursor': async (tx) => {
+      const { cursor } = new QueryStream('select pg_sleep(0.15)');
+      await tx.query(cursor);
+      await Promise.all([cursor.read(2), abort()]);
+    },
+    'the rollback behind an open cursor': async (tx) => {
+      tx.query(new QueryStream(SERIES));
+      setImmediate(abort);
+      throw REASON;
+    },
+  };
+  for (const [name, work] of Object.entries(READERS)) {
+    it(`stops waiting for ${name}`, async () => {
+      expect(await errorOf(fencedTransaction(pool, LEASE, work, { signal }))).to.equal(REASON);
+      await fencedTransaction(pool, LEASE, insert);
+    });
+  }
+
+  it('fails all queries of a pipeline, and settles only after its work', async () => {
+    const options = { connectionString: database.url, pipeline: true };
+    const pipelined = new pg.Pool(options);
+    let hasEnded = false;
+    const work: Work = async (tx) => {
+      const [first] = [1, 2, 3].map(() => tx.query('select pg_sleep(600)'));
+      abort();
+      await errorOf(first);
+      await fencedTransaction(others, LEASE, insert);
+      hasEnded = true;
+    };
+    expect(await errorOf(fencedTransaction(pipelined, LEASE, work, { signal }))).to.equal(REASON);
+    expect([hasEnded, pipelined.totalCount]).to.deep.equal([true, 0]);
+  });
+
+  for (const [what, setting, interval] of [
+    ['has', 'interval = ', '250ms'],
+    ['lacks', 'interval_unknown = ', '0'],
+    ['refuses', 'interval = -', '0'],
+  ]) {
+    it(`can begin where PostgreSQL ${what} the check of the connection`, async () => {
+      const connect = async () => {
+        const connection = await pool.connect();
+        const query = (text: string) => connection.query(text.replace('interval = ', setting));
+        return { query, release: connection.release };
+      };
+      const shown = async (tx: Awaited<ReturnType<typeof connect>>) =>
+        (await tx.query('show client_connection_check_interval')).rows[0].client_connection_check_interval;
+      expect(await fencedTransaction({ connect }, LEASE, shown)).to.equal(interval);
+      const own = await connect();
+      await own.query('begin');
+      const inOwn = fence(own, LEASE).then(() => shown(own));
+      expect(await inOwn.finally(() => own.release(true))).to.equal(interval);
+    });
+  }
 
   it('returns a connection that was still being opened', async () => {
     const error = errorOf(fencedTransaction(pool, LEASE, insert, { signal }));
