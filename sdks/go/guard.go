@@ -50,6 +50,11 @@ const (
 	maxTimeout  = math.MaxInt32 * time.Millisecond
 )
 
+// connectionCheck makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before version 14, and
+// refuses it on Windows.
+const connectionCheck = "do 'begin set local client_connection_check_interval = 250; " +
+	"exception when others then null; end'"
+
 // timeouts are settings of PostgreSQL for the rest of a transaction.
 type timeouts []struct {
 	setting string
@@ -75,8 +80,8 @@ func (l *Lease) FenceWithin(ctx context.Context, tx Tx, limit time.Duration) err
 	return l.guardTerms().fence(ctx, tx, limit)
 }
 
-// FenceSequencer is like Lease.Fence, for a service that has received a lease's Sequencer. It needs no client. What
-// CheckSequencer refuses is refused before any SQL.
+// FenceSequencer is like Lease.Fence, for a service that has received a lease's Sequencer. It needs no client. A
+// sequencer that is not for what is protected is refused before any SQL, as in CheckSequencer and CheckPermits.
 func FenceSequencer(ctx context.Context, tx Tx, sequencer string, protected Protected) error {
 	h, err := readSequencer(sequencer, protected)
 	if err != nil {
@@ -116,7 +121,8 @@ func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error
 		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
 	}
 	wait := waitFactor * shorter(longer(limit, h.ttl), maxTimeout)
-	err := h.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
+	err := h.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}},
+		connectionCheck)
 	if err == nil {
 		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
 	}
@@ -128,7 +134,7 @@ func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error
 		`outlasted the wait of at most %v. See "A blocked guard" in the runbook`, strings.Join(h.names, ", "), wait)}
 }
 
-func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts) error {
+func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts, settings ...string) error {
 	if h.shared {
 		return newError(ErrRefused, "a shared lease guards no writes: others hold it too; use an exclusive lease")
 	}
@@ -149,9 +155,11 @@ func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts) error {
 			rows = append(rows, fmt.Sprintf("%s (permit %d)", name, slot))
 		}
 	}
-	// The second statement sees this setting only inside a transaction. Sent together, the two would form one.
-	if _, err := tx.ExecContext(ctx, "set local holdfast.guard = 'on'"); err != nil {
-		return err
+	// The guard sees the first setting only inside a transaction. Sent together, the two would form one.
+	for _, setting := range append([]string{"set local holdfast.guard = 'on'"}, settings...) {
+		if _, err := tx.ExecContext(ctx, setting); err != nil {
+			return err
+		}
 	}
 	if err := setTimeouts(ctx, tx, limits); err != nil {
 		return err

@@ -21,9 +21,15 @@ const (
 	maxSequencerTTL = time.Minute
 )
 
-// Protected says what the receiver of a sequencer protects.
+// Protected says what the receiver of a sequencer protects. Set either Locks or Semaphore.
 type Protected struct {
-	// Names are the locks, or the semaphore, that the sender must hold. At least one is required.
+	// Locks are the locks that the sender must hold. A permit of a semaphore with such a name is refused.
+	Locks []string
+	// Semaphore is the semaphore of which the sender must hold permits. A lock with that name is refused.
+	Semaphore string
+	// Names accepts both a lock and a permit, although neither fences the other.
+	//
+	// Deprecated: Use Locks or Semaphore.
 	Names []string
 	// Namespace is the namespace of the names. Empty means "default".
 	Namespace string
@@ -52,13 +58,43 @@ func (l *Lease) Sequencer() (string, error) {
 	return l.guardTerms().sequencer(), nil
 }
 
-// CheckSequencer checks that a sequencer comes from an exclusive lease on the protected names, and returns its fencing
+// CheckSequencer checks that a sequencer comes from an exclusive lease on the protected locks, and returns its fencing
 // token. Only your store can tell whether that token is stale. For PostgreSQL, call FenceSequencer instead.
 //
-// The error matches ErrRefused if the sequencer is malformed, is a reader's, or has other names or another namespace.
+// The error matches ErrRefused if the sequencer is malformed, is a reader's, or is not for what is protected.
 func CheckSequencer(sequencer string, protected Protected) (uint64, error) {
+	if protected.Semaphore != "" {
+		return 0, newError(ErrRefused, "invalid Semaphore: call CheckPermits, which also returns the slots")
+	}
 	h, err := readSequencer(sequencer, protected)
 	return h.token, err
+}
+
+// CheckPermits is like CheckSequencer, for a protected Semaphore. Tokens rise only within a slot, so compare the token
+// for each of the slots.
+func CheckPermits(sequencer string, protected Protected) (token uint64, slots []int, err error) {
+	if protected.Semaphore == "" {
+		return 0, nil, newError(ErrRefused, "invalid Semaphore: give its name, or call CheckSequencer for a lock")
+	}
+	h, err := readSequencer(sequencer, protected)
+	return h.token, h.slots, err
+}
+
+// names returns nothing unless exactly one field says what is protected.
+func (p Protected) names() []string {
+	switch {
+	case p.Semaphore == "" && len(p.Names) == 0:
+		return p.Locks
+	case p.Semaphore == "" && len(p.Locks) == 0:
+		return p.Names
+	case len(p.Locks) == 0 && len(p.Names) == 0:
+		return []string{p.Semaphore}
+	}
+	return nil
+}
+
+func isSequencer(text string) bool {
+	return len(text) <= maxSequencerLength && sequencerFormat.MatchString(text)
 }
 
 func (l *Lease) guardTerms() guardTerms {
@@ -90,17 +126,17 @@ func readSequencer(text string, protected Protected) (guardTerms, error) {
 	}
 	const malformed = "it is malformed; pass the whole text of Lease.Sequencer"
 	switch {
-	case len(protected.Names) == 0:
-		return guardTerms{}, newError(ErrRefused, "invalid Names: give the lock or semaphore that the sender must hold")
+	case len(protected.names()) == 0:
+		return guardTerms{}, newError(ErrRefused, "invalid Protected: set either Locks or Semaphore")
 	case text == "":
 		return refuse("it is empty; the holder must send Lease.Sequencer")
-	case len(text) > maxSequencerLength || !sequencerFormat.MatchString(text):
+	case !isSequencer(text):
 		return refuse(malformed)
 	}
 	fields := strings.Split(text, ".")
 	space, mode, digits, ttlMs, slots, held := fields[1], fields[2], fields[3], fields[4], fields[5], fields[6]
 	token, err := strconv.ParseUint(digits, 10, 63)
-	h := guardTerms{namespace: namespaceOrDefault(protected.Namespace), names: protected.Names, token: token}
+	h := guardTerms{namespace: namespaceOrDefault(protected.Namespace), names: protected.names(), token: token}
 	switch {
 	case err != nil:
 		return refuse(malformed)
@@ -108,6 +144,10 @@ func readSequencer(text string, protected Protected) (guardTerms, error) {
 		return refuse("a shared lease guards no writes; use an exclusive lease")
 	case space != base64URL(h.namespace):
 		return refuse("its namespace is not %q", h.namespace)
+	case len(protected.Locks) > 0 && slots != "":
+		return refuse("it is for permits of a semaphore, not for a lock")
+	case protected.Semaphore != "" && slots == "":
+		return refuse("it is for a lock, not for permits of a semaphore")
 	}
 	for _, name := range h.names {
 		if !strings.Contains("~"+held+"~", "~"+base64URL(name)+"~") {

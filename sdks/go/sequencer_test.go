@@ -69,3 +69,22 @@ func TestOnlyAHeldLeaseHasASequencer(t *testing.T) {
 	_, err = lease.Sequencer()
 	expect(t, err, ErrReleased)
 }
+
+func TestAReceiverRefusesTheOtherKind(t *testing.T) {
+	const lock, permits = "hfs1.ZGVmYXVsdA.x.7.30000..YQ.end", "hfs1.ZGVmYXVsdA.x.7.30000.0~3.YQ.end"
+	ofLock, ofSemaphore := Protected{Locks: []string{"a"}}, Protected{Semaphore: "a"}
+	if token, err := CheckSequencer(lock, ofLock); token != 7 {
+		t.Error(token, err)
+	}
+	if token, slots, err := CheckPermits(permits, ofSemaphore); token != 7 || !reflect.DeepEqual(slots, []int{0, 3}) {
+		t.Error(token, slots, err)
+	}
+	expect(t, FenceSequencer(context.Background(), nil, permits, ofLock), ErrRefused)
+	expect(t, FenceSequencer(context.Background(), nil, lock, ofSemaphore), ErrRefused)
+	_, err := CheckSequencer(permits, ofSemaphore)
+	expect(t, err, ErrRefused)
+	_, _, err = CheckPermits(lock, ofLock)
+	expect(t, err, ErrRefused)
+	_, err = CheckSequencer(lock, Protected{Locks: []string{"a"}, Names: []string{"b"}})
+	expect(t, err, ErrRefused)
+}

@@ -2,10 +2,18 @@
 import { InvalidArgumentError } from '../errors.js';
 import { invalid, show } from './validation.js';
 
-/** What the receiver of a sequencer protects. */
+/** What the receiver of a sequencer protects. Give either `lock` or `semaphore`. */
 export interface SequencerOptions {
-  /** The lock or semaphore that the sender must hold, or several locks. */
-  readonly name: string | readonly string[];
+  /** The lock that the sender must hold, or several. A permit of a semaphore with that name is refused. */
+  readonly lock?: string | readonly string[] | undefined;
+  /** The semaphore of which the sender must hold permits. A lock with that name is refused. */
+  readonly semaphore?: string | undefined;
+  /**
+   * Accepts both a lock and a permit with this name, although neither fences the other.
+   *
+   * @deprecated Use `lock` or `semaphore`.
+   */
+  readonly name?: string | readonly string[] | undefined;
   /** The namespace of the names. Default: `default`. */
   readonly namespace?: string | undefined;
 }
@@ -46,11 +54,18 @@ export function isSequencer(value: unknown): value is string {
   return typeof value === 'string' && value.length <= MAX_LENGTH && FORMAT.test(value);
 }
 
+/** Lists the options by which a receiver has said what it protects. */
+export function kindsOf(options: SequencerOptions): readonly ('lock' | 'semaphore' | 'name')[] {
+  return (['lock', 'semaphore', 'name'] as const).filter((kind) => options[kind] !== undefined);
+}
+
 /** Checks a sequencer, and returns its grant with only the receiver's names and with a capped TTL. */
-export function readSequencer(text: unknown, name: unknown, namespace = 'default'): Grant {
+export function readSequencer(text: unknown, options: SequencerOptions): Grant {
+  const [kind = 'name', another] = kindsOf(options);
+  const { [kind]: name, namespace = 'default' } = options;
   const names: unknown[] = [name].flat();
-  if (names.length === 0 || !names.every((each) => typeof each === 'string')) {
-    throw invalid('name', name, 'the lock or semaphore that the sender of the sequencer must hold, or a list of locks');
+  if (another !== undefined || names.length === 0 || !names.every((each) => typeof each === 'string')) {
+    throw invalid(kind, name, 'what the sender of the sequencer must hold, in either the option `lock` or `semaphore`');
   }
   if (!text) throw refusal('it is empty; the holder must send lease.sequencer');
   const [, space, mode, digits = '0', ttlMs, slots, held = ''] = (isSequencer(text) && FORMAT.exec(text)) || [];
@@ -60,6 +75,8 @@ export function readSequencer(text: unknown, name: unknown, namespace = 'default
   if (space !== base64url(namespace)) throw refusal(`its namespace is not ${show(namespace)}`);
   const missing = names.find((each) => !held.split('~').includes(base64url(each)));
   if (missing !== undefined) throw refusal(`its lease does not hold ${show(missing)}`);
+  if (kind === 'lock' && slots !== undefined) throw refusal('it is for permits of a semaphore, not for a lock');
+  if (kind === 'semaphore' && slots === undefined) throw refusal('it is for a lock, not for permits of a semaphore');
   return {
     namespace,
     mode: 'exclusive',
@@ -70,14 +87,21 @@ export function readSequencer(text: unknown, name: unknown, namespace = 'default
   };
 }
 
+/** Checks the sequencer of permits. Tokens rise only within a slot, so compare the token for each of the slots. */
+export function checkSequencer(
+  sequencer: string,
+  options: SequencerOptions & { readonly semaphore: string },
+): { readonly token: bigint; readonly slots: readonly number[] };
 /**
  * Checks that a sequencer comes from an exclusive lease on the given names, and returns its fencing token. Only your
  * store can tell whether that token is stale. For PostgreSQL, pass the sequencer to `fence` instead.
  *
- * @throws InvalidArgumentError if the sequencer is malformed, is a reader's, or has other names or another namespace.
+ * @throws InvalidArgumentError if the sequencer is malformed, is a reader's, or is not for what `options` names.
  */
-export function checkSequencer(sequencer: string, options: SequencerOptions): bigint {
-  return readSequencer(sequencer, options?.name, options?.namespace).token;
+export function checkSequencer(sequencer: string, options: SequencerOptions): bigint;
+export function checkSequencer(sequencer: string, options: SequencerOptions): bigint | Pick<Grant, 'token' | 'slots'> {
+  const { token, slots } = readSequencer(sequencer, options ?? {});
+  return options.semaphore === undefined ? token : { token, slots };
 }
 
 /** The message never quotes the value, which may be a secret that was sent by mistake. */

@@ -1,8 +1,9 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
-import { readSequencer } from '../arguments/sequencer.js';
+import { kindsOf, readSequencer, type SequencerOptions } from '../arguments/sequencer.js';
 import { checkSignal, throwIfAborted } from '../arguments/validation.js';
 import { InvalidArgumentError, UnavailableError } from '../errors.js';
 import { SystemClock } from '../runtime/system-clock.js';
+import { OPTIONAL_CONNECTION_CHECK } from '../sql/connection-check.js';
 import { callVerified, type Database, installSchema, run } from '../sql/database.js';
 import { sqlState, staleError } from '../sql/sql-error.js';
 import { textLiteral } from '../sql/sql-text.js';
@@ -40,9 +41,7 @@ export interface GuardOptions extends TransactionOptions {
 }
 
 /** Options of `fence` and `fencedTransaction`. */
-export interface FenceOptions extends GuardOptions {
-  /** The lock or semaphore that the sender of a sequencer must hold, or several locks. Required with a sequencer. */
-  readonly name?: string | readonly string[] | undefined;
+export interface FenceOptions extends GuardOptions, Omit<SequencerOptions, 'namespace'> {
   /**
    * Ends the transaction when a statement, a pause between two, or a pause in reading rows takes longer. Default: the
    * lease's TTL, and at most a minute for a sequencer. Tokens in a `Map` have no TTL, so pass this with them.
@@ -69,7 +68,7 @@ const WAIT_FACTOR = 3;
  * Other guarded transactions on the same names wait until this one ends. If this process freezes, PostgreSQL ends the
  * transaction after `withinMs`.
  *
- * `lease` may also be the `sequencer` that another service has sent. The option `name` then says what it must hold.
+ * `lease` may also be the `sequencer` that another service has sent. `lock` or `semaphore` says what it must hold.
  *
  * `signal` cancels a transaction that Holdfast commits, such as that of `postgresOnce`. In your own transaction, it is
  * only checked before and after the wait.
@@ -83,7 +82,9 @@ export async function fence(database: Database, lease: Fence | string, options: 
   const managed = managedTransaction(database);
   if (managed === undefined) throwIfAborted(options.signal);
   else managed.cancellation.watch(checkSignal(options.signal));
-  await passGuard(database, held, { ...options, namespace, withinMs: undefined }, limitsOf(held, options)).finally(() =>
+  const limits = limitsOf(held, options);
+  const before = managed === undefined ? [...limits.before, OPTIONAL_CONNECTION_CHECK] : limits.before;
+  await passGuard(database, held, { ...options, namespace, withinMs: undefined }, { ...limits, before }).finally(() =>
     managed?.cancellation.throwIfCancelled(),
   );
   if (managed === undefined) throwIfAborted(options.signal);
@@ -126,13 +127,13 @@ export async function guardedTransaction<Client extends PooledClient, Result>(
   return await runGuarded(pool, fence, work, options, NO_LIMITS);
 }
 
-/** Reads a sequencer as a lease. With `name`, any value counts as a sequencer, so that none can avoid the check. */
+/** Reads a sequencer as a lease. With a receiver's option, any value counts as one, so that none avoids the check. */
 function resolveFence(
   lease: Fence | string,
-  { name, namespace }: FenceOptions,
+  options: FenceOptions,
 ): { readonly held: Fence; readonly namespace: string | undefined } {
-  if (typeof lease === 'object' && name === undefined) return { held: lease, namespace };
-  const grant = readSequencer(lease, name, namespace);
+  if (typeof lease === 'object' && kindsOf(options).length === 0) return { held: lease, namespace: options.namespace };
+  const grant = readSequencer(lease, options);
   return { held: { ...grant, slot: grant.slots[0] }, namespace: grant.namespace };
 }
 

@@ -250,7 +250,14 @@ class Fence(unittest.TestCase):
         with self.client.lock("sent", ttl=20) as lease:
             for name, transaction in TRANSACTIONS.items():
                 with self.subTest(name):
-                    self.assertEqual(transaction(lease.sequencer, name="sent"), [20_000] * 3)
+                    self.assertEqual(transaction(lease.sequencer, lock="sent"), [20_000] * 3)
+
+    def test_the_backend_watches_its_socket_where_it_can(self):
+        refusing = mock.Mock(execute=lambda text: self.database.execute(text.replace("interval = ", "interval = -")))
+        for cursor, interval in ((self.database, "250ms"), (refusing, "0")):
+            with self.database.transaction():
+                fence(cursor, {"a": 1}, within=PATIENCE)
+                self.assertEqual(self.database.execute("show client_connection_check_interval").fetchone(), (interval,))
 
     def test_a_cancelled_task_leaves_the_guard_and_so_does_its_backend(self):
         waiting = "select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"

@@ -3,7 +3,7 @@ import unittest
 from pathlib import Path
 
 import holdfast
-from holdfast._sequencer import Grant, format_sequencer, read_sequencer
+from holdfast._sequencer import Grant, Protected, format_sequencer, read_sequencer
 from holdfast.postgres import fence
 from support import SERVER
 
@@ -21,7 +21,8 @@ class Sequencer(unittest.TestCase):
         for vector in VECTORS["written"]:
             self.assertEqual(format_sequencer(grant_of(vector)), vector["text"])
         for vector in VECTORS["accepted"]:
-            self.assertEqual(read_sequencer(vector["text"], vector["names"], vector["namespace"]), grant_of(vector))
+            protected = Protected(name=vector["names"])
+            self.assertEqual(read_sequencer(vector["text"], protected, vector["namespace"]), grant_of(vector))
 
     def test_a_bad_value_is_refused_before_any_sql(self):
         for vector in VECTORS["refused"]:
@@ -33,6 +34,15 @@ class Sequencer(unittest.TestCase):
             for bad in (None, text.replace(".end", f"~{'A' * 24_576}.end"), *(text[:n] for n in range(len(text)))):
                 with self.assertRaisesRegex(ValueError, "invalid sequencer"):
                     fence(None, bad, name=vector["names"], namespace=vector["namespace"])
+
+    def test_a_receiver_refuses_the_other_kind(self):
+        lock, permits = "hfs1.ZGVmYXVsdA.x.7.30000..YQ.end", "hfs1.ZGVmYXVsdA.x.7.30000.0~3.YQ.end"
+        self.assertEqual(holdfast.check_sequencer(lock, lock="a"), 7)
+        self.assertEqual(holdfast.check_sequencer(permits, semaphore="a"), (7, [0, 3]))
+        self.assertRaisesRegex(ValueError, "not for a lock", fence, None, permits, lock="a")
+        self.assertRaisesRegex(ValueError, "not for permits", fence, None, lock, semaphore="a")
+        self.assertRaisesRegex(ValueError, "malformed", fence, None, {"a": 7}, lock="a")
+        self.assertRaisesRegex(TypeError, "either", fence, None, lock, lock="a", semaphore="a")
 
     def test_only_a_held_lease_has_one(self):
         with holdfast.Client(SERVER, namespace="shop") as client:

@@ -34,7 +34,7 @@ describe('a sequencer', () => {
     for (const vector of VECTORS.written) expect(formatSequencer(grantOf(vector))).to.equal(vector.text);
     for (const vector of VECTORS.accepted) {
       const { names, namespace, text, token } = vector;
-      expect(readSequencer(text, names, namespace)).to.deep.equal(grantOf(vector));
+      expect(readSequencer(text, { name: names, namespace })).to.deep.equal(grantOf(vector));
       expect(checkSequencer(text, { name: names, namespace })).to.equal(BigInt(token));
     }
   });
@@ -58,6 +58,20 @@ describe('a sequencer', () => {
         expect(await rejectionOf(fence(never, bad as string, { name, namespace }))).to.include({ field: 'sequencer' });
       }
     }
+  });
+
+  it('is refused by a receiver that protects the other kind', async () => {
+    const [lock, permits] = ['', '0~3'].map((slots) => `hfs1.ZGVmYXVsdA.x.7.30000.${slots}.YQ.end`);
+    expect(checkSequencer(lock, { lock: 'a' })).to.equal(7n);
+    expect(checkSequencer(permits, { semaphore: 'a' })).to.deep.equal({ token: 7n, slots: [0, 3] });
+    for (const [sent, options] of [
+      [permits, { lock: 'a' }],
+      [lock, { semaphore: 'a' }],
+      [new Map([['a', 7n]]), { lock: 'a' }],
+    ] as const) {
+      expect(await rejectionOf(fence(never, sent, options))).to.include({ field: 'sequencer' });
+    }
+    expect(() => checkSequencer(lock, { lock: 'a', semaphore: 'a' })).to.throw('either');
   });
 
   it('needs a receiver that names what it protects', async () => {

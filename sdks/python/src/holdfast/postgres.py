@@ -18,7 +18,7 @@ from ._errors import LeaseLostError, UnavailableError
 from ._future import OwnThread, new_queue
 from ._lease import BaseLease
 from ._loop import warn
-from ._sequencer import Grant, Names, read_sequencer
+from ._sequencer import Grant, Names, Protected, read_sequencer
 
 if sys.version_info >= (3, 13):
     from warnings import deprecated
@@ -126,6 +126,8 @@ $function$;
 # The guard sees this setting only inside a transaction, and refuses to run without it. It must be a
 # statement of its own: statements that are sent together share a transaction even in autocommit.
 MARK_TRANSACTION = "set local holdfast.guard = 'on'"
+# Makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before 14, and refuses it on Windows.
+CONNECTION_CHECK = "do 'begin set local client_connection_check_interval = 250; exception when others then null; end'"
 STALE = re.compile(r"fencing token (-?\d+) of .* is stale.*")
 ASYNC_CURSOR = "invalid cursor: it is asynchronous; await fence_async or guard_async instead"
 MAX_TIMEOUT_MS = 2**31 - 1
@@ -156,6 +158,8 @@ def fence(
     cursor: Cursor,
     lease: Fence | str,
     *,
+    lock: Names | None = None,
+    semaphore: str | None = None,
     name: Names | None = None,
     namespace: str | None = None,
     within: Duration | None = None,
@@ -168,26 +172,28 @@ def fence(
     `lease` may also be a dict of names with the tokens of their holder. `namespace` defaults to that of the lease. If
     the guard has seen a greater token, this raises `LeaseLostError`, and the transaction cannot commit.
 
-    `lease` may also be the `sequencer` that another service has sent. `name` then gives the locks or the semaphore that
-    it must hold in `namespace`, and `check_sequencer` says what is refused. Its TTL counts as at most a minute.
+    `lease` may also be the `sequencer` that another service has sent. `lock` or `semaphore` then says what it must hold
+    in `namespace`, and `check_sequencer` says what is refused. Its TTL counts as at most a minute.
 
     Other guarded transactions on the same names wait until this one ends. PostgreSQL ends it if a statement, a pause
     between two, or a pause in reading rows takes more than `within` seconds. The default is the lease's TTL, and a dict
     has none. If an earlier transaction outlasts three times the longer of the two, this raises `UnavailableError`.
     """
-    _guard(cursor, _fence_check(lease, name, namespace, within))
+    _guard(cursor, _fence_check(lease, Protected(lock, semaphore, name), namespace, within))
 
 
 async def fence_async(
     cursor: AsyncCursor,
     lease: Fence | str,
     *,
+    lock: Names | None = None,
+    semaphore: str | None = None,
     name: Names | None = None,
     namespace: str | None = None,
     within: Duration | None = None,
 ) -> None:
     """Like `fence`, for a cursor, connection or session whose `execute` is awaited."""
-    await _guard_async(cursor, _fence_check(lease, name, namespace, within))
+    await _guard_async(cursor, _fence_check(lease, Protected(lock, semaphore, name), namespace, within))
 
 
 @contextlib.contextmanager
@@ -195,12 +201,14 @@ def fenced(
     session: Any,
     lease: Fence | str,
     *,
+    lock: Names | None = None,
+    semaphore: str | None = None,
     name: Names | None = None,
     namespace: str | None = None,
     within: Duration | None = None,
 ) -> Iterator[None]:
     """Like `fence`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes."""
-    with _guarded(session, _fence_check(lease, name, namespace, within)):
+    with _guarded(session, _fence_check(lease, Protected(lock, semaphore, name), namespace, within)):
         yield
 
 
@@ -209,12 +217,14 @@ async def fenced_async(
     session: Any,
     lease: Fence | str,
     *,
+    lock: Names | None = None,
+    semaphore: str | None = None,
     name: Names | None = None,
     namespace: str | None = None,
     within: Duration | None = None,
 ) -> AsyncIterator[None]:
     """Like `fenced`, for an `AsyncSession`."""
-    async with _guarded_async(session, _fence_check(lease, name, namespace, within)):
+    async with _guarded_async(session, _fence_check(lease, Protected(lock, semaphore, name), namespace, within)):
         yield
 
 
@@ -336,11 +346,11 @@ def _statements(cursor: Any, check: _Check) -> Iterator[object]:
     yield from map(sqlalchemy.text, check.statements)
 
 
-def _fence_check(lease: Fence | str, name: Names | None, namespace: str | None, within: Duration | None) -> _Check:
+def _fence_check(lease: Fence | str, protected: Protected, namespace: str | None, within: Duration | None) -> _Check:
     held: Grant | Mapping[str, int]
-    # With `name`, any value counts as a sequencer, so that none can avoid the check.
-    if isinstance(lease, str) or name is not None:
-        held = read_sequencer(lease, name, namespace)
+    # With a receiver's option, any value counts as a sequencer, so that none can avoid the check.
+    if isinstance(lease, str) or protected != Protected():
+        held = read_sequencer(lease, protected, namespace)
     else:
         held = lease._grant() if isinstance(lease, BaseLease) else lease
     names, call = _pass_call(held, namespace)
@@ -352,7 +362,7 @@ def _fence_check(lease: Fence | str, name: Names | None, namespace: str | None, 
     # Only tcp_user_timeout ends a server process that is blocked in sending rows.
     before = _timeouts(limit, "idle_in_transaction_session_timeout", "tcp_user_timeout")
     before += _timeouts(wait, "statement_timeout")
-    return _Check(names, [*before, call, *_timeouts(limit, "statement_timeout")], wait)
+    return _Check(names, [*before, CONNECTION_CHECK, call, *_timeouts(limit, "statement_timeout")], wait)
 
 
 def _guard_check(fence: Fence, namespace: str | None, within: Duration | None) -> _Check:

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"flag"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,8 +90,8 @@ func TestGuard(t *testing.T) {
 
 // The second argument is the URL of a database with the guard's schema.
 func TestFence(t *testing.T) {
-	const limits = `select string_agg(setting, ' ') from pg_settings
-		where name in ('statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')`
+	const limits = `select string_agg(setting, ' ' order by name) from pg_settings where name in (
+		'client_connection_check_interval', 'statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')`
 	native, err := pgx.Connect(ctx, flag.Arg(1))
 	expect(t, err, nil)
 	db, err := sql.Open("pgx", flag.Arg(1))
@@ -138,10 +139,18 @@ func TestFence(t *testing.T) {
 	for _, transaction := range transactions {
 		shown, err := transaction(lease.Fence)
 		expect(t, err, nil)
-		expectText(t, shown, "20000 20000 20000")
+		expectText(t, shown, "250 20000 20000 20000")
 		shown, err = transaction(limited(7 * time.Second))
 		expect(t, err, nil)
-		expectText(t, shown, "7000 7000 7000")
+		expectText(t, shown, "250 7000 7000 7000")
+
+		// The fence also works where PostgreSQL refuses the check of the connection.
+		_, err = transaction(func(ctx context.Context, tx holdfast.Tx) error {
+			return lease.Fence(ctx, holdfast.Pgx(func(ctx context.Context, query string, _ ...any) (sql.Result, error) {
+				return tx.ExecContext(ctx, strings.Replace(query, "interval = ", "interval = -", 1))
+			}))
+		})
+		expect(t, err, nil)
 
 		blocker, err := db.Begin()
 		expect(t, err, nil)
@@ -163,7 +172,7 @@ func TestFence(t *testing.T) {
 			cancel()
 		}()
 		_, err = transaction(func(_ context.Context, tx holdfast.Tx) error {
-			return holdfast.FenceSequencer(cancelled, tx, sequencer, holdfast.Protected{Names: []string{"fence"}, Within: time.Hour})
+			return holdfast.FenceSequencer(cancelled, tx, sequencer, holdfast.Protected{Locks: []string{"fence"}, Within: time.Hour})
 		})
 		expect(t, err, context.Canceled)
 		awaitWaiters(t, db, 0)
