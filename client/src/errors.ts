@@ -207,7 +207,7 @@ export class ClientClosedError extends HoldfastError {
   }
 }
 
-/** `KEY_REUSED`: the idempotency key was used with another fingerprint. A new operation needs a new key. */
+/** `KEY_REUSED`: the idempotency key was used with another fingerprint. A new key would run the work again. */
 export class KeyReusedError extends HoldfastError {
   constructor(
     message: string,

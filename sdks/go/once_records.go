@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -50,6 +51,8 @@ func (r record) isFinished() bool { return r.State == stateDone || r.State == st
 type records struct {
 	client           *Client
 	key, fingerprint string
+	// sequencers are the fields of the request that are not compared, because a retry may come under a new lease.
+	sequencers []string
 	// retryFor is how long a call is repeated during an outage.
 	retryFor time.Duration
 	// writer is the key's lease during the write of an outcome.
@@ -64,7 +67,29 @@ func newRecords(client *Client, key string, request any) (r records, err error) 
 	if r.fingerprint, err = codec.FingerprintOf(request); err != nil {
 		return r, causedBy(err, ErrRefused, "invalid fingerprint")
 	}
+	var fields map[string]any
+	text, _ := json.Marshal(request)
+	// Only an object has fields.
+	_ = json.Unmarshal(text, &fields)
+	for name, field := range fields {
+		if value, ok := field.(string); ok && isSequencer(value) {
+			r.sequencers = append(r.sequencers, name)
+		}
+	}
 	return r, nil
+}
+
+// matches reports whether a stored fingerprint is that of the same request.
+func (r records) matches(stored string) bool {
+	var own, other map[string]string
+	if json.Unmarshal([]byte(r.fingerprint), &own) != nil || json.Unmarshal([]byte(stored), &other) != nil {
+		return stored == r.fingerprint
+	}
+	for _, name := range r.sequencers {
+		delete(own, name)
+		delete(other, name)
+	}
+	return reflect.DeepEqual(own, other)
 }
 
 // waiting returns a copy whose calls are repeated for at least wait.
@@ -96,9 +121,15 @@ func (r records) begin(ctx context.Context, lease *Lease, takeOver bool) (record
 	attempt := map[string]string{
 		"namespace": r.client.namespace, "key": r.key, "leaseId": lease.id, "token": strconv.FormatUint(lease.token, 10),
 	}
-	return r.read(ctx, "Begin", map[string]any{
+	known, err := r.read(ctx, "Begin", map[string]any{
 		"attempt": attempt, "fingerprint": r.fingerprint, "clientName": r.client.name, "takeOver": takeOver,
 	})
+	if known.State == "" || known.Fingerprint == r.fingerprint {
+		return known, err
+	}
+	// The store compares fingerprints as text, so begin again with the stored one.
+	r.fingerprint = known.Fingerprint
+	return r.begin(ctx, lease, takeOver)
 }
 
 // read returns the record in a response, or ErrKeyReused if the record has another fingerprint.
@@ -108,9 +139,9 @@ func (r records) read(ctx context.Context, method string, request any) (record, 
 		return record{}, err
 	}
 	known := response.Intent
-	if known.State != "" && known.Fingerprint != r.fingerprint {
-		return record{}, newError(ErrKeyReused, "%s was begun at %s with another fingerprint; new work needs a new key",
-			r.key, known.BegunAt)
+	if known.State != "" && !r.matches(known.Fingerprint) {
+		return record{}, newError(ErrKeyReused, "%s was begun at %s with another fingerprint; "+
+			"check the first request's outcome, because a new key would run the work again", r.key, known.BegunAt)
 	}
 	return known, nil
 }

@@ -9,6 +9,7 @@ import {
   ResultMissingError,
   UnavailableError,
 } from '../errors.js';
+import { KEY_REUSED_ADVICE } from '../once/intent.js';
 
 /** Why a request was not served, for a body of `application/problem+json`. */
 export interface Problem {
@@ -36,7 +37,7 @@ export const KEY_MALFORMED: Problem = {
 export function problemOf(error: unknown): Problem | undefined {
   if (error instanceof KeyReusedError) {
     const other = error.differs.length === 0 ? '' : `; these differ: ${error.differs.join(', ')}`;
-    const detail = `It was used first at ${error.begunAt.toISOString()} for another request${other}. New work needs a new key.`;
+    const detail = `It was used first at ${error.begunAt.toISOString()} for another request${other}; ${KEY_REUSED_ADVICE}.`;
     return { status: 422, title: 'Idempotency-Key is already used', detail };
   }
   if (error instanceof InProgressError && !isTransient(error)) {

@@ -1,4 +1,5 @@
 import canonicalize from 'canonicalize';
+import { isSequencer } from '../arguments/sequencer.js';
 import { invalid } from '../arguments/validation.js';
 import { digest } from './json-digest.js';
 import { type JsonNode, JsonSnapshot } from './json-snapshot.js';
@@ -18,6 +19,9 @@ type Format = keyof typeof HASH_LENGTH;
 /** The original format hashes a typed array as an object with a property per element. Longer ones cannot afford it. */
 const MAX_ENUMERATED = 4_096;
 
+/** Returns the values of a property that mean the same as its absence. */
+export type DefaultsOf = (name: string) => readonly unknown[];
+
 /**
  * Identifies a request by hashes of its canonical JSON, so that `Client.once` can refuse an idempotency key that is
  * reused for another request. An object gets one hash per property, so that an error can name the properties that
@@ -27,13 +31,20 @@ export class Fingerprint {
   readonly text: string;
   /** Returns what 0.2.0 hashed for this request. Set only if `text` has the extended format. */
   readonly #originalValue: (() => unknown) | undefined;
+  /** The properties that hold a sequencer. They are not compared, because a retry may come under a new lease. */
+  readonly #sequencers: readonly string[];
 
   /** `originalValue` returns what 0.2.0 hashed for this request, if that was not `value`. */
-  constructor(value: unknown, originalValue?: () => unknown) {
+  constructor(
+    value: unknown,
+    originalValue?: () => unknown,
+    private readonly defaultsOf: DefaultsOf = () => [],
+  ) {
     try {
       const { root, hasHashedBytes } = new JsonSnapshot(value, MAX_ENUMERATED);
       this.#originalValue = originalValue ?? (hasHashedBytes ? () => value : undefined);
       this.text = value === undefined ? '' : textOf(root, this.#originalValue ? 'extended' : 'original');
+      this.#sequencers = root instanceof Map ? [...root.keys()].filter((name) => holdsSequencer(root.get(name))) : [];
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
       throw invalid('fingerprint', value, `JSON or bytes, such as { to: "accounts/7", cents: 500 }, but ${reason}`);
@@ -42,9 +53,30 @@ export class Fingerprint {
 
   matches(stored: string): boolean {
     if (stored === this.text) return true;
+    // Fingerprints that consist of a single hash differ in no property.
+    if (differences(stored, this.text).length > 0 && this.conflicts(stored).length === 0) return true;
     if (this.#originalValue === undefined || formatOf(stored) !== 'original') return false;
     return stored === originalText(this.#originalValue);
   }
+
+  /** Lists the properties that make this another request than the stored one. */
+  conflicts(stored: string): readonly string[] {
+    const sides = [membersOf(stored), membersOf(this.text)];
+    return differences(stored, this.text).filter((name) => {
+      if (this.#sequencers.includes(name)) return false;
+      const [hash, another] = sides.flatMap((side) => side?.get(name) ?? []);
+      return another !== undefined || !this.defaultsOf(name).some((value) => hash?.startsWith(hashOf(value)));
+    });
+  }
+}
+
+function holdsSequencer(node: JsonNode | undefined): boolean {
+  return typeof node === 'string' && isSequencer(node.slice(1, -1));
+}
+
+/** Returns the part of a property's hash that both formats share. */
+function hashOf(value: unknown): string {
+  return digest(new JsonSnapshot(value, MAX_ENUMERATED).root).slice(0, HASH_LENGTH.original);
 }
 
 function formatOf(fingerprint: string): Format {

@@ -1,5 +1,5 @@
 import { FinalError, KeyReusedError, ResultMissingError } from '../errors.js';
-import { differences, Fingerprint } from './fingerprint.js';
+import { Fingerprint } from './fingerprint.js';
 import { storedKey } from './key.js';
 import type { OnceAnswer } from './options.js';
 import type { OutageWait } from './outage-wait.js';
@@ -11,8 +11,13 @@ export type FinishedRecord = Extract<IntentRecord, { readonly finishedAt: Date }
 /** The internal option through which the HTTP adapters pass a request as version 0.2.0 fingerprinted it. */
 export const LEGACY_FINGERPRINT = Symbol.for('@holdfast/client.legacy-fingerprint');
 
+/** The internal option through which the gRPC adapter passes the `DefaultsOf` its request. */
+export const FINGERPRINT_DEFAULTS = Symbol.for('@holdfast/client.fingerprint-defaults');
+
 /** The internal option through which the CLI receives a replayed result as JSON text. */
 export const ON_REPLAY = Symbol('on-replay');
+
+export const KEY_REUSED_ADVICE = "check the first request's outcome, because a new key would run the work again";
 
 /**
  * The operation that one call stands for: its idempotency key, and the fingerprint (a hash) of its request. Reads the
@@ -20,7 +25,7 @@ export const ON_REPLAY = Symbol('on-replay');
  */
 export class Intent {
   readonly key: string;
-  /** The fingerprint to write. Stores compare it as text, so a matching record's older format replaces it. */
+  /** The fingerprint to write. Stores compare it as text, so a matching record's own text replaces it. */
   fingerprint: string;
   readonly #request: Fingerprint;
   readonly #onReplay: ((json: string | undefined) => void) | undefined;
@@ -32,7 +37,8 @@ export class Intent {
     options: { readonly fingerprint?: unknown },
   ) {
     this.key = storedKey(key);
-    this.#request = new Fingerprint(options.fingerprint, Reflect.get(options, LEGACY_FINGERPRINT));
+    const defaultsOf = Reflect.get(options, FINGERPRINT_DEFAULTS);
+    this.#request = new Fingerprint(options.fingerprint, Reflect.get(options, LEGACY_FINGERPRINT), defaultsOf);
     this.fingerprint = this.#request.text;
     this.#onReplay = Reflect.get(options, ON_REPLAY);
   }
@@ -55,10 +61,10 @@ export class Intent {
       this.fingerprint = fingerprint;
       return;
     }
-    const differs = differences(fingerprint, this.fingerprint);
+    const differs = this.#request.conflicts(fingerprint);
     const what = differs.length === 0 ? '' : ` (different: ${differs.join(', ')})`;
     const text = `key reused: ${this.key} was begun at ${begunAt.toISOString()} for something else${what}`;
-    throw new KeyReusedError(`${text}; new work needs a new key`, differs, begunAt, { resource: this.key });
+    throw new KeyReusedError(`${text}; ${KEY_REUSED_ADVICE}`, differs, begunAt, { resource: this.key });
   }
 
   /** Returns the recorded result or throws the recorded error. */

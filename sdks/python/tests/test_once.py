@@ -148,6 +148,15 @@ class Once(unittest.TestCase):
         for other in ({"cents": 2, "to": "a"}, {"cents": True, "to": "a"}, None):
             self.assertRaises(holdfast.KeyReusedError, self.once, fingerprint=other)
 
+    def test_a_retry_may_have_another_sequencer(self):
+        def request(cents, token):
+            return {"cents": cents, "lock": f"hfs1.ZGVmYXVsdA.x.{token}.30000..YQ.end"}
+
+        self.assertRaises(OSError, self.once, mock.Mock(side_effect=OSError), fingerprint=request(5, 1))
+        self.assertEqual(self.once(fingerprint=request(5, 2), if_unknown="retry"), Answer("paid", False))
+        self.assertEqual(self.once(fingerprint=request(5, 3)), Answer("paid", True))
+        self.assertRaises(holdfast.KeyReusedError, self.once, fingerprint=request(6, 4))
+
     def test_mistakes_are_refused_before_anything_is_recorded(self):
         for fingerprint in (object(), {1: 2}, [float("nan")], {"a": {1}}, type("MultiDict", (dict,), {})()):
             self.assertRaisesRegex(TypeError, "invalid fingerprint", self.once, fingerprint=fingerprint)

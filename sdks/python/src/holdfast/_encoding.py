@@ -45,6 +45,15 @@ def fingerprint_of(value: object) -> str:
     return _hash(_canonical(value) if members is None else _object(members))
 
 
+def fingerprints_match(one: str, other: str, ignored: list[str]) -> bool:
+    """Compares two fingerprints without the `ignored` properties. A single hash has no properties."""
+    blanks = dict.fromkeys(ignored)
+    try:
+        return one == other or {**json.loads(one), **blanks} == {**json.loads(other), **blanks}
+    except (TypeError, ValueError):
+        return False
+
+
 def to_json(value: Any, max_bytes: int) -> str:
     """Raises if the value is not JSON or is too large."""
     text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))

@@ -12,7 +12,7 @@ from types import FunctionType
 from typing import Any, Generic, TypeVar
 
 from ._clock import monotonic
-from ._encoding import fingerprint_of, from_json, storable_message, stored_key, to_json
+from ._encoding import fingerprint_of, fingerprints_match, from_json, storable_message, stored_key, to_json
 from ._errors import (
     FinalError,
     HoldfastError,
@@ -25,6 +25,7 @@ from ._errors import (
 from ._future import Future
 from ._lease import BaseLease, LeaseState, RecordedRun
 from ._loop import warn
+from ._sequencer import is_sequencer
 from .v1 import idempotency_service_pb2 as pb
 
 L = TypeVar("L", bound=BaseLease)
@@ -100,6 +101,9 @@ class OnceCall:
         self._host = host
         self._work = work
         self._fingerprint = fingerprint_of(fingerprint)
+        # Sequencers are not compared, because a retry may come under a new lease.
+        members = fingerprint if isinstance(fingerprint, dict) else {}
+        self._sequencers = [name for name, member in members.items() if is_sequencer(member)]
         self._if_unknown = if_unknown
         self._lease: LeaseState | None = None
 
@@ -108,7 +112,7 @@ class OnceCall:
         response = await self._host.result_of(lookup or self._send(self.get_request))
         if not response.HasField("intent"):
             return None
-        if response.intent.fingerprint != self._fingerprint:
+        if not fingerprints_match(response.intent.fingerprint, self._fingerprint, self._sequencers):
             await self._report_reuse()
         record = self._check(response.intent)
         return self._answer(record) if record.state in FINISHED else None
@@ -211,7 +215,9 @@ class OnceCall:
         request = pb.BeginRequest(
             attempt=self._id, fingerprint=self._fingerprint, client_name=self._host.name, take_over=take_over
         )
-        return self._check((await self._call(request)).intent)
+        record = self._check((await self._call(request)).intent)
+        # The store compares fingerprints as text, so begin again with the one that `_check` has adopted.
+        return record if record.fingerprint == request.fingerprint else await self._begin(take_over=take_over)
 
     async def _complete(self, result: Any, *, replayed: bool) -> Answer:
         try:
@@ -238,11 +244,12 @@ class OnceCall:
         raise OutcomeUnknownError(f"outcome unknown: the record of {self.key} was taken over or deleted meanwhile")
 
     def _check(self, record: pb.Intent) -> pb.Intent:
-        if record.fingerprint != self._fingerprint:
+        if not fingerprints_match(record.fingerprint, self._fingerprint, self._sequencers):
             raise KeyReusedError(
                 f"key reused: {self.key} was begun at {record.begun_at.ToJsonString()} with another fingerprint; "
-                "new work needs a new key"
+                "check the first request's outcome, because a new key would run the work again"
             )
+        self._fingerprint = record.fingerprint
         return record
 
     def _answer(self, record: pb.Intent) -> Answer:

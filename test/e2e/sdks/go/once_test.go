@@ -24,7 +24,24 @@ func warnsOfWhatItCannotRecord(t *testing.T) {
 	}
 }
 
+func ignoresASequencer(t *testing.T) {
+	client := connect(t, holdfast.Config{})
+	notDone := func(*holdfast.Lease) (int, bool, error) { return 0, false, nil }
+	pay := func(cents, token int, failure error) (any, error) {
+		request := map[string]any{"cents": cents, "lock": fmt.Sprintf("hfs1.ZGVmYXVsdA.x.%d.30000..YQ.end", token)}
+		intent := holdfast.Intent[int]{Key: "sequenced", Fingerprint: request, IfUnknown: notDone}
+		return holdfast.Once(ctx, client, intent, func(*holdfast.Lease) (int, error) { return token, failure })
+	}
+	_, err := pay(5, 1, context.DeadlineExceeded)
+	expect(t, err, context.DeadlineExceeded)
+	expectText(t, fmt.Sprint(pay(5, 2, nil)), "{2 false} <nil>")
+	expectText(t, fmt.Sprint(pay(5, 3, nil)), "{2 true} <nil>")
+	_, err = pay(6, 4, nil)
+	expect(t, err, holdfast.ErrKeyReused)
+}
+
 func TestOnce(t *testing.T) {
+	t.Run("sequencer", ignoresASequencer)
 	t.Run("warnings", warnsOfWhatItCannotRecord)
 	client := connect(t, holdfast.Config{})
 	once := func(ctx context.Context, key string, work func(*holdfast.Lease) (float64, error)) (any, error) {

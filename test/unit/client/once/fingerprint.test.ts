@@ -24,6 +24,21 @@ describe('fingerprints', () => {
     expect(differences(fingerprintOf('a'), fingerprintOf({ a: 1 }))).to.deep.equal([]);
   });
 
+  it('match despite another sequencer at the top level, and despite nothing else', () => {
+    const [first, second] = [1, 2].map((token) => `hfs1.ZGVmYXVsdA.x.${token}.30000..YQ.end`);
+    const stored = fingerprintOf({ cents: 5, lock: first });
+    expect(JSON.parse(stored)).to.have.keys('cents', 'lock');
+    expect(new Fingerprint({ cents: 5, lock: second }).matches(stored)).to.equal(true);
+    for (const other of [
+      { cents: 6, lock: second },
+      { cents: 5, lock: 'x' },
+      { cents: 5, lock: second, memo: '' },
+      second,
+    ]) {
+      expect(new Fingerprint(other).matches(stored)).to.equal(false);
+    }
+  });
+
   it('stay short, whatever is in the value', () => {
     const wide = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [`member ${index}`, index]));
     expect(fingerprintOf(wide)).to.have.length(22);
