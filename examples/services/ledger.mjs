@@ -17,7 +17,7 @@ const options = {
   key: ({ request }) => request.requestId,
 };
 const deposit = idempotentUnary(postgresOnce(pool), options, async ({ request }, tx) => {
-  await fence(tx, request.sequencer, { name: `accounts/${request.account}` });
+  await fence(tx, request.sequencer, { lock: `accounts/${request.account}` });
   const { rows } = await tx.query('select cents from balances where id = $1', [request.account]);
   const balance = String(BigInt(rows[0]?.cents ?? 0) + BigInt(request.cents));
   await tx.query(SAVE, [request.account, balance]);

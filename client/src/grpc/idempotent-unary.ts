@@ -4,16 +4,13 @@ import { checkCallbacks, IdempotentCalls, type KeyOptions, type Runner } from '.
 import { readIdempotencyKey } from '../middleware/idempotent-route.js';
 import { requestMembers } from '../middleware/request-fingerprint.js';
 import type { Attempt } from '../once/attempt.js';
+import { FINGERPRINT_DEFAULTS } from '../once/intent.js';
 import type { OnceOptions } from '../once/options.js';
 import type { Database } from '../sql/database.js';
 import { managedTransaction } from '../sql/transaction.js';
-import {
-  comparable,
-  decodeResponse,
-  encodeResponse,
-  encodeResponseBeforeCommit,
-  type UnaryMethod,
-} from './messages.js';
+import { awaitingFirstCall } from './hedged-calls.js';
+import { decodeResponse, encodeResponse, encodeResponseBeforeCommit, type UnaryMethod } from './messages.js';
+import { comparable, defaultsOf } from './requests.js';
 import { serve, type UnaryCall, type UnaryHandler, type UnaryOptions } from './unary.js';
 
 /** The options of `idempotentUnary`. Those that it does not use itself are passed to `once`. */
@@ -30,7 +27,7 @@ export interface IdempotentUnaryOptions<Call, Response>
 /**
  * Like `unary`, but runs `handler` once per caller and key. Retries get the same message, with the header
  * `idempotent-replayed`. Given `postgresOnce(pool)`, the handler receives a transaction, which a cancelled call rolls
- * back. Given a client, it receives an attempt.
+ * back. Given a client, it receives an attempt. The copy of a running call waits for that call's answer.
  */
 export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attempt>(
   runner: Runner<Scope, unknown>,
@@ -44,7 +41,7 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
     throw invalid('method', method, "the method's definition, such as Ledger.service.Deposit");
   }
   const calls: IdempotentCalls<Call, Scope, unknown> = new IdempotentCalls(
-    runner,
+    options.waitMs === undefined ? awaitingFirstCall(runner) : runner,
     options,
     ['key', 'method', 'onError'],
     {
@@ -67,14 +64,18 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
     if (key !== undefined) keyed.add(call);
     const identify = (body: unknown = comparable(call.request)): object => ({
       fingerprint: requestMembers({ headers: {}, url: method.path }, { body }),
+      [FINGERPRINT_DEFAULTS]: (name: string) =>
+        options.fingerprint ? [] : defaultsOf(method, name.replace(/^body\./, '')),
     });
     const request = { request: call, key, headers: call.metadata.getMap(), signal, identify };
-    const { result, replayed } = await calls.run(request, (scope) => {
+    let returned: Response | undefined;
+    const { result, replayed } = await calls.run(request, async (scope) => {
       managedTransaction(scope as Database)?.cancellation.watch(signal);
-      return handler(call, scope, signal);
+      returned = await handler(call, scope, signal);
+      return returned;
     });
     if (replayed) call.sendMetadata(Metadata.fromHttp2Headers({ 'idempotent-replayed': 'true' }));
-    return decodeResponse(method, result) as Response;
+    return decodeResponse(method, result, returned) as Response;
   };
   return serve(answer, (call) => keyed.has(call), onError);
 }

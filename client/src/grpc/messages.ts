@@ -1,13 +1,19 @@
-/** Converts protobuf messages for idempotency records. */
-import { isSequencer } from '../arguments/sequencer.js';
+/** Converts protobuf responses for idempotency records. */
+import { isDeepStrictEqual } from 'node:util';
 import { MAX_TRANSACTIONAL_BYTES } from '../middleware/idempotent-calls.js';
 import type { IntentResult } from '../once/records.js';
 import { encodeResult } from '../once/result.js';
+import { withDecimalKeys } from './map-keys.js';
+import { isPlainObject, mapMembers } from './plain-data.js';
 
 /** The part of a method's definition in grpc-js that an idempotent handler uses. */
 export interface UnaryMethod<Response> {
   /** The method's path, such as `/bank.Ledger/Deposit`. */
   readonly path: string;
+  /** Encodes a request. */
+  requestSerialize?(request: unknown): Uint8Array;
+  /** Decodes a request. */
+  requestDeserialize?(bytes: Uint8Array): unknown;
   /** Encodes a response. */
   responseSerialize(response: Response): Uint8Array;
   /** Decodes a response. */
@@ -20,40 +26,76 @@ export function encodeResponse(
   response: unknown,
   maxBytes = MAX_TRANSACTIONAL_BYTES,
 ): IntentResult {
-  if (typeof response !== 'object' || response === null) return { missing: 'it is not a message' };
   try {
-    return encodeResult({ $protobuf: Buffer.from(method.responseSerialize(response)).toString('base64') }, maxBytes);
+    if (!isMessage(method, response)) return { missing: 'it is not a message' };
+    return encodeResult({ $protobuf: serialize(method, response).toString('base64') }, maxBytes);
   } catch (error) {
     return { missing: `it cannot be serialized: ${JSON.stringify(String(error))}` };
   }
 }
 
-/** Like `encodeResponse`, but an invalid response throws, which rolls the work back. */
+/** Like `encodeResponse`, but a response that is invalid or cannot be replayed throws, which rolls the work back. */
 export function encodeResponseBeforeCommit(method: UnaryMethod<unknown>, response: unknown): IntentResult {
   const encoded = encodeResponse(method, response);
-  if (!('missing' in encoded)) return encoded;
-  throw new TypeError(`invalid response: the transaction must return the response message, but ${encoded.missing}`);
+  if ('missing' in encoded) {
+    throw new TypeError(`invalid response: the transaction must return the response message, but ${encoded.missing}`);
+  }
+  if (survivesReplay(method, response)) return encoded;
+  throw new TypeError('invalid response: a replay would change a value. For large integers, load with `longs: String`');
 }
 
-/** Decodes the result of `once`, which is the handler's own response if that could not be recorded. */
-export function decodeResponse(method: UnaryMethod<unknown>, result: unknown): unknown {
+/**
+ * Returns the message for the result of `once`, which is the handler's own response if that could not be recorded.
+ * Prefers what the handler has `returned` in this call, if that was recorded.
+ */
+export function decodeResponse(method: UnaryMethod<unknown>, result: unknown, returned: unknown): unknown {
   const { $protobuf } = Object(result);
-  if (typeof $protobuf === 'string') return method.responseDeserialize(Buffer.from($protobuf, 'base64'));
-  if (typeof result === 'object' && result !== null) return result;
+  if (typeof $protobuf === 'string') {
+    const own = returned === undefined ? undefined : encodeResponse(method, returned);
+    if (own !== undefined && 'json' in own && own.json === JSON.stringify(result)) return returned;
+    return replayOf(method, Buffer.from($protobuf, 'base64'));
+  }
+  if (isMessage(method, result)) return result;
   throw new TypeError('invalid response: the handler must return the response message. Its key is recorded as done');
 }
 
-/** Returns a request as a fingerprint. Sequencers are left out, because a retry may come under a new lease. */
-export function comparable(value: unknown): unknown {
-  if (isSequencer(value)) return undefined;
-  if (typeof value === 'number' && !Number.isFinite(value)) return String(value);
-  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value;
-  if (Array.isArray(value)) return value.map(comparable);
-  if (value instanceof Map) return comparable(Object.fromEntries(value));
-  // The messages of google-protobuf have the first method, and those of protobuf.js the second.
-  const convert = Reflect.get(value, 'toObject') ?? Reflect.get(value, 'toJSON');
-  if (typeof convert === 'function') return comparable(convert.call(value));
-  // The fingerprint itself reads other classes, and refuses those that hide their state.
-  if (Object.getPrototypeOf(Object.getPrototypeOf(value) ?? value) !== null) return value;
-  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, comparable(member)]));
+function serialize(method: UnaryMethod<unknown>, response: unknown): Buffer {
+  return Buffer.from(method.responseSerialize(response));
+}
+
+function roundTrip(method: UnaryMethod<unknown>, response: unknown): unknown {
+  return method.responseDeserialize(serialize(method, response));
+}
+
+/** ts-proto represents a wrapper type, such as `StringValue`, by its bare value. */
+function isMessage(method: UnaryMethod<unknown>, response: unknown): boolean {
+  const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null;
+  return isObject(response) || !isObject(method.responseDeserialize(Buffer.alloc(0)));
+}
+
+/** grpc-js takes no bytes from a handler, so a replay is decoded here and encoded again there. */
+function replayOf(method: UnaryMethod<unknown>, bytes: Buffer): unknown {
+  return withDecimalKeys(method.responseDeserialize(bytes), (value) => roundTrip(method, value));
+}
+
+/** Compares decoded values, because the bytes of a replay may also have defaults, or another order. */
+function survivesReplay(method: UnaryMethod<unknown>, response: unknown): boolean {
+  const bytes = serialize(method, response);
+  const replay = replayOf(method, bytes);
+  const sent = serialize(method, replay);
+  if (sent.equals(bytes)) return true;
+  const [first, again] = [bytes, sent].map((each) => printed(method.responseDeserialize(each)));
+  return isDeepStrictEqual(first, again) && sent.equals(serialize(method, unrounded(replay, response)));
+}
+
+/** Prints each value, because a default can have another representation than the same value from the wire. */
+function printed(value: unknown): unknown {
+  if (Array.isArray(value) || isPlainObject(value)) return mapMembers(value, printed);
+  return String(typeof value === 'number' && !Number.isInteger(value) ? Math.fround(value) : value);
+}
+
+/** Puts the handler's values in the place of numbers that the decoder may have rounded. */
+function unrounded(decoded: unknown, given: unknown): unknown {
+  if (Number.isInteger(decoded) && !Number.isSafeInteger(decoded)) return given ?? decoded;
+  return mapMembers(decoded, (member, key) => unrounded(member, Object(given)[key]));
 }

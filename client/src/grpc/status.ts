@@ -1,5 +1,8 @@
 import { status } from '@grpc/grpc-js';
 import { type ErrorCode, HoldfastError, LeaseLostError } from '../errors.js';
+import { KEY_REUSED_ADVICE } from '../once/intent.js';
+import { isPassingFailure } from '../sql/sql-error.js';
+import { isPlainObject } from './plain-data.js';
 
 /** The status with which a call fails. */
 export interface GrpcStatus {
@@ -30,7 +33,7 @@ const STATUSES: Readonly<Record<Exclude<ErrorCode, 'FINAL'>, Row>> = {
   CLIENT_CLOSED: INTERRUPTED,
   NOTHING_DONE: INTERRUPTED,
   AFTER_COMMIT: INTERRUPTED,
-  KEY_REUSED: { code: status.INVALID_ARGUMENT, details: 'idempotency key reused: another request needs a new key' },
+  KEY_REUSED: { code: status.INVALID_ARGUMENT, details: `idempotency key reused: ${KEY_REUSED_ADVICE}` },
   OUTCOME_UNKNOWN: { code: status.INTERNAL, details: 'outcome unknown: an operator must check the earlier call' },
   RESULT_MISSING: { code: status.INTERNAL, details: 'result missing: the call was carried out' },
   // These concern the service's own arguments and credentials, not those of its caller.
@@ -40,15 +43,28 @@ const STATUSES: Readonly<Record<Exclude<ErrorCode, 'FINAL'>, Row>> = {
   REFUSED: INTERNAL,
 };
 
+/** The codes of failures on the way to another service. gRPC libraries put its address into their details. */
+const TRANSPORT_CODES = [
+  status.CANCELLED,
+  status.UNKNOWN,
+  status.DEADLINE_EXCEEDED,
+  status.INTERNAL,
+  status.UNAVAILABLE,
+];
+
 /**
  * Returns the gRPC status for an error of Holdfast, and `undefined` for any other. Callers retry `UNAVAILABLE`, and no
- * error proves that the handler did nothing before it, so only a `repeatable` handler answers with that code.
+ * error proves that the handler did nothing before it, so only a `repeatable` handler answers with that code. Such a
+ * handler also gets it for a failed connection, a timeout or a serialization failure.
  */
 export function grpcStatusOf(
   error: unknown,
   options: { readonly repeatable?: boolean | undefined } = {},
 ): GrpcStatus | undefined {
-  if (!(error instanceof HoldfastError)) return undefined;
+  if (!(error instanceof HoldfastError)) {
+    const isRetryable = options.repeatable === true && readStatus(error) === undefined && isPassingFailure(error);
+    return isRetryable ? { code: status.UNAVAILABLE, details: INTERRUPTED.details } : undefined;
+  }
   if (error.code === 'FINAL') return { code: status.FAILED_PRECONDITION, details: error.message };
   if (error.field === 'sequencer') return { code: status.INVALID_ARGUMENT, details: error.message };
   // A retry with the same sequencer cannot succeed.
@@ -61,13 +77,26 @@ export function grpcStatusOf(
 
 /** Returns the status that a handler has thrown, or that a call to another service has failed with. */
 export function thrownStatus(error: unknown, repeatable: boolean): GrpcStatus | undefined {
-  // Other errors have small numeric codes too, such as a `DOMException`, but no `details`.
-  const { code, details, message, metadata } = Object(error);
-  if (!Number.isInteger(code) || code === status.OK || !(code in status) || typeof details !== 'string')
-    return undefined;
-  // grpc-js gives this message to the error of an outgoing call.
-  const isForwarded = String(message).startsWith(`${code} ${status[code]}: `);
-  if (isForwarded && (code === status.UNAUTHENTICATED || code === status.PERMISSION_DENIED)) return INTERNAL;
+  const thrown = readStatus(error);
+  if (thrown === undefined) return undefined;
+  const { code, details, isForwarded } = thrown;
   const safeCode = code === status.UNAVAILABLE && !repeatable ? status.UNKNOWN : code;
-  return { code: safeCode, details, ...(!isForwarded && metadata && { metadata }) };
+  const { metadata } = Object(error);
+  if (!isForwarded) return { code: safeCode, details, ...(typeof metadata?.clone === 'function' && { metadata }) };
+  if (code === status.UNAUTHENTICATED || code === status.PERMISSION_DENIED) return INTERNAL;
+  const isPublic = !TRANSPORT_CODES.includes(code) || Object.values(STATUSES).some((row) => row.details === details);
+  return { code: safeCode, details: isPublic ? details : 'call to another service failed' };
+}
+
+/** Reads an error of grpc-js, nice-grpc or Connect, or a plain object. `isForwarded` marks an outgoing call's error. */
+function readStatus(error: unknown): (GrpcStatus & { readonly isForwarded: boolean }) | undefined {
+  const { code, details, message, name, rawMessage } = Object(error);
+  if (!Number.isInteger(code) || code === status.OK || !(code in status)) return undefined;
+  // Connect has one class for both directions, but a grpc-js handler uses only its client.
+  if (name === 'ConnectError') return { code, details: String(rawMessage), isForwarded: true };
+  // Other errors have a small numeric code and a message too, such as a `DOMException`.
+  const text = typeof details !== 'string' && isPlainObject(error) ? message : details;
+  const isForwarded =
+    '@@nice-grpc:ClientError' in Object(error) || String(message).startsWith(`${code} ${status[code]}: `);
+  return typeof text === 'string' ? { code, details: text, isForwarded } : undefined;
 }

@@ -38,6 +38,8 @@ export interface UnaryOptions<Call> {
 }
 
 const OPTIONS: OptionKeys<UnaryOptions<unknown>> = { repeatable: true, onError: true };
+/** A status that is too large for HTTP/2 would end the connection, and with it the other calls. */
+const MAX_DETAILS = 4_096;
 
 /**
  * Turns an async function into a unary grpc-js handler. `signal` aborts when the call is cancelled or its deadline
@@ -61,7 +63,7 @@ export function serve<Call extends UnaryCall, Response>(
   onError: UnaryOptions<Call>['onError'],
 ): UnaryHandler<Call, Response> {
   checkCallbacks({ onError });
-  return async (call, callback) => {
+  const respond = async (...[call, callback]: Parameters<UnaryHandler<Call, Response>>): Promise<void> => {
     if (call.cancelled) return;
     const controller = new AbortController();
     const { signal } = controller;
@@ -77,10 +79,19 @@ export function serve<Call extends UnaryCall, Response>(
     }
     const repeatable = isRepeatable(call);
     const failure = grpcStatusOf(error, { repeatable }) ?? thrownStatus(error, repeatable) ?? INTERNAL;
-    callback(failure);
+    // grpc-js throws for half of a surrogate pair.
+    callback({ ...failure, details: failure.details.slice(0, MAX_DETAILS).replace(/\p{Cs}/gu, '\ufffd') });
     if (onError !== undefined) await (async () => onError(error, call))().catch((thrown) => warn(thrown, call));
     else if (failure.code === status.INTERNAL || failure.code === status.UNKNOWN) warn(error, call);
   };
+  // Reading or sending what the handler has produced can throw too, and nobody awaits a handler.
+  return (call, callback) =>
+    respond(call, callback)
+      .catch((error: unknown) => {
+        callback(INTERNAL);
+        warn(error, call);
+      })
+      .catch(() => undefined);
 }
 
 function warn(error: unknown, call: UnaryCall): void {

@@ -23,8 +23,16 @@ const CONNECTION_CODE = /^(E(?!RR_)[A-Z_]+|CONNECT\w+|UND_ERR_\w+|P10(01|02|08|1
 /** Many such failures have only a message. */
 const CONNECTION_MESSAGE =
   /\b(connections?|timeout|timed out|(web)?socket|network|not queryable|after calling end|reach database|database system is)\b/i;
+/** The timeouts of a statement, a lock wait, a pause and a transaction. */
+const TIMEOUT = /^(57014|55P03|25P0[34])$/;
+/** Narrower than the patterns for connections, because the application's own errors are tested against these two. */
+const PASSING_CODE =
+  /^(ECONN\w+|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|CONNECT(ION_CLOSED|_TIMEOUT)|P10(0[128]|17)|P20(24|3[47]))$/;
+const PASSING_MESSAGE =
+  /connection error and is not queryable|timeout exceeded when trying to connect|Query read timeout/;
 
 interface ErrorFields {
+  readonly name?: unknown;
   readonly code?: unknown;
   readonly message?: unknown;
   readonly detail?: unknown;
@@ -111,6 +119,17 @@ export function isConnectionLoss(error: unknown): boolean {
   return errorChain(error).some(({ message }) =>
     /Connection terminated|Server has closed the connection/.test(String(message)),
   );
+}
+
+/** Whether an error of unknown origin is a failed connection, a timeout or a conflict between transactions. */
+export function isPassingFailure(error: unknown): boolean {
+  const state = sqlState(error);
+  // PgBouncer reports its outages as 08P01, which PostgreSQL also uses for a wrong number of parameters.
+  if (state === '08P01') return !String(driverError(error)?.message).startsWith('bind message');
+  if (state !== undefined) return TRANSIENT.test(state) || TIMEOUT.test(state);
+  const isPassing = ({ code, message, name }: ErrorFields): boolean =>
+    name === 'TimeoutError' || PASSING_CODE.test(String(code)) || PASSING_MESSAGE.test(String(message));
+  return isConnectionLoss(error) || errorChain(error).some(isPassing);
 }
 
 /** Converts the failure of a statement on the table of idempotency records to a typed error where one applies. */

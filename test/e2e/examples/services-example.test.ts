@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { credentials, makeClientConstructor, type ServiceDefinition } from '@grpc/grpc-js';
+import { credentials, makeClientConstructor, type ServiceDefinition, type ServiceError, status } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { expect } from 'chai';
 import { Child } from '#support/child.js';
@@ -41,23 +41,24 @@ describe('the example of two services', function () {
     return child;
   }
 
-  /** Sends a deposit of one cent, and resolves to true if it is acknowledged. */
-  async function send({ TELLER }: Pair, requestId: string, deadlineMs: number): Promise<true | undefined> {
+  /** Sends a deposit of one cent, and resolves to its error, if any. */
+  async function send({ TELLER }: Pair, requestId: string, deadlineMs: number): Promise<ServiceError | undefined> {
     const stub = new Teller(TELLER, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 });
     const request = { requestId, account: 7, cents: 1 };
     const call = promisify(stub['Deposit']).call(stub, request, { deadline: Date.now() + deadlineMs });
-    const [{ status }] = await Promise.allSettled([call]);
+    const [outcome] = await Promise.allSettled([call]);
     stub.close();
-    return status === 'fulfilled' || undefined;
+    return outcome.status === 'rejected' ? outcome.reason : undefined;
   }
 
-  /** Retries a deposit with growing deadlines, so that its first attempts are cancelled at various points. */
+  /** Abandons a deposit at various points. Then sends it in earnest, and retries only what a retry policy would. */
   async function deposit(requestId: string = randomUUID()): Promise<void> {
-    let deadlineMs = 5;
-    await eventually(PATIENCE_MS, 'a deposit', () => {
-      deadlineMs = Math.min(2 * deadlineMs, 10_000);
-      return send(healthy, requestId, deadlineMs);
+    for (const deadlineMs of [10, 20, 40, 80, 160]) await send(healthy, requestId, deadlineMs);
+    const { error } = await eventually(PATIENCE_MS, 'a deposit', async () => {
+      const error = await send(healthy, requestId, PATIENCE_MS);
+      return error?.code === status.UNAVAILABLE ? undefined : { error };
     });
+    if (error !== undefined) throw error;
     acknowledged += 1;
   }
 

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { promisify } from 'node:util';
+import { ConnectError } from '@connectrpc/connect';
 import * as grpc from '@grpc/grpc-js';
 import { fromJSON } from '@grpc/proto-loader';
 import * as holdfast from '@holdfast/client';
@@ -30,6 +31,12 @@ const SERVICE = fromJSON({ nested: { Message: { fields }, Bank: { methods } } },
 ] as grpc.ServiceDefinition;
 const method: grpc.MethodDefinition<Message, Message> = SERVICE['Pay'];
 const EXACT = { cents: '9223372036854775807', receipt: Buffer.from([0, 255, 128]) };
+
+/** Defines the same method with another message, which is decoded with its defaults. */
+function methodOf(Message: object, longs: typeof String | typeof Number = String) {
+  const { Bank } = fromJSON({ nested: { Message, Bank: { methods } } }, { longs, defaults: true });
+  return (Bank as grpc.ServiceDefinition)['Pay'];
+}
 
 describe('a gRPC handler', () => {
   let service: grpc.Server;
@@ -132,6 +139,155 @@ describe('a gRPC handler', () => {
     }
   });
 
+  it("reads the statuses of other libraries, and hides the other service's address", async () => {
+    const { NOT_FOUND, UNAUTHENTICATED, UNAVAILABLE } = grpc.status;
+    const forwarders = [
+      async (code: number, details: string) => (await failWith({ code, details }, true)).error,
+      (code: number, details: string) => new ConnectError(details, code),
+      (code: number, details: string) => Object.assign(new Error(), { code, details, '@@nice-grpc:ClientError': true }),
+    ];
+    for (const forwarded of forwarders) {
+      const answer = async (code: number, text: string) => (await failWith(await forwarded(code, text), true)).error;
+      expect(await answer(NOT_FOUND, 'no account')).to.include({ code: NOT_FOUND, details: 'no account' });
+      expect(await answer(UNAUTHENTICATED, 'expired')).to.include({ code: grpc.status.INTERNAL });
+      expect(await answer(UNAVAILABLE, 'ledger:50052')).to.include({
+        code: UNAVAILABLE,
+        details: 'call to another service failed',
+      });
+    }
+    expect((await failWith({ code: NOT_FOUND, message: 'none' })).error).to.include({
+      code: NOT_FOUND,
+      details: 'none',
+    });
+    expect((await failWith(Object.assign(new Error('secret'), { code: NOT_FOUND }))).code).to.equal('INTERNAL');
+  });
+
+  it('answers whatever it throws', async () => {
+    const { proxy, revoke } = Proxy.revocable({}, {});
+    revoke();
+    expect((await failWith(proxy)).code).to.equal('INTERNAL');
+    for (const fields of [
+      { details: '\ud83d' },
+      { details: '€'.repeat(100_000) },
+      { details: '', metadata: { a: 1 } },
+    ]) {
+      expect((await failWith({ code: grpc.status.NOT_FOUND, ...fields })).code).to.equal('NOT_FOUND');
+    }
+  });
+
+  it('invites a retry after a passing failure of the database, if it is repeatable', async () => {
+    for (const [statement, code] of [
+      ['select pg_terminate_backend(pg_backend_pid())', 'UNAVAILABLE'],
+      ['set local statement_timeout = 1; select pg_sleep(60)', 'UNAVAILABLE'],
+      ['do $$ begin raise serialization_failure; end $$', 'UNAVAILABLE'],
+      ['select connection_timeout', 'INTERNAL'],
+    ]) {
+      handler = idempotentUnary(postgresOnce(pool), byField, (_call, tx) => tx.query(statement).then(() => ({})));
+      expect((await pay({ id: 'passing' })).code, statement).to.equal(code);
+      expect((await failWith(errors.at(-1))).code).to.equal('INTERNAL');
+    }
+  });
+
+  it('lets the copies of a call wait for its answer, of which only one polls', async () => {
+    const wide = new pg.Pool({ connectionString: database.url, max: 2 });
+    const payments = postgresOnce(wide);
+    let [arrived, running, runs] = [0, 0, 0];
+    const counted: typeof payments = {
+      once: (...call) => {
+        running += 1;
+        return payments.once(...call).finally(() => --running);
+      },
+    };
+    const key = (): string => {
+      arrived += 1;
+      return 'hedged';
+    };
+    handler = idempotentUnary(counted, { ...options, key }, async () => {
+      await eventually(PATIENCE_MS, 'one polling copy', () => (arrived === 20 && running === 2) || undefined);
+      return { id: String(++runs) };
+    });
+    const answers = await Promise.all(Array.from({ length: 20 }, () => pay())).finally(() => endPool(wide));
+    expect(answers.map(({ response }) => response)).to.deep.equal(Array(20).fill({ id: '1' }));
+  });
+
+  it('takes a request with an added or removed field for a retry, unless that field says something', async () => {
+    const scalars = ['string', 'int64', 'bytes', 'bool', 'Message'].map((type, index) => [
+      type.toLowerCase(),
+      { type, id: 10 + index },
+    ]);
+    const added = { ...Object.fromEntries(scalars), limit: { type: 'int32', id: 20 } };
+    const old = methodOf({ fields });
+    const wider = methodOf({ fields: { ...fields, ...added }, oneofs: { _limit: { oneof: ['limit'] } } });
+    const send = (version: typeof old, request: object) => {
+      const inner = idempotentUnary(postgresOnce(pool), { ...byField, method: version }, () => ({}));
+      const decoded = version.requestDeserialize(version.requestSerialize(request));
+      handler = (call, done) => inner(Object.assign(call, { request: decoded }), done);
+      return pay();
+    };
+    for (const [one, extra, code] of [
+      [old, {}, 'OK'],
+      [old, { string: 'x' }, 'INVALID_ARGUMENT'],
+      [wider, { string: '0' }, 'INVALID_ARGUMENT'],
+      [wider, { limit: 0 }, 'INVALID_ARGUMENT'],
+    ] as const) {
+      const calls = [(id: string) => send(one, { id }), (id: string) => send(wider, { id, ...extra })];
+      for (const [first, retry] of [calls, calls.toReversed()]) {
+        const id = randomUUID();
+        await first(id);
+        expect(await retry(id), JSON.stringify(extra)).to.include({ code, replayed: code === 'OK' });
+      }
+    }
+  });
+
+  /** Calls a handler of another method twice, and returns the decoded messages or the codes of the failures. */
+  async function answersOf(other: grpc.MethodDefinition<object, unknown>, response: unknown, isExternal = false) {
+    const [id, seen] = [randomUUID(), [] as unknown[]];
+    const runner = isExternal ? client : postgresOnce(pool);
+    const inner = idempotentUnary<Call, unknown, unknown>(runner, { ...byField, method: other }, () => response);
+    handler = (call, done) =>
+      inner(call, (error, message) => {
+        seen.push(error === null ? other.responseDeserialize(other.responseSerialize(message)) : error.code);
+        done(null, {});
+      });
+    for (const _ of ['first', 'replay']) await pay({ id });
+    return seen;
+  }
+
+  it('replays maps with 64-bit keys and wrapper types', async () => {
+    const map = (keyType: string, type: string, id: number) => ({ keyType, type, id });
+    const list = { rule: 'repeated', type: 'Message', id: 4 };
+    const maps = methodOf({
+      fields: {
+        balances: map('sint64', 'int64', 1),
+        inner: map('uint64', 'Message', 2),
+        names: map('string', 'Message', 3),
+        list,
+      },
+    });
+    const leaf = { balances: { 0: '1', 45: '2', '-7': '3', '3978425819141910832': '4' } };
+    const response = { ...leaf, inner: { '18446744073709551615': leaf }, names: { abcdefgh: leaf }, list: [leaf] };
+    const wanted = maps.responseDeserialize(maps.responseSerialize(response));
+    expect(await answersOf(maps, response)).to.deep.equal([wanted, wanted]);
+    const wrapper = {
+      ...method,
+      responseSerialize: (id: unknown) => method.responseSerialize({ id: String(id) }),
+      responseDeserialize: (bytes: Buffer) => method.responseDeserialize(bytes).id ?? '',
+    };
+    for (const text of ['paid', '']) expect(await answersOf(wrapper, text)).to.deep.equal([text, text]);
+  });
+
+  it('refuses a response that a replay would round, but only while the work can roll back', async () => {
+    const rounding = methodOf({ fields }, Number);
+    expect(await answersOf(rounding, { cents: '9007199254740993' })).to.deep.equal(Array(2).fill(grpc.status.INTERNAL));
+    for (const [cents, isExternal] of [
+      ['9007199254740992', false],
+      ['9007199254740993', true],
+    ] as const) {
+      for (const answer of await answersOf(rounding, { cents }, isExternal))
+        expect(answer).to.include({ cents: 2 ** 53 });
+    }
+  });
+
   it('replays the same bytes and integers, to the same caller and request only', async () => {
     let runs = 0;
     const work = (): Message => ({ ...EXACT, id: String(++runs) });
@@ -149,7 +305,7 @@ describe('a gRPC handler', () => {
 
   it('takes a request under a new lease for a retry, and refuses a stale or unset sequencer', async () => {
     handler = idempotentUnary(postgresOnce(pool), byField, async ({ request }, tx) => {
-      await fence(tx, request.sequencer ?? '', { name: 'a' });
+      await fence(tx, request.sequencer ?? '', { lock: 'a' });
       return {};
     });
     const next = () => client.using('a', (lease) => lease.sequencer);

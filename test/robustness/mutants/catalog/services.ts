@@ -18,21 +18,33 @@ export const SERVICES_MUTANTS: readonly Mutant[] = [
     test: REFUSAL,
   },
   {
+    id: 'sequencer-permit',
+    title: "a lock's receiver refuses a permit",
+    edits: [{ file: SEQUENCER, original: "kind === 'lock' && slots !== undefined", replacement: 'false' }],
+    test: 'is refused by a receiver that protects the other kind',
+  },
+  {
     id: 'cancelled-connection',
-    title: 'a connection is not reused after a cancel request',
-    edits: [
-      {
-        file: 'client/src/sql/interrupt.ts',
-        original: 'return false;',
-        replacement: "return Boolean(await client.query('rollback'));",
-      },
-    ],
+    title: 'a backend notices the closed socket of a cancelled call',
+    edits: [{ file: 'client/src/sql/connection-check.ts', original: '[...begin, CHECK, ', replacement: '[...begin, ' }],
     test: 'leaves the guard behind PgBouncer',
+  },
+  {
+    id: 'grpc-field-with-presence',
+    title: 'a field with presence is compared even at its default',
+    edits: [{ file: 'client/src/grpc/requests.ts', original: '? ZEROS : []', replacement: '? ZEROS : ZEROS' }],
+    test: 'takes a request with an added or removed field for a retry',
   },
   {
     id: 'grpc-unsafe-retry',
     title: 'only a repeatable call is answered with UNAVAILABLE',
-    edits: [{ file: 'client/src/grpc/status.ts', original: ' && options.repeatable === true', replacement: '' }],
+    edits: [
+      {
+        file: 'client/src/grpc/status.ts',
+        original: 'isTransient && options.repeatable === true',
+        replacement: 'isTransient',
+      },
+    ],
     test: 'invites no retry of a call without a key',
   },
 ];
