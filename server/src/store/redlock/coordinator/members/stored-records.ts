@@ -77,7 +77,7 @@ export class StoredRecords {
     const clusters = this.#lineages(undefined).map((lineage) => this.#nodesOf(lineage, this.ids).join(', '));
     return clusters.length > 1
       ? `nodes of different clusters: ${clusters.join(' and ')} store unrelated records; check --redis-nodes, and add only empty nodes`
-      : `cluster record unconfirmed: it is only on ${clusters[0]} so far, and there is no answer from ${this.#unread.join(', ')}`;
+      : `cluster record unconfirmed: it is only on ${clusters[0]} so far, and there is no answer from ${this.#unread.join(', ')}; start the missing nodes`;
   }
 
   #leader(own: Lineage | undefined): Lineage | undefined {
