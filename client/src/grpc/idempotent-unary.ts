@@ -1,5 +1,6 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import { checkWork, invalid } from '../arguments/validation.js';
+import { awaitingFirstCall } from '../middleware/hedged-calls.js';
 import { checkCallbacks, IdempotentCalls, type KeyOptions, type Runner } from '../middleware/idempotent-calls.js';
 import { readIdempotencyKey } from '../middleware/idempotent-route.js';
 import { requestMembers } from '../middleware/request-fingerprint.js';
@@ -8,7 +9,6 @@ import { FINGERPRINT_DEFAULTS } from '../once/intent.js';
 import type { OnceOptions } from '../once/options.js';
 import type { Database } from '../sql/database.js';
 import { managedTransaction } from '../sql/transaction.js';
-import { awaitingFirstCall } from './hedged-calls.js';
 import { decodeResponse, encodeResponse, encodeResponseBeforeCommit, type UnaryMethod } from './messages.js';
 import { comparable, defaultsOf } from './requests.js';
 import { serve, type UnaryCall, type UnaryHandler, type UnaryOptions } from './unary.js';

@@ -33,7 +33,7 @@ export const SERVICES_MUTANTS: readonly Mutant[] = [
     id: 'grpc-field-with-presence',
     title: 'a field with presence is compared even at its default',
     edits: [{ file: 'client/src/grpc/requests.ts', original: '? ZEROS : []', replacement: '? ZEROS : ZEROS' }],
-    test: 'takes a request with an added or removed field for a retry',
+    test: 'takes a request with an added or removed field for a retry, unless that field says something',
   },
   {
     id: 'grpc-unsafe-retry',

@@ -1,8 +1,8 @@
 import { throwIfAborted } from '../arguments/validation.js';
 import { InProgressError } from '../errors.js';
-import type { Runner } from '../middleware/idempotent-calls.js';
 import { DEFAULT_WAIT_MS } from '../once/outage-wait.js';
 import { SystemClock } from '../runtime/system-clock.js';
+import type { Runner } from './idempotent-calls.js';
 
 const CLOCK = new SystemClock();
 
