@@ -119,6 +119,8 @@ public final class Locks {
     private long validMs;
     private boolean isLost;
     private volatile boolean isFinished;
+    /** The key holds another lease, from a late copy of its Acquire. A release would end that lease. */
+    private volatile boolean isSuperseded;
 
     Lease(String name) { names = List.of(name); }
 
@@ -183,7 +185,11 @@ public final class Locks {
     /** After a failure the lock stays valid for the time that is left, unless the server says that it is lost. */
     private void renew() {
       try {
-        setValidity(new Moment(), api.extend(new ExtendRequest().names(names).key(key)).getValidMs());
+        var now = new Moment();
+        var extension = api.extend(new ExtendRequest().names(names).key(key));
+        isSuperseded |= extension.getToken() != null && Long.parseLong(extension.getToken()) != token;
+        if (isSuperseded) lose();
+        else setValidity(now, extension.getValidMs());
       } catch (ApiException error) {
         if (hasReason(error, "LEASE_LOST")) lose();
       }
@@ -221,6 +227,7 @@ public final class Locks {
     @Override
     public void close() {
       synchronized (this) { isFinished = true; }
+      if (isSuperseded) return;
       // The generated client sends nothing on an interrupted thread.
       boolean wasInterrupted = false;
       for (int attempt = 1; attempt <= 3; attempt++) {

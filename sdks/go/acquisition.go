@@ -72,7 +72,13 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 	case err == nil:
 		extend, _ := json.Marshal(unary.ExtendRequest{LockFields: lock, TTLMs: driver.Milliseconds(a.terms.ttl)})
 		lease := a.newLease(a.parent, a.target, outcome.Grant, outcome.Sent)
-		a.hold(lease, extend, func(done func(error)) { a.keeper.release(lock, validity, done) })
+		a.hold(lease, extend, func(done func(error)) {
+			if lease.isSuperseded.Load() {
+				done(nil)
+			} else {
+				a.keeper.release(lock, validity, done)
+			}
+		})
 	case outcome.NeedsRelease:
 		a.withdraw = func(done func()) { a.keeper.release(lock, 0, func(error) { done() }) }
 	}

@@ -155,6 +155,12 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 	}
 	e.Finish = func(sent instant, a unary.Answer, err *unary.Error) bool {
 		switch {
+		// Servers before 0.11.0 send no token.
+		case err == nil && a.Token != 0 && a.Token != lease.token:
+			lease.isSuperseded.Store(true)
+			loss := lost(LossExpired, "the %v has ended, and its key holds another lease", lease)
+			loss.Reason = "LEASE_LOST"
+			lease.expire(loss)
 		case err == nil:
 			lease.renew(sent, a)
 			k.mutex.Lock()

@@ -20,6 +20,25 @@ func batchOf(r *http.Request) (batch struct{ Extensions, Releases []unary.LockFi
 	return batch
 }
 
+func TestAnExtensionWithAnotherTokenEndsTheLeaseWithoutARelease(t *testing.T) {
+	for answer, want := range map[string]error{`{"token":"7","validMs":"60000"}`: ErrLost, `{"validMs":"60000"}`: nil} {
+		for _, count := range []int{1, 2} {
+			f := start(t, map[string]http.HandlerFunc{
+				"Extend":     reply(200, answer),
+				"BatchLocks": reply(200, `{"extensions":[`+results(count, answer)+`]}`),
+			})
+			leases := f.holdMany(t, count, "a")
+			f.extendAll(t, leases)
+			for _, lease := range leases {
+				expect(t, lease.Release(), want)
+			}
+			if wasReleased := len(f.released) > 0; wasReleased != (want == nil) {
+				t.Fatal(len(f.released), "releases after", answer)
+			}
+		}
+	}
+}
+
 func TestManyLeasesShareATimerAndBatchesWithinTheServersLimits(t *testing.T) {
 	for _, prefix := range []string{"a", strings.Repeat("<", 200)} {
 		var calls atomic.Int64

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"holdfast/internal/driver"
@@ -35,6 +36,8 @@ type Lease struct {
 	cancel            context.CancelFunc
 	revoked, released chan struct{}
 	releaseErr        error
+	// isSuperseded is set if the key holds another lease, from a late copy of its Acquire. A release would end that one.
+	isSuperseded atomic.Bool
 
 	mutex sync.Mutex
 	sent  instant

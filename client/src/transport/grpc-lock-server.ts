@@ -61,7 +61,8 @@ export class GrpcLockServer implements LockServer {
   async extend(fields: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<Extension> {
     const request = ExtendRequest.create({ ...wireLock(fields), ttlMs: BigInt(fields.ttlMs) });
     const response = await this.#call<ExtendResponse>(limits, (client, ...rest) => client.extend(request, ...rest));
-    return { validMs: Number(response.validMs), revokeRequested: response.revokeRequested === true };
+    const { revokeRequested = false, token = 0n, validMs } = response;
+    return { revokeRequested, token, validMs: Number(validMs) };
   }
 
   async release(fields: LockFields, limits: CallLimits): Promise<boolean> {

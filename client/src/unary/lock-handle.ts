@@ -35,6 +35,8 @@ export class LockHandle implements AsyncDisposable {
   /** Why the handle is no longer valid: a loss, a release or a hand-off. */
   #end: LeaseLostError | undefined;
   #isHandedOff = false;
+  /** Whether the key now holds another lease, which a release would end. */
+  #isSuperseded = false;
   /** Whether a timer watches the deadline, which starts when `signal` is read or `keepAlive` is called. */
   #isWatched = false;
   /** Whether the program has been told of a loss. */
@@ -222,6 +224,9 @@ export class LockHandle implements AsyncDisposable {
       const plan = { withinMs, callMs: Math.min(timeoutMs, Math.max(MIN_CALL_MS, leftMs)), remainingMs };
       // If a server is slow, `overlap` also sends the request to the next one. `callMs` limits each of those calls.
       const { result, sentAt } = await servers.overlap(plan, (server, limits) => server.extend(request, limits));
+      // A late copy of the `Acquire` can get the key a new lease after this one has ended.
+      this.#isSuperseded ||= result.token !== 0n && result.token !== BigInt(this.#state.token);
+      if (this.#isSuperseded) throw new HoldfastError('LEASE_LOST', 'the key holds another lease', false);
       this.#confirm(sentAt, result);
     } catch (error) {
       if (!(error instanceof HoldfastError && error.code === 'LEASE_LOST')) throw error;
@@ -237,6 +242,7 @@ export class LockHandle implements AsyncDisposable {
     this.#state = replacement.#state;
     this.#deadline = replacement.#deadline;
     this.#revokeRequested = replacement.#revokeRequested;
+    this.#isSuperseded = false;
     this.#isReacquired = true;
   }
 
@@ -289,6 +295,7 @@ export class LockHandle implements AsyncDisposable {
     if (loss !== undefined && !this.#isWatched && !this.#isLossObserved) warnOfLoss(loss);
     this.#isLossObserved = true;
     this.#finish('released', 'it was released');
+    if (this.#isSuperseded) return 'released';
     return await releaseLock(this.#host, this.#state.lock, this.#host.timeoutMs);
   }
 

@@ -23,13 +23,14 @@ export interface AcquireFields extends LockFields {
 }
 
 export interface Extension {
+  /** The fencing token of the key's lease; 0 in an extension from a server before 0.11.0. */
+  readonly token: bigint;
   /** How long the lock is valid, counted from when the call was sent. */
   readonly validMs: number;
   readonly revokeRequested: boolean;
 }
 
 export interface Grant extends Extension {
-  readonly token: bigint;
   readonly slot: number;
   /** All semaphore slots if the lock took more than one permit; otherwise empty. */
   readonly slots: readonly number[];

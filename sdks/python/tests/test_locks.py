@@ -5,6 +5,7 @@ import contextlib
 import logging
 import threading
 import unittest
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from importlib import metadata
@@ -85,6 +86,15 @@ holdfast.Client(server).lock("stalled", ttl=60).acquire()
 holdfast._clock.wall = lambda: time.time() + 3600
 """
         self.assertRegex(run(program), "^lease lost: stalled was not extended")
+
+    def test_an_extension_with_another_token_ends_the_lease_without_a_release(self):
+        name = str(uuid.uuid4())
+        lease = self.client.lock(name, ttl=4).acquire()
+        stored = lease.token
+        lease._state.grant.token -= 1
+        self.assertTrue(lease.wait_lost(10))
+        self.assertRaisesRegex(holdfast.LeaseLostError, "another lease", lease.release)
+        self.assertEqual([holder.token for holder in self.client.holders(name)], [stored])
 
     def test_try_acquire_returns_none_only_for_a_held_lock(self):
         lock = self.client.lock("a")

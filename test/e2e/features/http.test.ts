@@ -39,6 +39,8 @@ feature('the HTTP API', (deployment) => {
       expect((await locks.getHolders({ name })).holders[0]).to.include({ clientName: 'web', value: 'web:80', token });
       expect((await connectClient('AdminService', isBinary).listLeases({ namePrefix: name })).leases).to.have.length(1);
       expect(Number((await locks.extend(lock)).validMs)).to.be.above(0);
+      expect(await locks.extend(lock)).to.include({ token });
+      expect((await locks.batchLocks({ extensions: [lock] })).extensions[0].response).to.include({ token });
       const waiting = client.acquire(name);
       await locks.release(lock);
       expect((await waiting).token > token).to.equal(true);

@@ -8,6 +8,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 import { type RunningCommand, startHoldfast } from '#support/holdfast-command.js';
 import { startRedis } from '#support/redis-server.js';
+import { parseHandle } from '../../../client/src/unary/handle-text.js';
 
 const REACQUIRE = { reacquire: true } as const;
 const failureOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
@@ -63,6 +64,27 @@ feature('locks that outlive a process', (deployment) => {
     expect(await running.ended).to.include({ code: 76 });
     await locks.restore(text).release();
     expect(await step(text, name, '--', 'echo', 'ran').ended).to.include({ code: 76, stdout: '' });
+  });
+
+  it('stay lost when a late Acquire has got their key another lease, and do not release that one (S4)', async () => {
+    const text = (await locks.acquire(name, { ttlMs: 2_000 })).handOff();
+    await (await locks.acquire(name)).release();
+    const late = await fetch(`${deployment.httpUrl}/holdfast.v1.LockService/Acquire`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ ...parseHandle(text).lock, waitMs: 5_000 }),
+    });
+    const { token } = (await late.json()) as { token: string };
+    const restored = locks.restore(text);
+    expect(await failureOf(restored.extend())).to.be.instanceOf(LeaseLostError);
+    await restored.release();
+    const commands = [
+      step(text, name, '--', 'true').ended,
+      deployment.cli('extend', text),
+      deployment.cli('release', text),
+    ];
+    expect((await Promise.all(commands)).map(({ code }) => code)).to.deep.equal([76, 76, 0]);
+    expect((await locks.holders(name)).map((holder) => String(holder.token))).to.deep.equal([token]);
   });
 
   it('start no step after a revocation', async () => {

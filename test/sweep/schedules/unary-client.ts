@@ -90,7 +90,11 @@ function lockServer(run: Run, route: Route, target: () => Server): LockServer {
     async extend(fields, limits) {
       const request = ExtendRequest.fromPartial(wire(fields));
       const answer = await call('Extend', limits, (locks, context) => locks.extend(request, context));
-      return { validMs: Number(answer.validMs), revokeRequested: answer.revokeRequested === true };
+      return {
+        token: answer.token ?? 0n,
+        validMs: Number(answer.validMs),
+        revokeRequested: answer.revokeRequested === true,
+      };
     },
     async release(fields, limits) {
       const request = ReleaseRequest.fromPartial(wire(fields));

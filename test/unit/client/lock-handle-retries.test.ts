@@ -74,6 +74,23 @@ describe('the retries of lock handles', () => {
     return lock.remainingMs() > 0;
   }
 
+  function hostWith(calls: Partial<LockServer>): AcquireHost {
+    const server = { acquire: async () => GRANT, extend: async () => GRANT, release: async () => true, ...calls };
+    return { ...hostOf([]), servers: new ServerRotation([server], runtime) };
+  }
+
+  it('accept an extension without a token, and end at another token without a release (S4)', async () => {
+    let [token, releases] = [0n, 0];
+    const host = hostWith({ extend: async () => ({ ...GRANT, token }), release: async () => ++releases > 0 });
+    const lock = await acquireLock(host, 'a');
+    expect(await keeps(lock, 2 * TTL_MS)).to.equal(true);
+    token = 2n;
+    expect(await keeps(lock, TTL_MS / 2)).to.equal(false);
+    expect([await lock.release(), releases]).to.deep.equal(['released', 0]);
+    const replaced = restoreLock(host, (await acquireLock(host, 'a')).handOff(), { reacquire: true });
+    expect([await replaced.using(({ reacquired }) => reacquired), releases]).to.deep.equal([true, 1]);
+  });
+
   it('pass over two frozen servers, cancel the calls there, and stay at the third', async () => {
     const lock = await acquireLock(hostOf([() => SILENT, () => SILENT, () => 5]), 'a');
     expect(await keeps(lock, 2_500)).to.equal(true);

@@ -150,12 +150,19 @@ export interface ExtendRequest {
   permit?: NamedPermit | undefined;
 }
 
-/** The caller still has the lock. */
+/** The key holds the lock. */
 export interface ExtendResponse {
   /** The lock is valid for this many milliseconds from the moment this call was *sent*. */
   validMs: bigint;
   /** An operator has revoked the lock. It was not extended, and `valid_ms` is what is left: finish the work and release. */
-  revokeRequested?: boolean | undefined;
+  revokeRequested?:
+    | boolean
+    | undefined;
+  /**
+   * The fencing token of the lease that was extended; 0 from a server before 0.11.0. Any other token than that of the
+   * caller's grant means that its lease is lost, and that the key has a new one: stop the work, and do not release.
+   */
+  token?: bigint | undefined;
 }
 
 /** Identifies the lock to release. */
@@ -1135,7 +1142,7 @@ export const ExtendRequest: MessageFns<ExtendRequest> = {
 };
 
 function createBaseExtendResponse(): ExtendResponse {
-  return { validMs: 0n, revokeRequested: undefined };
+  return { validMs: 0n, revokeRequested: undefined, token: undefined };
 }
 
 export const ExtendResponse: MessageFns<ExtendResponse> = {
@@ -1148,6 +1155,12 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
     }
     if (message.revokeRequested !== undefined) {
       writer.uint32(16).bool(message.revokeRequested);
+    }
+    if (message.token !== undefined) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.token);
     }
     return writer;
   },
@@ -1181,6 +1194,14 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
             message.revokeRequested = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1200,6 +1221,7 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
     const message = createBaseExtendResponse();
     message.validMs = (object.validMs !== undefined && object.validMs !== null) ? BigInt(object.validMs) : 0n;
     message.revokeRequested = object.revokeRequested ?? undefined;
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : undefined;
     return message;
   },
 };

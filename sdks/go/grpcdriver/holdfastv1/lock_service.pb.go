@@ -661,15 +661,18 @@ func (x *ExtendRequest) GetPermit() *NamedPermit {
 	return nil
 }
 
-// The caller still has the lock.
+// The key holds the lock.
 type ExtendResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock is valid for this many milliseconds from the moment this call was *sent*.
 	ValidMs uint64 `protobuf:"varint,1,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`
 	// An operator has revoked the lock. It was not extended, and `valid_ms` is what is left: finish the work and release.
 	RevokeRequested bool `protobuf:"varint,2,opt,name=revoke_requested,json=revokeRequested,proto3" json:"revoke_requested,omitempty"` // Optional.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The fencing token of the lease that was extended; 0 from a server before 0.11.0. Any other token than that of the
+	// caller's grant means that its lease is lost, and that the key has a new one: stop the work, and do not release.
+	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // Optional.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExtendResponse) Reset() {
@@ -714,6 +717,13 @@ func (x *ExtendResponse) GetRevokeRequested() bool {
 		return x.RevokeRequested
 	}
 	return false
+}
+
+func (x *ExtendResponse) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
 }
 
 // Identifies the lock to release.
@@ -2022,10 +2032,11 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x15\n" +
 	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12!\n" +
 	"\fshared_names\x18\x05 \x03(\tR\vsharedNames\x120\n" +
-	"\x06permit\x18\x06 \x01(\v2\x18.holdfast.v1.NamedPermitR\x06permit\"V\n" +
+	"\x06permit\x18\x06 \x01(\v2\x18.holdfast.v1.NamedPermitR\x06permit\"l\n" +
 	"\x0eExtendResponse\x12\x19\n" +
 	"\bvalid_ms\x18\x01 \x01(\x04R\avalidMs\x12)\n" +
-	"\x10revoke_requested\x18\x02 \x01(\bR\x0frevokeRequested\"\xab\x01\n" +
+	"\x10revoke_requested\x18\x02 \x01(\bR\x0frevokeRequested\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"\xab\x01\n" +
 	"\x0eReleaseRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +

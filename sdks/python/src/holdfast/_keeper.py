@@ -59,6 +59,8 @@ class Entry:
         # Identifies the latest try. Only its failure leads to another.
         self.tried: Stopwatch | None = None
         self.releasing_since: Stopwatch | None = None
+        # The key now holds another lease, from a late copy of its `Acquire`. A release would end that lease.
+        self.is_superseded = False
 
     @property
     def patience(self) -> float:
@@ -146,6 +148,8 @@ class Keeper:
         # The next holder must see the effect of `last_call`, such as the recorded outcome of `once`.
         if (call := entry.state.last_call) and not call.done():
             call.add_done_callback(partial(self._loop.call_soon, partial(self._release, entry)))
+        elif entry.is_superseded:
+            self._finish(entry)
         elif not entry.releasing_since:
             entry.releasing_since = Stopwatch()
             self._loop.clear_timer(entry)
@@ -294,6 +298,9 @@ class Keeper:
         return [r.response if r.HasField("response") else _error_of(address, r.error) for r in results]
 
     def _on_extension(self, entry: Entry, result: pb.ExtendResponse | HoldfastError, sent: Stopwatch) -> None:
+        # Servers before 0.11.0 send no token.
+        if isinstance(result, pb.ExtendResponse) and result.token not in (0, entry.state.grant.token):
+            entry.is_superseded, result = True, LeaseLostError("its key holds another lease")
         if isinstance(result, LeaseLostError):
             how: LossCause = "revoked" if entry.state.revoke_requested else "expired"
             entry.state.lose(how, f"was ended by the server ({result})")

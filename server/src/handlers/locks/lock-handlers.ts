@@ -66,7 +66,8 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
     // `isNamed: false` marks the client name as a network address, not a name that the caller chose.
     const held = await core.unary.extend(lock, { clientName: context.peer, isNamed: false, ttlMs });
     if ('failure' in held) return held;
-    return { response: { validMs: validMs(held, receivedAtMs), ...(held.isRevoked && { revokeRequested: true }) } };
+    const extension = { token: held.token, validMs: validMs(held, receivedAtMs) };
+    return { response: held.isRevoked ? { ...extension, revokeRequested: true } : extension };
   };
 
   const release = async (request: ReleaseRequest, { identity }: CallContext): Promise<Answer<ReleaseResponse>> => {

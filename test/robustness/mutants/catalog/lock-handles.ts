@@ -6,6 +6,12 @@ const HTTP = 'client/src/fetch/http-lock-server.ts';
 /** Mutants of the client for locks without a connection. */
 export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
   {
+    id: 'handle-other-token',
+    title: 'an extension with another token does not confirm a handle',
+    edits: [{ file: HANDLE, original: 'result.token !== BigInt(this.#state.token)', replacement: 'false' }],
+    test: 'accept an extension without a token, and end at another token without a release (S4)',
+  },
+  {
     id: 'handle-anchor',
     title: 'the validity of a handle counts from when its request was sent',
     edits: [

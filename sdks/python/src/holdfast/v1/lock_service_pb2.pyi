@@ -113,12 +113,14 @@ class ExtendRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ...) -> None: ...
 
 class ExtendResponse(_message.Message):
-    __slots__ = ["revoke_requested", "valid_ms"]
+    __slots__ = ["revoke_requested", "token", "valid_ms"]
     REVOKE_REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
     VALID_MS_FIELD_NUMBER: _ClassVar[int]
     revoke_requested: bool
+    token: int
     valid_ms: int
-    def __init__(self, valid_ms: _Optional[int] = ..., revoke_requested: bool = ...) -> None: ...
+    def __init__(self, valid_ms: _Optional[int] = ..., revoke_requested: bool = ..., token: _Optional[int] = ...) -> None: ...
 
 class ExtendResult(_message.Message):
     __slots__ = ["error", "response"]
