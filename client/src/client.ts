@@ -25,7 +25,7 @@ import {
   LimitReachedError,
   UnavailableError,
 } from './errors.js';
-import type { Handling, JobHost } from './jobs/host.js';
+import { type Handling, type JobHost, pause } from './jobs/host.js';
 import { JobStates } from './jobs/job-states.js';
 import { type PartitionFunction, type PartitionHost, type PartitionOptions, runPartitions } from './jobs/partitions.js';
 import { schedule } from './jobs/schedule.js';
@@ -124,7 +124,13 @@ export interface AcquireOptions extends TryAcquireOptions {
 }
 
 /** Options of `campaign`. `signal` leaves the election, and `maxHoldMs` limits each term. */
-export type CampaignOptions = Pick<TryAcquireOptions, 'ttlMs' | 'signal' | 'maxHoldMs' | 'holdLeastMs' | 'value'>;
+export type CampaignOptions = Pick<TryAcquireOptions, 'ttlMs' | 'signal' | 'maxHoldMs' | 'holdLeastMs' | 'value'> & {
+  /**
+   * Receives what `lead` throws. The client has resigned by then, and rejoins after a delay that doubles from 1 s to
+   * 30 s. Without a handler, or if the handler throws, the campaign ends with the error.
+   */
+  readonly onError?: ((error: unknown) => unknown) | undefined;
+};
 
 /** Options of `watch` and `observe`. */
 export interface WatchOptions extends Pick<TryAcquireOptions, 'signal'> {
@@ -154,6 +160,7 @@ const CAMPAIGN_OPTIONS: OptionKeys<CampaignOptions> = {
   maxHoldMs: true,
   holdLeastMs: true,
   value: true,
+  onError: true,
 };
 const WATCH_OPTIONS: OptionKeys<WatchOptions> = { signal: true, resyncTimeoutMs: true };
 
@@ -350,14 +357,15 @@ export class Client implements AsyncDisposable {
       const gracePeriodMs = abortMarginMs(lease.ttlMs, this.#options.abortMarginMs);
       return await runUnderLease(lease, (held) => runWithLease(held, () => fn(held)), this.#clock, gracePeriodMs);
     } finally {
-      await lease.release();
+      await lease.finish();
     }
   }
 
   /**
    * Joins a leader election and calls `lead` with a lease, the term, each time this client becomes leader:
-   * `await client.campaign('scheduler', (term) => lead(term.signal))`. Rejoins after a term that was lost or that the
-   * guard refused, and survives server outages. If `lead` ends otherwise, resigns and passes its result or error on.
+   * `await client.campaign('scheduler', { onError: console.error }, (term) => lead(term.signal))`. Rejoins after a term
+   * that was lost, that the guard refused, or whose error went to `onError`, and survives server outages. If `lead`
+   * ends otherwise, resigns and passes its result or error on.
    *
    * `term.signal` also aborts with `signal` and when `close` is called. The call then resolves once `lead` has ended.
    *
@@ -381,16 +389,21 @@ export class Client implements AsyncDisposable {
     const [options, lead] = typeof optionsOrLead === 'function' ? [undefined, optionsOrLead] : [optionsOrLead, rest[0]];
     const check = (): CampaignOptions => checkOptions('campaign', options, CAMPAIGN_OPTIONS);
     // A term is new work, so a client that is closing refuses it even inside another lease's `using`.
-    const acquireWith = (settings: CampaignOptions) => (signal: AbortSignal) =>
-      this.#acquire(name, { ...settings, signal, waitMs: MAX_WAIT_MS }, { continuesWork: false });
+    const acquireWith =
+      ({ onError: _, ...settings }: CampaignOptions) =>
+      (signal: AbortSignal) =>
+        this.#acquire(name, { ...settings, signal, waitMs: MAX_WAIT_MS }, { continuesWork: false });
     if (lead === undefined && rest.length === 0) {
       const settings = check();
+      if (settings.onError !== undefined) throw invalid('lead', lead, 'a function, whose errors go to onError');
       return endingOnClose(terms(acquireWith(settings), settings.signal), settings.signal);
     }
     const run = async (): Promise<T | undefined> => {
       if (lead === optionsOrLead && rest.length > 0) throw invalid('options', lead, 'given before the function');
       const settings = check();
-      return await leadTerms(acquireWith(settings), lead, this.#jobHost(), settings.signal);
+      const jobHost = this.#jobHost();
+      const host = { ...jobHost, pause: (delayMs: number, signal: AbortSignal) => pause(jobHost, delayMs, signal) };
+      return await leadTerms(acquireWith(settings), lead, host, settings.signal, settings.onError);
     };
     return run().catch(rejectNextTurn);
   }

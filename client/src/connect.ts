@@ -119,8 +119,12 @@ export interface ConnectionPorts extends Omit<SessionPorts, 'readFailure'> {
 }
 
 /** Validates the options and connects a client over the given ports. @internal */
-export async function connectThrough(settings: ConnectOptions, portsFor: () => ConnectionPorts): Promise<Client> {
-  const sessionOptions = checkSessionOptions(settings);
+export async function connectThrough(
+  settings: ConnectOptions,
+  portsFor: () => ConnectionPorts,
+  outageWaitMs?: number,
+): Promise<Client> {
+  const sessionOptions = { ...checkSessionOptions(settings), outageWaitMs };
   const connectTimeoutMs = duration('connectTimeoutMs', settings.connectTimeoutMs, DEFAULT_CONNECT_TIMEOUT_MS);
   const inBackground = checkBoolean('background', settings.background ?? false);
   const ports = portsFor();

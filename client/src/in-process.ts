@@ -21,5 +21,7 @@ class SteadyRandom extends SystemRandom {
 export async function connectInProcess(wire: Wire, clock: Clock, options?: ConnectOptions): Promise<Client> {
   const settings = checkOptions('connect', options, CONNECT_OPTIONS);
   const transport = new InProcessTransport(wire);
-  return connectThrough(settings, () => ({ clock, random: new SteadyRandom(), transport, engaged: () => undefined }));
+  const ports = { clock, random: new SteadyRandom(), transport, engaged: () => undefined };
+  // The test kit's clock stands still, so a block that waited for any time without a server would never end.
+  return connectThrough(settings, () => ports, 0);
 }

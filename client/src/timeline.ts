@@ -65,3 +65,6 @@ export function defaultKillAfterMs(ttlMs: number): number {
 export function abortMarginMs(ttlMs: number, optionMs?: number): number {
   return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), ttlMs / 2);
 }
+
+/** How long finished work waits for its release without a server. This covers a move to another replica. */
+export const OUTAGE_WAIT_MS = 2_000;

@@ -19,4 +19,5 @@ async function lead(term) {
   }
 }
 
-await client.campaign('scheduler', { ttlMs: Number(TTL_MS), value: `process ${process.pid}` }, lead);
+const onError = (error) => process.stderr.write(`the leader failed, and will rejoin: ${error}\n`);
+await client.campaign('scheduler', { ttlMs: Number(TTL_MS), value: `process ${process.pid}`, onError }, lead);

@@ -1,14 +1,7 @@
 /** A payments service that moves money once per idempotency key. Any number of replicas can share one database. */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import {
-  type Attempt,
-  connectFromEnv,
-  type HttpAnswer,
-  idempotent,
-  type Lease,
-  LeaseLostError,
-} from '@holdfast/client';
+import { type Attempt, connectFromEnv, type HttpAnswer, idempotent, type Lease } from '@holdfast/client';
 import { fence, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
 import { eq, inArray, sql, sum } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
@@ -173,13 +166,9 @@ function notifyPayees(term: Lease): Promise<void> {
   });
 }
 
-void client.campaign('notifier', async (term) => {
+void client.campaign('notifier', { onError: (error) => report('notifier', error) }, async (term) => {
   while (!term.signal.aborted) {
-    await notifyPayees(term).catch((error: unknown) => {
-      // A loss ends the term, and the client rejoins the election. Any other error would end the campaign.
-      if (error instanceof LeaseLostError) throw error;
-      report('notifier', error);
-    });
+    await notifyPayees(term);
     await sleep(1_000, undefined, { signal: term.signal });
   }
 });

@@ -263,12 +263,12 @@ func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
 		return "", err
 	}
 	// The errors of both releases are ignored, because the record decides.
-	defer lease.Release()
+	defer lease.finish()
 	keyLease, err := o.Acquire(o.waiting, Exclusive("intent:"+o.records.key), TTL(o.runTerms.ttl), Wait(o.left()))
 	if err != nil {
 		return "", err
 	}
-	defer keyLease.Release()
+	defer keyLease.finish()
 	if o.left() == 0 {
 		return "", nil
 	}

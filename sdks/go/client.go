@@ -112,22 +112,28 @@ func (c *Client) Do(ctx context.Context, target Target, work func(*Lease) error,
 	return err
 }
 
-// rejoinDelay prevents a busy loop if a guard refuses every term.
+// rejoinDelay prevents a busy loop if a guard refuses every term, or every term fails.
 const rejoinDelay = time.Second
+
+// Each error doubles the delay up to maxRejoinDelay. An error after a term of that length resets the delay.
+const maxRejoinDelay = 30 * time.Second
 
 // Campaign joins a leader election and calls lead each time this client becomes leader. It rejoins after a lost term,
 // and if lead returns or wraps the error with which Guard has refused the term. If lead returns anything else with the
-// lease still held, Campaign resigns and returns that result.
+// lease still held, Campaign resigns and returns that result, unless OnError takes the error.
 func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) error, options ...Option) error {
 	// Limiting the capacity makes append copy, so the caller's slice stays unchanged.
 	options = append(options[:len(options):len(options)], Wait(Forever))
 	// A term has no end of its own that Shutdown could wait for.
 	leading, cancel := until(ctx, c.draining)
 	defer cancel()
-	for {
+	// Invalid options fail the first request.
+	settings, _ := termsOf(Exclusive(name), options)
+	for delay := rejoinDelay; ; {
 		var term *Lease
+		var began instant
 		wasLost, err := c.do(leading, Exclusive(name), func(lease *Lease) error {
-			term = lease
+			term, began = lease, c.now()
 			return lead(lease)
 		}, options)
 		if wasLost {
@@ -137,6 +143,16 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 		if errors.Is(err, refusalOf{term}) {
 			c.warn("%v; rejoining the election", err)
 			sleep(leading, rejoinDelay)
+			continue
+		}
+		isStop := leading.Err() != nil && (errors.Is(err, leading.Err()) || errors.Is(err, ErrClosed))
+		if err != nil && term != nil && settings.onError != nil && !isStop {
+			if c.now().Since(began) >= maxRejoinDelay {
+				delay = rejoinDelay
+			}
+			(*settings.onError)(err)
+			sleep(leading, delay)
+			delay = shorter(2*delay, maxRejoinDelay)
 			continue
 		}
 		if errors.Is(err, context.Canceled) && ctx.Err() == nil && c.draining.Err() != nil {
@@ -162,7 +178,7 @@ func (c *Client) do(
 		validFor, ended := lease.Remaining()+lease.margin, c.now()
 		// The answer to the release can be the first news of a loss, unless it is so late that the lease may have run
 		// out after the work. An unconfirmed release does not undo the work, and the lock expires by itself.
-		loss := lossWith(lease.Release(), err)
+		loss := lossWith(lease.finish(), err)
 		if loss != nil && !errors.Is(err, ErrLost) && c.now().Since(ended) < validFor {
 			wasLost, err = true, loss
 		}

@@ -87,7 +87,7 @@ func ExampleClient_Campaign() {
 		fmt.Println("leading")
 		<-term.Context().Done()
 		return term.Context().Err()
-	}, holdfast.Value("10.0.0.7:8080"))
+	}, holdfast.Value("10.0.0.7:8080"), holdfast.OnError(func(err error) { log.Print(err) }))
 	log.Print("left the election: ", err)
 }
 

@@ -139,12 +139,6 @@ func howOf(err error) LossCause {
 	return failure.How
 }
 
-func lastFailure(lease *Lease) error {
-	lease.mutex.Lock()
-	defer lease.mutex.Unlock()
-	return lease.lastFailed
-}
-
 func (f *fixture) holdMany(t *testing.T, count int, prefix string) []*Lease {
 	t.Helper()
 	leases := make([]*Lease, count)

@@ -179,10 +179,11 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 }
 
 // release tries for as long as the lock may be held, and then calls done. validity is 0 if no grant was seen.
+// failed gets the error of each try that is repeated.
 //
 // Time alone does not end a lease, because the embedded store restores it for a whole TTL at a restart. So a release
 // is given up only after a server has granted another lease since its validity ended. That also bounds their number.
-func (k *keeper) release(lock unary.LockFields, validity time.Duration, done func(error)) {
+func (k *keeper) release(lock unary.LockFields, validity time.Duration, failed, done func(error)) {
 	c := k.client
 	request, _ := json.Marshal(lock)
 	started, mayBeHeld := c.now(), validity > 0
@@ -197,6 +198,7 @@ func (k *keeper) release(lock unary.LockFields, validity time.Duration, done fun
 			if e.Failures == c.transport.MinTries() {
 				c.transport.Logf("%v; still trying", err)
 			}
+			failed(errorFrom(err))
 			// One more try follows, because this one may have failed before that grant.
 			mayBeHeld = mayBeHeld && k.grantedAt.Load().Since(started) < validity
 			return false

@@ -107,7 +107,7 @@ func TestAFailedBatchNeitherExtendsNorEndsALease(t *testing.T) {
 		leases := f.holdMany(t, 2, "a")
 		f.wall.Store(int64(30 * time.Second))
 		for _, lease := range leases {
-			eventually(t, "a failure", func() bool { return lastFailure(lease) != nil })
+			eventually(t, "a failure", func() bool { return lease.lastFailure() != nil })
 			if remaining := lease.Remaining(); remaining != 29500*time.Millisecond {
 				t.Fatal(remaining)
 			}
@@ -197,7 +197,7 @@ func TestALossNamesItsReason(t *testing.T) {
 		lease, err := f.Acquire(context.Background(), Exclusive("a"), MaxHold(c.maxHold))
 		expect(t, err, nil)
 		f.wall.Store(int64(39 * time.Second))
-		eventually(t, "an answer", func() bool { return lease.isEnding() || lastFailure(lease) != nil })
+		eventually(t, "an answer", func() bool { return lease.isEnding() || lease.lastFailure() != nil })
 		f.wall.Store(int64(time.Hour))
 		if err := lease.Err(); !strings.Contains(err.Error(), want) || howOf(err) != c.how {
 			t.Fatal(err)

@@ -14,6 +14,10 @@ import (
 
 const releaseWait = 5 * time.Second
 
+// outageWait is how long finished work waits for its release while calls fail. It ends before releasePatience, at which
+// a slow answer counts as a failure too.
+const outageWait = releasePatience * 3 / 4
+
 var errLostByClose = &Error{How: LossClosed, kind: ErrLost, message: "lease lost: client closed", cause: ErrClosed}
 
 // Lease is a held lock. It is extended in the background until it is released or lost, and is safe for concurrent use.
@@ -93,10 +97,29 @@ func (l *Lease) Remaining() time.Duration {
 // Release frees the lock, and waits up to five seconds for the confirmation. It works after any cancellation and may
 // be repeated. The error matches ErrLost if the lease was lost before; after any other error, the lock may have to
 // expire.
-func (l *Lease) Release() error {
+func (l *Lease) Release() error { return l.releaseWithin(releaseWait) }
+
+// finish is like Release, for work that has ended: it does not wait out an outage, and logs a loss that shows later.
+func (l *Lease) finish() error {
+	validFor, ended := l.Remaining(), l.client.now()
+	err := l.releaseWithin(outageWait)
+	if l.lastFailure() == nil {
+		err = l.releaseWithin(releaseWait - outageWait)
+	}
+	if errors.Is(err, ErrUnavailable) {
+		go func() {
+			if late := l.releaseWithin(validFor - l.client.now().Since(ended)); errors.Is(late, ErrLost) {
+				l.client.warn("work may have run without its %v: %v", l, late)
+			}
+		}()
+	}
+	return err
+}
+
+func (l *Lease) releaseWithin(limit time.Duration) error {
 	l.check()
 	l.end(ErrReleased)
-	timer := time.NewTimer(releaseWait)
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	var err error
 	select {
@@ -208,6 +231,12 @@ func (l *Lease) noteFailure(err error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	l.lastFailed = err
+}
+
+func (l *Lease) lastFailure() error {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.lastFailed
 }
 
 func (l *Lease) end(err error) {

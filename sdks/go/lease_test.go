@@ -135,7 +135,7 @@ func TestAReplayedAnswerIsNeitherAGrantNorAnExtension(t *testing.T) {
 	f := start(t, map[string]http.HandlerFunc{"Extend": replay})
 	lease := f.hold(t)
 	f.wall.Store(int64(30 * time.Second))
-	eventually(t, "a failed extension", func() bool { return lastFailure(lease) != nil })
+	eventually(t, "a failed extension", func() bool { return lease.lastFailure() != nil })
 	f.wall.Store(int64(time.Minute))
 	if err := lease.Err(); err == nil || !strings.Contains(err.Error(), "replayed") {
 		t.Fatal(err)

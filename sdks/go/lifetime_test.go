@@ -1,11 +1,18 @@
 package holdfast
 
 import (
+	"bufio"
 	"context"
+	"errors"
 	"io"
+	"log"
 	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"holdfast/internal/unary"
 )
 
 func (f *fixture) beginShutdown(ctx context.Context) <-chan error {
@@ -70,6 +77,62 @@ func TestShutdownEndsTheLeasesWhenItsContextEnds(t *testing.T) {
 		t.Fatal("not released")
 	}
 	expect(t, f.Shutdown(context.Background()), nil)
+}
+
+func TestALeaderWithOnErrorResignsAndRejoinsAfterAGrowingDelay(t *testing.T) {
+	f := start(t, nil)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	failure, began, reports := errors.New("the database is away"), time.Now(), 0
+	err := f.Campaign(ctx, "a", func(*Lease) error {
+		if reports < 2 {
+			return failure
+		}
+		cancel()
+		return ctx.Err()
+	}, OnError(func(err error) {
+		expect(t, err, failure)
+		if reports++; len(f.released) != reports {
+			t.Error("the leader has not resigned")
+		}
+	}))
+	if expect(t, err, context.Canceled); time.Since(began) < 3*rejoinDelay {
+		t.Fatal("rejoined twice in", time.Since(began))
+	}
+	expect(t, f.Campaign(context.Background(), "a", func(*Lease) error { return failure }), failure)
+}
+
+func TestDoLeavesAFailingReleaseToTheBackground(t *testing.T) {
+	var isBack atomic.Bool
+	f := start(t, map[string]http.HandlerFunc{"Release": func(w http.ResponseWriter, r *http.Request) {
+		if isBack.Load() {
+			reply(200, released)(w, r)
+		} else {
+			reply(502, "")(w, r)
+		}
+	}})
+	var lease *Lease
+	began := time.Now()
+	expect(t, f.Do(context.Background(), Exclusive("a"), func(l *Lease) error { lease = l; return nil }), nil)
+	if isBack.Store(true); time.Since(began) >= releaseWait {
+		t.Fatal("Do waited as long as Release does")
+	}
+	expect(t, lease.Release(), nil)
+}
+
+func TestALossThatShowsAfterTheWorkHasReturnedIsLogged(t *testing.T) {
+	f := start(t, nil)
+	logged, output := io.Pipe()
+	defer time.AfterFunc(time.Minute, func() { output.Close() }).Stop()
+	f.transport.Log = log.New(output, "", 0)
+	lease := f.newLease(context.Background(), Exclusive("a"), unary.Answer{ValidMs: 60_000}, f.now())
+	lease.onEnd = func() { lease.noteFailure(ErrUnavailable) }
+	expect(t, lease.finish(), ErrUnavailable)
+	lease.releaseErr = ErrLost
+	close(lease.released)
+	if line, _ := bufio.NewReader(logged).ReadString('\n'); !strings.Contains(line, "without its lease on a") {
+		t.Fatal("logged:", line)
+	}
 }
 
 func TestShutdownAsksALeaderToResign(t *testing.T) {

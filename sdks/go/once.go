@@ -127,7 +127,7 @@ func once[T any](
 		return none, err
 	}
 	// The error of Release is ignored: the key's record at the server decides the outcome, even if the lease is lost.
-	defer lease.Release()
+	defer lease.finish()
 	return call.attempt(ctx, lease)
 }
 

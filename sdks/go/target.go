@@ -55,6 +55,8 @@ type terms struct {
 	decideBy time.Time
 	// isUnary takes the lock with single calls, even if the client has a session.
 	isUnary bool
+	// onError is a pointer, so that terms can be compared.
+	onError *func(error)
 }
 
 // Forever makes Wait end only with the context.
@@ -74,6 +76,16 @@ func HoldLeast(d time.Duration) Option { return func(t *terms) { t.holdLeast = d
 
 // Value publishes up to 1,024 bytes of text with the lease, such as a leader's address.
 func Value(text string) Option { return func(t *terms) { t.value = text } }
+
+// OnError makes Campaign outlive the errors of its function. Campaign resigns, calls report, and rejoins after a delay
+// that doubles from 1 to 30 seconds. Other calls ignore this option.
+func OnError(report func(error)) Option {
+	return func(t *terms) {
+		if report != nil {
+			t.onError = &report
+		}
+	}
+}
 
 // isCount reports whether n is positive and fits the protocol's fields.
 func isCount(n int) bool { return 0 < n && n <= math.MaxInt32 }

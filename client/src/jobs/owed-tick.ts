@@ -186,7 +186,7 @@ export class OwedTick<T> {
       leases.push(keyLease);
       return await this.#attempt(lease, keyLease);
     } finally {
-      await Promise.all(leases.map((each) => each.release()));
+      await Promise.all(leases.map((each) => each.finish()));
     }
   }
 
@@ -261,7 +261,7 @@ export class OwedTick<T> {
         if (!this.#mayRetry() || this.#leftMs() <= 0) throw error;
         host.warn('HOLDFAST_LEASE_LOST', `run interrupted, and to be repeated: ${message}`);
         this.#hasStarted = false;
-        await keyLease.release();
+        await keyLease.finish();
         await pause(host, Math.min(this.#backoffMs, this.#leftMs()), this.#waiting.signal);
         this.#backoffMs = Math.min(2 * this.#backoffMs, MAX_BACKOFF_MS);
         return undefined;

@@ -204,7 +204,7 @@ class PartitionWorker {
       // `elect` repeats the acquire after every timeout and outage.
       const lease = await elect(() => this.host.acquire(this.names.worker(this.#id), terms, NEW_WORK), leave);
       await anyAborted(lease.signal, leave);
-      await lease.release();
+      await lease.finish();
     } catch (error) {
       if (!leave.aborted) throw error;
     } finally {
@@ -274,7 +274,7 @@ class PartitionWorker {
       const stopWatching = this.#watchLoss(partition, task, lease);
       if (!task.isEnding) await runWithLease(lease, () => this.#work(partition, task, lease));
       stopWatching();
-      await lease.release();
+      await lease.finish();
     } finally {
       this.#tasks.delete(partition);
       this.#needsPass = true;

@@ -1,4 +1,4 @@
-import { abortReason, checkSignal, checkWork } from '../arguments/validation.js';
+import { abortReason, checkSignal, checkWork, invalid } from '../arguments/validation.js';
 import { ClientClosedError, LeaseLostError, UnavailableError, WaitTimeoutError } from '../errors.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { interruptible } from '../runtime/interruptible.js';
@@ -7,8 +7,10 @@ import type { Lease } from './lease.js';
 import { runWithLease } from './leases-in-use.js';
 import { unlessLostAtRelease } from './under-lease.js';
 
-/** Prevents a busy loop if a guard refuses every term. */
+/** Prevents a busy loop if a guard refuses every term, or every term fails. */
 const REJOIN_DELAY_MS = 1_000;
+/** Each error doubles the delay up to this time. An error after a term of this length resets the delay. */
+const MAX_REJOIN_DELAY_MS = 30_000;
 
 /** Works as the leader until it is done or `term.signal` aborts. */
 export type Lead<T> = (term: Lease) => T | PromiseLike<T>;
@@ -18,6 +20,7 @@ interface CampaignHost {
   readonly clock: Clock;
   readonly closing: AbortSignal;
   warn(code: string, message: string): void;
+  pause(delayMs: number, signal: AbortSignal): Promise<void>;
 }
 
 /** Waits in the queue for the leader's lease. */
@@ -48,13 +51,13 @@ export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): As
         term = await elect(acquire, campaign.signal);
         term.abortOnRelease();
         if (!campaign.signal.aborted) yield term;
-        await term.release();
+        await term.finish();
       }
     } catch (error) {
       if (!hasReturned || error !== campaign.signal.reason) throw error;
     } finally {
       unsubscribe?.();
-      await term?.release();
+      await term?.finish();
     }
   }
 
@@ -72,28 +75,42 @@ export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): As
 export async function leadTerms<T>(
   acquire: AcquireTerm,
   lead: Lead<T> | undefined,
-  { clock, closing, warn }: CampaignHost,
+  { clock, closing, pause, warn }: CampaignHost,
   signal: AbortSignal | undefined,
+  onError: ((error: unknown) => unknown) | undefined,
 ): Promise<T | undefined> {
+  if (onError !== undefined && typeof onError !== 'function') throw invalid('onError', onError, 'a function');
   checkWork('lead', lead, 'a function to run as the leader');
   checkSignal(signal);
   if (closing.aborted) throw abortReason(closing);
   if (signal?.aborted) return undefined;
   const stop = new AbortController();
   const cleanups = [closing, signal].map((each) => each && whenAborted(each, () => stop.abort(abortReason(each))));
+  let delayMs = REJOIN_DELAY_MS;
+  /** Reports the error of a term and pauses, or throws an error that ends the campaign. */
+  const awaitRejoin = async ({ name }: Lease, error: unknown, termMs: number): Promise<void> => {
+    // The guard may have refused the term's fencing token, or its release may have shown its loss.
+    if (error instanceof LeaseLostError && error.resource === name) {
+      warn('HOLDFAST_LEASE_LOST', `term lost: the leader of ${name} rejoins the election: ${error.message}`);
+      return await pause(REJOIN_DELAY_MS, stop.signal);
+    }
+    if (onError === undefined || isCausedBy(stop.signal, error)) throw error;
+    if (termMs >= MAX_REJOIN_DELAY_MS) delayMs = REJOIN_DELAY_MS;
+    await onError(error);
+    await pause(delayMs, stop.signal);
+    delayMs = Math.min(2 * delayMs, MAX_REJOIN_DELAY_MS);
+  };
   try {
     for await (const term of terms(acquire, stop.signal)) {
+      const sinceMs = clock.nowMs();
       try {
         const run = runWithLease(term, async () => lead(term));
         const result = await unlessLostAtRelease(term, run);
         if (term.loss === undefined) return result;
       } catch (error) {
         if (term.loss !== undefined) continue;
-        // The guard may have refused the term's fencing token, or its release may have shown its loss.
-        if (!(error instanceof LeaseLostError && error.resource === term.name)) throw error;
-        warn('HOLDFAST_LEASE_LOST', `term lost: the leader of ${term.name} rejoins the election: ${error.message}`);
-        await term.release();
-        await new Promise<void>((resolve) => clock.after(REJOIN_DELAY_MS, resolve));
+        await term.finish();
+        await awaitRejoin(term, error, clock.nowMs() - sinceMs);
       }
     }
   } catch (error) {

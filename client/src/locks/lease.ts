@@ -48,6 +48,8 @@ export class Lease implements AsyncDisposable {
   #users: Set<Lease> | undefined;
   /** Set if this user released the lease while it was valid and had other users. */
   #hasLeft = false;
+  #ignoresLoss = false;
+  #finished: Promise<ReleaseResult> | undefined;
 
   /** Leases come from `Client.acquire`. @internal */
   constructor(lease: HeldLease, leases: Leases, names?: readonly string[]) {
@@ -160,6 +162,7 @@ export class Lease implements AsyncDisposable {
 
   /** Suppresses the warning of an unobserved loss, for a lease whose loss has no consequence. @internal */
   ignoreLoss(): void {
+    this.#ignoresLoss = true;
     this.#lease.isLossObserved = true;
   }
 
@@ -273,14 +276,27 @@ export class Lease implements AsyncDisposable {
     return Promise.resolve({ outcome: this.#hasLeft ? 'released' : 'expired' });
   }
 
-  /** Releases the lease, and returns an error if it had ended before, which only the answer may show. @internal */
-  async lossAtRelease(): Promise<LeaseLostError | undefined> {
-    return (await this.release()).outcome === 'expired' ? this.#lease.lossAtRelease : undefined;
+  /** Like `release`, for work that has ended: does not wait out an outage. @internal */
+  finish(): Promise<ReleaseResult> {
+    this.#finished ??= this.#leases.releaseWaits.wait(this.release()).then((result) => {
+      // Only a warning can now report a loss that the answer shows, even if the work has watched its signal.
+      if (result === undefined) this.#lease.isLossObserved = this.#ignoresLoss;
+      return result ?? { outcome: 'unknown' };
+    });
+    return this.#finished;
   }
 
-  /** Releases the lease. Never throws, so that it does not hide what the body threw. */
+  /** Releases the lease, and returns an error if it had ended before, which only the answer may show. @internal */
+  async lossAtRelease(): Promise<LeaseLostError | undefined> {
+    return (await this.finish()).outcome === 'expired' ? this.#lease.lossAtRelease : undefined;
+  }
+
+  /**
+   * Releases the lease. Never throws, so that it does not hide what the body threw. Without a server, resolves within
+   * about two seconds, and the client keeps trying.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+    await this.finish();
   }
 
   /** Returns a snapshot for logging. Never throws, so do not use it to check that the lease is held. */

@@ -144,7 +144,7 @@ class OnceCall<Result> {
       overdue.cancel();
       // After a failure, an immediate retry must find the lease free.
       if (answer !== undefined) this.host.releases.add(lease);
-      else await lease.release();
+      else await lease.finish();
     }
   }
 

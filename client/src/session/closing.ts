@@ -50,11 +50,17 @@ export class Closing {
     return this.#step === 'releasing';
   }
 
+  /** Returns the error for new work. Only `using` tells the client by itself that a request continues running work. */
+  refusal(isFinishing = this.isFinishing): ClientClosedError {
+    const advice = 'the client is closed to new work; to finish work that holds a lease, acquire with `under: lease`';
+    return new ClientClosedError(isFinishing ? advice : undefined);
+  }
+
   /** Starts closing, or shortens the grace period. Resolves when the session is closed. */
   async begin(finishWithinMs: number): Promise<void> {
     if (this.#step === 'none') {
       this.#step = 'finishing';
-      this.acquisitions.failNewWork(() => new ClientClosedError());
+      this.acquisitions.failNewWork(() => this.refusal(finishWithinMs > 0));
       this.#graceTimeout.start(finishWithinMs);
       // The session is idle when it has no lease, pending call or other work that keeps the process alive.
       this.ctx.whenIdle = () => this.ctx.clock.atTurnEnd(() => this.#finished());

@@ -27,6 +27,8 @@ export interface SessionOptions {
   readonly answerTimeoutMs: number;
   /** How long `close` waits for the server's answer. */
   readonly closeTimeoutMs: number;
+  /** Replaces `OUTAGE_WAIT_MS`. */
+  readonly outageWaitMs?: number | undefined;
 }
 
 /** The pending operation that a reply belongs to. */

@@ -2,8 +2,8 @@ import type { SessionContext } from './context.js';
 import { Timeout } from './timeout.js';
 
 /**
- * Tracks how long the session has been disconnected. Acquires that do not wait, such as `tryAcquire`, fail only once
- * this timer has expired, so that they survive a brief server restart or a stall of this process.
+ * Tracks how long the session has been disconnected. Calls that need a server, such as `tryAcquire`, give up only once
+ * such a timer has expired, so that they survive a brief server restart or a stall of this process.
  */
 export class DisconnectTimer {
   readonly #timeout: Timeout;
@@ -11,7 +11,8 @@ export class DisconnectTimer {
   #hasExpired = false;
 
   constructor(
-    private readonly ctx: SessionContext,
+    ctx: SessionContext,
+    private readonly limitMs: number,
     onExpired: () => void,
   ) {
     this.#timeout = new Timeout(ctx.alarms, ctx.clock, () => {
@@ -20,7 +21,7 @@ export class DisconnectTimer {
     });
   }
 
-  /** Whether the session has been disconnected for `answerTimeoutMs`. */
+  /** Whether the session has been disconnected for `limitMs`. */
   get hasExpired(): boolean {
     return this.#hasExpired;
   }
@@ -29,7 +30,7 @@ export class DisconnectTimer {
   begin(): void {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    this.#timeout.start(this.ctx.options.answerTimeoutMs);
+    this.#timeout.start(this.limitMs);
   }
 
   /** Resets the timer after a connection is established. */

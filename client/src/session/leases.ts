@@ -4,6 +4,7 @@ import { abortMarginMs, maxStopMs, reserveMs } from '../timeline.js';
 import type { SessionContext } from './context.js';
 import { Deadline } from './deadline.js';
 import type { SessionPorts } from './ports.js';
+import { ReleaseWaits } from './release-waits.js';
 import type { Releases } from './releases.js';
 import {
   HeldLease,
@@ -32,6 +33,7 @@ const WALL_TOLERANCE_MS = 1;
  * that reference exactly once, with `ctx.disengage`.
  */
 export class Leases {
+  readonly releaseWaits: ReleaseWaits;
   /** The wall clock minus the monotonic clock, as last noted. A rise shows that the wall clock has jumped ahead. */
   #wallLeadMs: number;
   #hasWarnedOfMargin = false;
@@ -42,6 +44,7 @@ export class Leases {
     private readonly losses: UnobservedLosses,
     private readonly warn: SessionPorts['warn'],
   ) {
+    this.releaseWaits = new ReleaseWaits(ctx);
     this.#wallLeadMs = ctx.clock.wallMs() - ctx.clock.nowMs();
   }
 

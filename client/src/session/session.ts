@@ -1,5 +1,5 @@
 import type { Opened } from '@holdfast/protocol';
-import { ClientClosedError, type HoldfastError, ProtocolError, UnavailableError } from '../errors.js';
+import { type HoldfastError, ProtocolError, UnavailableError } from '../errors.js';
 import { Acquisitions } from './acquisitions.js';
 import { Closing } from './closing.js';
 import { SessionContext, type SessionOptions } from './context.js';
@@ -81,7 +81,7 @@ export class Session {
     this.#losses = new UnobservedLosses(ctx, ports.unobservedLoss);
     this.leases = new Leases(ctx, this.#releases, this.#losses, ports.warn);
     this.#acquisitions = new Acquisitions(ctx, this.leases, this.#releases, (request) => this.#requestDue(request));
-    this.#disconnectTimer = new DisconnectTimer(ctx, () =>
+    this.#disconnectTimer = new DisconnectTimer(ctx, options.answerTimeoutMs, () =>
       this.#acquisitions.failNonWaiting(() => this.#notConnected()),
     );
     this.#closing = new Closing(ctx, this.#acquisitions, this.leases, {
@@ -154,7 +154,7 @@ export class Session {
    * the grace period of a close does not prevent one that `continuesWork`.
    */
   refusal(waits: boolean, continuesWork = false): Error | undefined {
-    if (this.#closing.hasStarted && !(continuesWork && this.#closing.isFinishing)) return new ClientClosedError();
+    if (this.#closing.hasStarted && !(continuesWork && this.#closing.isFinishing)) return this.#closing.refusal();
     if (this.#failure !== undefined) return this.#failure();
     if (waits || !this.#disconnectTimer.hasExpired) return undefined;
     return this.#notConnected();
@@ -244,6 +244,7 @@ export class Session {
       return;
     }
     this.#disconnectTimer.end();
+    this.leases.releaseWaits.outage.end();
     this.#acquisitions.opened();
     this.#heartbeats.start();
     this.#endInitialConnect();
@@ -265,6 +266,7 @@ export class Session {
       return;
     }
     this.#disconnectTimer.begin();
+    this.leases.releaseWaits.outage.begin();
     this.leases.watchWallClock();
     this.#setState(this.#connecting ? 'connecting' : 'reconnecting', error);
   }
@@ -289,6 +291,7 @@ export class Session {
       this.#closing.broken();
       return;
     }
+    this.leases.releaseWaits.outage.begin();
     this.#acquisitions.failAll(makeError);
     for (const request of this.#ctx.requests.values()) {
       // No server will confirm the pending releases and cancellations any more.

@@ -7,7 +7,7 @@ import { Deadline } from '../session/deadline.js';
 import type { Timer } from '../session/ports.js';
 import type { SentAt } from '../session/send-times.js';
 import { Stalls } from '../session/stalls.js';
-import { abortMarginMs, extensionDelayMs, MIN_CALL_MS } from '../timeline.js';
+import { abortMarginMs, extensionDelayMs, MIN_CALL_MS, OUTAGE_WAIT_MS } from '../timeline.js';
 import { formatHandle, type HandleState, namesOf } from './handle-text.js';
 import type { Extension, LockServer, Runtime } from './ports.js';
 import { ServerRotation } from './server-rotation.js';
@@ -280,7 +280,7 @@ export class LockHandle implements AsyncDisposable {
       throw loss === undefined ? cause : new LeaseLostError(loss.message, this.name, this.id, loss.how, { cause });
     } finally {
       done.abort();
-      await this.release();
+      await this.#releaseAfterWork();
     }
   }
 
@@ -288,7 +288,21 @@ export class LockHandle implements AsyncDisposable {
    * Releases the lock, even if this handle is no longer valid. Idempotent, and never rejects. Does nothing after
    * `handOff`. Resolves with `unknown` if no server confirmed the release; the lock then expires.
    */
-  async release(): Promise<'released' | 'unknown' | 'handedOff'> {
+  release(): Promise<'released' | 'unknown' | 'handedOff'> {
+    return this.#release();
+  }
+
+  /** Releases the lock, but waits only for `OUTAGE_WAIT_MS` if a call fails. The release itself goes on. */
+  #releaseAfterWork(): Promise<unknown> {
+    const { runtime } = this.#host;
+    const untilMs = runtime.nowMs() + OUTAGE_WAIT_MS;
+    return new Promise((resolve) => {
+      const onFailure = (): Timer => runtime.after(Math.max(0, untilMs - runtime.nowMs()), () => resolve('unknown'));
+      void this.#release(onFailure).then(resolve);
+    });
+  }
+
+  async #release(onFailure?: () => void): Promise<'released' | 'unknown' | 'handedOff'> {
     if (this.#isHandedOff) return 'handedOff';
     this.#enforceDeadline();
     const loss: LeaseLostError | undefined = this.#lost.signal.reason;
@@ -296,12 +310,12 @@ export class LockHandle implements AsyncDisposable {
     this.#isLossObserved = true;
     this.#finish('released', 'it was released');
     if (this.#isSuperseded) return 'released';
-    return await releaseLock(this.#host, this.#state.lock, this.#host.timeoutMs);
+    return await releaseLock(this.#host, this.#state.lock, this.#host.timeoutMs, onFailure);
   }
 
   /** Releases the lock unless it was handed off. Never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+    await this.#releaseAfterWork();
   }
 
   /** Returns a snapshot for logging, without the secret. Use `handOff` to serialise the handle. */
@@ -359,9 +373,12 @@ export async function releaseLock(
   { servers, timeoutMs }: HandleHost,
   lock: HandleState['lock'],
   withinMs: number,
+  onFailure?: () => void,
 ): Promise<'released' | 'unknown'> {
   const released = servers.call({ withinMs, callMs: timeoutMs }, async (server, limits) => {
-    if (!(await server.release(lock, limits))) throw new HoldfastError('UNAVAILABLE', 'release not confirmed', true);
+    const answer = server.release(lock, limits);
+    if (onFailure !== undefined) answer.catch(onFailure);
+    if (!(await answer)) throw new HoldfastError('UNAVAILABLE', 'release not confirmed', true);
   });
   return await released.then(
     () => 'released',

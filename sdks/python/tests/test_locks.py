@@ -15,6 +15,7 @@ import freezegun
 import holdfast
 from holdfast._clock import Stopwatch
 from holdfast._lease import LeaseState
+from holdfast._rejoining import Rejoining
 from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 from support import SERVER, clocks, run, until
 
@@ -113,6 +114,33 @@ holdfast._clock.wall = lambda: time.time() + 3600
             stops[0].set()
             self.assertTrue(leader.result())
         self.assertEqual(self.client.holders("a"), [])
+
+    def test_a_leader_with_on_error_resigns_and_rejoins_until_it_is_stopped(self):
+        stop, seen, lead = threading.Event(), [], mock.Mock(side_effect=OSError)
+
+        def on_error(error):
+            seen.append((type(error), self.client.holders("a")))
+            if len(seen) == 2:
+                stop.set()
+
+        self.assertIsNone(self.client.campaign("a", lead, stop=stop, on_error=on_error))
+        self.assertEqual(seen, [(OSError, [])] * 2)
+        self.assertRaises(OSError, self.client.campaign, "a", lead)
+        self.assertRaises(KeyError, self.client.campaign, "a", lead, on_error=mock.Mock(side_effect=KeyError))
+        self.assertRaises(holdfast.HoldfastError, self.client.campaign, "\n", lead, on_error=self.fail)
+
+    def test_the_delay_of_a_failing_leader_grows_until_a_term_lasts(self):
+        rejoining, term = Rejoining(id), mock.Mock()
+        self.assertEqual([rejoining.delay_after(term, OSError()) for _ in range(7)], [1, 2, 4, 8, 16, 30, 30])
+        with clocks(monotonic=30):
+            self.assertEqual(rejoining.delay_after(term, OSError()), 1)
+
+    def test_a_block_leaves_a_failing_release_to_the_background(self):
+        outage = mock.patch("holdfast._keeper.Keeper._call", side_effect=holdfast.UnavailableError("refused"))
+        with mock.patch("holdfast._lease.RELEASE_WAIT", 3600), outage, self.client.lock("a", ttl=60):
+            since = Stopwatch()
+        self.assertLess(since.elapsed, 30)
+        self.client.lock("a", wait=20).acquire()
 
     def test_frozen_time_affects_only_the_times_of_ticks(self):
         held = self.client.lock("a", ttl=60).acquire()
@@ -338,6 +366,22 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         stop.set()
         self.assertEqual(await campaigns, [None, None])
         await self.client.lock("b", wait=5).acquire()
+
+    async def test_a_leader_with_on_error_rejoins_unless_it_was_cancelled(self):
+        errors, failure = [], OSError()
+        lead = mock.AsyncMock(side_effect=[failure, "resigned"])
+        self.assertEqual(await self.client.campaign("b", lead, on_error=errors.append), "resigned")
+
+        async def fail_in_cleanup(_):
+            try:
+                asyncio.current_task().cancel()
+                await asyncio.sleep(1)
+            finally:
+                raise KeyError
+
+        with self.assertRaises(KeyError):
+            await asyncio.create_task(self.client.campaign("b", fail_in_cleanup, on_error=self.fail))
+        self.assertEqual(errors, [failure])
 
     async def test_a_leader_rejoins_after_a_loss_in_a_task_group(self):
         async def work(term):

@@ -23,6 +23,8 @@ export class ClientHarness implements Transport {
   readonly streams: ScriptedStream[] = [];
   readonly client: Client;
   readonly states: string[] = [];
+  /** The names of the leases whose loss the client has warned of. */
+  readonly unobservedLosses: string[] = [];
   /** Whether the client is keeping the process alive. */
   engaged = false;
   readonly #lastId = { value: 0 };
@@ -37,6 +39,7 @@ export class ClientHarness implements Transport {
         random: seededRandom(),
         transport: this,
         readFailure,
+        unobservedLoss: ({ resource }) => void this.unobservedLosses.push(resource),
         engaged: (engaged) => {
           this.engaged = engaged;
         },

@@ -121,6 +121,7 @@ describe('docs/reference/client.md', () => {
       for (const own of [
         'constructor',
         'isLive',
+        'finish',
         'ignoreLoss',
         'lossAtRelease',
         'endedAtMaxHold',

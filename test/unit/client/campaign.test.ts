@@ -48,6 +48,43 @@ describe('campaign with a function', () => {
     expect(String(await warned)).to.match(/term lost: .* stale token/);
   });
 
+  it('reports errors to onError, resigns, and rejoins after a delay that grows until a term lasts', async () => {
+    const failure = new Error('the database is away');
+    const errors: unknown[] = [];
+    let fail: (error: Error) => void = () => expect.fail('no term has begun');
+    const lead = (): Promise<void> =>
+      new Promise((_, reject) => {
+        fail = reject;
+      });
+    const call = client.campaign('leader', { onError: (error) => errors.push(error) }, lead);
+    const failsAndRejoinsAfter = async (delayMs: number): Promise<void> => {
+      fail(failure);
+      await holdfast.advance(delayMs - 1);
+      expect([errors.splice(0), await client.holders('leader')]).to.deep.equal([[failure], []]);
+      await holdfast.advance(2);
+      expect(await client.holders('leader')).to.have.length(1);
+    };
+    await holdfast.advance(1);
+    for (const seconds of [1, 2, 4, 8, 16, 30, 30]) await failsAndRejoinsAfter(seconds * 1_000);
+    await holdfast.advance(30_000);
+    await failsAndRejoinsAfter(1_000);
+    fail(failure);
+    await holdfast.advance(1);
+    // The clock stands still, so only the close can end the delay.
+    await Promise.all([call, client.close({ finishWithinMs: 10_000 })]);
+  });
+
+  it('ends with an error of onError, which gets neither a lost term nor a stop', async () => {
+    const failure = new Error('fatal');
+    const options = { onError: () => Promise.reject(failure) };
+    expect(await rejectionOf(client.campaign('leader', options, () => expect.fail('no database')))).to.equal(failure);
+    const call = client.campaign('leader', options, waitForAbort);
+    await holdfast.advance(100);
+    await holdfast.lose('leader');
+    await holdfast.advance(100);
+    await Promise.all([call, client.close({ finishWithinMs: 10_000 })]);
+  });
+
   it('asks the leader to stop at a close, keeps its lease meanwhile, and ends a candidate too', async () => {
     let stateAtEnd: string | undefined;
     const lead = (term: Lease): Promise<void> =>
@@ -79,6 +116,7 @@ describe('campaign with a function', () => {
     for (const rest of [
       [{}, undefined],
       [{ ttl: 1 }, String],
+      [{ onError: 'log' }, String],
       [String, {}],
     ]) {
       expect(await rejectionOf(campaign('leader', ...rest))).to.be.instanceOf(InvalidArgumentError);

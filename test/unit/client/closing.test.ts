@@ -40,6 +40,17 @@ describe('a client that is closing', () => {
     });
   }
 
+  it('tells the holder of an acquired lease how to take a further lock', async () => {
+    const lease = await client.acquire('running work');
+    await kit.hold('busy');
+    const waiting = rejectionOf(client.acquire('busy'));
+    void client.close({ finishWithinMs: 1_000 });
+    for (const error of [await waiting, await rejectionOf(client.acquire('a'))]) {
+      expect(String(error)).to.contain('`under: lease`');
+    }
+    expect((await client.acquire('a', { under: lease })).state).to.equal('held');
+  });
+
   it('ends the loops that have its signal, and keeps a term until its body has returned', async () => {
     const options = { signal: client.closing };
     const events: string[] = [];

@@ -91,6 +91,25 @@ describe('the retries of lock handles', () => {
     expect([await replaced.using(({ reacquired }) => reacquired), releases]).to.deep.equal([true, 1]);
   });
 
+  it('go on with a failing release after the block has ended, and wait for one that is only slow', async () => {
+    let isReleased = false;
+    const backAtMs = clock.nowMs() + 3_000;
+    const failing = async (): Promise<boolean> => {
+      if (clock.nowMs() < backAtMs) throw new UnavailableError('connection refused');
+      isReleased = true;
+      return true;
+    };
+    const slow = (): Promise<boolean> => runtime.sleep(3_000, undefined).then(() => true);
+    const ended: string[] = [];
+    for (const [name, release] of Object.entries({ failing, slow })) {
+      void (await acquireLock(hostWith({ release }), 'a')).using(String).then(() => ended.push(name));
+    }
+    await clock.advance(2_100);
+    expect([ended, isReleased]).to.deep.equal([['failing'], false]);
+    await clock.advance(2_000);
+    expect([ended, isReleased]).to.deep.equal([['failing', 'slow'], true]);
+  });
+
   it('pass over two frozen servers, cancel the calls there, and stay at the third', async () => {
     const lock = await acquireLock(hostOf([() => SILENT, () => SILENT, () => 5]), 'a');
     expect(await keeps(lock, 2_500)).to.equal(true);

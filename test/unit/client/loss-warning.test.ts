@@ -21,6 +21,14 @@ describe('the warning of a lost lease', () => {
     process.emitWarning = emitWarning;
   });
 
+  it('stays away if a block ends without a server, which takes no time in the test kit', async () => {
+    await holdfast.client.using('b', () => holdfast.cut());
+    await lease[Symbol.asyncDispose]();
+    await holdfast.restore();
+    await holdfast.advance(100);
+    expect([warnings, await holdfast.client.holders('a'), await holdfast.client.holders('b')].flat()).to.deep.equal([]);
+  });
+
   const endings: Record<string, () => Promise<unknown>> = {
     'the block ends': () => lease[Symbol.asyncDispose](),
     'the lease is released without a look at the outcome': () => lease.release(),

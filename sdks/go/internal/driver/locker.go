@@ -36,7 +36,7 @@ type Holder interface {
 	Failed(*Failure)
 	Granted(Grant)
 	Extended(Validity)
-	// NotExtended names an obstacle, in case the lease runs out.
+	// NotExtended names an obstacle, in case the lease runs out or its release is not answered.
 	NotExtended(*Failure)
 	RevokeRequested()
 	Lost(wasRevoked bool)

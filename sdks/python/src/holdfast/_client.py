@@ -22,15 +22,15 @@ from ._catch_up import CatchUp, CatchUpCall, JobHost
 from ._clock import Duration, Stopwatch, milliseconds, monotonic, time_limit
 from ._encoding import lease_name
 from ._endpoint import Tls
-from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, NothingDoneError
+from ._errors import HeldError, HoldfastError, InProgressError, NothingDoneError
 from ._future import Future, await_done, awaitable, may_block, refuse_while_finalizing, yielding
-from ._lease import RELEASE_WAIT, AsyncLease, BaseLease, Lease, LeaseState
+from ._lease import RELEASE_WAIT, AsyncLease, Lease, LeaseState
 from ._lock import AsyncLock, BaseLock, Lock, refuse_deferred
 from ._loop import wait as wait_for
-from ._loop import warn
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from ._partition_work import outlast, run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
+from ._rejoining import Rejoining, pauses
 from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
 from ._scheduler import ErrorHandler, Scheduler, reporting_failure
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
@@ -52,7 +52,6 @@ RECORD_RETRIES = 20.0
 # The outcome of finished work is retried for longer, while the key's lease is valid.
 OUTCOME_RETRIES = 300.0
 RESYNC_TIMEOUT = 30.0
-REJOIN_DELAY = 1.0
 MAX_JOBS = 10_000
 
 
@@ -356,6 +355,7 @@ class Client(BaseClient[Lock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: None = None,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T: ...
 
     @overload
@@ -368,6 +368,7 @@ class Client(BaseClient[Lock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: threading.Event,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T | None: ...
 
     def campaign(
@@ -379,24 +380,26 @@ class Client(BaseClient[Lock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: threading.Event | None = None,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T | None:
         """Calls `lead` each time this client becomes leader. Resigns when `lead` returns with the lease still held.
 
+        With `on_error`, an exception of `lead` goes there, and the client rejoins after 1 to 30 seconds.
         Once `stop` is set, a candidate returns `None`, and a leader's lease gets `should_stop`.
         """
         lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         if stop:
             lock._acquisition_type = functools.partial(StoppableAcquisition, stop)
+        rejoining = Rejoining(on_error)
         while not (stop and stop.is_set()):
             lease = None
             try:
                 with lock as lease:
+                    rejoining.begin_term()
                     return refuse_deferred(lead(lease))
             except Exception as error:
-                if not _is_loss_of(lease, error):
-                    raise
-                # Pauses before rejoining, unless the client closes first.
-                self._background().closing.block(_rejoin_delay(lease, error))
+                for pause in pauses(rejoining.delay_after(lease, error), closing := self._background().closing, stop):
+                    closing.block(pause)
         return None
 
     def run_scheduled(
@@ -584,6 +587,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: None = None,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T: ...
 
     @overload
@@ -596,6 +600,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: asyncio.Event,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T | None: ...
 
     @yielding
@@ -608,9 +613,11 @@ class AsyncClient(BaseClient[AsyncLock]):
         value: str = "",
         max_hold: Duration | None = None,
         stop: asyncio.Event | None = None,
+        on_error: Callable[[Exception], object] | None = None,
     ) -> T | None:
         """Awaits `lead` each time this client becomes leader, and cancels it on loss. Resigns when `lead` returns.
 
+        With `on_error`, an exception of `lead` goes there, and the client rejoins after 1 to 30 seconds.
         Once `stop` is set, this cancels `lead`, resigns and returns `None`.
         """
         lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
@@ -618,19 +625,22 @@ class AsyncClient(BaseClient[AsyncLock]):
             lock._acquisition_type = functools.partial(StoppableAcquisition, stop)
         task = asyncio.current_task()
         assert task is not None
-        earlier_cancels = task.cancelling()
+        earlier_cancels, rejoining = task.cancelling(), Rejoining(on_error)
         while not (stop and stop.is_set()):
             lease = None
             try:
                 async with lock as lease, cancelled_by(stop):
+                    rejoining.begin_term()
                     return await lead(lease)
             except Exception as error:
-                if not _is_loss_of(lease, error):
-                    raise
                 # Before 3.13, a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
+                may_be_stale = sys.version_info < (3, 13) and isinstance(error, ExceptionGroup)
+                is_cancelled = task.cancelling() > earlier_cancels and not may_be_stale
+                delay = rejoining.delay_after(lease, error, is_cancelled=is_cancelled)
                 while sys.version_info < (3, 13) and task.cancelling() > earlier_cancels:
                     task.uncancel()
-                await await_done(self._background().closing, _rejoin_delay(lease, error))
+                for pause in pauses(delay, closing := self._background().closing, stop):
+                    await await_done(closing, pause)
         return None
 
     @yielding
@@ -823,32 +833,6 @@ def _check_tick_work(work: object) -> None:
             inspect.signature(work, follow_wrapped=False).bind(None, None)
         except TypeError:
             raise TypeError("invalid work: the function must take two arguments, the lease and the time") from None
-
-
-def _is_loss_of(term: BaseLease | None, error: BaseException | None, outer: tuple[object, ...] = ()) -> bool:
-    """Whether an error reports only the loss of a term: itself, as its cause, or in all members of a group.
-
-    A term is the lease of one period as leader. `outer` has the errors already visited, because causes can form a loop.
-    """
-    if error is None or error in outer:
-        return False
-    if isinstance(error, LeaseLostError):
-        # Without a term, the grant was lost on its way, or the client has closed, which the next request reports.
-        # What ends a term, such as a pause, also ends the locks inside it, whose errors arrive first.
-        # `_stale_token` is the fencing token that a database guard has refused.
-        if term is None or term._state.was_lost or error._stale_token == term._state.grant.token:
-            return True
-    if isinstance(error, ExceptionGroup):
-        return all(_is_loss_of(term, member, (*outer, error)) for member in error.exceptions)
-    return _is_loss_of(term, error.__cause__, (*outer, error))
-
-
-def _rejoin_delay(term: BaseLease | None, error: Exception) -> float:
-    """A guard that refuses a held term may refuse every later one too, which must be neither silent nor a busy loop."""
-    if term is None or term._state.was_lost:
-        return 0
-    warn(f"term lost: the guard refused the leader of {term.names[0]}, which rejoins the election: {error!r}")
-    return REJOIN_DELAY
 
 
 async def _result_of(future: Future[T]) -> T:

@@ -314,6 +314,7 @@ class Keeper:
 
     def _on_release(self, entry: Entry, result: pb.ReleaseResponse | HoldfastError, sent: Stopwatch) -> None:
         if isinstance(result, UnavailableError):
+            entry.state.last_failure = result
             self._retry(entry, sent)
         else:
             self._finish(entry)

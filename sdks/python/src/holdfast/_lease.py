@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from typing import Any, NamedTuple
 
 from ._clock import Duration, Stopwatch, seconds
-from ._errors import HoldfastError, LeaseLostError, LossCause
+from ._errors import HoldfastError, LeaseLostError, LossCause, UnavailableError
 from ._future import Future, await_done, may_block
 from ._loop import log
 from ._sequencer import Grant, format_sequencer
@@ -18,6 +18,8 @@ from .v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 
 # How long leaving a `with` block waits for the release to be confirmed.
 RELEASE_WAIT = 5.0
+# That wait ends after this time if calls are failing. The release itself goes on.
+OUTAGE_WAIT = 2.0
 MIN_BLOCKED_TIME = 0.5
 
 
@@ -194,6 +196,13 @@ class LeaseState:
             self.release()
         return self.error() if self.was_lost else None
 
+    def release_waits(self) -> Iterator[float]:
+        """Yields the times for which the application waits for `released`, one after the other."""
+        if not self.is_inherited and may_block():
+            yield OUTAGE_WAIT
+            if not self.released.done() and not isinstance(self.last_failure, UnavailableError):
+                yield RELEASE_WAIT - OUTAGE_WAIT
+
     def end(self, error: HoldfastError, *, lost: bool = False, abandon: bool = False) -> None:
         """Only the first call has an effect."""
         self.ended.set_result(Ending(error, lost, abandon))
@@ -306,8 +315,8 @@ class Lease(BaseLease):
 
     def _release(self) -> HoldfastError | None:
         loss = self._state.give_up()
-        if not self._state.is_inherited:
-            self._state.released.block(RELEASE_WAIT)
+        for limit in self._state.release_waits():
+            self._state.released.block(limit)
         return loss
 
     def _wait(self, event: Future[Any], timeout: Duration) -> bool:
@@ -337,8 +346,8 @@ class AsyncLease(BaseLease):
 
     async def _release(self) -> HoldfastError | None:
         loss = self._state.give_up()
-        if not self._state.is_inherited and may_block():
-            await await_done(self._state.released, RELEASE_WAIT)
+        for limit in self._state.release_waits():
+            await await_done(self._state.released, limit)
         return loss
 
     async def _wait(self, event: Future[Any], timeout: Duration) -> bool:

@@ -130,7 +130,7 @@ func (s *Session) extend(r *request, anchor uint64, durationMs uint32) {
 
 func (s *Session) reportObstacle(failure *driver.Failure) {
 	for _, r := range s.sent {
-		if r.stage == held {
+		if r.stage == held || r.onReleased != nil {
 			r.holder.NotExtended(failure)
 		}
 	}

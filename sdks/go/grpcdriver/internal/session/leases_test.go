@@ -133,6 +133,16 @@ func TestAGrantThatIsUnwantedOrNearlyOverIsReleased(t *testing.T) {
 	equal(f, late.story(), "granted revoked")
 }
 
+func TestAHolderThatAwaitsItsReleaseLearnsOfAnOutage(t *testing.T) {
+	f := start(t, "a")
+	h, outage := f.hold(driver.Request{}), &driver.Failure{IsTransient: true}
+	h.release()
+	f.onDial = func(w *wire) { w.Ended(outage) }
+	f.latest().Ended(outage)
+	f.pass(second)
+	equal(f, h.failure, outage)
+}
+
 func TestAnUnconfirmedReleaseIsForgottenAfterATTL(t *testing.T) {
 	f := start(t, "a")
 	h := f.hold(driver.Request{})
