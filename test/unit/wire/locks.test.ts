@@ -175,7 +175,7 @@ describe('Unary locks', () => {
       extensions: [kept, revoked, unknown],
       releases: [freed, { key: 'x' }],
     });
-    expect(answer).to.have.nested.property('extensions[0].response').that.has.all.keys('valid_ms');
+    expect(answer).to.have.nested.property('extensions[0].response').that.has.all.keys('token', 'valid_ms');
     expect(answer).to.nested.include({
       'extensions[1].response.revoke_requested': true,
       'extensions[2].error.reason': 'LEASE_LOST',
