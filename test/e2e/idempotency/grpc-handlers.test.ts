@@ -144,7 +144,8 @@ describe('a gRPC handler', () => {
     const forwarders = [
       async (code: number, details: string) => (await failWith({ code, details }, true)).error,
       (code: number, details: string) => new ConnectError(details, code),
-      (code: number, details: string) => Object.assign(new Error(), { code, details, '@@nice-grpc:ClientError': true }),
+      (code: number, details: string) =>
+        Object.assign(new Error(details), { code, details, '@@nice-grpc:ClientError': true }),
     ];
     for (const forwarded of forwarders) {
       const answer = async (code: number, text: string) => (await failWith(await forwarded(code, text), true)).error;
@@ -206,7 +207,8 @@ describe('a gRPC handler', () => {
       await eventually(PATIENCE_MS, 'one polling copy', () => (arrived === 20 && running === 2) || undefined);
       return { id: String(++runs) };
     });
-    const answers = await Promise.all(Array.from({ length: 20 }, () => pay())).finally(() => endPool(wide));
+    const answers = await Promise.all(Array.from({ length: 20 }, () => pay()));
+    await endPool(wide);
     expect(answers.map(({ response }) => response)).to.deep.equal(Array(20).fill({ id: '1' }));
   });
 
