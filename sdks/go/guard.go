@@ -51,9 +51,9 @@ const (
 )
 
 // connectionCheck makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before version 14, and
-// refuses it on Windows.
-const connectionCheck = "do 'begin set local client_connection_check_interval = 250; " +
-	"exception when others then null; end'"
+// may refuse it outside Linux.
+const connectionCheck = "select set_config('client_connection_check_interval', '250', true) " +
+	"where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux'"
 
 // timeouts are settings of PostgreSQL for the rest of a transaction.
 type timeouts []struct {

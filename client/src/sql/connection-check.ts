@@ -8,11 +8,16 @@ const SETTING = 'client_connection_check_interval';
 const CHECK = `set local ${SETTING} = 250`;
 const REFUSING_POOLS = new WeakSet<object>();
 
-/** The form for the application's own transaction, which cannot begin again after an error. */
-export const OPTIONAL_CONNECTION_CHECK = `do 'begin ${CHECK}; exception when others then null; end'`;
+/**
+ * The form for the application's own transaction, which cannot begin again after an error. Linux never refuses the
+ * setting. A `do` block could catch a refusal, but needs a privilege that the role may lack.
+ */
+export const OPTIONAL_CONNECTION_CHECK =
+  `select set_config('${SETTING}', '250', true) ` +
+  `where current_setting('${SETTING}', true) is not null and version() ~ 'linux'`;
 
 /**
- * Sends the first statements of a transaction with the check, and again without it if it is refused. A `do` block would
+ * Sends the first statements of a transaction with the check, and again without it if it is refused. A `select` would
  * take the transaction's snapshot, after which the work could no longer set its isolation level.
  */
 export async function beginWithConnectionCheck(

@@ -253,8 +253,10 @@ class Fence(unittest.TestCase):
                     self.assertEqual(transaction(lease.sequencer, lock="sent"), [20_000] * 3)
 
     def test_the_backend_watches_its_socket_where_it_can(self):
-        refusing = mock.Mock(execute=lambda text: self.database.execute(text.replace("interval = ", "interval = -")))
-        for cursor, interval in ((self.database, "250ms"), (refusing, "0")):
+        def on_windows(text):
+            self.database.execute(text.replace("'250'", "'-1'").replace("version()", "'x86_64-windows'"))
+
+        for cursor, interval in ((self.database, "250ms"), (mock.Mock(execute=on_windows), "0")):
             with self.database.transaction():
                 fence(cursor, {"a": 1}, within=PATIENCE)
                 self.assertEqual(self.database.execute("show client_connection_check_interval").fetchone(), (interval,))

@@ -211,15 +211,15 @@ describe('a cancelled transaction', () => {
     expect([hasEnded, pipelined.totalCount]).to.deep.equal([true, 0]);
   });
 
-  for (const [what, setting, interval] of [
-    ['has', 'interval = ', '250ms'],
-    ['lacks', 'interval_unknown = ', '0'],
-    ['refuses', 'interval = -', '0'],
-  ]) {
+  for (const [what, rewrite, interval] of [
+    ['has', (text: string) => text, '250ms'],
+    ['lacks', (text: string) => text.replace(/check_interval(?=.)/g, '$&_unknown'), '0'],
+    ['refuses', (text: string) => text.replace(/\b250\b/, '-1').replace('version()', "'x86_64-windows'"), '0'],
+  ] as const) {
     it(`can begin where PostgreSQL ${what} the check of the connection`, async () => {
       const connect = async () => {
         const connection = await pool.connect();
-        const query = (text: string) => connection.query(text.replace('interval = ', setting));
+        const query = (text: string) => connection.query(rewrite(text));
         return { query, release: connection.release };
       };
       const shown = async (tx: Awaited<ReturnType<typeof connect>>) =>

@@ -143,6 +143,7 @@ describe('a table that requires the guard', () => {
   it('needs no further grants for a writer, who cannot remove the requirement', async () => {
     // The rollback also removes the role, which all databases of the server would share.
     await client.query(`begin; create role writer; revoke execute on all functions in schema holdfast_guard from public;
+      revoke usage on language plpgsql from public;
       ${recipe('grant usage').replaceAll('to app', 'to writer')}
       grant usage on schema public to writer; grant select, update on orders to writer;
       set local role writer; savepoint start`);

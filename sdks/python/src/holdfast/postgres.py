@@ -126,8 +126,11 @@ $function$;
 # The guard sees this setting only inside a transaction, and refuses to run without it. It must be a
 # statement of its own: statements that are sent together share a transaction even in autocommit.
 MARK_TRANSACTION = "set local holdfast.guard = 'on'"
-# Makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before 14, and refuses it on Windows.
-CONNECTION_CHECK = "do 'begin set local client_connection_check_interval = 250; exception when others then null; end'"
+# Makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before 14, and may refuse it outside Linux.
+CONNECTION_CHECK = (
+    "select set_config('client_connection_check_interval', '250', true) "
+    "where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux'"
+)
 STALE = re.compile(r"fencing token (-?\d+) of .* is stale.*")
 ASYNC_CURSOR = "invalid cursor: it is asynchronous; await fence_async or guard_async instead"
 MAX_TIMEOUT_MS = 2**31 - 1
