@@ -126,7 +126,8 @@ $function$;
 # The guard sees this setting only inside a transaction, and refuses to run without it. It must be a
 # statement of its own: statements that are sent together share a transaction even in autocommit.
 MARK_TRANSACTION = "set local holdfast.guard = 'on'"
-# Makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before 14, and may refuse it outside Linux.
+# Makes a waiting backend notice a closed socket. PostgreSQL lacks the setting before version 14, and may refuse it
+# outside Linux.
 CONNECTION_CHECK = (
     "select set_config('client_connection_check_interval', '250', true) "
     "where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux'"
