@@ -234,10 +234,13 @@ monitoring: { clientTlsSecretName: prometheus }`;
     await kubectl('create', 'priorityclass', 'high', '--value=1000');
     const examples = [...pageText(GUIDE).matchAll(/^\|.*?\| `(\w+: [^`]+)`/gm)].map(([, value = '']) => parse(value));
     expect(examples).to.have.length.above(5);
+    for (const example of examples) await helm('template', chart, '--values', write('example.yaml', example));
     const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'all' } } };
     const securityContext = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
     const values = write('all.yaml', {
       ...Object.assign({}, ...examples),
+      // The chart refuses the examples for PostgreSQL beside those for Redis.
+      store: 'postgres',
       fullnameOverride: 'all',
       commonLabels: { team: 1_000_000 },
       image: { digest: `sha256:${'0'.repeat(64)}`, pullPolicy: 'Always', pullSecrets: ['registry'] },
