@@ -34,7 +34,7 @@ step() { # name, limit, command …
   results+=("$(printf '%-8s%s (%s s, limit %s)' $word "$1" $SECONDS "$limit")")
   echo "== ${results[-1]}"
   [ $code != 0 ] || return 0
-  results+=("$({ grep -aE '^(FAILED|OVERRAN|UNFINISHED) ' "$log" || tail -n 5 "$log"; } | sed 's/^/        /')")
+  results+=("$({ grep -aE '^(FAILED|OVERRAN|UNFINISHED|failed:|make: \*+) ' "$log" || tail -n 5 "$log"; } | sed 's/^/        /')")
   status=1
   return 1
 }
