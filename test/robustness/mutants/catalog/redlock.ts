@@ -528,6 +528,18 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     test: 'a server never returns to the old ones if the new record shares an address',
   },
   {
+    id: 'record-outnumbered',
+    title: 'a server stops using its record when a newer one is on the most nodes',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/members/stored-records.ts',
+        original: 'return isRival || ',
+        replacement: 'return ',
+      },
+    ],
+    test: 'a server that started on the record of a trial leaves it when the other nodes have bootstrapped',
+  },
+  {
     id: 'record-left-early',
     title: 'a server changes to an unrelated record only after its leases have expired',
     edits: [

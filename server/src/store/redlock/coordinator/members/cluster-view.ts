@@ -166,7 +166,7 @@ export function unknownAdvice(ids: readonly NodeId[]): string {
 }
 
 function successorConflict(id: NodeId): string {
-  return `cluster may have been replaced: ${id} has shown the record of a newer cluster with one of the same addresses; check that --redis-nodes leads to the current nodes`;
+  return `cluster may have been replaced: ${id} has shown the record of a newer cluster; check that --redis-nodes leads to the current nodes`;
 }
 
 function sentinelsConflict(theirs: SharedSettings, mine: SharedSettings): string {

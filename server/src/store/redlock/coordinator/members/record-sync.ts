@@ -232,7 +232,15 @@ export class RecordSync {
 
   /** Notes any reply of a node. */
   onAnswered({ node }: Member, { stamp, clockUs }: NodeReplyStatus, sentMs: number): void {
-    if (this.view.holds(node.id, stamp)) this.#lastVotes.set(node.id, { sentMs, clockUs });
+    // An outnumbered server sends only pings and polls, which must not keep it from leaving its record.
+    const isVote = this.view.holds(node.id, stamp) && !this.view.stored.isOutnumbered;
+    if (isVote) this.#lastVotes.set(node.id, { sentMs, clockUs });
+  }
+
+  /** By resetting a node, the operator says that the record which it has shown is no successor. */
+  onReset(id: NodeId): void {
+    const vote = this.#lastVotes.get(id);
+    if (vote !== undefined) this.#lastVotes.set(id, { ...vote, clockUs: Number.POSITIVE_INFINITY });
   }
 
   onPolled(member: Member, receivedMs: number): void {

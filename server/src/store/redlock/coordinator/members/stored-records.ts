@@ -28,6 +28,8 @@ export class StoredRecords {
   readonly #nodes = new Map<NodeId, StoredRecord>();
   /** Outlives the shared tags, so that replaced machines cannot lead this server back to a superseded record. */
   #own: Lineage | undefined;
+  /** A newer, unrelated cluster on a majority of the listed nodes, which starting servers follow. */
+  #rival: Lineage | undefined;
 
   constructor(private readonly ids: readonly NodeId[]) {}
 
@@ -38,6 +40,10 @@ export class StoredRecords {
   /** The records that the nodes store. */
   get records(): readonly ClusterRecord[] {
     return [...this.#nodes.values()].flatMap(({ record }) => record ?? []);
+  }
+
+  get isOutnumbered(): boolean {
+    return this.#rival !== undefined;
   }
 
   /** The nodes that have never been read. */
@@ -51,7 +57,11 @@ export class StoredRecords {
    */
   choose(current: ClusterRecord | undefined, mayLeave: boolean): ClusterRecord | undefined {
     const own = current && this.#lineageOf(current, [...(this.#own?.foundings ?? [])].slice(-MAX_FOUNDINGS));
-    this.#own = (own === undefined || mayLeave ? this.#leader(own) : undefined) ?? own;
+    const newer = this.#lineages(own).find(
+      (each) => isNewer(each.newest, own?.newest) && 2 * this.#nodesOf(each, this.ids).length > this.ids.length,
+    );
+    this.#own = own === undefined || mayLeave ? (newer ?? this.#leader(own) ?? own) : own;
+    this.#rival = newer === this.#own ? undefined : newer;
     return this.#own?.newest;
   }
 
@@ -62,13 +72,14 @@ export class StoredRecords {
   }
 
   /**
-   * Returns the node's record if it is unrelated, but newer than the chosen one, and shares an address with it. Either
-   * the cluster has bootstrapped again with new tags, or another cluster uses the same addresses.
+   * Returns the node's record if it is unrelated, but newer than the chosen one, and either outnumbers it or shares an
+   * address with it. The cluster may have bootstrapped again with new tags.
    */
   possibleSuccessor(id: NodeId): ClusterRecord | undefined {
     const [record, own] = [this.#nodes.get(id)?.record, this.#own?.newest];
     if (record === undefined || own === undefined || !this.isUnrelated(id) || !isNewer(record, own)) return undefined;
-    return overlap(addressesOf(record), addressesOf(own)) ? record : undefined;
+    const isRival = this.#rival?.foundings.has(record.foundedUs);
+    return isRival || overlap(addressesOf(record), addressesOf(own)) ? record : undefined;
   }
 
   /** Returns why no record was chosen, although some node stores one. */
@@ -81,7 +92,7 @@ export class StoredRecords {
   }
 
   #leader(own: Lineage | undefined): Lineage | undefined {
-    // Nodes that were removed, or are yet to be added, cannot outvote the members.
+    // Nodes that were removed keep an older record, which must not outvote the members.
     const members = own && Object.keys(own.newest.seats);
     const ids = members?.every((id) => this.ids.includes(id)) ? members : this.ids;
     const [first, second] = this.#lineages(own)

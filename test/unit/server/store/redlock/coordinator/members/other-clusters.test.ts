@@ -131,6 +131,35 @@ describe('nodes of more than one cluster', () => {
     expect(recordsOn([...own, ...twin])).to.deep.equal(before);
   });
 
+  it('a server that started on the record of a trial leaves it when the other nodes have bootstrapped', async () => {
+    const [own, added] = [machines('abc'), machines('de')];
+    for (const redises of [own, [added[0]]]) await leaveRecord(redises);
+    const running = serverOn([...own, ...added]);
+    await rig.until(() => grants(running), 500);
+    for (const redis of own) redis.restart('empty');
+    const started = serverOn([...own, ...added]);
+    await rig.world.advance(500);
+    expect(started.membership.voterSet).to.include({ size: 1 });
+    await rig.until(() => !grants(started), 3 * rig.waitMs);
+    expectNoVoters(started);
+    expect(await rig.until(() => grants(started), 3 * rig.waitMs)).to.be.above(rig.settings.maxTtlMs);
+    expect(started.membership.voterSet).to.deep.equal(running.membership.voterSet);
+  });
+
+  it('a reset ends the doubt about a replacement that was tried out at the address of a member', async () => {
+    const [own, [spare]] = [machines('abc'), machines('c')];
+    const servers = [await found(own), await found(own)];
+    for (const { nodes } of servers) nodes[2].cut('both');
+    await leaveRecord([spare]);
+    for (const server of servers) {
+      redirect(server, 2, spare);
+      server.nodes[2].heal();
+    }
+    await rig.until(() => !servers.some(grants), 10_000);
+    await rig.during(servers[0].membership.reset('c'));
+    await rig.until(() => servers.every((server) => grants(server) && server.votes().every(Boolean)), 3 * rig.waitMs);
+  });
+
   it('removed nodes do not outvote the only member', async () => {
     const all = machines('abc');
     const server = await found(all);
