@@ -1,3 +1,4 @@
+import { SystemClock } from '../runtime/system-clock.js';
 import { OpenCursors } from './open-cursors.js';
 import { raising, splitStatements } from './sql-text.js';
 
@@ -13,6 +14,7 @@ const REFUSAL = raising(
   'transaction control refused: Holdfast commits when the work returns. ' +
     'Nest one transaction at a time, with BEGIN and COMMIT as separate queries',
 );
+const CLOCK = new SystemClock();
 
 /** The options of a query, or an object that runs the query itself, such as a cursor. */
 interface Query {
@@ -106,9 +108,10 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
 /** Fails a query as pg would: through its callback, through the query object, or as a promise. */
 function refuse(query: Query, rest: readonly unknown[]): unknown {
   const error = new Error('transaction already ended: await every query before the work returns or rolls back');
-  const done = [...rest, query.callback].find((argument) => typeof argument === 'function');
-  const fail = done ?? query.handleError?.bind(query);
+  // A COPY stream has a `callback` that does nothing, so `handleError` goes first.
+  const fail = [...rest, query.handleError?.bind(query), query.callback].find((each) => typeof each === 'function');
   if (fail === undefined) return Promise.reject(error);
-  queueMicrotask(() => fail(error));
+  // Work that awaits a stream must get it before the error.
+  CLOCK.atTurnEnd(() => fail(error));
   return query.handleError && query;
 }

@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events';
 import { Writable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
+import { finished, pipeline } from 'node:stream/promises';
 import { type Client, connect } from '@holdfast/client';
 import {
   fence,
@@ -169,6 +169,16 @@ describe('a cancelled transaction', () => {
     'a stream that starts after the abort': (tx) => {
       abort();
       return tx.query(new QueryStream(SERIES)).toArray();
+    },
+    'a stream that ignores its callback, as those of COPY do': async (tx) => {
+      abort();
+      const stream = new Writable();
+      const copy = {
+        submit: () => undefined,
+        callback: () => undefined,
+        handleError: stream.emit.bind(stream, 'error'),
+      };
+      await finished(await tx.query(Object.assign(stream, copy)));
     },
     'the close of a cursor': async (tx) => {
       const { cursor } = new QueryStream(SERIES);
