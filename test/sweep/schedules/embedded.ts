@@ -14,7 +14,9 @@ export function embedded(run: Run, defersFlush: boolean): Backend {
   return {
     open(host) {
       const pass = (label: string) =>
-        new Promise<void>((next) => run.newPipe()(() => isAlive(host) && next(), run.choose(label, ['delay', 'hold'])));
+        new Promise<void>((next) =>
+          run.newPipe({ to: host.clock })(() => isAlive(host) && next(), run.choose(label, ['delay', 'hold'])),
+        );
       const log: CommitLog = {
         contents: () => new MemoryLog(disk).contents(),
         close: async () => undefined,
@@ -24,6 +26,7 @@ export function embedded(run: Run, defersFlush: boolean): Backend {
           await pass(`disk > S1 token ${batch.lastToken}`);
         },
       };
+      if (defersFlush) host.onExit.add(() => run.losses.allow(run.ttlMs));
       const onFailure = (error: Error): void => run.fail(error.message);
       store = new EmbeddedStore({ ...SETTINGS, clock: host.clock, log, defersFlush, onFailure });
       pausedUntilMs = run.world.nowMs + (store.pause?.durationMs ?? 0);

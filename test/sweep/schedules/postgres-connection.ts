@@ -6,16 +6,21 @@ import type { Row, SqlCall } from '../../../server/src/store/postgres/sql-call.j
 import { ANSWER_FAULTS, breaks, type Fault, type Pipe, REQUEST_FAULTS, type Run } from './run.js';
 import { type Host, isAlive } from './servers.js';
 
+const DOWN_FAULTS: readonly Fault[] = [...ANSWER_FAULTS, 'last'];
+
 /** The database host at the other end of a connection. */
 export interface Peer {
   readonly name: string;
+  /** Whether the path to this host can be slow. */
+  readonly lags: boolean;
+  chooseBackground(label: string, faults: readonly Fault[]): Fault | undefined;
   execute(call: SqlCall, done: (result: SqlResult) => void): void;
   notify(payloads: readonly string[]): void;
   /** Called when the host notices the end of the connection. */
   closed(): void;
 }
 
-/** Stands in for the store's `Connection`. Each call about leases, and its answer, is a point. */
+/** Stands in for the store's `Connection`. The login, each call and each answer are points. */
 export class ScheduledConnection {
   onNotification: ((payload: string) => void) | undefined;
   isOver = false;
@@ -30,8 +35,12 @@ export class ScheduledConnection {
     readonly options: ConnectionOptions,
     private readonly onClosed: (error: ConnectionError) => void,
   ) {
-    this.#up = run.newPipe();
+    this.#up = run.newPipe({ lags: peer.lags });
     server.onExit.add(() => this.drop('the server has died'));
+  }
+
+  async logIn(): Promise<void> {
+    await this.#exchange('login', (answer) => answer([]));
   }
 
   isProcess(): boolean {
@@ -41,9 +50,10 @@ export class ScheduledConnection {
   async ask(call: SqlCall): Promise<readonly Row[]> {
     if (this.isOver) throw new ConnectionError('the connection was closed', undefined);
     const payloads = notificationsOf(call);
-    if (payloads === undefined) return fixedAnswerTo(call, this.id) ?? (await this.#exchange(call));
-    this.peer.notify(payloads);
-    return [];
+    if (payloads !== undefined) this.peer.notify(payloads);
+    const fixed = payloads === undefined ? fixedAnswerTo(call, this.id) : [];
+    if (fixed === undefined) return await this.#exchange(nameOf(call), (answer) => this.peer.execute(call, answer));
+    return this.run.lagMs === 0 ? fixed : await this.#exchange('check', (answer) => answer(fixed));
   }
 
   /** A call that is under way still runs, as if the request to cancel it were lost. */
@@ -57,14 +67,19 @@ export class ScheduledConnection {
     this.onClosed(error);
   }
 
-  #exchange(call: SqlCall): Promise<readonly Row[]> {
+  #exchange(name: string, serve: (answer: (result: SqlResult) => void) => void): Promise<readonly Row[]> {
     const { run, peer } = this;
     const { clock } = this.server;
-    const name = nameOf(call);
+    const isBackground = /^(login|check|heartbeat)$/.test(name);
+    const reset = (): void => this.drop('the connection was reset');
     const pass = (pipe: Pipe, label: string, faults: readonly Fault[], deliver: () => void): void => {
-      const fault = name === undefined ? undefined : run.choose(label, faults);
-      if (fault !== 'reset') pipe(deliver, fault);
-      if (breaks(fault)) run.send(() => this.drop('the connection was reset'));
+      const fault = isBackground ? peer.chooseBackground(label, faults) : run.choose(label, faults);
+      const arrive = (): void => {
+        deliver();
+        if (fault === 'last') reset();
+      };
+      if (fault !== 'reset') pipe(arrive, fault);
+      if (breaks(fault)) run.newPipe({ to: clock })(reset);
     };
     return new Promise((resolve, reject) => {
       this.#reject = reject;
@@ -74,23 +89,23 @@ export class ScheduledConnection {
       });
       const answer = (result: SqlResult): void => {
         const said = `${name}: ${summaryOf(result)}`;
-        if (this.isOver) return void (name && run.choose(`${peer.name} runs a late ${said}`));
-        pass(run.newPipe(), `${peer.name} > ${clock.name} ${said}`, ANSWER_FAULTS, () => {
+        if (this.isOver) return void (isBackground || run.choose(`${peer.name} runs a late ${said}`));
+        pass(run.newPipe({ lags: peer.lags, to: clock }), `${peer.name} > ${clock.name} ${said}`, DOWN_FAULTS, () => {
           if (this.isOver) return;
           overdue.cancel();
           if (result instanceof Error) reject(connectionError(result));
           else resolve(result);
         });
       };
-      pass(this.#up, `${clock.name} > ${peer.name} ${name}`, REQUEST_FAULTS, () => peer.execute(call, answer));
+      pass(this.#up, `${clock.name} > ${peer.name} ${name}`, REQUEST_FAULTS, () => serve(answer));
     });
   }
 }
 
-/** Names a call that is a point, which logins, checks of hosts, heartbeats and pings are not. */
-function nameOf({ plan, text, values }: SqlCall): string | undefined {
-  if (values.every((value) => value === '{}') || plan?.startsWith('heartbeat')) return undefined;
-  return plan?.split(' ', 1)[0] ?? /holdfast\.(\w+)/.exec(text)?.[1];
+/** Names a call. Checks of hosts, pings and the statements after a login are all a `check`. */
+function nameOf({ plan, text, values }: SqlCall): string {
+  if (values.every((value) => value === '{}')) return 'check';
+  return plan?.split(' ', 1)[0] ?? /holdfast\.(\w+)/.exec(text)?.[1] ?? 'check';
 }
 
 function summaryOf(result: SqlResult): string {

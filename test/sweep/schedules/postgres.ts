@@ -13,11 +13,14 @@ import type { SqlCall } from '../../../server/src/store/postgres/sql-call.js';
 import { Memo } from './memo.js';
 import type { Reliance } from './oracle.js';
 import { type Peer, ScheduledConnection } from './postgres-connection.js';
-import { ignore, type Run } from './run.js';
+import { type Fault, ignore, RETRY_MS, type Run } from './run.js';
 import type { Backend, Host } from './servers.js';
 
 /** For how long after a promotion a server may still use the old primary, if the guarantees' assumptions hold. */
 const DETECTION_MS = 2_700;
+/** For how long a new primary extends nothing. Its pause lasts for a TTL more. */
+const FAILOVER_MS = 3_000;
+const HEARTBEAT_MS = 1_000;
 const REFUSED = new ConnectionError('the connection was refused', undefined);
 
 const transactions = new Memo<Transaction>();
@@ -27,10 +30,13 @@ export interface PostgresSetup {
   readonly isDeaf?: boolean;
   readonly isAdvisory?: boolean;
   readonly hasStandby?: boolean;
+  /** The `--postgres-deadline`. */
+  readonly deadlineMs?: number;
 }
 
 interface Machine extends Database {
   readonly name: string;
+  readonly clock: SimProcess;
   isUp: boolean;
   readonly connections: Set<ScheduledConnection>;
 }
@@ -39,27 +45,42 @@ interface Machine extends Database {
 export class PostgresBackend implements Backend {
   readonly #first: Machine;
   readonly #second: Machine;
-  readonly #clock: SimProcess;
+  readonly #deadlineMs: number;
   readonly #servers = new Map<unknown, Host>();
   #primary: Machine;
   #promotedMs = 0;
   #connections = 0;
   /** Advisory locks end with their connection, which is a documented limit of that scope. */
-  #hasLostLocks = false;
+  #locksLostMs = -Infinity;
+  #setBackMs = 0;
+  #standbyFaults: readonly Fault[] = ['slow'];
 
   constructor(
     private readonly run: Run,
     private readonly engine: SqlEngine,
     private readonly setup: PostgresSetup,
   ) {
-    this.#first = { name: 'db1', contents: engine.initial, timeline: 1, isUp: true, connections: new Set() };
-    this.#second = { name: 'db2', contents: engine.initial, timeline: 0, isUp: true, connections: new Set() };
+    const machine = (name: string, timeline: number): Machine => {
+      const clock = run.newProcess(name);
+      return { name, clock, contents: engine.initial, timeline, isUp: true, connections: new Set() };
+    };
+    this.#first = machine('db1', 1);
+    this.#second = machine('db2', 0);
     this.#primary = this.#first;
-    this.#clock = run.newProcess('db');
-    Connection.open = async (options, onClosed) => this.#connect(options, onClosed) as unknown as Connection;
+    this.#deadlineMs = setup.deadlineMs ?? 1_000;
+    Connection.open = (options, onClosed) => this.#connect(options, onClosed) as unknown as Promise<Connection>;
     run.events.set('purge', () => this.#administer(this.#primary, `select holdfast.purge('', '', 100)`));
     if (setup.hasStandby) this.#addFailovers();
-    else run.events.set('clock-back', () => this.#clock.stepWall(-run.ttlMs));
+    else run.events.set('clock-back', () => this.#setClockBack(run.ttlMs));
+  }
+
+  /** A stored lease lasts that much longer, and a pause at most starts again. */
+  #setClockBack(byMs: number): void {
+    const { clock, contents } = this.#first;
+    clock.stepWall(-byMs);
+    const hasLease = contents.rows('leases').some((row) => timeOf(row['expires_at']) > clock.wallMs() + this.run.ttlMs);
+    this.#setBackMs += byMs;
+    this.run.pauses.allow(this.run.ttlMs + Math.max(HEARTBEAT_MS + FAILOVER_MS, hasLease ? this.#setBackMs : 0));
   }
 
   #addFailovers(): void {
@@ -80,7 +101,7 @@ export class PostgresBackend implements Backend {
     const { id: serverId, clock, random, maxTtlMs } = server;
     const hosts = (this.setup.hasStandby ? ['db1', 'db2'] : ['db1']).map((host) => ({ host, port: 5432 }));
     const address = { hosts } as unknown as PostgresAddress;
-    const timing = { clock, sinceBootMs: () => clock.nowMs(), callDeadlineMs: 1_000, maxTtlMs };
+    const timing = { clock, sinceBootMs: () => this.run.world.nowMs, callDeadlineMs: this.#deadlineMs, maxTtlMs };
     const options = { ...defaults(''), ...timing, serverId, random, address };
     this.#servers.set(clock, server);
     if (!this.setup.isAdvisory) return openPostgresStore(options);
@@ -88,17 +109,17 @@ export class PostgresBackend implements Backend {
   }
 
   keptMs(resource: ResourceKey, lease: Reliance): number {
-    const [nowMs, { name }] = [this.#clock.wallMs(), keyParts(resource)];
+    const [nowMs, { name }] = [this.#first.clock.wallMs(), keyParts(resource)];
+    const keptMs = keptUntilMs(this.#primary, name, lease.token, lease.isShared) - this.#primary.clock.wallMs();
     const lacksLocks = this.setup.isAdvisory && this.#primary.contents.rows('advisory').length < lease.resources.length;
-    if (lacksLocks && !this.#hasLostLocks) return 0;
-    const untilMs = keptUntilMs(this.#primary, name, lease.token, lease.isShared);
-    if (this.#primary === this.#first || !this.#first.isUp) return untilMs - nowMs;
+    if (lacksLocks) return Math.min(keptMs, this.#locksLostMs + this.run.ttlMs - this.run.world.nowMs);
+    if (this.#primary === this.#first || !this.#first.isUp) return keptMs;
     // The old primary can grant the name while it may be in use, and a return to it would revive a rival's lease.
     const row = this.#first.contents.rows('leases').find((each) => each['name'] === name);
     const isOwn = lease.isShared ? row?.['hash'] === READERS : Number(row?.['token']) === Number(lease.token);
     if (!isOwn && timeOf(row?.['expires_at']) > nowMs) return 0;
     const freeMs = Math.max(nowMs, keptUntilMs(this.#first, name, lease.token, lease.isShared));
-    return Math.min(untilMs, freeMs < this.#promotedMs + DETECTION_MS ? freeMs : Infinity) - nowMs;
+    return Math.min(keptMs, freeMs < this.#promotedMs + DETECTION_MS ? freeMs - nowMs : Infinity);
   }
 
   #promote(replicated: Contents): void {
@@ -106,9 +127,13 @@ export class PostgresBackend implements Backend {
     if (this.#second.timeline > 0) return;
     run.note('db2 is promoted');
     this.#primary = Object.assign(this.#second, { contents: this.engine.replicate(replicated), timeline: 2 });
-    this.#promotedMs = this.#clock.wallMs();
+    this.#promotedMs = this.#first.clock.wallMs();
+    run.allowOutage(HEARTBEAT_MS + FAILOVER_MS);
+    run.events.delete('promote');
     run.events.delete('lossy-failover');
     run.events.set('return', () => {
+      run.allowOutage(HEARTBEAT_MS + FAILOVER_MS);
+      run.losses.allow();
       this.#stop(this.#second);
       this.#primary = Object.assign(this.#first, { isUp: true });
       this.#administer(this.#first, 'select holdfast.accept_restore()');
@@ -117,44 +142,55 @@ export class PostgresBackend implements Backend {
 
   #stop(machine: Machine): void {
     machine.isUp = false;
-    for (const connection of machine.connections) connection.drop('the database has stopped');
+    for (const connection of machine.connections)
+      connection.server.clock.take(undefined, () => connection.drop('the database has stopped'));
     machine.connections.clear();
   }
 
   #administer(machine: Machine, text: string, ...values: readonly string[]): void {
-    this.#transact(machine, { text, values }, this.#clock.wallMs(), '', ignore);
+    this.#transact(machine, { text, values }, machine.clock.wallMs(), '', ignore);
   }
 
-  #connect(options: ConnectionOptions, onClosed: (error: ConnectionError) => void): ScheduledConnection {
+  async #connect(options: ConnectionOptions, onClosed: (error: ConnectionError) => void): Promise<ScheduledConnection> {
     const machine = options.host.host === 'db1' ? this.#first : this.#second;
     if (!machine.isUp) throw REFUSED;
     const [id, server] = [String(++this.#connections), this.#servers.get(options.clock) as Host];
     const peer: Peer = {
       name: machine.name,
+      lags: machine === this.#first,
+      chooseBackground: (label, faults) => {
+        if (machine === this.#first) return this.run.chooseBackground(label, faults);
+        // The guarantees assume that a new primary answers within a second, so only one of its messages is late.
+        const fault = this.run.chooseBackground(label, this.#standbyFaults);
+        if (fault !== undefined) this.#standbyFaults = [];
+        return fault;
+      },
       execute: (call, done) => machine.connections.has(connection) && this.#execute(machine, call, id, done),
       notify: (payloads) =>
         this.run.send(() => {
           for (const other of machine.connections) {
             if (other.isOver || (this.setup.isDeaf && other.server !== server)) continue;
-            for (const payload of payloads) other.onNotification?.(payload);
+            for (const payload of payloads) other.server.clock.take(other, () => other.onNotification?.(payload));
           }
         }),
       closed: () => {
         machine.connections.delete(connection);
         if (!machine.contents.rows('advisory').some((lock) => lock['session'] === id)) return;
-        this.#hasLostLocks = true;
+        this.#locksLostMs = this.run.world.nowMs;
+        this.run.losses.allow(RETRY_MS);
         this.#administer(machine, 'delete from holdfast.advisory where session = $1', id);
       },
     };
     const connection: ScheduledConnection = new ScheduledConnection(this.run, id, server, peer, options, onClosed);
     machine.connections.add(connection);
+    await connection.logIn();
     return connection;
   }
 
   /** Leaves out what a call does not depend on, so that more calls are equal. One without values only reads. */
   #execute(machine: Machine, call: SqlCall, session: string, done: (result: SqlResult) => void): void {
     if (call.values.length > 0) {
-      this.#transact(machine, call, this.#clock.wallMs(), call.text.includes('advisory') ? session : '', done);
+      this.#transact(machine, call, machine.clock.wallMs(), call.text.includes('advisory') ? session : '', done);
     } else {
       const contents = call.text.includes('holdfast.leases') ? machine.contents : machine.contents.state;
       this.#transact({ contents, timeline: machine.timeline }, call, 0, '', done);

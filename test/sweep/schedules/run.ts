@@ -1,6 +1,7 @@
 import { SeededRandom } from '#support/seeded-random.js';
 import { SimProcess } from '#support/sim-process.js';
 import { World } from '#support/world.js';
+import { Allowance } from './allowance.js';
 
 /**
  * What can happen to a message:
@@ -10,8 +11,9 @@ import { World } from '#support/world.js';
  * - `slow`: it arrives after a client's call has timed out, and before the deadline of a database call.
  * - `hold`: it arrives after the next grant or extension, at a `flush`, or just before a TTL has passed.
  * - `stray`: its connection breaks for the sender, and it arrives like a held message.
+ * - `last`: it arrives together with the end of its connection.
  */
-export type Fault = 'reset' | 'delay' | 'slow' | 'hold' | 'stray';
+export type Fault = 'reset' | 'delay' | 'slow' | 'hold' | 'stray' | 'last';
 export const REQUEST_FAULTS: readonly Fault[] = ['reset', 'delay', 'slow', 'hold', 'stray'];
 export const ANSWER_FAULTS: readonly Fault[] = ['reset', 'delay', 'slow', 'hold'];
 
@@ -22,12 +24,17 @@ export type Schedule = ReadonlyMap<number, string>;
 export interface Point {
   readonly label: string;
   readonly options: readonly string[];
+  readonly isBackground: boolean;
 }
 
 /** One direction of a connection. A late or lost message holds back those behind it. */
 export type Pipe = (deliver: () => void, fault?: Fault) => void;
 
 const DELAYS_MS = { delay: 20, slow: 700 };
+/** The longest backoff of a client before it reconnects. */
+export const RETRY_MS = 200;
+/** The faults of logins, heartbeats and polls have names of their own, so that a sweep can choose them separately. */
+const BACKGROUND: Readonly<Record<string, Fault>> = { 'bg-lost': 'reset', 'bg-late': 'slow', 'bg-stuck': 'hold' };
 /** How often a repeated message, such as a poll, is a point between two deviations. */
 const REPEATS = 2;
 /** A loop of calls must not stop the time. */
@@ -38,14 +45,24 @@ const MAX_STEPS = 200_000;
 export class Run {
   readonly world = new World(new SeededRandom(1));
   readonly points: Point[] = [];
-  /** The events that can happen at the next point. Each happens at most once. */
+  /** The events that can happen at the next point. Each happens at most twice. */
   readonly events = new Map<string, () => unknown>();
+  /** When holders may lose their leases. */
+  readonly losses = new Allowance(this.world);
+  /** When a name that no client holds need not be granted. */
+  readonly pauses = new Allowance(this.world);
+  /** When a client holds the lock. */
+  readonly holds = new Allowance(this.world);
   /** The first violation, which ends the run. */
   violation: string | undefined;
   /** False while the deployment starts, when nothing deviates. */
   isArmed = false;
   /** When a deviation last began or ended. */
   disturbedMs = 0;
+  /** How long each message on a slow path takes. */
+  lagMs = 0;
+  #outagesMs = 0;
+  readonly #happened = new Set<string>();
   readonly #seen = new Map<string, number>();
   readonly #held = new Set<() => void>();
   #burst = { atMs: 0, messages: 0 };
@@ -76,17 +93,59 @@ export class Run {
     this.note(label);
     while (times <= REPEATS) {
       const options = [...faults, ...(isNew ? this.events.keys() : []), ...(this.#held.size > 0 ? ['flush'] : [])];
-      const choice = this.schedule.get(this.points.push({ label, options }) - 1);
-      if (choice === undefined || !options.includes(choice)) break;
-      this.note(`  ^ ${choice}`);
-      this.disturbedMs = this.world.nowMs;
-      this.#seen.clear();
+      const choice = this.#pass({ label, options, isBackground: false });
+      if (choice === undefined) break;
       const event = choice === 'flush' ? () => this.flush() : this.events.get(choice);
-      if (event === undefined) return choice as Fault;
-      this.events.delete(choice);
+      if (event === undefined) return this.#allowFor(choice as Fault);
+      if (this.#happened.has(choice)) this.events.delete(choice);
+      this.#happened.add(choice);
       this.send(event);
     }
     return undefined;
+  }
+
+  /** Passes the point of a message that no client has caused. No event happens there. */
+  chooseBackground(label: string, faults: readonly Fault[]): Fault | undefined {
+    if (!this.isArmed || this.#count(label) > REPEATS) return undefined;
+    this.note(label);
+    const options = Object.keys(BACKGROUND).filter((name) => faults.includes(BACKGROUND[name] as Fault));
+    const fault = BACKGROUND[this.#pass({ label, options, isBackground: true }) ?? ''];
+    return fault && this.#allowFor(fault);
+  }
+
+  #pass(point: Point): string | undefined {
+    const choice = this.schedule.get(this.points.push(point) - 1);
+    if (choice === undefined || !point.options.includes(choice)) return undefined;
+    this.note(`  ^ ${choice}`);
+    this.disturbedMs = Math.max(this.disturbedMs, this.world.nowMs);
+    this.#seen.clear();
+    return choice;
+  }
+
+  #allowFor(fault: Fault): Fault {
+    this.allowOutage(fault === 'delay' || fault === 'slow' ? DELAYS_MS[fault] : RETRY_MS);
+    return fault;
+  }
+
+  /**
+   * Allows for calls that fail or wait for that long, and so can leave a lease behind. Holders must outlast outages that
+   * add up to a third of the TTL.
+   */
+  allowOutage(forMs: number): void {
+    this.pauses.allow(forMs + this.ttlMs);
+    this.#outagesMs += forMs;
+    if (this.#outagesMs > this.ttlMs / 3) this.losses.allow(forMs + RETRY_MS);
+  }
+
+  /** Slows down the pipes that lag, for two TTLs. */
+  slowDown(lagMs: number): void {
+    this.lagMs = lagMs;
+    this.allowOutage(2 * lagMs);
+    this.disturbedMs = this.world.nowMs + 2 * this.ttlMs;
+    this.pauses.allow(2 * this.ttlMs + 2 * lagMs);
+    this.world.after(2 * this.ttlMs, () => {
+      this.lagMs = 0;
+    });
   }
 
   #count(label: string): number {
@@ -105,9 +164,13 @@ export class Run {
 
   /** Calls back once, when a held message would arrive. */
   hold(release: () => void): void {
+    const [sinceMs, endLosses, endPause] = [this.world.nowMs, this.losses.open(), this.pauses.open()];
     const end = (): void => {
       if (!this.#held.delete(end)) return;
-      this.disturbedMs = this.world.nowMs;
+      this.disturbedMs = Math.max(this.disturbedMs, this.world.nowMs);
+      this.#outagesMs += this.world.nowMs - sinceMs;
+      endLosses(RETRY_MS);
+      endPause(this.ttlMs);
       release();
     };
     this.#held.add(end);
@@ -118,18 +181,26 @@ export class Run {
     for (const end of [...this.#held]) end();
   }
 
-  newPipe(): Pipe {
+  /** Messages wait while the process `to` is paused. A pipe that `lags` is part of the path to the store. */
+  newPipe({ lags, to }: { readonly lags?: boolean; readonly to?: SimProcess } = {}): Pipe {
     const queue: { readonly deliver: () => void; isDue: boolean }[] = [];
+    let sent = 0;
+    const receive = (): void => {
+      sent -= 1;
+      queue.shift()?.deliver();
+    };
     return (deliver, fault) => {
       const message = { deliver, isDue: false };
       queue.push(message);
       const arrive = (): void => {
         message.isDue = true;
-        for (; queue[0]?.isDue; queue.shift()) this.send(queue[0].deliver);
+        for (; queue[sent]?.isDue; sent += 1) this.send(to ? () => to.take(queue, receive) : receive);
       };
-      if (fault === undefined) arrive();
-      else if (fault === 'delay' || fault === 'slow') this.world.after(DELAYS_MS[fault], arrive);
-      else if (fault !== 'reset') this.hold(arrive);
+      const delayMs = (fault === 'delay' || fault === 'slow' ? DELAYS_MS[fault] : 0) + (lags ? this.lagMs : 0);
+      if (fault === 'reset') return;
+      if (fault === 'hold' || fault === 'stray') this.hold(arrive);
+      else if (delayMs > 0) this.world.after(delayMs, arrive);
+      else arrive();
     };
   }
 

@@ -19,6 +19,8 @@ export const STORES = {
   'postgres-deaf': (run, { sql }) => new PostgresBackend(run, sql, { isDeaf: true }),
   'postgres-advisory': (run, { sql }) => new PostgresBackend(run, sql, { isAdvisory: true }),
   'postgres-standby': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true }),
+  'postgres-defaults': (run, { sql }) => new PostgresBackend(run, sql, { deadlineMs: 5_000 }),
+  'postgres-standby-defaults': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true, deadlineMs: 5_000 }),
   redis: (run, { lua }) => new RedisBackend(run, lua, {}),
   'redis-together': (run, { lua }) => new RedisBackend(run, lua, { failsTogether: true }),
   'redis-degraded': (run, { lua }) => new RedisBackend(run, lua, { isDegraded: true }),
@@ -33,8 +35,11 @@ export const KINDS = {
   'minimum-hold': { names: ['a'], holdLeastMs: 500 },
 } satisfies Record<string, Kind>;
 
-/** `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. */
-export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release';
+/**
+ * `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. `keep` works and renews the
+ * lease, and `cycle` works under one lease after another, both until a TTL after the last deviation and its pause.
+ */
+export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle';
 
 /** What a client does with the lock, which it releases at the end. */
 export const PLANS = {
@@ -44,6 +49,8 @@ export const PLANS = {
   twice: ['acquire', 'release', 'acquire'],
   extend: ['acquire', 'extend'],
   early: ['acquire', 'extend', 'work', 'work', 'work'],
+  keep: ['acquire', 'keep', 'release', 'acquire'],
+  cycle: ['acquire', 'cycle'],
   long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
 } satisfies Record<string, readonly Step[]>;
 

@@ -10,6 +10,7 @@ const MOST_SAMPLED = 10;
 /** The faults and events that one deviation can be, and at most how many points it comes after the one before. */
 export interface Choice {
   readonly among: RegExp;
+  /** Background points do not count. */
   readonly within?: number;
 }
 
@@ -33,7 +34,7 @@ export async function sample(play: Play, count: number, random: SeededRandom): P
     const parent = random.pick(random.chance(0.5) ? parents.slice(-3) : parents);
     const all = nextDeviations(parent);
     // Events are possible at every point, and would crowd out the faults of messages.
-    const faults = all.filter(([, option]) => /reset|delay|slow|hold|stray|flush/.test(option));
+    const faults = all.filter(([, option]) => /reset|delay|slow|hold|stray|last|flush/.test(option));
     const choices = faults.length > 0 && random.chance(0.5) ? faults : all;
     // Deviations that are close together interact most, and leave room for more.
     const [at, option] = choices[Math.floor(random.unit() ** 2 * choices.length)] as [number, string];
@@ -49,9 +50,12 @@ function nextDeviations(
   within = Infinity,
 ): readonly (readonly [at: number, option: string])[] {
   const last = violation === undefined ? Math.max(-1, ...schedule.keys()) : Infinity;
-  return points.flatMap(({ options }, at) =>
-    at > last && at <= last + within ? options.map((option) => [at, option] as const) : [],
-  );
+  let distance = 1;
+  return points.flatMap(({ isBackground, options }, at) => {
+    if (at <= last || distance > within) return [];
+    if (!isBackground) distance += 1;
+    return options.map((option) => [at, option] as const);
+  });
 }
 
 async function deviate(play: Play, parent: Run, at: number, option: string): Promise<Run> {
