@@ -61,6 +61,7 @@ export class Run {
   disturbedMs = 0;
   /** How long each message on a slow path takes. */
   lagMs = 0;
+  #lagsOnly: 'calls' | 'answers' | undefined;
   #outagesMs = 0;
   readonly #happened = new Set<string>();
   readonly #seen = new Map<string, number>();
@@ -138,7 +139,8 @@ export class Run {
   }
 
   /** Slows down the pipes that lag, for two TTLs. */
-  slowDown(lagMs: number): void {
+  slowDown(lagMs: number, only?: 'calls' | 'answers'): void {
+    this.#lagsOnly = only;
     this.lagMs = lagMs;
     this.allowOutage(2 * lagMs);
     this.disturbedMs = this.world.nowMs + 2 * this.ttlMs;
@@ -196,7 +198,8 @@ export class Run {
         message.isDue = true;
         for (; queue[sent]?.isDue; sent += 1) this.send(to ? () => to.take(queue, receive) : receive);
       };
-      const delayMs = (fault === 'delay' || fault === 'slow' ? DELAYS_MS[fault] : 0) + (lags ? this.lagMs : 0);
+      const isSlow = lags && this.#lagsOnly !== (to ? 'calls' : 'answers');
+      const delayMs = (fault === 'delay' || fault === 'slow' ? DELAYS_MS[fault] : 0) + (isSlow ? this.lagMs : 0);
       if (fault === 'reset') return;
       if (fault === 'hold' || fault === 'stray') this.hold(arrive);
       else if (delayMs > 0) this.world.after(delayMs, arrive);
