@@ -1,6 +1,6 @@
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../api.js';
+import { call, toApiError } from '../api.js';
 import { LivePanel, Unanswered } from '../components/live-panel.js';
 import { Filters, Pager, usePages } from '../components/paging.js';
 import { Badge, type Column, LockLink, Table, Text } from '../components/table.js';
@@ -11,6 +11,7 @@ import type { Lease, RequestOf, ResponseOf } from '../wire.js';
 
 const PAGE_ROWS = 100;
 const SEARCH_PAGE_SIZE = 500;
+const SEARCH_RETRY_DELAYS_MS = [500, 2_000];
 const FILTERS = { prefix: 'Name starts with', contains: 'Name, holder or value contains', namespace: 'Namespace' };
 
 type Page = ResponseOf<'AdminService/ListLeases'>;
@@ -82,6 +83,19 @@ function leaseKey({ mode, name, namespace, permit, token }: Lease): string {
   return JSON.stringify([namespace, name, permit?.slot, mode === 'LOCK_MODE_SHARED' && token]);
 }
 
+/** Reads one page of a search, with retries, because a search that fails starts again at its first page. */
+async function readPage(request: RequestOf<'AdminService/ListLeases'>, signal: AbortSignal): Promise<Page> {
+  for (let failures = 0; ; failures += 1) {
+    try {
+      return await call('AdminService/ListLeases', request, signal);
+    } catch (error) {
+      const delayMs = SEARCH_RETRY_DELAYS_MS[failures];
+      if (delayMs === undefined || signal.aborted || toApiError(error).isDenied) throw error;
+      await sleep(delayMs);
+    }
+  }
+}
+
 /** Reads pages until enough leases match. It pauses for as long as each page took, to leave the server time. */
 async function search(
   request: RequestOf<'AdminService/ListLeases'>,
@@ -96,7 +110,7 @@ async function search(
   for (let [pageToken, searched] = [request.pageToken ?? '', 0]; ; ) {
     onProgress(searched);
     const startedAtMs = Date.now();
-    const page = await call('AdminService/ListLeases', { ...request, pageToken, pageSize: SEARCH_PAGE_SIZE }, signal);
+    const page = await readPage({ ...request, pageToken, pageSize: SEARCH_PAGE_SIZE }, signal);
     leases.push(...(page.leases ?? []).filter(matches));
     for (const server of page.unansweredServers ?? []) unanswered.add(server);
     searched += page.leases?.length ?? 0;

@@ -17,7 +17,7 @@ describe('the console with 100,000 leases at three replicas on PostgreSQL', func
     await deployment.closeClients();
   });
 
-  it('loads one page at a time and searches them all, while a short lease stays held', async () => {
+  it('loads one page at a time and searches them all, while a short lease stays held (timed)', async () => {
     const leases: Lease[] = [];
     for (let number = 0; number < CLIENTS; number += 1) {
       const client = await deployment.connect({ name: `worker-${number}`, closeTimeoutMs: 1 });
@@ -46,6 +46,14 @@ describe('the console with 100,000 leases at three replicas on PostgreSQL', func
     await rows.getByText('worker-9').waitFor();
     await page.goto(`${deployment.httpUrl}/#/locks?contains=needle`);
     await page.getByText(/Searching… [\d,]{5,} leases read/).waitFor();
+    // After a failure, the search continues at the same page.
+    const failure = page.waitForEvent(
+      'requestfailed',
+      (request) => request.failure()?.errorText.includes('RESET') === true,
+    );
+    const retry = failure.then(() => page.waitForRequest('**/ListLeases'));
+    await page.route('**/ListLeases', (route) => route.abort('connectionreset'), { times: 1 });
+    expect((await retry).postData()).to.equal((await failure).postData());
     await rows.getByText('short').waitFor();
     expect(leases.filter(({ state }) => state === 'lost')).to.have.length(0);
   });
