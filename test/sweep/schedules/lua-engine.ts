@@ -1,9 +1,11 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
+import { type ClusterRecord, tagEnd } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
 import { type IoredisNodeOptions, scriptConstants } from '../../../server/src/store/redlock/node/ioredis-node.js';
 import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
+import { readRecord } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
 import { scriptTexts } from '../../../server/src/store/redlock/node/scripts/script-texts.js';
 import { Memo } from './memo.js';
 import type { Run } from './run.js';
@@ -11,19 +13,24 @@ import type { Run } from './run.js';
 const CLUSTER = 'sweep';
 const NODE_KEYS = nodeKeys(CLUSTER);
 const WRAPPER = readFileSync(new URL('virtual-time.lua', import.meta.url), 'utf8');
+const MISSING: Entry = { value: '', expiryMs: 0 };
+
+interface Entry {
+  readonly value: string;
+  readonly expiryMs: number;
+}
 
 /** The keys of one Redis, in the format of `virtual-time.lua`. */
 export class Keys {
   readonly id: string;
-  #entries: readonly (readonly [name: string, value: string, expiry: string])[] | undefined;
+  #entries: ReadonlyMap<string, Entry> | undefined;
 
   constructor(readonly text = '[]') {
     this.id = hash('sha1', text, 'base64');
   }
 
-  /** Names the node's membership and data. */
-  get stamp(): string {
-    return this.get(NODE_KEYS.membership).value;
+  get record(): ClusterRecord | undefined {
+    return readRecord(this.get(NODE_KEYS.record).value);
   }
 
   /** When all leases that the node has accepted have expired. */
@@ -31,16 +38,23 @@ export class Keys {
     return Number(this.get(NODE_KEYS.latestExpiry).value) / 1_000;
   }
 
-  get(key: string): { readonly value: string; readonly expiryMs: number } {
-    this.#entries ??= JSON.parse(this.text);
-    const [, value = '', expiry = 0] = this.#entries?.find(([name]) => name === key) ?? [];
-    return { value, expiryMs: Number(expiry) };
+  get(key: string): Entry {
+    this.#entries ??= new Map(
+      JSON.parse(this.text).map(([name, value, expiry]: string[]) => [name, { value, expiryMs: Number(expiry) }]),
+    );
+    return this.#entries.get(key) ?? MISSING;
   }
 }
 
 export interface RedisProcess {
   identity: string;
   keys: Keys;
+}
+
+/** Returns the stamp with which a node votes. One that it has loaded from a disk does not count. */
+export function stampOf({ identity, keys }: RedisProcess): string {
+  const { value } = keys.get(NODE_KEYS.membership);
+  return value.endsWith(tagEnd(identity)) ? value : '';
 }
 
 export interface ScriptCall {
@@ -73,13 +87,9 @@ export class LuaEngine {
 
   execute(run: Run, node: RedisProcess, call: ScriptCall, done: (result: ScriptResult) => void): void {
     const { args, atUs, name, settings } = call;
-    // Most calls are pings, which report only the time and the stamp.
-    const isPing = name === 'pulse';
-    const read = isPing
-      ? `${Math.max(atUs, +node.keys.get(NODE_KEYS.lastGrant).value)} ${node.keys.stamp}`
-      : node.keys.id;
-    const script = `${node.identity} ${settings.keyTemplate} ${name}`;
-    const key = `${script} ${read} ${atUs} ${args.map((each) => each.toString('latin1'))}`;
+    if (name === 'pulse') return void done(ping(node.keys, atUs));
+    const script = `${node.identity} ${settings.keyTemplate} ${settings.windowMs} ${name}`;
+    const key = `${script} ${node.keys.id} ${atUs} ${args.map((each) => each.toString('latin1'))}`;
     const compute = async (): Promise<ScriptResult> => {
       const sha = this.#shas.get(script) ?? (await this.#load(node, call));
       this.#shas.set(script, sha);
@@ -88,7 +98,7 @@ export class LuaEngine {
       return { reply, published, keys: text === node.keys.text ? node.keys : new Keys(text) };
     };
     this.#memo.get(run, key, compute, (result) => {
-      if (!isPing) node.keys = result.keys;
+      node.keys = result.keys;
       done(result);
     });
   }
@@ -103,4 +113,11 @@ export class LuaEngine {
       ),
     );
   }
+}
+
+/** Stands in for `pulse.lua`, which only reports the time and the stamp, and would be most of the calls. */
+function ping(keys: Keys, atUs: number): ScriptResult {
+  const { value, expiryMs } = keys.get(NODE_KEYS.membership);
+  const nowUs = Math.max(atUs, Number(keys.get(NODE_KEYS.lastGrant).value));
+  return { keys, published: [], reply: [`votes ${nowUs} ${atUs} ${expiryMs < Math.floor(atUs / 1_000) ? '' : value}`] };
 }

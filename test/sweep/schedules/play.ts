@@ -13,17 +13,28 @@ const LONG_TTL_MS = 6_000;
 const DEFAULT_TTL_MS = 30_000;
 
 /** Plays a scenario with the deviations of a schedule. */
-export async function play(engines: Engines, scenario: Scenario, schedule: Schedule): Promise<Run> {
+export function play(engines: Engines, scenario: Scenario, schedule: Schedule): Promise<Run> {
   const shortTtlMs = /standby|together/.test(scenario.store) ? LONG_TTL_MS : TTL_MS;
   const run = new Run(schedule, scenario.store.endsWith('defaults') ? DEFAULT_TTL_MS : shortTtlMs);
   const backend: Backend = STORES[scenario.store](run, engines);
+  return playOut(run, backend, async (servers, oracle) => {
+    await (backend.prepare?.(servers) ?? run.sleep(0));
+    await playClients(run, scenario, servers, oracle);
+  });
+}
+
+/** Takes steps under the oracle until `work` has ended. A crash counts as a violation. */
+export async function playOut(
+  run: Run,
+  backend: Backend,
+  work: (servers: Servers, oracle: Oracle) => Promise<void>,
+): Promise<Run> {
   const [servers, oracle] = [new Servers(run, backend), new Oracle(run, backend)];
   const crash = (error: unknown): void => run.fail(`crash: ${error instanceof Error ? error.stack : error}`);
   // Mocha's listener would end the test without the schedule.
   const listeners = process.listeners('unhandledRejection');
   process.removeAllListeners('unhandledRejection').on('unhandledRejection', crash);
-  const work = (backend.prepare?.(servers) ?? run.sleep(0)).then(() => playClients(run, scenario, servers, oracle));
-  await run.complete(work.catch(crash), () => oracle.check()).catch(crash);
+  await run.complete(work(servers, oracle).catch(crash), () => oracle.check()).catch(crash);
   await new Promise(setImmediate);
   process.off('unhandledRejection', crash);
   for (const listener of listeners) process.on('unhandledRejection', listener);

@@ -15,6 +15,8 @@ import { ANSWER_FAULTS, breaks, type Fault, ignore, type Pipe, REQUEST_FAULTS, t
 import { type Host, isAlive } from './servers.js';
 
 const RECONNECT_MS = 10;
+/** How often a server tries to reach a node that is down. */
+const RETRY_MS = 250;
 const CLOSED: NodeFault = { kind: 'unreachable', message: 'closed the connection' };
 const FACTS = { promotion: '', version: 'redis 7', evictedKeys: 0, isFull: false, hasReplicas: false };
 
@@ -22,16 +24,18 @@ type Outcome =
   | { readonly kind: 'reply'; readonly reply: unknown }
   | { readonly kind: 'fault'; readonly fault: NodeFault };
 type Settle = (outcome: Outcome) => void;
-export type RunScript = (name: string, args: ScriptCall['args'], done: (reply: unknown) => void) => void;
+export type RunScript = (node: Node, name: string, args: ScriptCall['args'], done: (reply: unknown) => void) => void;
 
 export interface Node extends RedisProcess {
   readonly id: string;
   isUp: boolean;
-  /** The listeners of the links that are connected. */
-  readonly links: Map<RedisLink, NodeListener>;
+  /** The name of a server that cannot reach the node. */
+  cutFrom?: string | undefined;
+  /** The links that are connected. */
+  readonly links: Set<RedisLink>;
 }
 
-/** Stands in for `IoredisNode`. Each batch and each reply is a point, and polls and pings are not. */
+/** Stands in for `IoredisNode`. Each call and each reply is a point, except for pings. */
 export class RedisLink implements RedisNode {
   readonly id: string;
   readonly reconnectIfMoved = ignore;
@@ -41,7 +45,8 @@ export class RedisLink implements RedisNode {
   constructor(
     private readonly run: Run,
     private readonly server: Host,
-    private readonly node: Node,
+    /** The Redis to which the address leads at the next connection. */
+    public node: Node,
     private readonly runScript: RunScript,
     /** If set, all copies of a batch have one fault, and so have all replies. */
     private readonly together: Map<object, (Fault | undefined)[]> | undefined,
@@ -55,9 +60,16 @@ export class RedisLink implements RedisNode {
     this.#listener = listener;
     run.send(() => {
       if (!isAlive(this.server)) return;
-      if (!node.isUp) return listener.down(CLOSED);
-      this.#line = { up: run.newPipe(), down: run.newPipe(), pending: new Set() };
-      node.links.set(this, listener);
+      if (!node.isUp || node.cutFrom === this.server.clock.name) {
+        this.server.clock.after(RETRY_MS, () => this.open(listener));
+        return listener.down(CLOSED);
+      }
+      this.#line = {
+        up: run.newPipe({ lags: true }),
+        down: run.newPipe({ lags: true, to: this.server.clock }),
+        pending: new Set(),
+      };
+      node.links.add(this);
       listener.verified({ ...FACTS, identity: node.identity, v1Identity: `${node.identity}:1` });
     });
   }
@@ -78,17 +90,24 @@ export class RedisLink implements RedisNode {
 
   broadcast(message: string): void {
     this.#line?.up(() => {
-      for (const listener of this.node.links.values()) listener.onMessage(message);
+      for (const link of this.node.links) link.notify((listener) => listener.onMessage(message));
     });
+  }
+
+  /** Passes on what the node has published, once the server is running. */
+  notify(deliver: (listener: NodeListener) => void): void {
+    this.server.clock.take(this, () => this.#line && this.#listener && deliver(this.#listener));
   }
 
   reconnect(): void {
     const [line, listener] = [this.#line, this.#listener];
     if (line === undefined || listener === undefined) return;
     void this.close();
-    for (const settle of line.pending) settle({ kind: 'fault', fault: CLOSED });
-    listener.down(CLOSED);
-    this.server.clock.after(RECONNECT_MS, () => this.open(listener));
+    this.server.clock.take(undefined, () => {
+      for (const settle of line.pending) settle({ kind: 'fault', fault: CLOSED });
+      listener.down(CLOSED);
+      this.server.clock.after(RECONNECT_MS, () => this.open(listener));
+    });
   }
 
   async close(): Promise<void> {
@@ -96,7 +115,11 @@ export class RedisLink implements RedisNode {
     this.node.links.delete(this);
   }
 
-  #choose(batch: NodeBatch, leg: 0 | 1, label: string, faults: readonly Fault[]): Fault | undefined {
+  #choose(batch: NodeBatch | undefined, leg: 0 | 1, label: string, faults: readonly Fault[]): Fault | undefined {
+    if (batch === undefined) {
+      if (label.endsWith('pulse')) return undefined;
+      return this.run.chooseBackground(`${label} in generation ${this.node.keys.record?.generation ?? 0}`, faults);
+    }
     const chosen = this.together?.get(batch) ?? [];
     this.together?.set(batch, chosen);
     if (!(leg in chosen)) chosen[leg] = this.run.choose(label, faults);
@@ -111,12 +134,12 @@ export class RedisLink implements RedisNode {
     const reset = (): void => run.send(() => line === this.#line && this.reconnect());
     const answer = (reply: unknown): void => {
       if (line !== this.#line) return void (batch && run.choose(`${id} runs a late ${summaryOf(batch, reply)}`));
-      const back = batch && this.#choose(batch, 1, `${id} > ${from} ${summaryOf(batch, reply)}`, ANSWER_FAULTS);
+      const back = this.#choose(batch, 1, `${id} > ${from} ${batch ? summaryOf(batch, reply) : name}`, ANSWER_FAULTS);
       line.down(() => line === this.#line && line.pending.delete(settle) && settle({ kind: 'reply', reply }), back);
       if (breaks(back)) reset();
     };
-    const fault = batch && this.#choose(batch, 0, `${from} > ${id} ${name}`, REQUEST_FAULTS);
-    line.up(() => node.identity === identity && this.runScript(name, args, answer), fault);
+    const fault = this.#choose(batch, 0, `${from} > ${id} ${name}`, REQUEST_FAULTS);
+    line.up(() => node.identity === identity && this.runScript(node, name, args, answer), fault);
     if (breaks(fault)) reset();
   }
 }

@@ -3,19 +3,22 @@ import { redlockSettings } from '#support/redlock/model-settings.js';
 import type { SimProcess } from '#support/sim-process.js';
 import type { ResourceKey } from '../../../server/src/core/names.js';
 import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js';
+import type { Membership } from '../../../server/src/store/redlock/coordinator/members/membership.js';
 import { RedlockStore } from '../../../server/src/store/redlock/coordinator/redlock-store.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
-import { Keys, type LuaEngine } from './lua-engine.js';
+import { Keys, type LuaEngine, stampOf } from './lua-engine.js';
 import type { Reliance } from './oracle.js';
 import { type Node, RedisLink, type RunScript } from './redis-link.js';
 import { ignore, type Run } from './run.js';
 import { type Backend, type Host, LOW_TTL_MS, type Servers } from './servers.js';
 
-const TEMPLATES = { old: 'holdfast:{ns}:lock:{name}', new: 'locks:{ns}:{name}' };
+export const TEMPLATES = { old: 'holdfast:{ns}:lock:{name}', new: 'locks:{ns}:{name}' };
 /** The least that a server accepts, so that the leases decide the length of a quarantine. */
 const WINDOW_MS = 600;
+/** A round trip on a slow path stays below `--redis-node-deadline`. */
+const LAG_MS = 100;
 /** The number of a server that has no clients. */
-const ADMIN = 9;
+export const ADMIN = 9;
 
 export interface RedisSetup {
   /** One node is down, so that each fault decides a vote. */
@@ -24,15 +27,20 @@ export interface RedisSetup {
   readonly failsTogether?: boolean;
 }
 
-/** The real Redlock store on three nodes. */
+/** The options of a server. An address begins with the node's id: `n3-new` is another machine for `n3`. */
+export interface Options extends Pick<RedlockSettings, 'keyTemplate' | 'windowMs'> {
+  readonly addresses: readonly string[];
+}
+
+/** The real Redlock store, on three nodes unless the options are changed. */
 export class RedisBackend implements Backend {
-  readonly #nodes: readonly Node[];
-  readonly #clock: SimProcess;
-  /** The stores of the running servers, with their key templates. */
-  readonly #stores = new Map<RedlockStore, string>();
-  /** The nodes that have lost their data, until a server lets them vote again. */
-  readonly #quarantined = new Set<Node>();
-  #template = TEMPLATES.old;
+  /** The options of the next server that starts. */
+  options: Options = { addresses: ['n1', 'n2', 'n3'], keyTemplate: TEMPLATES.old, windowMs: WINDOW_MS };
+  /** The clock of all nodes. */
+  readonly clock: SimProcess;
+  readonly #machines = new Map<string, Node>();
+  /** The stores of the running servers. */
+  readonly #stores = new Map<RedlockStore, readonly RedisLink[]>();
   /** A change of the template need only wait for the leases that the nodes had then. */
   #oldKeysUntilMs = Infinity;
 
@@ -41,80 +49,107 @@ export class RedisBackend implements Backend {
     private readonly engine: LuaEngine,
     private readonly setup: RedisSetup,
   ) {
-    this.#nodes = ['n1', 'n2', 'n3'].map((id) => ({
-      id,
-      identity: id,
-      keys: new Keys(),
-      isUp: true,
-      links: new Map(),
-    }));
-    this.#clock = run.newProcess('redis');
+    this.clock = run.newProcess('redis');
   }
 
-  async prepare(servers: Servers): Promise<void> {
-    const { run } = this;
+  get nodes(): readonly Node[] {
+    return this.options.addresses.map((address) => this.at(address));
+  }
+
+  get links(): readonly RedisLink[] {
+    return [...this.#stores.values()].flat();
+  }
+
+  /** The longest quarantine, by the formula in `docs/internals/redlock.md`. */
+  get quarantineMs(): number {
+    return Math.max(this.run.ttlMs, 2 * this.options.windowMs) * 1.02 + 1_000;
+  }
+
+  /** Returns the Redis at an address, which is running and empty at first. */
+  at(address: string): Node {
+    const empty = { id: address.slice(0, 2), identity: address, isUp: true };
+    const node = this.#machines.get(address) ?? { ...empty, keys: new Keys(), links: new Set() };
+    this.#machines.set(address, node);
+    return node;
+  }
+
+  /** Runs `admin init` on these machines. */
+  async found(servers: Servers, addresses: readonly string[]): Promise<void> {
+    const { options, run } = this;
+    this.options = { ...options, addresses };
     const { store } = servers.start(ADMIN, LOW_TTL_MS);
+    this.options = options;
     await run.sleep(1);
     await store.nodes?.declareNew();
     await run.sleep(1);
     servers.kill(ADMIN);
+  }
+
+  async prepare(servers: Servers): Promise<void> {
+    const { run } = this;
+    await this.found(servers, this.options.addresses);
     run.events.set('reconfigure', () => this.#changeTemplate(servers));
-    (this.#nodes[0] as Node).isUp = !this.setup.isDegraded;
+    run.events.set('lag', () => run.slowDown(LAG_MS));
+    this.at('n1').isUp = !this.setup.isDegraded;
     // These events cost nodes their votes. A cluster without a quorum recovers only once all nodes answer.
     if (this.setup.isDegraded) return;
-    run.events.set('clock-back', () => this.#clock.stepWall(-run.ttlMs));
+    run.events.set('clock-back', () => {
+      this.clock.stepWall(-run.ttlMs);
+      // Keys last longer by the step, and the nodes' time stands still for that long.
+      this.#allowQuarantine(run.ttlMs);
+    });
     for (const count of [1, 2]) run.events.set(`wipe-${count}`, () => this.#wipe(count));
   }
 
   open(server: Host): RedlockStore {
     const { run } = this;
-    const settings = redlockSettings({ maxTtlMs: server.maxTtlMs, windowMs: WINDOW_MS, keyTemplate: this.#template });
+    const { addresses, ...shared } = this.options;
+    const settings = redlockSettings({ maxTtlMs: server.maxTtlMs, ...shared });
     const together = this.setup.failsTogether ? new Map() : undefined;
-    const links = this.#nodes.map(
-      (node) => new RedisLink(run, server, node, this.#scriptsOf(node, settings), together),
-    );
+    const links = this.nodes.map((node) => new RedisLink(run, server, node, this.#scriptsOf(settings), together));
     const store = new RedlockStore(settings, links, {
       ...server,
+      addressOf: (index) => addresses[index] ?? '',
       events: { event: ignore, fatal: (why) => run.fail(why) },
     });
-    this.#stores.set(store, this.#template);
+    this.#stores.set(store, links);
     server.onExit.add(() => this.#stores.delete(store));
     store.open();
     return store;
   }
 
+  /** Returns when the first quorum that any running server would accept for a grant is free of the lease. */
   keptMs(resource: ResourceKey, lease: Reliance): number {
-    const stores = [...this.#stores];
-    for (const node of this.#quarantined) {
-      const reports = stores.flatMap(([store]) => store.nodes.report());
-      if (reports.some(({ memory, state }) => state === 'admitted' && node.keys.stamp.includes(`${memory}`)))
-        this.#quarantined.delete(node);
+    let keptMs = Infinity;
+    for (const [store, links] of this.#stores) {
+      const { quorum, stamps } = (store.nodes.members as Membership).voterSet;
+      const key = store.keys.keyOf(resource);
+      const times = links.map(({ id, node }) =>
+        stamps[id] === stampOf(node) ? this.#keptOnMs(node, key, lease) : Number.MAX_VALUE,
+      );
+      keptMs = Math.min(keptMs, times.sort((one, other) => one - other)[quorum - 1] ?? Infinity);
     }
-    const onQuorumMs = (template: string): number => {
-      const key = new LockKeys(template).keyOf(resource);
-      return this.#nodes.map((node) => this.#keptOnMs(node, key, lease)).sort((one, other) => other - one)[1] ?? 0;
-    };
-    // The old keys count until a server with the new template can grant.
-    const hasChanged = stores.some(([{ nodes }, template]) => template === TEMPLATES.new && !nodes.blockingReason());
-    const oldMs = hasChanged ? 0 : Math.min(onQuorumMs(TEMPLATES.old), this.#oldKeysUntilMs - this.#clock.wallMs());
-    return Math.max(onQuorumMs(TEMPLATES.new), oldMs);
+    if (this.#oldKeysUntilMs === Infinity) return keptMs;
+    const oldKey = new LockKeys(TEMPLATES.old).keyOf(resource);
+    const hasOldKeys = this.nodes.some((node) => this.#keptOnMs(node, oldKey, lease) > 0);
+    return hasOldKeys ? Math.min(keptMs, this.#oldKeysUntilMs - this.clock.wallMs()) : keptMs;
   }
 
   #keptOnMs(node: Node, key: string, { isShared, token }: Reliance): number {
-    if (this.#quarantined.has(node)) return Number.MAX_VALUE;
-    const [nowMs, { value, expiryMs }] = [this.#clock.wallMs(), node.keys.get(key)];
+    const [nowMs, { value, expiryMs }] = [this.clock.wallMs(), node.keys.get(key)];
     const records = isShared ? sharersIn(value, nowMs * 1_000) : [{ value, endsUs: Infinity }];
     const own = records.filter((record) => record.value.endsWith(`:${token}`));
     return Math.min(expiryMs, Math.max(0, ...own.map(({ endsUs }) => endsUs / 1_000))) - nowMs;
   }
 
-  #scriptsOf(node: Node, settings: RedlockSettings): RunScript {
-    return (name, args, done) => {
-      const atUs = Math.floor(this.#clock.wallMs() * 1_000);
+  #scriptsOf(settings: RedlockSettings): RunScript {
+    return (node, name, args, done) => {
+      const atUs = Math.floor(this.clock.wallMs() * 1_000);
       this.engine.execute(this.run, node, { settings, name, args, atUs }, ({ published, reply }) => {
         done(reply);
         for (const hint of published) {
-          for (const link of node.links.keys()) this.run.send(() => node.links.get(link)?.released(hint.slice(1)));
+          for (const link of node.links)
+            this.run.send(() => link.notify((listener) => listener.released(hint.slice(1))));
         }
       });
     };
@@ -122,27 +157,43 @@ export class RedisBackend implements Backend {
 
   /** Restarts the first nodes without their data. */
   #wipe(count: number): void {
-    for (const node of this.#nodes.slice(0, count)) {
-      node.identity += 'x';
-      node.keys = new Keys();
-      this.#quarantined.add(node);
-      for (const link of [...node.links.keys()]) link.reconnect();
-    }
+    for (const node of this.nodes.slice(0, count)) restart(node, new Keys());
+    if (count > 1) this.#allowQuarantine();
+  }
+
+  #allowQuarantine(moreMs = 0): void {
+    this.run.pauses.allow(this.quarantineMs + moreMs);
+    this.run.losses.allow();
   }
 
   /** Runs `admin reconfigure` at a server with another key template, and later restarts the others with it. */
   async #changeTemplate(servers: Servers): Promise<void> {
     const { run } = this;
-    this.#template = TEMPLATES.new;
+    run.events.delete('reconfigure');
+    const [endPause, endLosses] = [run.pauses.open(), run.losses.open()];
+    this.options = { ...this.options, keyTemplate: TEMPLATES.new };
     const outcome = async (): Promise<string> =>
       (await servers.at(ADMIN).store.nodes?.members?.reconfigure([]))?.message ?? '';
     servers.at(ADMIN);
     await run.sleep(1);
     while (!(await Promise.race([outcome(), run.sleep(1_000)]))?.includes('configured as this')) await run.sleep(500);
-    this.#oldKeysUntilMs = Math.max(...this.#nodes.map(({ keys }) => keys.latestExpiryMs));
+    this.#oldKeysUntilMs = Math.max(...this.nodes.map(({ keys }) => keys.latestExpiryMs));
     run.choose('the key template has changed');
     await run.sleep(run.ttlMs);
     run.disturbedMs = run.world.nowMs;
     servers.restartAll();
+    // The restarted servers count the quarantine again.
+    endPause(this.quarantineMs);
+    endLosses();
   }
+}
+
+/** Starts another Redis process on the node's machine, with these keys. */
+export function restart(node: Node, keys: Keys): void {
+  Object.assign(node, { keys, identity: `${node.identity}x`, isUp: true });
+  disconnect(node);
+}
+
+export function disconnect(node: Node): void {
+  for (const link of [...node.links]) link.reconnect();
 }

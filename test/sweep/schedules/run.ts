@@ -51,8 +51,8 @@ export class Run {
   readonly losses = new Allowance(this.world);
   /** When a name that no client holds need not be granted. */
   readonly pauses = new Allowance(this.world);
-  /** When a client holds the lock. */
-  readonly holds = new Allowance(this.world);
+  /** When a client holds each lock, by its first name. */
+  readonly holds = new Map<string, Allowance>();
   /** The first violation, which ends the run. */
   violation: string | undefined;
   /** False while the deployment starts, when nothing deviates. */
@@ -94,7 +94,7 @@ export class Run {
     this.note(label);
     while (times <= REPEATS) {
       const options = [...faults, ...(isNew ? this.events.keys() : []), ...(this.#held.size > 0 ? ['flush'] : [])];
-      const choice = this.#pass({ label, options, isBackground: false });
+      const choice = this.pass({ label, options, isBackground: false });
       if (choice === undefined) break;
       const event = choice === 'flush' ? () => this.flush() : this.events.get(choice);
       if (event === undefined) return this.#allowFor(choice as Fault);
@@ -110,11 +110,12 @@ export class Run {
     if (!this.isArmed || this.#count(label) > REPEATS) return undefined;
     this.note(label);
     const options = Object.keys(BACKGROUND).filter((name) => faults.includes(BACKGROUND[name] as Fault));
-    const fault = BACKGROUND[this.#pass({ label, options, isBackground: true }) ?? ''];
+    const fault = BACKGROUND[this.pass({ label, options, isBackground: true }) ?? ''];
     return fault && this.#allowFor(fault);
   }
 
-  #pass(point: Point): string | undefined {
+  /** Returns the option that the schedule has at a point, without acting on it. */
+  pass(point: Point): string | undefined {
     const choice = this.schedule.get(this.points.push(point) - 1);
     if (choice === undefined || !point.options.includes(choice)) return undefined;
     this.note(`  ^ ${choice}`);

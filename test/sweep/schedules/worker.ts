@@ -1,4 +1,5 @@
 import { permitsKey, resourceKey, slotKey } from '../../../server/src/core/names.js';
+import { Allowance } from './allowance.js';
 import type { Acquire, Kind, Lease } from './client.js';
 import type { Oracle } from './oracle.js';
 import { ignore, RETRY_MS, type Run } from './run.js';
@@ -12,6 +13,7 @@ const GRACE_MS = 1_000;
 
 /** The program of one client. Tells the oracle what it relies on, and checks that it is served and keeps its lease. */
 export class Worker {
+  readonly #holds: Allowance;
   #lease: Lease | undefined;
   #grantedMs = 0;
   /** Until when the client can expect its lease to last. */
@@ -26,7 +28,10 @@ export class Worker {
     private readonly acquire: Acquire,
     /** Whether the client extends its leases by itself. */
     private readonly renews: boolean,
-  ) {}
+  ) {
+    this.#holds = run.holds.get(kind.names[0]) ?? new Allowance(run.world);
+    run.holds.set(kind.names[0], this.#holds);
+  }
 
   async take(step: Step): Promise<void> {
     const { run } = this;
@@ -80,7 +85,7 @@ export class Worker {
     const { run } = this;
     const watch = (): void => {
       const dueMs = run.world.nowMs - GRACE_MS;
-      if (run.pauses.appliesSince(dueMs) || run.holds.appliesSince(dueMs)) alarm = run.world.after(RETRY_MS, watch);
+      if (run.pauses.appliesSince(dueMs) || this.#holds.appliesSince(dueMs)) alarm = run.world.after(RETRY_MS, watch);
       else run.fail(`grants did not resume: ${this.who} still waits at ${run.world.nowMs.toFixed()} ms`);
     };
     let alarm = run.world.after(GRACE_MS, watch);
@@ -94,7 +99,7 @@ export class Worker {
     this.#grantedMs = this.run.world.nowMs;
     this.#expectedMs = this.renews ? Infinity : this.#grantedMs + lease.remainingMs();
     this.#endHold(0);
-    this.#endHold = this.run.holds.open();
+    this.#endHold = this.#holds.open();
     const { isShared = false, names, permitsOf } = this.kind;
     const slots = lease.slots.map((slot) => slotKey(permitsKey(NAME), slot));
     const resources = permitsOf === undefined ? names.map((name) => resourceKey('default', name)) : slots;
