@@ -11,6 +11,7 @@ export interface Kind {
   readonly isShared?: boolean;
   readonly permitsOf?: number;
   readonly weight?: number;
+  readonly ttlMs?: number;
   readonly holdLeastMs?: number;
 }
 
@@ -19,6 +20,8 @@ export interface Lease {
   readonly slots: readonly number[];
   remainingMs(): number;
   extend(): Promise<unknown>;
+  /** Hands a lock handle off, and continues with a restored one, which is valid only after `extend`. */
+  passOn?(): void;
   release(): Promise<unknown>;
 }
 

@@ -46,7 +46,7 @@ export function sessionClient(run: Run, route: Route): Acquire {
 }
 
 function openStream(run: Run, route: Route, server: Server, client: StreamHandler): Stream {
-  const [up, down] = [run.newPipe(), run.newPipe()];
+  const [up, down] = [run.newPipe({ to: server.clock }), run.newPipe()];
   const outbox: ServerFrame[] = [];
   let [isClientOpen, isServerOpen, isBroken] = [true, true, false];
   const closeClient = (end = BROKEN): void => {
@@ -57,7 +57,7 @@ function openStream(run: Run, route: Route, server: Server, client: StreamHandle
   const closeServer = (): void => {
     if (!isServerOpen || !isAlive(server)) return;
     isServerOpen = false;
-    handler.closed();
+    server.clock.take(undefined, () => handler.closed());
   };
   const reset = (fault?: Fault): void => {
     isBroken = true;

@@ -3,6 +3,7 @@ import { HoldfastError, UnavailableError } from '../../../client/src/errors.js';
 import { errorFromUnaryFailure } from '../../../client/src/session/failures.js';
 import { acquireLock } from '../../../client/src/unary/acquire-lock.js';
 import type { CallLimits, LockServer, Runtime } from '../../../client/src/unary/ports.js';
+import { restoreLock } from '../../../client/src/unary/restore-lock.js';
 import { ServerRotation } from '../../../client/src/unary/server-rotation.js';
 import type { Answer, CallContext } from '../../../server/src/handlers/handler.js';
 import type { LockHandlers } from '../../../server/src/handlers/locks/lock-handlers.js';
@@ -29,16 +30,20 @@ export function unaryClient(run: Run, route: Route): Acquire {
     runtime,
   );
   const host = { servers, runtime, timeoutMs: TIMEOUT_MS, namespace: '', clientName: route.who };
-  return async ({ holdLeastMs, isShared, names, permitsOf, weight }, waitMs) => {
+  return async ({ holdLeastMs, isShared, names, permitsOf, ttlMs, weight }, waitMs) => {
     const wanted = permitsOf === undefined ? names : { name: names.join(), of: permitsOf, permits: weight };
     const mode = isShared ? 'shared' : undefined;
-    const handle = await acquireLock(host, wanted, { waitMs, holdLeastMs, mode }).catch(expected);
-    if (handle === undefined) return undefined;
+    const granted = await acquireLock(host, wanted, { waitMs, holdLeastMs, mode, ttlMs }).catch(expected);
+    if (granted === undefined) return undefined;
+    let handle = granted;
     return {
       token: handle.token,
       slots: handle.slots,
       remainingMs: () => handle.remainingMs(),
       extend: () => handle.extend().catch(expected),
+      passOn() {
+        handle = restoreLock(host, handle.handOff());
+      },
       release: () => handle.release(),
     };
   };
@@ -58,7 +63,7 @@ function lockServer(run: Run, route: Route, target: () => Server): LockServer {
       const listeners: (() => void)[] = [];
       const end = (): void => {
         reject(BROKEN);
-        if (isAlive(server)) for (const listener of listeners.splice(0)) listener();
+        if (isAlive(server)) for (const listener of listeners.splice(0)) clock.take(undefined, listener);
       };
       const fault = run.choose(`${route.who} > ${clock.name} ${method}`, REQUEST_FAULTS);
       run.world.after(breaks(fault) ? 0 : timeoutMs, end);
@@ -78,7 +83,7 @@ function lockServer(run: Run, route: Route, target: () => Server): LockServer {
         }, back);
         if (breaks(back)) run.send(end);
       };
-      run.newPipe()(() => void (isAlive(server) && arrive()), fault);
+      run.newPipe({ to: clock })(() => void (isAlive(server) && arrive()), fault);
     });
   return {
     async acquire(fields, limits) {
