@@ -137,6 +137,24 @@ tests:
           - { labels: '{alertname="HoldfastNodeAway"}', value: 1 }
           - { labels: '{alertname="HoldfastQuorumAtRisk"}', value: 1 }
 
+  - name: two of three nodes full
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'holdfast_quorum{instance="a"}', values: '2x30' }
+      - { series: 'holdfast_store_available{instance="a"}', values: '0x30' }
+      - { series: 'holdfast_node_state{instance="a",node="redis-1",state="admitted"}', values: '1x30' }
+      - { series: 'holdfast_node_state{instance="a",node="redis-2",state="admitted"}', values: '0x30' }
+      - { series: 'holdfast_node_state{instance="a",node="redis-2",state="full"}', values: '1x30' }
+      - { series: 'holdfast_node_state{instance="a",node="redis-3",state="admitted"}', values: '0x30' }
+      - { series: 'holdfast_node_state{instance="a",node="redis-3",state="full"}', values: '1x30' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="HoldfastNodeAway"}', value: 2 }
+          - { labels: '{alertname="HoldfastStoreAway"}', value: 1 }
+
   - name: a node that was wiped
     interval: 1m
     input_series:

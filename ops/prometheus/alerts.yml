@@ -70,8 +70,9 @@ groups:
           runbook_url: docs/operations/runbook.md#holdfaststoreslow
 
       - alert: HoldfastQuorumAtRisk
+        # With fewer votes, HoldfastStoreAway fires instead.
         expr: |
-          sum by (instance) (holdfast_node_state{state="admitted"}) <= on (instance) holdfast_quorum
+          sum by (instance) (holdfast_node_state{state="admitted"}) == on (instance) holdfast_quorum
           and on (instance) count by (instance) (holdfast_node_state{state="admitted"}) > 1
         for: 2m
         labels: { severity: critical }
@@ -80,11 +81,11 @@ groups:
           runbook_url: docs/operations/runbook.md#holdfastquorumatrisk
 
       - alert: HoldfastNodeAway
-        expr: holdfast_node_state{state="unavailable"} == 1
+        expr: holdfast_node_state{state=~"unavailable|full"} == 1
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot use {{ $labels.node }}"
+          summary: "{{ $labels.instance }} cannot use {{ $labels.node }}, which is {{ $labels.state }}"
           runbook_url: docs/operations/runbook.md#holdfastnodeaway
 
       - alert: HoldfastNodeQuarantined

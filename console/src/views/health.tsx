@@ -55,7 +55,7 @@ function nodeColumns(isQuorum: boolean): readonly Column<StoreNode>[] {
     {
       head: 'State',
       cell: ({ state, detail, full }) => [
-        full ? (
+        full && state === 'STATE_ADMITTED' ? (
           <Badge key="full" tone="bad">
             full
           </Badge>
@@ -164,6 +164,17 @@ function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: Nodes }
   );
 }
 
+/** Makes one row of findings that differ only in their subject, such as a node. */
+function joinSubjects(findings: readonly Finding[] = []): readonly Finding[] {
+  const rows = new Map<string, Finding>();
+  for (const finding of findings) {
+    const key = JSON.stringify({ ...finding, subject: '' });
+    const earlier = rows.get(key);
+    rows.set(key, earlier === undefined ? finding : { ...finding, subject: `${earlier.subject}, ${finding.subject}` });
+  }
+  return [...rows.values()];
+}
+
 /** The findings of `holdfast doctor`. `onlyFailing` omits the notes. */
 export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boolean }): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/Diagnose', {}, signal), DIAGNOSIS_INTERVAL_MS);
@@ -175,7 +186,7 @@ export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boole
           <Table
             label="Findings"
             columns={FINDING_COLUMNS}
-            rows={symptoms?.filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')}
+            rows={joinSubjects(symptoms).filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')}
             keyOf={(_, index) => String(index)}
             empty="No problems found."
           />

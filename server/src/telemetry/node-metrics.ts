@@ -1,9 +1,10 @@
+import { type NodeState, nodeState } from '../core/diagnostics/grant-problem.js';
 import type { NodeReport } from '../core/ports/index.js';
 import { CounterFamily } from './instruments.js';
 import type { Reading } from './metric-table.js';
 
 /** An `admitted` node votes on grants. A `quarantined` one may have lost data, and must wait before it votes again. */
-const STATES: readonly NodeReport['state'][] = ['connecting', 'admitted', 'quarantined', 'unavailable'];
+const STATES: readonly NodeState[] = ['connecting', 'admitted', 'full', 'quarantined', 'unavailable'];
 
 /** Metrics for the state, faults and votes of a store's nodes. */
 export class NodeMetrics {
@@ -46,7 +47,11 @@ function nodeReadings(report: NodeReport): readonly Reading[] {
   ] as const;
   return [
     ...STATES.map((each): Reading => {
-      return { metric: 'holdfast_node_state', labels: { node, state: each }, value: each === state ? 1 : 0 };
+      return {
+        metric: 'holdfast_node_state',
+        labels: { node, state: each },
+        value: each === nodeState(report) ? 1 : 0,
+      };
     }),
     ...gauges.flatMap(([metric, ms]): readonly Reading[] =>
       ms === undefined ? [] : [{ metric, labels: { node }, value: ms / 1_000 }],

@@ -77,7 +77,7 @@ describe('holdfast node administration', () => {
     const { code, stdout, stderr } = await holdfast('ls', '--nodes');
     expect({ code, stderr }).to.deep.equal({ code: 0, stderr: '' });
     expect(stdout.split('\n')).to.deep.equal([
-      'NODE     ADDRESS                STATE        VOTES IN  VERSION         CLOCK  ROUND TRIP  MEMORY  DETAIL',
+      'NODE     ADDRESS                STATE        VOTES IN  VERSION         CLOCK  ROUND TRIP  TAG     DETAIL',
       'redis-1  redis://10.0.0.1:6379  admitted               redis 7.0.15   +0.1ms       0.5ms  c0ffee',
       'b        redis://h:1            quarantined       41s  redis 7.0.15  -12.0ms       0.5ms  c0ffee',
       'c        redis://10.0.0.1:6379  unavailable                                               c0ffee  refused the connection',

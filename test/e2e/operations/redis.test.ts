@@ -129,18 +129,19 @@ describe('operating Redis nodes', () => {
     const node = await redis();
     const flags = nodesFlag([node]);
     const { server } = await serve(flags);
-    for (const [command, broken, fixed, message] of [
-      ['CONFIG SET maxmemory', '1', '0', 'is full'],
-      ['CONFIG SET min-replicas-to-write', '1', '0', 'too few replicas'],
-      ['ACL SETUSER default', '-evalsha', '+evalsha', 'the command evalsha'],
-      ['ACL SETUSER default', '-pexpire', '+pexpire', 'the command pexpire'],
+    for (const [command, broken, fixed, message, remedy] of [
+      ['CONFIG SET maxmemory', '1', '0', 'is full', 'raise its maxmemory'],
+      ['CONFIG SET min-replicas-to-write', '1', '0', 'too few replicas', 'lower min-replicas-to-write'],
+      ['ACL SETUSER default', '-evalsha', '+evalsha', 'the command evalsha', 'give its user the ACL'],
+      ['ACL SETUSER default', '-pexpire', '+pexpire', 'the command pexpire', 'give its user the ACL'],
     ] as const) {
       const [name = '', ...args] = command.split(' ');
       await node.client.call(name, ...args, broken);
       const [checked, doctor] = await Promise.all([check(flags), holdfast(server, 'doctor')]);
       expect(checked.stdout).to.include(message);
       expect([checked.code, doctor.code]).to.deep.equal([3, 69]);
-      expect(doctor.stdout).to.include(message).and.to.include('store: grants nothing');
+      expect(doctor.stdout).to.include(message).and.to.include('store: grants nothing').and.to.include(remedy);
+      expect(doctor.stdout.match(/^error/gm), doctor.stdout).to.have.length(1);
       await node.client.call(name, ...args, fixed);
     }
     const mismatched = await check([...flags, '--redis-window', '2s']);

@@ -271,7 +271,7 @@ export const INCIDENTS: readonly Incident[] = [
     report: 'The new pods cannot connect, but the old ones work.',
     alert: 'HoldfastLimitNear',
     command: ['doctor'],
-    cause: /--max-sessions: all 3 sessions are in use[\s\S]*refused .*too many sessions/,
+    cause: /--max-sessions: all 3 sessions are in use(?![\s\S]*too many sessions)/,
     remedy: 'holdfast sessions shows who opens them. Share one client per process, or raise --max-sessions.',
     async stage(scene) {
       await scene.begin(['--max-sessions', '3']);

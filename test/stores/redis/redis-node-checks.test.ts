@@ -53,10 +53,10 @@ describe('checking a Redis node', () => {
       return symptoms.map(({ severity, finding }) => `${severity} ${finding}`);
     };
     expect(await examined(redis.url.replace('//', '//holdfast:secret@'))).to.deep.equal([]);
-    await redis.client.config('SET', 'timeout', 3_000);
     const wide = await examined(redis.url);
     expect(wide[0]).to.match(/^warning lets this server do more than it needs/);
-    expect(wide[1]).to.equal('warning closes connections after 3000 idle seconds');
+    await redis.client.config('SET', 'maxmemory', 1);
+    expect(await examined(redis.url)).to.deep.equal(['error is full: it grants no leases until memory is freed']);
     await redis.kill();
     expect(await examined(redis.url)).to.deep.equal(['error refused the connection']);
   });

@@ -69,7 +69,7 @@ const COLUMNS: readonly Column<ListedNode>[] = [
   { head: 'VERSION', cell: ({ version }) => version, align: 'left' },
   { head: 'CLOCK', cell: ({ clockOffsetMs: ms }) => (ms === undefined ? '' : offsetText(ms)), align: 'right' },
   { head: 'ROUND TRIP', cell: ({ roundTripMs: ms }) => (ms === undefined ? '' : `${ms.toFixed(1)}ms`), align: 'right' },
-  { head: 'MEMORY', cell: ({ memory }) => memory, align: 'left' },
+  { head: 'TAG', cell: ({ memory }) => memory, align: 'left' },
   { head: 'DETAIL', cell: ({ detail }) => detail, align: 'left' },
 ];
 

@@ -26,11 +26,11 @@ export async function doctorCommand(options: ServerOptions, { json, output }: Io
   const reported = await firstServer(options, async (server) => {
     const found = await diagnose(server, clock.wallMs() + options.connectTimeoutMs);
     // Without its store, a server cannot tell which runs still hold their locks.
-    return found.some(({ preventsGrants }) => preventsGrants) ? found : [...found, ...(await findFailedJobs(server))];
+    return found.some(({ preventsGrants }) => preventsGrants) ? found : [...(await findFailedJobs(server)), ...found];
   });
   // `split` reports servers that seem to use different stores, and `similar` namespaces that look like typing errors.
   const [split, similar] = await Promise.all([findSeparateServices(options), findSimilarNamespaces(options)]);
-  const symptoms = [...(split === undefined ? [] : [split]), ...reported, ...similar].sort(
+  const symptoms = [...(split === undefined ? [] : [split]), ...similar, ...reported].sort(
     (one, other) => WORST_FIRST.indexOf(one.severity) - WORST_FIRST.indexOf(other.severity),
   );
   output.write(json ? `${JSON.stringify(symptoms, null, 2)}\n` : `${symptomLines(symptoms).join('\n')}\n`);

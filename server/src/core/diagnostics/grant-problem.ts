@@ -1,8 +1,15 @@
 import type { NodeReport, StoreNodes } from '../ports/nodes.js';
 
-/** Whether a node of the store, such as one Redis process, accepts new leases. `admitted` means that it may vote. */
-export function canGrant({ isFull, state }: NodeReport): boolean {
-  return state === 'admitted' && isFull !== true;
+export type NodeState = NodeReport['state'] | 'full';
+
+/** Returns the state that operators see. Only an `admitted` node votes for grants; a `full` one is out of memory. */
+export function nodeState({ isFull, state }: NodeReport): NodeState {
+  return state === 'admitted' && isFull === true ? 'full' : state;
+}
+
+/** Whether a node of the store, such as one Redis process, accepts new leases. */
+export function canGrant(report: NodeReport): boolean {
+  return nodeState(report) === 'admitted';
 }
 
 /**

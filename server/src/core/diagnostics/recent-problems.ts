@@ -32,7 +32,7 @@ export interface Timeout {
   readonly resource: ResourceKey;
   readonly waiter: string;
   readonly holder: string;
-  /** Whether the waiting client held the name itself for the whole wait. */
+  /** Whether the request was nested in the leases that kept it waiting. */
   readonly isOwn: boolean;
 }
 
@@ -189,10 +189,9 @@ function stoppingMs(ttlMs: number, maxHoldMs: number): number {
   return Math.min(ttlMs, maxHoldMs) / 5 + Math.min(ttlMs / 20, 500);
 }
 
-/** Whether the request's client has held all of the resource since before the wait. Unary locks share only a name. */
-function waitsForItself({ arrivedAtMs, owner, use }: LeaseRequest, resource: Resource): boolean {
-  const isOwn = ({ heldSinceMs = Infinity, owner: other }: LeaseRequest): boolean =>
-    heldSinceMs <= arrivedAtMs && (owner.rules.isUnary ? other.clientName === owner.clientName : other === owner);
+/** Whether the leases that enclose a request leave no room for it. Other leases of its client are unrelated work. */
+function waitsForItself({ perhapsUnder, under, use }: LeaseRequest, resource: Resource): boolean {
+  const isOwn = ({ leaseId }: LeaseRequest): boolean => under.includes(leaseId) || perhapsUnder.includes(leaseId);
   const { holder } = resource;
   if (holder === undefined || !isOwn(holder)) return false;
   if (use.kind !== 'permit') return true;

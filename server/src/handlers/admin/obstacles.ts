@@ -27,7 +27,8 @@ export function obstaclesTo(resource: FreeResource, nodes: StoreNodes | undefine
   const found = [
     ...[outage ?? leftovers(locks, nodes) ?? []].flat(),
     ...blockers.filter(({ isCertain }) => isCertain).map(({ description }) => description),
-    ...queueObstacles(waiters),
+    // In an outage no waiter has a turn, and clients reconnect in search of a server that works.
+    ...(outage === undefined ? queueObstacles(waiters) : []),
   ];
   if (found.length > 0 || (waiters.length === 0 && storeProblem === '')) return found;
   if (blockers.length > 0) return blockers.map(({ description }) => description);

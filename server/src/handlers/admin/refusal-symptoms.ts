@@ -28,9 +28,13 @@ export function limitSymptoms(core: Pick<ServerCoreApi, 'recent' | 'settings' | 
     finding: `all ${maxSessions} sessions are in use, so new clients are refused`,
     remedy: 'find who opens so many with holdfast sessions, or raise the limit',
   };
-  const refusals = core.recent.refusals().slice(-MAX_SYMPTOMS);
+  const isFull = sessionsAttached + sessionsDetached >= maxSessions;
+  const refusals = core.recent
+    .refusals()
+    .filter(({ latest }) => !(isFull && latest.field === 'sessions'))
+    .slice(-MAX_SYMPTOMS);
   return [
-    ...(sessionsAttached + sessionsDetached >= maxSessions ? [full] : []),
+    ...(isFull ? [full] : []),
     ...refusals.map(
       ({ agoMs, count, latest }): Symptom => ({
         severity: 'warning',

@@ -102,6 +102,8 @@ function mostRepeated<Each extends Row>(
 
 /** Counts leases that were held at the same time once, because one outage takes all readers or permits of a name. */
 function countOccasions(losses: readonly Loss[]): number {
+  // The losses of a single client are reported under its name.
+  if (new Set(losses.map(({ clientName }) => clientName)).size === 1) return 0;
   let [count, lastAgoMs] = [0, Number.POSITIVE_INFINITY];
   for (const { agoMs, heldMs } of losses) {
     if (agoMs + heldMs > lastAgoMs + REPLY_SKEW_MS) continue;

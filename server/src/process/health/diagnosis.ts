@@ -2,13 +2,12 @@ import { flagOf } from '../../config/options.js';
 import { unknownVariables } from '../../config/resolve.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { addressText, type Environment, isLoopback } from '../../config/values.js';
-import { grantProblem } from '../../core/diagnostics/grant-problem.js';
 import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { StoreNodes } from '../../core/ports/index.js';
-import type { CommitStall } from '../../core/ports/nodes.js';
 import type { ReloadStatus } from '../security/access.js';
 import { selectStore } from '../stores/select-store.js';
 import { systemClock } from '../system-clock.js';
+import { storeSymptoms } from './store-symptoms.js';
 import { unverifiedDatabases } from './unverified-databases.js';
 
 const HOUR_MS = 3_600_000;
@@ -23,8 +22,7 @@ const LONG_TTL_PAUSES: Readonly<Record<ServerConfig['store']['kind'], string>> =
   postgres: ', and a failover or restore can pause all grants for as long',
   redlock: ', and all grants pause for as long if most nodes lose their data',
 };
-/** A clock offset above this share of `--redis-window` triggers a warning. */
-const CLOCK_WARNING_SHARE = 0.2;
+const RENEW = 'renew the files; restart the server only if it has copies of them, as with systemd credentials';
 const WORST_FIRST: readonly Symptom['severity'][] = ['error', 'warning', 'note'];
 
 /** The state of the certificate, token and permission files. */
@@ -45,80 +43,15 @@ export async function diagnose(
   nodes: StoreNodes | undefined,
   { isRunning = true, environment = {} }: { readonly isRunning?: boolean; readonly environment?: Environment } = {},
 ): Promise<readonly Symptom[]> {
-  const slowness = slownessSymptoms(nodes);
-  // The store's own diagnosis makes a commit and many round trips, so it would not finish in time.
-  const isTooSlow = slowness.length > 0 || commitStallOf(nodes) !== undefined;
+  const examine = (): Promise<readonly Symptom[]> => selectStore(config).diagnose(isRunning);
   const symptoms = [
-    ...(isTooSlow ? slowness : await selectStore(config).diagnose(isRunning)),
-    ...nodeSymptoms(config, nodes),
+    ...(await (nodes === undefined ? examine() : storeSymptoms(config.store, nodes, examine))),
     ...ignoredVariables(environment),
     ...missingPermissions(config),
     ...unverifiedDatabases(config),
     ...ownSymptoms(config, access),
   ];
   return symptoms.sort((one, other) => WORST_FIRST.indexOf(one.severity) - WORST_FIRST.indexOf(other.severity));
-}
-
-function slownessSymptoms(nodes: StoreNodes | undefined): readonly Symptom[] {
-  return (nodes?.report() ?? []).flatMap(({ id, slowCommitMs }) => {
-    if (slowCommitMs === undefined) return [];
-    const finding = `takes ${slowCommitMs} ms to answer, which is too slow for its other checks`;
-    return { severity: 'warning', subject: id, finding, remedy: 'check its load, the pooler and the network' };
-  });
-}
-
-/** Returns the stall of a node that is connected but completes no commit in time, if there is such a node. */
-function commitStallOf(nodes: StoreNodes | undefined): CommitStall | undefined {
-  return nodes?.report().find(({ commitStall }) => commitStall !== undefined)?.commitStall;
-}
-
-function remedyFor(stall: CommitStall | undefined): string {
-  if (stall === undefined) return 'see holdfast ls --nodes';
-  return stall.waitsFor?.includes('standby')
-    ? 'restore the standby, or let the failover tool choose another; the database itself is running'
-    : 'the database is running: check its disk, its locks and its synchronous standbys';
-}
-
-function quarantineAdvice(store: ServerConfig['store']): string {
-  if (store.kind === 'postgres') return 'wait; see docs/operations/postgres-failover.md';
-  const isGroup = store.kind === 'redlock' && store.group !== undefined;
-  return isGroup
-    ? 'wait; see docs/operations/redis-sentinel.md'
-    : 'see docs/operations/runbook.md#holdfastnodequarantined';
-}
-
-/** Reports node problems that the running store has observed. */
-function nodeSymptoms({ store }: ServerConfig, nodes: StoreNodes | undefined): readonly Symptom[] {
-  if (nodes === undefined) return [];
-  const blockingReason = grantProblem(nodes);
-  const remedy = remedyFor(commitStallOf(nodes));
-  // Only Redis nodes have a limit on their clock offset, `--redis-window`.
-  const windowMs = store.kind === 'redlock' ? store.windowMs : Number.POSITIVE_INFINITY;
-  return [
-    ...(blockingReason === undefined
-      ? []
-      : [
-          {
-            severity: 'error',
-            subject: 'store',
-            finding: `grants nothing: ${blockingReason}`,
-            remedy,
-            preventsGrants: true,
-          } as const,
-        ]),
-    ...nodes.report().flatMap(({ id, state, detail, clockOffsetMs = 0 }): readonly Symptom[] => {
-      const symptoms: Symptom[] = [];
-      // A quarantined node may have lost data, and does not vote until the leases that it had have expired.
-      if (state === 'quarantined') {
-        symptoms.push({ severity: 'warning', subject: id, finding: detail, remedy: quarantineAdvice(store) });
-      }
-      if (Math.abs(clockOffsetMs) > CLOCK_WARNING_SHARE * windowMs) {
-        const finding = `its clock is ${Math.round(clockOffsetMs)} ms away from the others`;
-        symptoms.push({ severity: 'warning', subject: id, finding, remedy: 'synchronise it' });
-      }
-      return symptoms;
-    }),
-  ];
 }
 
 /** Reports misspelt variables. The server ignores them, which can leave a protection turned off. */
@@ -155,12 +88,11 @@ function ownSymptoms(
     add('warning', flagOf('listen'), finding, 'see docs/operations/security.md');
   }
   const leftMs = certificates === undefined ? Number.POSITIVE_INFINITY : certificates.notAfterMs - systemClock.wallMs();
-  if (leftMs <= 0)
-    add('error', flagOf('tlsCert'), 'the certificate has expired', 'renew the files; no restart is needed');
+  if (leftMs <= 0) add('error', flagOf('tlsCert'), 'the certificate has expired', RENEW);
   else if (leftMs < Math.min(EXPIRES_SOON_MS, EXPIRES_SOON_SHARE * (certificates?.lifetimeMs ?? 0))) {
     const left = leftMs < 2 * DAY_MS ? `${(leftMs / HOUR_MS).toFixed(1)} hours` : `${Math.floor(leftMs / DAY_MS)} days`;
     const finding = `the certificate expires in ${left}`;
-    add('warning', flagOf('tlsCert'), finding, 'renew the files; no restart is needed');
+    add('warning', flagOf('tlsCert'), finding, RENEW);
   }
   for (const { flag, problem } of reloads) {
     if (problem === undefined) continue;
@@ -185,7 +117,7 @@ function ownSymptoms(
       'note',
       flagOf('metricsListen'),
       'without metrics no alert can fire',
-      'turn them on: ops/prometheus/alerts.yml',
+      'set an address, and load ops/prometheus/alerts.yml into Prometheus',
     );
   }
   if (core.longHeldMs === undefined) {

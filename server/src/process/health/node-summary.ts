@@ -1,4 +1,4 @@
-import { grantProblem } from '../../core/diagnostics/grant-problem.js';
+import { grantProblem, type NodeState, nodeState } from '../../core/diagnostics/grant-problem.js';
 import type { NodeReport, StoreNodes } from '../../core/ports/index.js';
 
 /**
@@ -40,14 +40,15 @@ export function summaryOf(nodes: StoreNodes): NodeSummary {
   };
 }
 
-function inState(reports: readonly NodeReport[], state: NodeReport['state']): readonly NodeReport[] {
-  return reports.filter((report) => report.state === state);
+function inState(reports: readonly NodeReport[], state: NodeState): readonly NodeReport[] {
+  return reports.filter((report) => nodeState(report) === state);
 }
 
 function waitingText(reports: readonly NodeReport[], quorum: number): string {
   const voting = inState(reports, 'admitted').length;
   const quarantined = inState(reports, 'quarantined');
   const connecting = inState(reports, 'connecting').length;
+  const full = inState(reports, 'full').length;
   const unavailable = inState(reports, 'unavailable');
   const parts: string[] = [];
   if (voting > 0) parts.push(`${voting} of the ${quorum} needed`);
@@ -55,6 +56,7 @@ function waitingText(reports: readonly NodeReport[], quorum: number): string {
     const adjective = quarantined.length === reports.length ? 'new' : 'quarantined';
     parts.push(`${count(quarantined.length, adjective)}${leftText(quarantined, quorum - voting)}`);
   }
+  if (full > 0) parts.push(count(full, 'full'));
   if (connecting > 0) parts.push(count(connecting, 'unconnected'));
   if (unavailable.length > 0) {
     const reasons = unavailable.map(({ id, detail }) => `${id} ${detail}`).join('; ');

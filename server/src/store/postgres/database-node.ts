@@ -77,11 +77,13 @@ export class DatabaseNode implements StoreNodes {
     const { fault, facts, isConnected } = database;
     const { pauseLeftMs } = heartbeat;
     const state = fault === undefined ? 'connecting' : 'unavailable';
+    const isBroken = (heartbeat.fault ?? probe.stall ?? probe.obstacle) !== undefined;
+    const connectedState = pauseLeftMs > 0 ? 'quarantined' : isBroken ? 'unavailable' : 'admitted';
     return [
       {
         id: ID,
         address,
-        state: !isConnected ? state : pauseLeftMs > 0 ? 'quarantined' : 'admitted',
+        state: isConnected ? connectedState : state,
         detail: this.blockingReason() ?? '',
         quarantineLeftMs: pauseLeftMs > 0 ? pauseLeftMs : undefined,
         version: facts?.version ?? '',

@@ -24,6 +24,16 @@ const PING = { text: 'select 1', values: [] };
 const SLOW_MS = 100;
 /** Warning threshold for the share of `max_connections` that is in use. */
 const NEARLY_ALL = 0.9;
+/** Remedies by SQLSTATE, for a database that refuses only new connections. */
+const REFUSED_LOGINS: Readonly<Record<string, string>> = {
+  '28000': 'let the role log in: check the user in --postgres-url, and pg_hba.conf',
+  '28P01': "give the servers the role's current password",
+  '53300': 'close other connections, or raise the connection limit',
+};
+const UNREACHABLE = /^E(CONNREFUSED|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
+const START = 'start the database, or repair the network';
+/** A role's settings apply only to new sessions. */
+const THEN_RESTART = 'then restart the servers one at a time';
 
 /**
  * Finds the database problems that `holdfast doctor` reports, over a separate connection and without changing anything.
@@ -42,9 +52,12 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
       ...(await findVacuumBlocker(connection, SUBJECT)),
     ]);
   } catch (error) {
-    const finding = `cannot be used: ${connectionError(error).message}`;
-    const remedy = 'start the database, or fix the reported problem';
-    return [{ severity: 'error', subject: SUBJECT, finding, remedy, preventsGrants: true }];
+    const { code = '', message } = connectionError(error);
+    const loginRemedy = REFUSED_LOGINS[code];
+    const remedy = loginRemedy ?? (UNREACHABLE.test(code) ? START : 'correct what the message names');
+    const failedTo = loginRemedy === undefined ? 'grant' : 'connect';
+    const finding = `cannot be used: ${message}`;
+    return [{ severity: 'error', subject: SUBJECT, finding, remedy, preventsGrants: true, failedTo }];
   }
 }
 
@@ -59,7 +72,8 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
     symptoms.push({ severity, subject: SUBJECT, finding, remedy });
   };
   // `split` describes several writable primaries. `unchecked` lists the hosts that this server cannot check.
-  if (split !== undefined) add('error', split, 'stop the superseded primary, or rebuild it as a standby');
+  if (split !== undefined)
+    add('error', split, 'stop the old primary; see HoldfastPostgresSplitBrain in docs/operations/runbook.md');
   for (const { host, problem } of unchecked) {
     add('warning', `a promotion of ${host} would go unnoticed (${problem})`, 'make it reachable');
   }
@@ -149,7 +163,7 @@ async function checkSettings(
     add('warning', finding, 'set synchronous_standby_names, or remove the option');
   } else if (Number(standbys) > 0 && synchronous === '') {
     const finding = 'has standbys that may lack the last leases when one of them takes over';
-    add('note', finding, 'set synchronous_standby_names, or make sure that a failover stops the old primary');
+    add('note', finding, 'set synchronous_standby_names, so that holders keep those leases');
   } else if (commits === undefined && synchronous !== '') {
     const conditions =
       'only a standby with every confirmed commit is ever promoted, and the old primary commits nothing afterwards';
@@ -168,11 +182,15 @@ async function checkSettings(
       add(
         'warning',
         `has a ${name} of ${ms} ms: calls can fail before --postgres-deadline`,
-        `alter role … set ${name} = 0`,
+        `alter role … set ${name} = 0, ${THEN_RESTART}`,
       );
   }
   if (Number(idleMs) > 0)
-    add('warning', `closes connections that are idle for ${idleMs} ms`, 'alter role … set idle_session_timeout = 0');
+    add(
+      'warning',
+      `closes connections that are idle for ${idleMs} ms`,
+      `alter role … set idle_session_timeout = 0, ${THEN_RESTART}`,
+    );
   if (isSuperuser === 't')
     add('warning', 'is used as a superuser', 'give the server a role of its own: docs/operations/postgres.md');
   if (Number(connections) > NEARLY_ALL * Number(most))

@@ -44,12 +44,20 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
     quorumProblem(own, view, settings.windowMs);
   const symptoms = nodes.flatMap((node) => node.symptoms);
   for (const { id } of usable.filter((node) => !own.includes(node))) {
-    symptoms.push({ severity: 'error', subject: id, finding: UNRELATED, remedy: unrelatedRemedy(id) });
+    symptoms.push({
+      severity: 'error',
+      subject: id,
+      finding: UNRELATED,
+      remedy: unrelatedRemedy(id),
+      failedTo: 'grant',
+    });
   }
   if (problem !== undefined) {
     const finding = `grants nothing: ${problem}`;
     const remedy = `see docs/operations/redis-${settings.group === undefined ? 'nodes' : 'sentinel'}.md`;
-    symptoms.push({ severity: 'error', subject: 'store', finding, remedy, preventsGrants: true });
+    const connected = nodes.length - symptoms.filter(({ failedTo }) => failedTo === 'connect').length;
+    const failedTo = connected < view.voterSet.quorum ? 'connect' : 'grant';
+    symptoms.push({ severity: 'error', subject: 'store', finding, remedy, preventsGrants: true, failedTo });
   }
   const [first] = usable;
   if (settings.group !== undefined) {

@@ -1,7 +1,7 @@
 import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { assessCluster, type ClusterExamination } from './cluster-examination.js';
 import { confirmationOf, type Opinion, opinionOf } from './coordinator/group/primary-watch.js';
-import { type HostPort, hostPortText } from './coordinator/nodes/node-state.js';
+import { type HostPort, hostPortText, type NodeFault } from './coordinator/nodes/node-state.js';
 import { overlapMs, type RedlockSettings } from './coordinator/settings.js';
 import type { Connection } from './node/connection.js';
 import { examineNode, type UsableNode, visit } from './node/examination.js';
@@ -31,8 +31,8 @@ export async function examineGroup(
   const sentinels = await Promise.all(
     group.sentinels.map(async ({ id, address }) => {
       const found = await visit({ address, tls: group.tls }, node.clock, (each) => examineSentinel(each, group.name));
-      if (typeof found !== 'string') return { id, ...found };
-      return { id, opinion: undefined, downAfterMs: 0, status: asSentinelFault(found) };
+      if (!('kind' in found)) return { id, ...found };
+      return { id, opinion: undefined, downAfterMs: 0, status: asSentinelFault(found.message) };
     }),
   );
   const opinions = sentinels.map(({ opinion }) => opinion);
@@ -57,7 +57,10 @@ export async function examineGroup(
 
   const examined = await examineNode({ ...node, address: addressAt(node.address, primary) });
   const { found, address } = examined;
-  if (typeof found === 'string') return refusal(`the primary of ${node.id} at ${address} ${found}`);
+  if (typeof found === 'string') {
+    const problem = `the primary of ${node.id} at ${address} ${found}`;
+    return { sentinels, nodes: [], problem, symptoms: [...symptoms, ...examined.symptoms] };
+  }
   if (confirmationOf(opinions, found.facts.identity) === undefined) {
     return refusal(`the Redis at ${address} is not the process that the Sentinels know there`);
   }
@@ -69,7 +72,7 @@ export async function examineGroup(
     const finding = `has down-after-milliseconds ${downAfterMs}: a failover can end leases that have the default TTL`;
     warn(node.id, finding, `lower it on every Sentinel, or raise --default-ttl to ${neededS}s`);
   }
-  if (found.replicas.length === 0) warn(node.id, 'has no replica to fail over to', MANUAL);
+  if (found.replicas.length === 0) warn(node.id, 'has no replica to fail over to', `start one; ${MANUAL}`);
   symptoms.push(
     ...(await Promise.all(found.replicas.map((each) => examineReplica(node, each, found, clockLagMs)))).flat(),
   );
@@ -79,14 +82,14 @@ export async function examineGroup(
   return { ...cluster, sentinels, nodes: [examined], symptoms: [...symptoms, ...cluster.symptoms] };
 }
 
-async function examineSentinel(connection: Connection, group: string): Promise<SentinelFinding | string> {
+async function examineSentinel(connection: Connection, group: string): Promise<SentinelFinding | NodeFault> {
   const refused = await connection.logIn();
-  if (refused !== undefined) return refused.message;
+  if (refused !== undefined) return refused;
   const [answer, master] = await Promise.all([
     askForPrimary(connection, group),
     connection.ask('sentinel', 'master', group),
   ]);
-  if (answer.kind === 'fault') return answer.fault.message;
+  if (answer.kind === 'fault') return answer.fault;
   return {
     opinion: opinionOf(answer, 0),
     downAfterMs: Number(readFields(master.kind === 'reply' && master.reply).get('down-after-milliseconds') ?? 0),
@@ -109,8 +112,8 @@ async function examineReplica(
     isReplica: true,
   });
   const warning = { severity: 'warning', subject: id } as const;
-  if (typeof found === 'string') return [{ ...warning, finding: found, remedy: 'servers need it after a failover' }];
   const findings = symptoms.map((each) => (each.severity === 'error' ? { ...each, ...warning } : each));
+  if (typeof found === 'string') return findings;
   const offsetMs = (found.status.clockUs - primary.status.clockUs) / 1_000 - (found.receivedMs - primary.receivedMs);
   const finding = `its clock is ${Math.round(offsetMs)} ms away from the primary's, so a failover is unsafe`;
   return Math.abs(offsetMs) > clockLagMs

@@ -7,6 +7,7 @@ import type { HostPort } from '../coordinator/nodes/node-state.js';
 import type { NodeFacts, NodeFault, NodeReplyStatus } from '../coordinator/nodes/redis-node.js';
 import { Connection, type Endpoint } from './connection.js';
 import { type IoredisNodeOptions, scriptConstants } from './ioredis-node.js';
+import { REMEDIES, remedyOf } from './node-fault.js';
 import { inspect } from './node-info.js';
 import { readRecord } from './scripts/control-scripts.js';
 import { readControlReply } from './scripts/reply.js';
@@ -15,7 +16,8 @@ import { luaSource, scriptBeginning } from './scripts/script-texts.js';
 const DEADLINE_MS = 3_000;
 const SLOW_MS = 100;
 const NEARLY_FULL = 0.8;
-const SETTINGS = ['timeout', 'save', 'appendonly'];
+/** Faults that a new connection can meet while older connections work. */
+const AT_CONNECTING: readonly NodeFault['kind'][] = ['unreachable', 'timed_out', 'refused_password', 'overloaded'];
 
 /** A node on which this server could store a lock. */
 export interface UsableNode {
@@ -56,52 +58,60 @@ export async function examineNode(options: ExaminedNode): Promise<NodeExaminatio
   const symptoms: Symptom[] = [];
   const report: Report = (severity, finding, remedy) => void symptoms.push({ severity, subject: id, finding, remedy });
   const found = await visit(options, clock, (connection) => examine(connection, options, report));
-  if (typeof found === 'string') report('error', found, 'fix the node, or replace it with holdfast admin replace');
-  return { id, address: address.shown, found, symptoms };
+  if (!('kind' in found)) return { id, address: address.shown, found, symptoms };
+  const failedTo = AT_CONNECTING.includes(found.kind) ? 'connect' : 'grant';
+  // The node's other findings would mostly repeat its fault.
+  const failure: Symptom = {
+    severity: 'error',
+    subject: id,
+    finding: found.message,
+    remedy: remedyOf(found),
+    failedTo,
+  };
+  return { id, address: address.shown, found: found.message, symptoms: [failure] };
 }
 
-/** Runs `use` on a new connection, within a deadline. Resolves to its result, or to a phrase that says what failed. */
+/** Runs `use` on a new connection, within a deadline. Resolves to its result, or to the fault. */
 export function visit<T>(
   endpoint: Endpoint,
   clock: Clock,
-  use: (connection: Connection) => Promise<T | string>,
-): Promise<T | string> {
+  use: (connection: Connection) => Promise<T | NodeFault>,
+): Promise<T | NodeFault> {
   return new Promise((resolve) => {
     const late: NodeFault = { kind: 'timed_out', message: `has not answered within ${DEADLINE_MS} ms` };
-    const finish = (result: T | string): void => {
+    const finish = (result: T | NodeFault): void => {
       resolve(result);
       timer.cancel();
       connection.drop(late);
     };
-    const timer = clock.after(DEADLINE_MS, () => finish(`${late.message}${connection.timeoutHint}`));
+    const timer = clock.after(DEADLINE_MS, () =>
+      finish({ ...late, message: `${late.message}${connection.timeoutHint}` }),
+    );
     const connection: Connection = new Connection(endpoint, {
-      opened: () => void use(connection).then(finish, () => finish('sent a malformed reply')),
-      closed: ({ message }) => finish(message),
+      opened: () =>
+        void use(connection).then(finish, () => finish({ kind: 'error', message: 'sent a malformed reply' })),
+      closed: finish,
     });
   });
 }
 
-async function examine(connection: Connection, options: ExaminedNode, report: Report): Promise<UsableNode | string> {
+async function examine(connection: Connection, options: ExaminedNode, report: Report): Promise<UsableNode | NodeFault> {
   // `introduce` logs in and selects the database.
   const refused = await connection.introduce();
-  if (refused !== undefined) return refused.message;
+  if (refused !== undefined) return refused;
   const askedAtMs = options.clock.nowMs();
   const info = await connection.ask('info');
   const tookMs = Math.round(options.clock.nowMs() - askedAtMs);
-  if (info.kind === 'fault') return info.fault.message;
+  if (info.kind === 'fault') return info.fault;
   const inspection = inspect(String(info.reply), options.isReplica);
-  if (inspection.kind === 'unfit') return inspection.fault.message;
-  if (tookMs > SLOW_MS) report('warning', `takes ${tookMs} ms to answer`, 'check its load and the network');
-  reportState(String(info.reply), report);
-  await reportSettings(connection, report);
+  if (inspection.kind === 'unfit') return inspection.fault;
+  if (tookMs > SLOW_MS) report('warning', `takes ${tookMs} ms to answer`, REMEDIES.timed_out);
+  reportState(String(info.reply), options, report);
+  await reportExcessPermissions(connection, report);
   const found = await probe(connection, options, inspection.facts);
-  if (typeof found === 'string') return found;
+  if ('kind' in found) return found;
   if (!found.mayUseChannel) {
-    report(
-      'error',
-      'denies the channel through which servers notify each other',
-      'use the ACL in docs/operations/redis.md',
-    );
+    report('error', 'denies the channel through which servers notify each other', REMEDIES.no_permission);
   }
   const replicas = [...String(info.reply).matchAll(/^slave\d+:ip=([\w.:%-]+),port=(\d+),/gm)];
   return { ...found, replicas: replicas.map(([, host = '', port]) => ({ host, port: Number(port) })) };
@@ -112,18 +122,18 @@ async function probe(
   connection: Connection,
   options: ExaminedNode,
   facts: NodeFacts,
-): Promise<Omit<UsableNode, 'replicas'> | string> {
+): Promise<Omit<UsableNode, 'replicas'> | NodeFault> {
   const text = `${scriptBeginning(scriptConstants(options, facts.identity))}\n${luaSource('probe')}`;
   const loaded = await connection.ask('script', 'load', text);
-  if (loaded.kind === 'fault') return loaded.fault.message;
+  if (loaded.kind === 'fault') return loaded.fault;
   const sampleKey = new LockKeys(options.settings.keyTemplate).keyOf(resourceKey('default', 'probe'));
   const outcome = await connection.ask('evalsha', String(loaded.reply), '0', sampleKey, options.isReplica ? '1' : '0');
-  if (outcome.kind === 'fault') return outcome.fault.message;
+  if (outcome.kind === 'fault') return outcome.fault;
   const reply = readControlReply(outcome.reply);
   const { details } = reply;
   // `details` reads the reply's values in order. The first names what the ACL denies, and is empty if nothing.
   const denied = details.text();
-  if (denied !== '') return `denies this user ${denied}`;
+  if (denied !== '') return { kind: 'no_permission', message: `denies this user ${denied}` };
   return {
     facts,
     status: reply.status,
@@ -134,7 +144,7 @@ async function probe(
   };
 }
 
-function reportState(info: string, report: Report): void {
+function reportState(info: string, { isReplica }: ExaminedNode, report: Report): void {
   const field = (name: string): string => new RegExp(`^${name}:(.*?)\\r?$`, 'm').exec(info)?.[1] ?? '';
   const [limit, used] = [Number(field('maxmemory')), Number(field('used_memory'))];
   if (limit > 0 && used > NEARLY_FULL * limit) {
@@ -142,31 +152,26 @@ function reportState(info: string, report: Report): void {
     report('warning', `uses ${percent} % of its maxmemory; when full it grants nothing`, 'raise maxmemory');
   }
   if (Number(field('evicted_keys')) > 0) {
-    report('warning', 'has evicted keys since it started', 'keep maxmemory-policy at noeviction');
+    report(
+      'warning',
+      'has evicted keys since it started',
+      'set maxmemory-policy noeviction in its configuration file too, then run CONFIG RESETSTAT',
+    );
   }
+  // On any other node, the test write shows whether a failure to save matters.
+  if (!isReplica) return;
   for (const [name, what] of [
     ['rdb_last_bgsave_status', 'its last snapshot'],
     ['aof_last_write_status', 'the last write to its log'],
   ] as const) {
     if (field(name) !== 'err') continue;
-    report('error', `${what} failed: it may refuse writes`, 'free disk space, or turn persistence off');
+    report('error', `${what} failed: it may refuse writes`, 'free space on its disk, then run BGSAVE');
   }
 }
 
 /** Reports nothing if the user may not run CONFIG, which is the recommended setup. */
-async function reportSettings(connection: Connection, report: Report): Promise<void> {
-  const answers = await Promise.all(SETTINGS.map((name) => connection.ask('config', 'get', name)));
-  // `CONFIG GET` replies `[name, value]`.
-  const [timeout, save, appendOnly] = answers.map((answer) =>
-    answer.kind === 'reply' ? String([answer.reply].flat()[1] ?? '') : undefined,
-  );
-  if (timeout === undefined) return;
-  // CONFIG worked, so the user has more permissions than Holdfast needs.
-  const finding = 'lets this server do more than it needs, such as change settings and delete everything';
-  report('warning', finding, 'give it a user of its own: docs/operations/redis.md has the ACL');
-  if (Number(timeout) > 0) report('warning', `closes connections after ${timeout} idle seconds`, 'set timeout 0');
-  if (save === '' && appendOnly === 'no') {
-    const volatile = 'keeps nothing on disk: if most nodes restart at once, all leases are lost';
-    report('note', volatile, 'set appendonly yes, unless that is what you want');
-  }
+async function reportExcessPermissions(connection: Connection, report: Report): Promise<void> {
+  if ((await connection.ask('config', 'get', 'maxmemory')).kind !== 'reply') return;
+  const finding = 'lets this server do more than it needs, such as change settings';
+  report('warning', finding, 'give the server a user of its own: docs/operations/redis.md has the ACL');
 }

@@ -1,5 +1,11 @@
 import type { EntryFault, NodeFault } from '../coordinator/nodes/redis-node.js';
 
+const OUT_OF_MEMORY: NodeFault = { kind: 'error', message: 'is full: it grants no leases until memory is freed' };
+const TOO_FEW_REPLICAS: NodeFault = {
+  kind: 'cannot_persist',
+  message: 'takes no writes because it has too few replicas (min-replicas-to-write)',
+};
+
 /** Faults by Redis error code, the first word of the error. */
 const BY_CODE: Readonly<Record<string, NodeFault>> = {
   WRONGPASS: { kind: 'refused_password', message: 'refused the password' },
@@ -9,13 +15,10 @@ const BY_CODE: Readonly<Record<string, NodeFault>> = {
   MASTERDOWN: { kind: 'read_only', message: 'is a replica without its primary' },
   LOADING: { kind: 'loading', message: 'is still loading its data' },
   MISCONF: { kind: 'cannot_persist', message: 'takes no writes because it cannot save them to its disk' },
-  NOREPLICAS: {
-    kind: 'cannot_persist',
-    message: 'takes no writes because it has too few replicas (min-replicas-to-write)',
-  },
+  NOREPLICAS: TOO_FEW_REPLICAS,
   NOSCRIPT: { kind: 'unverified', message: 'has lost its scripts' },
   BUSY: { kind: 'overloaded', message: 'is busy with a script from another client' },
-  OOM: { kind: 'error', message: 'is full: it grants no leases until memory is freed' },
+  OOM: OUT_OF_MEMORY,
   DENIED: { kind: 'unsuitable', message: 'is in protected mode and accepts only local connections: set a password' },
   MOVED: { kind: 'unsuitable', message: 'runs in cluster mode, not standalone' },
   CLUSTERDOWN: { kind: 'unsuitable', message: 'runs in cluster mode, not standalone' },
@@ -94,6 +97,27 @@ export function withTlsHint(fault: NodeFault, isEncrypted: boolean): NodeFault {
     ? 'if it requires a client certificate, check --redis-cert and --redis-key'
     : 'if the port uses TLS, write rediss://';
   return { kind: 'unreachable', message: `closed the connection before its first reply; ${hint}` };
+}
+
+export const REMEDIES: Readonly<Record<NodeFault['kind'], string>> = {
+  unreachable: 'start it, or correct its address, its TLS settings or the network',
+  timed_out: 'check its load and the network',
+  refused_password: 'give it and the servers the same user name and password',
+  no_permission: 'give its user the ACL in docs/operations/redis.md',
+  read_only: 'point its address at the primary; see "Replicas and failover" in docs/operations/redis-nodes.md',
+  loading: 'wait until it has loaded its data',
+  cannot_persist: 'free space on its disk, or turn its persistence off',
+  unverified: 'run this command again',
+  unsuitable: 'correct that; see "Node requirements" in docs/operations/redis.md',
+  overloaded: 'wait for that script, or end it with SCRIPT KILL',
+  error: 'read its log',
+};
+
+/** Returns what an operator must do to end a node's fault. */
+export function remedyOf(fault: NodeFault): string {
+  if (fault === OUT_OF_MEMORY) return "raise its maxmemory, or delete other programs' keys";
+  if (fault === TOO_FEW_REPLICAS) return 'start its replicas, or lower min-replicas-to-write';
+  return fault === FULL ? 'raise its maxclients' : REMEDIES[fault.kind];
 }
 
 /** Rewrites a fault's advice for a Sentinel, which has its own TLS flags. */

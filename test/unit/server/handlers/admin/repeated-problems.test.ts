@@ -39,6 +39,14 @@ describe('the diagnosis of repeated problems on three replicas', () => {
     expect(await findings()).to.equal('');
   });
 
+  it('names only the client if nobody else loses its lock', async () => {
+    for (const rig of rigs) {
+      (await rig.client('worker')).acquire('report', SHORT);
+      await pass(3_000);
+    }
+    expect(await findings()).to.match(/^client "worker": lost leases 3 times.*$/);
+  });
+
   it('counts the readers that one outage takes at several servers once', async () => {
     for (const [index, rig] of rigs.entries()) {
       (await rig.client(`reader-${index}`)).acquire('catalog', { ...SHORT, isShared: true });

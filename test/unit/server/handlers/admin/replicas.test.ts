@@ -163,6 +163,13 @@ describe('admin handlers on three replicas', () => {
     ]);
   });
 
+  it('merge findings that differ only in the time that is left', async () => {
+    for (const [index, each] of admins.entries())
+      each.symptoms = [{ severity: 'warning', subject: 'a', finding: `waits for another ${53 + index} s`, remedy: '' }];
+    const { symptoms } = await admin.call(admin.handlers.diagnose, {});
+    expect(symptoms.map(({ servers }) => servers)).to.deep.equal([[]]);
+  });
+
   it('report a setting that differs, and no other', async () => {
     for (const each of admins) Object.assign(each.settings, { '--max-ttl': '1m', '--grace': '30s' });
     admins[1].settings['--max-ttl'] = '5m';

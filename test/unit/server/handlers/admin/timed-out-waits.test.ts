@@ -72,6 +72,22 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
     expect((await findings()).join()).to.include('the store grants nothing: commits wait for the disk');
   });
 
+  it('blames an outage neither on a free name nor on its waiters', async () => {
+    await hold('a');
+    const request = holder.acquire('b', HOLD);
+    await pass();
+    for (let count = 0; count < 3; count += 1) one.acquire('b', WAIT);
+    other.acquire('', { names: ['a', 'b'], waitMs: 60_000 });
+    await pass();
+    holder.release(request);
+    other.cut();
+    await pass();
+    outage = 'quarantine';
+    const { obstacles } = await admin.call(admin.handlers.explainResource, { namespace: '', name: 'b' });
+    expect(obstacles).to.deep.equal(['the store grants nothing: quarantine']);
+    expect(await findings()).to.deep.equal([]);
+  });
+
   describe('gives advice', () => {
     const PERMIT = { ...HOLD, permit: { of: 1 } };
     const adviceAfterTimeouts = async (client: ManualClient, options = {}): Promise<string | undefined> => {
@@ -85,9 +101,19 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
       expect(await adviceAfterTimeouts(one)).to.include('forgot to release');
     });
 
-    it('to a client that waits for itself', async () => {
+    it('to a client that waits for itself, but not about its unrelated requests', async () => {
+      const request = holder.acquire('a', HOLD);
+      await pass();
+      expect(await adviceAfterTimeouts(holder)).to.include('is stuck');
+      expect((await findings()).join()).to.include('were one client');
+      const perhapsUnder = [holder.answer('granted', request).leaseId];
+      expect(await adviceAfterTimeouts(holder, { perhapsUnder })).to.include('waits for a lock that it holds itself');
+    });
+
+    it('before the warnings about settings', async () => {
+      admin.symptoms = [{ severity: 'warning', subject: 'redis-1', finding: 'allows too much', remedy: '' }];
       await hold('a');
-      expect(await adviceAfterTimeouts(holder)).to.match(/for a; the client waits for a lock that it holds itself/);
+      expect(await adviceAfterTimeouts(one)).to.include('is stuck');
     });
 
     for (const [what, options, advice] of [

@@ -4,7 +4,10 @@ import { nodeReport, ScriptedNodes } from '#support/scripted-nodes.js';
 import { symptomLines } from '../../../../../client/src/cli/status/doctor-command.js';
 import { resolveSettings } from '../../../../../server/src/config/resolve.js';
 import { type ServerConfig, serverConfig } from '../../../../../server/src/config/server-config.js';
+import type { Symptom } from '../../../../../server/src/core/diagnostics/symptom.js';
+import type { NodeReport } from '../../../../../server/src/core/ports/index.js';
 import { diagnose } from '../../../../../server/src/process/health/diagnosis.js';
+import { storeSymptoms } from '../../../../../server/src/process/health/store-symptoms.js';
 import { unverifiedDatabases } from '../../../../../server/src/process/health/unverified-databases.js';
 
 const DAY_MS = 86_400_000;
@@ -81,7 +84,45 @@ describe('the diagnosis of a server', () => {
       subject: 'store',
       finding: 'grants nothing: too few nodes vote',
     });
-    expect(symptoms[1]).to.include({ subject: 'redis-1', finding: 'is quarantined' });
+  });
+
+  describe('of three Redis nodes', () => {
+    const { store } = config({ store: 'redlock', redisNodes: 'a=redis://a,b=redis://b,c=redis://c' });
+    const DOWN = { state: 'unavailable', detail: 'is down' } as const;
+    const failure = (subject: string, failedTo: 'connect' | 'grant'): Symptom => {
+      return { severity: 'error', subject, finding: 'fails', remedy: 'repair it', failedTo };
+    };
+    const failures = (failedTo: 'connect' | 'grant'): readonly Symptom[] => [
+      failure('a', failedTo),
+      failure('b', failedTo),
+      { ...failure('store', failedTo), preventsGrants: true },
+    ];
+    async function found(states: readonly Partial<NodeReport>[], examined: readonly Symptom[]): Promise<string> {
+      const nodes = new ScriptedNodes(
+        [...'abc'].map((id, index) => nodeReport({ id, ...states[index] })),
+        2,
+      );
+      const symptoms = await storeSymptoms(store, nodes, async () => examined);
+      return symptoms.map(({ finding, remedy, subject }) => `${subject}: ${finding} → ${remedy}`).join('\n');
+    }
+
+    it('reports a node without a vote once, whether or not a new connection works', async () => {
+      expect(await found([DOWN], [failure('a', 'connect')])).to.equal('a: fails → repair it');
+      expect(await found([DOWN], [])).to.match(/^a: is down → .*$/);
+    });
+
+    it('reports an outage once, with the remedy for each node', async () => {
+      expect(await found([DOWN, DOWN, { state: 'quarantined', quarantineLeftMs: 9 }], failures('connect'))).to.match(
+        /^store: grants nothing: .* → a, b: repair it; c: wait.*$/,
+      );
+      expect(await found([], failures('grant'))).to.equal('store: grants nothing: a fails, b fails → repair it');
+    });
+
+    it('reports no outage while nodes that refuse new connections still vote', async () => {
+      expect(await found([], failures('connect')))
+        .to.include('has to reconnect')
+        .and.not.include('store');
+    });
   });
 
   it('merges identical findings from several nodes', () => {

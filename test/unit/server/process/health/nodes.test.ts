@@ -185,7 +185,11 @@ describe('metrics of nodes', () => {
     metrics.refused('held');
     const unknown = { clockOffsetMs: undefined, roundTripMs: undefined };
     const readings = metrics.readings(
-      [nodeReport(), nodeReport({ id: 'n2', state: 'quarantined', quarantineLeftMs: 1_500, ...unknown })],
+      [
+        nodeReport(),
+        nodeReport({ id: 'n2', state: 'quarantined', quarantineLeftMs: 1_500, ...unknown }),
+        nodeReport({ id: 'n3', isFull: true, ...unknown }),
+      ],
       3,
     );
     const shown = readings.map((reading) => {
@@ -200,6 +204,8 @@ describe('metrics of nodes', () => {
       'holdfast_node_state redis-1 admitted 1',
       'holdfast_node_state redis-1 quarantined 0',
       'holdfast_node_state n2 quarantined 1',
+      'holdfast_node_state n3 admitted 0',
+      'holdfast_node_state n3 full 1',
       'holdfast_node_clock_offset_seconds redis-1 0.000125',
       'holdfast_node_round_trip_seconds redis-1 0.0005',
       'holdfast_node_quarantine_left_seconds redis-1 0',
