@@ -1,5 +1,12 @@
 import { defaults } from '#support/postgres/postgres-stores.js';
-import { type Contents, type Database, keptUntilMs, READERS, timeOf } from '#support/postgres/virtual/contents.js';
+import {
+  type Contents,
+  type Database,
+  keptUntilMs,
+  pausedUntilMs,
+  READERS,
+  timeOf,
+} from '#support/postgres/virtual/contents.js';
 import type { SqlEngine, SqlResult, Transaction } from '#support/postgres/virtual/sql-engine.js';
 import type { SimProcess } from '#support/sim-process.js';
 import { keyParts, type ResourceKey } from '../../../server/src/core/names.js';
@@ -14,13 +21,15 @@ import { Memo } from './memo.js';
 import type { Reliance } from './oracle.js';
 import { type Peer, ScheduledConnection } from './postgres-connection.js';
 import { type Fault, ignore, RETRY_MS, type Run } from './run.js';
-import type { Backend, Host } from './servers.js';
+import { type Backend, type Host, isAlive, type Servers } from './servers.js';
 
 /** For how long after a promotion a server may still use the old primary, if the guarantees' assumptions hold. */
 const DETECTION_MS = 2_700;
 /** For how long a new primary extends nothing. Its pause lasts for a TTL more. */
 const FAILOVER_MS = 3_000;
 const HEARTBEAT_MS = 1_000;
+/** The delay on a slow path, as a share of the TTL: 2.4 s by default. */
+const LAG_SHARE = 0.08;
 const REFUSED = new ConnectionError('the connection was refused', undefined);
 
 const transactions = new Memo<Transaction>();
@@ -30,6 +39,8 @@ export interface PostgresSetup {
   readonly isDeaf?: boolean;
   readonly isAdvisory?: boolean;
   readonly hasStandby?: boolean;
+  /** The pause of a promotion has ended before the run, and the old primary still accepts writes. */
+  readonly isPromoted?: boolean;
   /** The `--postgres-deadline`. */
   readonly deadlineMs?: number;
 }
@@ -53,6 +64,11 @@ export class PostgresBackend implements Backend {
   /** Advisory locks end with their connection, which is a documented limit of that scope. */
   #locksLostMs = -Infinity;
   #setBackMs = 0;
+  /** The recorded end of the pause when the clock last jumped ahead. It changes once a server has noticed. */
+  #pauseAtJumpMs: number | undefined;
+  /** The servers that have sent no heartbeat since the primary or its clock changed. */
+  #unaware = new Set<Host>();
+  readonly #started = new Set<Host>();
   #standbyFaults: readonly Fault[] = ['slow'];
 
   constructor(
@@ -70,8 +86,40 @@ export class PostgresBackend implements Backend {
     this.#deadlineMs = setup.deadlineMs ?? 1_000;
     Connection.open = (options, onClosed) => this.#connect(options, onClosed) as unknown as Promise<Connection>;
     run.events.set('purge', () => this.#administer(this.#primary, `select holdfast.purge('', '', 100)`));
+    run.events.set('reboot', () => {
+      run.allowOutage(RETRY_MS);
+      this.#disconnect(this.#primary);
+    });
+    for (const way of ['calls', 'answers'] as const)
+      run.events.set(`lag-${way}`, () => run.slowDown(LAG_SHARE * run.ttlMs, way));
     if (setup.hasStandby) this.#addFailovers();
-    else run.events.set('clock-back', () => this.#setClockBack(run.ttlMs));
+    else {
+      run.events.set('clock-back', () => this.#setClockBack(run.ttlMs));
+      run.events.set('clock-ahead', () => this.#setClockAhead(4 * run.ttlMs));
+    }
+  }
+
+  async prepare(servers: Servers): Promise<void> {
+    await this.run.sleep(0);
+    if (!this.setup.isPromoted) return;
+    this.#promote(this.#first.contents);
+    servers.at(1);
+    await this.run.sleep(RETRY_MS);
+    servers.kill(1);
+    await this.run.sleep(HEARTBEAT_MS + FAILOVER_MS + this.run.ttlMs);
+  }
+
+  #setClockAhead(byMs: number): void {
+    const { run } = this;
+    // The guarantees do not cover a server that starts before a jump has been noticed.
+    if ([...this.#servers.values()].some((server) => isAlive(server) && !this.#started.has(server))) return;
+    for (const event of run.events.keys()) if (/restart|lower-max-ttl/.test(event)) run.events.delete(event);
+    this.#unaware = new Set(this.#started);
+    this.#first.clock.stepWall(byMs);
+    this.#pauseAtJumpMs = pausedUntilMs(this.#first);
+    run.losses.allow();
+    run.pauses.allow(HEARTBEAT_MS + run.ttlMs);
+    run.events.set('clock-corrected', () => this.#setClockBack(byMs));
   }
 
   /** A stored lease lasts that much longer, and a pause at most starts again. */
@@ -85,6 +133,8 @@ export class PostgresBackend implements Backend {
 
   #addFailovers(): void {
     const { run } = this;
+    run.events.set('standby-behind', () => this.#skewStandby(-1_000));
+    run.events.set('standby-ahead', () => this.#skewStandby(run.ttlMs / 2));
     run.events.set('promote', () => this.#promote(this.#first.contents));
     // Replication stops now, and the primary dies when a held message would arrive.
     run.events.set('lossy-failover', () => {
@@ -95,6 +145,11 @@ export class PostgresBackend implements Backend {
         this.#stop(this.#first);
       });
     });
+  }
+
+  #skewStandby(offsetMs: number): void {
+    const { clock, timeline } = this.#second;
+    if (timeline === 0) clock.stepWall(this.#first.clock.wallMs() + offsetMs - clock.wallMs());
   }
 
   open(server: Host): LeaseStore {
@@ -109,6 +164,8 @@ export class PostgresBackend implements Backend {
   }
 
   keptMs(resource: ResourceKey, lease: Reliance): number {
+    // Servers grant nothing by a clock that they do not expect. Only a rival can check that.
+    if (this.#pauseAtJumpMs === pausedUntilMs(this.#first)) return Infinity;
     const [nowMs, { name }] = [this.#first.clock.wallMs(), keyParts(resource)];
     const keptMs = keptUntilMs(this.#primary, name, lease.token, lease.isShared) - this.#primary.clock.wallMs();
     const lacksLocks = this.setup.isAdvisory && this.#primary.contents.rows('advisory').length < lease.resources.length;
@@ -126,14 +183,18 @@ export class PostgresBackend implements Backend {
     const { run } = this;
     if (this.#second.timeline > 0) return;
     run.note('db2 is promoted');
+    this.#unaware = new Set(this.#started);
     this.#primary = Object.assign(this.#second, { contents: this.engine.replicate(replicated), timeline: 2 });
     this.#promotedMs = this.#first.clock.wallMs();
     run.allowOutage(HEARTBEAT_MS + FAILOVER_MS);
+    // A clock that is ahead ends leases early.
+    if (this.#second.clock.wallMs() > this.#promotedMs + 1) run.losses.allow();
     run.events.delete('promote');
     run.events.delete('lossy-failover');
     run.events.set('return', () => {
       run.allowOutage(HEARTBEAT_MS + FAILOVER_MS);
       run.losses.allow();
+      this.#unaware = new Set(this.#started);
       this.#stop(this.#second);
       this.#primary = Object.assign(this.#first, { isUp: true });
       this.#administer(this.#first, 'select holdfast.accept_restore()');
@@ -142,9 +203,21 @@ export class PostgresBackend implements Backend {
 
   #stop(machine: Machine): void {
     machine.isUp = false;
+    this.#disconnect(machine);
+  }
+
+  #disconnect(machine: Machine): void {
     for (const connection of machine.connections)
       connection.server.clock.take(undefined, () => connection.drop('the database has stopped'));
     machine.connections.clear();
+    if (this.setup.isAdvisory) this.#freeLocks('%');
+  }
+
+  /** Ends the advisory locks of the sessions that match a pattern. */
+  #freeLocks(sessions: string): void {
+    this.#locksLostMs = this.run.world.nowMs;
+    this.run.losses.allow(RETRY_MS);
+    this.#administer(this.#primary, 'delete from holdfast.advisory where session like $1', sessions);
   }
 
   #administer(machine: Machine, text: string, ...values: readonly string[]): void {
@@ -165,7 +238,11 @@ export class PostgresBackend implements Backend {
         if (fault !== undefined) this.#standbyFaults = [];
         return fault;
       },
-      execute: (call, done) => machine.connections.has(connection) && this.#execute(machine, call, id, done),
+      execute: (call, done) => {
+        if (!machine.connections.has(connection)) return;
+        if (machine === this.#primary && call.plan?.startsWith('heartbeat')) this.#noteHeartbeat(server);
+        this.#execute(machine, call, id, done);
+      },
       notify: (payloads) =>
         this.run.send(() => {
           for (const other of machine.connections) {
@@ -175,16 +252,20 @@ export class PostgresBackend implements Backend {
         }),
       closed: () => {
         machine.connections.delete(connection);
-        if (!machine.contents.rows('advisory').some((lock) => lock['session'] === id)) return;
-        this.#locksLostMs = this.run.world.nowMs;
-        this.run.losses.allow(RETRY_MS);
-        this.#administer(machine, 'delete from holdfast.advisory where session = $1', id);
+        if (machine.contents.rows('advisory').some((lock) => lock['session'] === id)) this.#freeLocks(id);
       },
     };
     const connection: ScheduledConnection = new ScheduledConnection(this.run, id, server, peer, options, onClosed);
     machine.connections.add(connection);
     await connection.logIn();
     return connection;
+  }
+
+  /** The pause starts again for a server that another fault has delayed. */
+  #noteHeartbeat(server: Host): void {
+    const { pauses, schedule, ttlMs } = this.run;
+    this.#started.add(server);
+    if (this.#unaware.delete(server) && schedule.size > 1) pauses.allow(FAILOVER_MS + ttlMs);
   }
 
   /** Leaves out what a call does not depend on, so that more calls are equal. One without values only reads. */

@@ -50,11 +50,11 @@ function nextDeviations(
   within = Infinity,
 ): readonly (readonly [at: number, option: string])[] {
   const last = violation === undefined ? Math.max(-1, ...schedule.keys()) : Infinity;
-  let distance = 1;
+  let distance = 0;
   return points.flatMap(({ isBackground, options }, at) => {
-    if (at <= last || distance > within) return [];
+    if (at <= last) return [];
     if (!isBackground) distance += 1;
-    return options.map((option) => [at, option] as const);
+    return distance > within ? [] : options.map((option) => [at, option] as const);
   });
 }
 

@@ -88,6 +88,18 @@ export class Servers {
     for (const listener of server?.onExit ?? []) listener();
   }
 
+  /** Stops a server for longer than a TTL. `isNeeded`: some client cannot move to another server. */
+  pause(number: number, how: 'stop' | 'sleep', isNeeded: boolean): void {
+    const { run } = this;
+    const [{ clock }, forMs] = [this.at(number), 1.25 * run.ttlMs];
+    if (clock.paused) return;
+    // The move starts so late that it leaves no time for another fault.
+    if (isNeeded || run.schedule.size > 1) run.losses.allow(forMs + run.ttlMs);
+    run.pauses.allow(forMs + run.ttlMs);
+    clock.pause(how);
+    run.world.after(forMs, () => clock.resume());
+  }
+
   restartAll(maxTtlMs?: number): void {
     for (const [number, server] of [...this.#running]) this.start(number, maxTtlMs ?? server.maxTtlMs);
   }

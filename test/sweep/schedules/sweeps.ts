@@ -18,14 +18,18 @@ const SHARED: readonly Store[] = ['postgres', 'redis-together'];
 const BASIC: readonly Store[] = ['embedded', ...SHARED];
 const CHANGING: readonly Store[] = ['postgres-standby', 'redis-together'];
 
-const ANY_FAULT = /reset|delay|slow|hold|stray|flush/;
+const ANY_FAULT = /reset|delay|slow|hold|stray|last|flush/;
 const FAULT = /reset|hold|stray|flush/;
 const LOCAL_EVENT = /restart|away|purge|revoke|forget|lower-max-ttl|clock-back|wipe/;
 const EVENT = new RegExp(`${LOCAL_EVENT.source}|reconfigure|promote|failover|return`);
 
+const FREEZE = /pause-|suspend-/;
+
 const SESSION: Cast = ['session/1/brief'];
 const ALONE: readonly Cast[] = [SESSION, ['unary/1/try']];
 const IDLE: Cast = ['unary/1/idle'];
+const KEEPER: Cast = ['session/1/keep'];
+const RIVALS: Cast = ['unary/1/early', 'session/2/brief'];
 const PAIRS: readonly Cast[] = [
   ['unary/12/brief', 'session/1/brief'],
   ['session/12/brief', 'unary/21/extend'],
@@ -99,6 +103,36 @@ export const SWEEPS: readonly Sweep[] = [
     near(1, /failover/),
     near(1, /slow/),
   ),
+  sweep('a slow path to the database', each(['postgres-standby-defaults'], ['lock'], [KEEPER]), near(1, /lag-/)),
+  sweep('a frozen server', each(['embedded', 'postgres'], ['lock'], [['session/12/keep'], ['unary/1/extend']]), FREEZE),
+  sweep(
+    'a late login, heartbeat or check',
+    each(['postgres', 'postgres-advisory'], ['lock'], [['session/1/long']]),
+    /bg-/,
+  ),
+  sweep(
+    'a connection that ends under a holder',
+    each(['postgres', 'postgres-advisory'], ['lock'], [['unary/1/long']]),
+    /last|reboot/,
+  ),
+  sweep(
+    'a clock that jumps ahead and back',
+    each(['postgres'], ['lock'], [['unary/1/twice']]),
+    near(5, /clock-ahead/),
+    near(6, /clock-corrected/),
+  ),
+  sweep(
+    'a standby whose clock differs',
+    each(['postgres-standby'], ['lock'], [['unary/1/long']]),
+    near(1, /standby-/),
+    /promote/,
+  ),
+  sweep(
+    'a new server and a late login, beside an old primary',
+    each(['postgres-promoted'], ['lock'], [SESSION]),
+    near(1, /restart/),
+    near(1, /bg-late/),
+  ),
 ];
 
 /** What is added every night. */
@@ -126,10 +160,32 @@ export const NIGHTLY_SWEEPS: readonly Sweep[] = [
     near(1, /slow/),
     near(30, /revoke|return/),
   ),
+  sweep(
+    'maintenance with the default settings',
+    each(['postgres-defaults', 'postgres-standby-defaults'], ['lock'], [KEEPER]),
+    /lag-|promote|reboot|restart/,
+  ),
+  sweep(
+    'a frozen server or a clock that is ahead, with a waiter',
+    each(['embedded', 'postgres'], ['lock', 'read'], [RIVALS]),
+    /pause-|suspend-|clock-ahead/,
+  ),
+  sweep(
+    'a clock that is ahead, and another deviation',
+    each(['postgres'], ['lock'], [RIVALS]),
+    /clock-ahead/,
+    near(1, /clock-|purge|forget|bg-|pause-/),
+  ),
+  sweep(
+    'a new primary and a lasting condition',
+    each(['postgres-standby'], ['lock'], [['session/12/long']]),
+    /promote/,
+    near(1, /pause-1|suspend-1|lag-/),
+  ),
 ];
 
 /** The scenarios from which longer schedules are sampled, with every fault and event. */
-export const SAMPLED = ALL_STORES.map((store) => ({
+export const SAMPLED = ALL_STORES.filter((store) => !store.endsWith('defaults')).map((store) => ({
   store,
   scenarios: each([store], ALL_KINDS, [...PAIRS, ...CROWDS]),
 }));
