@@ -73,6 +73,7 @@ describe('the walk-through for two replicas', function () {
         ]);
         expect(code, stdout + stderr).to.equal(0);
         expect(stdout.match(/\bserving\b/g), stdout).to.have.length(2);
+        expect(stdout).not.to.include('more than it needs');
         expect(stdout).to.match(/^billed$/m);
       } finally {
         rmSync(cwd, { recursive: true });
