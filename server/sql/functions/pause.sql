@@ -45,10 +45,13 @@ language sql volatile as $function$
 $function$;
 
 -- The longest lease in this database. It can only keep the ceiling up: a promoted standby may lack rows.
+-- The clock counts for only 100 ms of the statement, so that a jump cannot hide a lease. With no allowance, a lease that
+-- was written since the statement began would seem longer than its server permits.
 -- since: 11
 create or replace function holdfast.longest_stored_ms() returns double precision language sql volatile as $function$
-  select coalesce(max(greatest(ttl_ms, extract(epoch from expires_at - clock_timestamp()) * 1000)), 0)
-  from holdfast.leases where expires_at > clock_timestamp()
+  select coalesce(max(greatest(ttl_ms, extract(epoch from expires_at - now) * 1000)), 0)
+  from holdfast.leases, least(clock_timestamp(), statement_timestamp() + interval '100 ms') now
+  where expires_at > now
 $function$;
 
 -- Every server calls this once a second. It pauses grants if the database may have lost leases, registers the server
@@ -113,14 +116,14 @@ begin
       s.resumes_at := greatest(s.resumes_at, holdfast.pause_end(s.longest_ms));
     elsif stepped then
       s.resumes_at := greatest(s.resumes_at, clock_timestamp() + s.longest_ms * interval '1 ms');
-    elsif s.resumes_at < clock_timestamp() and extract(epoch from statement_timestamp()) * 1000 <= latest_ms then
+    elsif s.resumes_at < holdfast.checked_time() and extract(epoch from statement_timestamp()) * 1000 <= latest_ms then
       -- Outside a pause the rows are complete, and a server that was silent for this long has stopped: see
       -- database-heartbeat.ts.
-      delete from holdfast.servers r where r.scope is not null and r.seen_at < clock_timestamp() - interval '5 min';
+      delete from holdfast.servers r where r.scope is not null and r.seen_at < holdfast.checked_time() - interval '5 min';
       -- Counters outlast the registration: a server that was only cut off would miss them at the next failover.
       delete from holdfast.commits c where c.server in (
         select o.server from holdfast.commits o group by 1
-          having max(o.written_at) < clock_timestamp() - interval '1 day'
+          having max(o.written_at) < holdfast.checked_time() - interval '1 day'
         except select r.id from holdfast.servers r);
       select max(r.longest_ms) into needed_ms from holdfast.servers r;
       if needed_ms < s.longest_ms then
@@ -168,7 +171,7 @@ begin
     raise exception 'invalid TTL: pass the longest TTL that a client may still rely on, such as ''1 min''';
   end if;
   perform from holdfast.state for update;
-  delete from holdfast.servers where seen_at < clock_timestamp() - interval '30 s';
+  delete from holdfast.servers where seen_at < holdfast.checked_time() - interval '30 s';
   select greatest(extract(epoch from max_ttl) * 1000, max(longest_ms), holdfast.longest_stored_ms())
     into ceiling_ms from holdfast.servers;
   update holdfast.state set

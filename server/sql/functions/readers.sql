@@ -309,17 +309,17 @@ begin
         select from holdfast.wants w where w.namespace = b.namespace and w.name = b.name
           and w.server <> release_shared.server and w.until > now)
     from unnest(namespaces, names) with ordinality b(namespace, name, entry) left join released r on r.entry = b.entry;
-  -- An expiry that seems to have passed stays in the row, because nothing has checked this call's clock.
+  -- A reader that seems to have expired keeps the row, because nothing has checked this call's clock.
   with left_over as materialized (
     select c.namespace, c.name, holdfast.last_reader_expiry(c.namespace, c.name) as ends
     from (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
   )
   update holdfast.leases l set
     expires_at = coalesce(o.ends, '-infinity'),
-    hash = case when o.ends > now then l.hash end,
-    lease_id = case when o.ends > now then l.lease_id end,
-    session_id = case when o.ends > now then l.session_id end,
-    client_name = case when o.ends > now then l.client_name end
+    hash = case when o.ends is not null then l.hash end,
+    lease_id = case when o.ends is not null then l.lease_id end,
+    session_id = case when o.ends is not null then l.session_id end,
+    client_name = case when o.ends is not null then l.client_name end
     from left_over o where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;

@@ -127,6 +127,7 @@ end
 $function$;
 
 -- Deletes the long-unused rows among the next "most". Returns the last key that it read, or no row at the table's end.
+-- A lease stays for a minute after its expiry, because the server checks the clock only roughly: see purger.ts.
 -- since: 10
 create or replace function holdfast.purge(after_namespace text, after_name text, most integer)
 returns table (namespace text, name text, purged bigint)
@@ -139,7 +140,7 @@ begin
   -- These statements read whole tables, so they run only at the start of a round.
   if after_namespace = '' then
     delete from holdfast.wants w where w.until < clock_timestamp() - interval '1 min';
-    delete from holdfast.shares s where s.expires_at < clock_timestamp() - interval '1 min';
+    delete from holdfast.shares s where s.expires_at < holdfast.checked_time() - interval '1 min';
   end if;
   return query
     with looked_at as materialized (
@@ -147,7 +148,7 @@ begin
       where (l.namespace, l.name) > (after_namespace, after_name) order by l.namespace, l.name limit most
     ), idle as materialized (
       select l.namespace, l.token, l.ctid as place from looked_at a join holdfast.leases l on l.ctid = a.place
-      where l.expires_at <= clock_timestamp()
+      where l.expires_at < holdfast.checked_time() - interval '1 min'
         and coalesce(l.granted_at, '-infinity') < clock_timestamp() - interval '10 min'
       for update of l skip locked
     ), raised as (

@@ -41,7 +41,8 @@ describe('the size of the PostgreSQL tables', () => {
       return { cancel: () => undefined };
     };
     let pause = nextPause();
-    const purger = new Purger({ after, nowMs: () => 0 }, ask, expect.fail);
+    const caller = { grantConditions: () => ({ latestMs: Infinity, longestMs: 0, seen: '0/0' }) };
+    const purger = new Purger({ after, nowMs: () => 0 }, caller, ask, expect.fail);
     while (calls < 6) {
       const resume = await pause;
       pause = nextPause();

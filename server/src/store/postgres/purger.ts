@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../core/ports/index.js';
 import { connectionError } from './connection/connection-error.js';
+import type { Caller } from './operations/operation.js';
 import { callOf, type Row, type SqlCall } from './sql-call.js';
 
 /** Rows read per call, which takes a few milliseconds. */
@@ -10,6 +11,8 @@ const STEP_MS = 100;
 const REST = { shortestMs: 10_000, longestMs: 300_000, perRoundMs: 5 };
 /** A call is reported after this many failures in a row, about a minute, so that a restart of the database is not. */
 const REPORT_AFTER_FAILURES = 6;
+/** How late a call may start. A jump of the clock can hide in this time, so `holdfast.purge` spares leases for longer. */
+const MAX_DELAY_MS = 30_000;
 const LAST_KEY = {
   text: 'select namespace, name from holdfast.leases order by namespace desc, name desc limit 1',
   values: [],
@@ -26,6 +29,7 @@ export class Purger {
 
   constructor(
     private readonly clock: Pick<Clock, 'after' | 'nowMs'>,
+    private readonly caller: Pick<Caller, 'grantConditions'>,
     private readonly ask: (call: SqlCall) => Promise<readonly Row[]>,
     private readonly onFailing: (cause: string) => void,
   ) {
@@ -48,10 +52,10 @@ export class Purger {
 
   /** Ends at the key that is last now. A round that followed rising names, such as `orders/1234`, would never end. */
   async #round(): Promise<void> {
-    const [last = []] = await this.#askUntilAnswered(LAST_KEY);
+    const [last = []] = await this.#askUntilAnswered(() => LAST_KEY);
     for (let after = ['', '']; ; ) {
       // The result is the last key that the call has read, and the number of rows that it has deleted.
-      const [row] = await this.#askUntilAnswered(callOf('purge', [...after, String(ROWS)]));
+      const [row] = await this.#askUntilAnswered(() => purgeCall(after, this.caller));
       if (row === undefined || Buffer.compare(keyOf(row), keyOf(last)) >= 0) return;
       const [namespace, name, purged] = row;
       after = [namespace ?? '', name ?? ''];
@@ -59,10 +63,10 @@ export class Purger {
     }
   }
 
-  async #askUntilAnswered(call: SqlCall): Promise<readonly Row[]> {
+  async #askUntilAnswered(newCall: () => SqlCall): Promise<readonly Row[]> {
     for (let failures = 1; ; failures += 1) {
       try {
-        return await this.ask(call);
+        return await this.ask(newCall());
       } catch (error) {
         if (failures === REPORT_AFTER_FAILURES) this.onFailing(connectionError(error).message);
       }
@@ -76,6 +80,20 @@ export class Purger {
       if (!this.#stopped) this.#timer = this.clock.after(ms, resolve);
     });
   }
+}
+
+/**
+ * Builds a call that does nothing, and returns no row, unless the database could grant. After a jump of its clock, the
+ * purge would otherwise delete leases that are still held.
+ */
+export function purgeCall(after: readonly string[], caller: Pick<Caller, 'grantConditions'>): SqlCall {
+  const { latestMs, seen } = caller.grantConditions(MAX_DELAY_MS);
+  // The subquery depends on no row, so PostgreSQL runs it before the function.
+  const text = (latest: string, position: string): string =>
+    `(select holdfast.hindrance(${latest}, 0, ${position}) = 0)`;
+  return callOf('purge', [...after, String(ROWS)], {
+    where: { name: 'checked', values: [String(latestMs), seen], text },
+  });
 }
 
 /** Encodes a row's namespace and name so that they sort as in the table. */

@@ -25,6 +25,7 @@ const STAND_INS: readonly SqlEdit[] = [
   [/enable always trigger/g, 'enable trigger'],
   // The purge takes every free row, however young.
   [/interval '10 min'/g, `interval '-1 s'`],
+  [/(?<=l\.expires_at < \S+) - interval '1 min'/g, ''],
 ];
 
 /** Keeps advisory locks in a table, so that they are part of the contents. A session can take a lock repeatedly. */

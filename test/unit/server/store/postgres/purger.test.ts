@@ -8,7 +8,8 @@ describe('the purge of the PostgreSQL store', () => {
     const reported: string[] = [];
     let fault = '';
     const ask = async (): Promise<[]> => (fault === '' ? [] : Promise.reject(new Error(fault)));
-    const purger = new Purger(clock, ask, (cause) => reported.push(cause));
+    const caller = { grantConditions: () => ({ latestMs: Infinity, longestMs: 0, seen: '0/0' }) };
+    const purger = new Purger(clock, caller, ask, (cause) => reported.push(cause));
     for (const [cause, durationMs] of [
       ['restarting', 30_000],
       ['permission denied', 600_000],
