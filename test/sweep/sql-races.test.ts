@@ -4,13 +4,23 @@ import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-se
 import { newLeaseDatabase } from '#support/postgres/postgres-stores.js';
 import { INTENTS } from './races/intents.js';
 import { CEILING_MS, LEASES } from './races/leases.js';
-import { RaceTrack } from './races/race-track.js';
+import { PAUSES } from './races/pauses.js';
+import { type Jump, RaceTrack, STEADY } from './races/race-track.js';
 import type { Outcome, Subject } from './races/subject.js';
 
 const IS_NIGHTLY = process.env['SWEEP'] === 'nightly';
 /** Replays one race, as a failure prints it. */
 const REPLAY = process.env['RACE']?.split(',');
-const SUBJECTS: Record<string, Subject> = { leases: LEASES, intents: INTENTS };
+const SUBJECTS: Record<string, Subject> = { leases: LEASES, intents: INTENTS, pauses: PAUSES };
+/** One hour passes only the first expiry, and five hours pass all. The first four jumps run before a merge. */
+const JUMPS: Record<string, Jump> = {
+  'jumps ahead': [0, 5, 5],
+  'jumps ahead and back': [0, 1, 0],
+  'is set back': [0, -5, -5],
+  'is corrected': [5, 0, 0],
+  'jumps a little ahead': [0, 1, 1],
+  'jumps far ahead and back': [0, 5, 0],
+};
 const WRITES =
   /(update|insert\s+into|delete\s+from|merge\s+into|truncate)\s+holdfast\.(leases|shares|floors|intents)\b/;
 
@@ -25,7 +35,6 @@ describe('races of the SQL functions', function () {
 
   before(async () => {
     database = await newLeaseDatabase(await sharedPostgres());
-    await database.client.query(`update holdfast.state set longest_ms = ${CEILING_MS}`);
     const functions = `select proname as name, prosrc as source from pg_proc where pronamespace = 'holdfast'::regnamespace`;
     writers = (await database.client.query(functions)).rows.filter(({ source }) => WRITES.test(source));
     track = await RaceTrack.open(
@@ -33,6 +42,7 @@ describe('races of the SQL functions', function () {
       writers.map(({ name }) => name),
     );
   });
+  beforeEach(() => database.client.query(`update holdfast.state set longest_ms = ${CEILING_MS}, resumes_at = default`));
   after(async () => {
     await track.close();
     await database.stop();
@@ -75,18 +85,20 @@ describe('races of the SQL functions', function () {
       return found;
     }
 
-    async function race(step: number, names: Entrants) {
+    async function race(step: number, names: Entrants, clock = '') {
+      const jump = JUMPS[clock] ?? STEADY;
       const entrants = names.map((name, place) => calls[name]?.(place));
       try {
         await reset();
         const run = await track.race(
           step,
           entrants.map((call) => call?.sql),
+          jump,
         );
-        if (run) await check(entrants, { ...run, rows: await read() }, (places) => inTurn(names, places));
+        if (run) await check(entrants, { ...run, rows: await read() }, (places) => inTurn(names, places), jump);
         return run;
       } catch (error) {
-        const replay = `RACE='${[subjectName, state, step, ...names]}' make test TESTS=sweep/sql-races.test.ts`;
+        const replay = `RACE='${[subjectName, state, clock, step, ...names]}' make test TESTS=sweep/sql-races.test.ts`;
         throw new Error(`${error.message}\nreplay: ${replay}`, { cause: error });
       }
     }
@@ -94,9 +106,11 @@ describe('races of the SQL functions', function () {
   }
 
   if (REPLAY !== undefined) {
-    const [subjectName, state, step, ...names] = REPLAY;
+    const [subjectName, state, clock, step, ...names] = REPLAY;
     it(`replay ${REPLAY}`, async () => {
-      expect(await startingFrom(subjectName, state).race(Number(step), names), 'the step').to.not.equal(undefined);
+      expect(await startingFrom(subjectName, state).race(Number(step), names, clock), 'the step').to.not.equal(
+        undefined,
+      );
     });
     return;
   }
@@ -119,6 +133,21 @@ describe('races of the SQL functions', function () {
           for (const open of names) await race(0, [stopped, '', open]);
         }
       });
+
+      // Idempotency records are kept for a time on the database's clock, whatever that clock does.
+      const hasJumps = IS_NIGHTLY ? subjectName !== 'intents' : subjectName === 'pauses' || state.startsWith('held');
+      for (const clock of hasJumps ? Object.keys(JUMPS).slice(0, IS_NIGHTLY ? undefined : 4) : []) {
+        it(`keep the guarantees for ${subjectName} that are ${state}, if the clock ${clock} at any reading`, async () => {
+          const hasSecond = IS_NIGHTLY && state === 'held longer' && clock === 'jumps ahead and back';
+          let runs = 0;
+          for (const committed of hasSecond ? ['', ...names] : ['']) {
+            for (const stopped of names) {
+              for (let step = 1; await race(step, [stopped, committed, ''], clock); step += 1) runs += 1;
+            }
+          }
+          expect(runs, 'readings of the clock').to.be.above(names.length);
+        });
+      }
 
       // Before a merge, only the main states have steps, and only absent rows, which no call can lock, a third call.
       if (!IS_NIGHTLY && !['absent', 'held', 'read twice', 'begun'].includes(state)) continue;

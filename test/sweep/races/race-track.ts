@@ -3,19 +3,27 @@ import type { TestDatabase } from '#support/postgres/postgres-server.js';
 import type { Row, SqlCall } from '../../../server/src/store/postgres/sql-call.js';
 
 const DEADLOCK = '40P01';
-/** Counts the steps of a transaction, and waits for the gate at the step that the session has chosen. */
+/** Counts the steps of a transaction, waits for the gate at the step that the session has chosen, and reads the clock. */
 const STEP = `create function public.step() returns timestamptz language plpgsql as $$
+declare
+  steps constant int := set_config('race.steps', (current_setting('race.steps')::int - 1)::text, true);
 begin
-  if set_config('race.steps', (current_setting('race.steps')::int - 1)::text, true) = '0' then
+  if steps = 0 then
     perform pg_advisory_xact_lock_shared(1);
   end if;
-  return clock_timestamp();
+  return clock_timestamp() + (current_setting('race.jump')::int[])[2 - sign(steps)] * interval '1 h';
 end $$`;
+const STATEMENT_START = `(statement_timestamp() + (current_setting('race.jump')::int[])[1] * interval '1 h')`;
+const STATEMENT_STEP = `perform step() where current_setting('race.jump') = '{0,0,0}'; `;
 /** The start of a statement of PL/pgSQL that can read or write a table. */
 const STATEMENT =
   /(?<=(?:;|\bthen|\belse|\bloop|\bbegin)\n(?:\s|--.*)*)^ +(?=return query|(select|insert|update|delete|with|perform from) |\w+ := (array\(|holdfast))/gm;
 
-/** The rows that a call returned, or `undefined` if PostgreSQL rolled it back to resolve a deadlock. */
+/** By how many hours the clock is ahead before the step at which a call is stopped, at that step, and afterwards. */
+export type Jump = readonly [before: number, at: number, after: number];
+export const STEADY: Jump = [0, 0, 0];
+
+/** The rows that a call returned, or `undefined` if it was rolled back for a deadlock or for its deadline. */
 export type Result = readonly Row[] | undefined;
 
 /** One connection, on which a call runs until it has ended or waits for a lock. */
@@ -23,16 +31,24 @@ class Lane {
   isWaiting = false;
   result: Promise<Result> = Promise.resolve([]);
   #onWait = (): void => undefined;
+  #settings = '';
 
   constructor(readonly client: pg.Client) {
     client.on('notice', ({ message }) => message?.includes('still waiting') && this.#onWait());
+  }
+
+  async prepare(step: number, jump: Jump): Promise<void> {
+    const settings = `set race.steps = ${step}; set race.jump = '{${jump}}'`;
+    if (settings !== this.#settings) await this.client.query(settings);
+    this.#settings = settings;
   }
 
   start({ text, values, plan }: SqlCall): Promise<void> {
     const types = { getTypeParser: () => (value: string) => value };
     this.result = this.client.query({ text, values: [...values], name: plan, rowMode: 'array', types }).then(
       ({ rows }) => rows,
-      (error) => (error.code === DEADLOCK ? undefined : Promise.reject(error)),
+      (error) =>
+        error.code === DEADLOCK || /^database too slow/.test(error.message) ? undefined : Promise.reject(error),
     );
     return this.halt();
   }
@@ -54,20 +70,22 @@ export class RaceTrack {
   ) {}
 
   /**
-   * Adds steps to the functions: one before each statement, and one at each reading of the clock, which can lie between
-   * a statement's snapshot and its row locks.
+   * Adds steps to the functions: one at each reading of the clock, which can lie between a statement's snapshot and its
+   * row locks, and one before each statement of the `writers` unless the clock jumps.
    */
-  static async open({ client, server, name }: TestDatabase, functions: readonly string[]): Promise<RaceTrack> {
+  static async open({ client, server, name }: TestDatabase, writers: readonly string[]): Promise<RaceTrack> {
     await client.query(STEP);
-    const definitions = `select pg_get_functiondef(oid) as text from pg_proc
-      where pronamespace = 'holdfast'::regnamespace and proname = any ($1)`;
-    for (const { text } of (await client.query(definitions, [functions])).rows) {
-      const stepped = text.replace(STATEMENT, 'perform step(); ').replaceAll('clock_timestamp()', 'step()');
-      await client.query(stepped.replaceAll('holdfast.checked_time()', 'least(step(), $&)'));
+    const definitions = `select proname, pg_get_functiondef(oid) as text from pg_proc
+      where pronamespace = 'holdfast'::regnamespace`;
+    for (const { proname, text } of (await client.query(definitions)).rows) {
+      const stepped = writers.includes(proname) ? text.replace(STATEMENT, STATEMENT_STEP) : text;
+      await client.query(
+        stepped.replaceAll('clock_timestamp()', 'step()').replaceAll('statement_timestamp()', STATEMENT_START),
+      );
     }
     const clients = await Promise.all([1, 2, 3].map(() => server.client(name)));
     // PostgreSQL then reports every wait for a lock, so nothing has to poll or sleep.
-    const settings = `set race.steps = 0; set log_lock_waits = on; set deadlock_timeout = 1;
+    const settings = `set race.steps = 0; set race.jump = '{${STEADY}}'; set log_lock_waits = on; set deadlock_timeout = 1;
       set client_min_messages = log; set log_min_messages = panic`;
     for (const each of [client, ...clients]) await each.query(settings);
     return new RaceTrack(
@@ -79,6 +97,7 @@ export class RaceTrack {
   /** Runs the calls one after another. */
   async inTurn(calls: readonly SqlCall[]): Promise<Result[]> {
     const results: Result[] = [];
+    await this.lanes[1].prepare(0, STEADY);
     for (const call of calls) {
       await this.lanes[1].start(call);
       results.push(await this.lanes[1].result);
@@ -91,10 +110,11 @@ export class RaceTrack {
    * on, and the third commits once the first has ended or waits for it. Step 0 is before the call. Returns nothing if
    * there is no such step.
    */
-  async race(step: number, calls: readonly (SqlCall | undefined)[]) {
+  async race(step: number, calls: readonly (SqlCall | undefined)[], jump: Jump) {
     const [stopped, committed, open] = this.lanes;
     await this.control.query('select pg_advisory_lock(1)');
-    await stopped.client.query(`set race.steps = ${step}`);
+    await stopped.prepare(step, jump);
+    for (const lane of [committed, open]) await lane.prepare(0, [jump[1], jump[1], jump[1]]);
     if (step > 0) await stopped.start(calls[0]);
     const hasStep = step === 0 || stopped.isWaiting;
     if (hasStep && calls[1]) await committed.start(calls[1]);

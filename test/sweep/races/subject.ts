@@ -1,5 +1,5 @@
 import type { SqlCall } from '../../../server/src/store/postgres/sql-call.js';
-import type { Result } from './race-track.js';
+import type { Jump, Result } from './race-track.js';
 
 export interface Call {
   readonly sql: SqlCall;
@@ -24,5 +24,6 @@ export interface Subject<Kind extends Call = Call> {
     calls: readonly (Kind | undefined)[],
     outcome: Outcome,
     inTurn: (places: readonly number[]) => Promise<Outcome>,
+    jump: Jump,
   ): Promise<void>;
 }
