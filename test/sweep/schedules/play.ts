@@ -1,7 +1,7 @@
 import { Route } from './client.js';
 import { Oracle } from './oracle.js';
 import { RETRY_MS, Run, type Schedule } from './run.js';
-import { type Engines, KINDS, PLANS, type Scenario, STORES } from './scenarios.js';
+import { type Engines, KINDS, PLANS, type Scenario, STORES, TRAITS } from './scenarios.js';
 import { type Backend, LOW_TTL_MS, revoke, type Server, Servers } from './servers.js';
 import { sessionClient } from './session-client.js';
 import { unaryClient } from './unary-client.js';
@@ -73,7 +73,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
   if (servers.at(last).store.nodes) run.events.set('forget', () => servers.at(last).store.nodes?.forget(NAME, false));
   let working = scenario.clients.length;
   const clients = scenario.clients.map(async (client, index) => {
-    const [api, addresses = '', plan] = client.split('/');
+    const [api, addresses = '', plan, trait] = client.split('/');
     let calls = 0;
     const at = (number: number): Server => servers.at(Math.min(number, last));
     const targets = addresses === 'balancer' ? [() => at(1 + (calls++ % 2))] : [...addresses].map((n) => () => at(+n));
@@ -82,7 +82,11 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     await run.sleep(10 + 10 * index);
     run.isArmed = true;
     // Readers would not wait for each other, so the second client is a writer.
-    const kind = { ...KINDS[scenario.kind], ...(index === 1 && { isShared: false }) };
+    const kind = {
+      ...KINDS[scenario.kind],
+      ...(index === 1 && { isShared: false }),
+      ...TRAITS[trait as keyof typeof TRAITS],
+    };
     const worker = new Worker(run, oracle, route.who, kind, acquire, api === 'session');
     for (const step of PLANS[plan as keyof typeof PLANS]) await worker.take(step);
     // The last release can harm nobody.

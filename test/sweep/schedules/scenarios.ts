@@ -5,7 +5,7 @@ import type { LuaEngine } from './lua-engine.js';
 import { PostgresBackend } from './postgres.js';
 import { RedisBackend } from './redis.js';
 import type { Run } from './run.js';
-import type { Backend } from './servers.js';
+import { type Backend, LOW_TTL_MS } from './servers.js';
 
 export interface Engines {
   readonly sql: SqlEngine;
@@ -39,8 +39,9 @@ export const KINDS = {
 /**
  * `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. `keep` works and renews the
  * lease, and `cycle` works under one lease after another, both until a TTL after the last deviation and its pause.
+ * `pass` hands a lock handle off and restores it at once, and `pass-late` restores it after its expiry.
  */
-export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle';
+export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle' | 'pass' | 'pass-late';
 
 /** What a client does with the lock, which it releases at the end. */
 export const PLANS = {
@@ -52,11 +53,22 @@ export const PLANS = {
   early: ['acquire', 'extend', 'work', 'work', 'work'],
   keep: ['acquire', 'keep', 'release', 'acquire'],
   cycle: ['acquire', 'cycle'],
+  relay: ['acquire', 'pass', 'work'],
+  stale: ['acquire', 'pass-late'],
   long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
 } satisfies Record<string, readonly Step[]>;
 
-/** A client, the servers that it lists, and its plan. The address `balancer` leads to servers 1 and 2 in turn. */
-export type Client = `${'session' | 'unary'}/${'1' | '2' | '12' | '21' | 'balancer'}/${keyof typeof PLANS}`;
+/** How a client's request can differ from the scenario's kind of lock. */
+export const TRAITS = {
+  reader: { isShared: true },
+  short: { ttlMs: LOW_TTL_MS },
+  'short-reader': { isShared: true, ttlMs: LOW_TTL_MS },
+} satisfies Record<string, Partial<Kind>>;
+
+type Trait = '' | `/${keyof typeof TRAITS}`;
+
+/** A client, its servers, its plan and its trait. The address `balancer` leads to servers 1 and 2 in turn. */
+export type Client = `${'session' | 'unary'}/${'1' | '2' | '12' | '21' | 'balancer'}/${keyof typeof PLANS}${Trait}`;
 
 /** Clients that want one lock. They start in this order, each while the one before holds the lock. */
 export interface Scenario {

@@ -42,11 +42,22 @@ export class Worker {
     else if (step === 'try') this.#use(await this.acquire(this.kind, 0));
     else if (lease === undefined || lease.remainingMs() <= 0) return;
     else if (step === 'extend') await lease.extend();
+    else if (step !== 'work') await this.#pass(lease, step === 'pass-late');
     const halfMs = (step === 'work' ? run.ttlMs / 4 : USE_MS) / 2;
     await run.sleep(halfMs);
     run.choose(`${this.who} has ${Math.round((8 * (this.#lease?.remainingMs() ?? 0)) / run.ttlMs)}/8 of the TTL left`);
     await run.sleep(halfMs);
     this.#checkLease();
+  }
+
+  async #pass(lease: Lease, isLate: boolean): Promise<void> {
+    const { run } = this;
+    const { ttlMs = run.ttlMs } = this.kind;
+    lease.passOn?.();
+    if (isLate) await run.sleep(1.25 * ttlMs);
+    await lease.extend();
+    // A restored handle has no validity to fall back on if a fault fails its first extension.
+    if (run.pauses.appliesSince(this.#grantedMs)) this.#expectedMs = 0;
   }
 
   #checkLease(): void {
