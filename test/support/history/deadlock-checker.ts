@@ -63,6 +63,8 @@ export class DeadlockChecker {
   /** Holders by resource and lease. */
   readonly #holders = new Map<string, Map<string, Holder>>();
   readonly #ages = new Map<string, CycleAge>();
+  /** How long each edge has existed without a break. A cycle is as old as its youngest edge. */
+  #linkAgesMs = new Map<string, number>();
   /** When each request was last in a cycle that spanned servers, also before it moved to another one. */
   readonly #lastInCycleMs = new Map<string, number>();
   /** The leases that each server had when its machine was suspended, and the last time at which it was. */
@@ -125,6 +127,9 @@ export class DeadlockChecker {
 
   /** Reports cycles that last too long. Call every `passedMs`. `isCalm`: no fault is active. */
   check(isKnown: IsKnown, isCalm: boolean, passedMs: number): void {
+    const ageOf = (link: Link): number => this.#linkAgesMs.get(keyOf(link)) ?? 0;
+    const links = [...this.#waits.values()].flatMap((wait) => [...this.#linksFrom(wait, isKnown, undefined)]);
+    this.#linkAgesMs = new Map(links.map((link) => [keyOf(link), ageOf(link) + passedMs]));
     for (const wait of this.#waits.values()) {
       const { id, resources } = wait;
       const cycle = isKnown(id) ? this.#findCycle(wait, isKnown) : undefined;
@@ -137,8 +142,12 @@ export class DeadlockChecker {
       age.forMs += passedMs;
       age.isCalm &&= isCalm;
       age.localMs = isOneServer(cycle) ? age.localMs + passedMs : 0;
-      if (age.localMs <= DETECTION_MS && age.forMs <= (age.isCalm ? DETECTION_MS : DETECTION_AFTER_FAULTS_MS)) continue;
-      const what = `deadlock undetected for ${age.forMs} ms; these wait for each other: ${formatCycle(cycle)}`;
+      const limitMs = age.isCalm || age.localMs > DETECTION_MS ? DETECTION_MS : DETECTION_AFTER_FAULTS_MS;
+      if (age.forMs <= limitMs) continue;
+      // The request may have passed from one cycle into another between two checks.
+      const overdue = this.#findCycle(wait, isKnown, undefined, (link) => ageOf(link) > limitMs);
+      if (overdue === undefined) continue;
+      const what = `deadlock undetected for ${age.forMs} ms; these wait for each other: ${formatCycle(overdue)}`;
       this.reporter.report('L5/I12', what, this.reporter.nowMs - age.forMs, resources[0]);
       this.#ages.delete(id);
     }
@@ -181,12 +190,17 @@ export class DeadlockChecker {
   /**
    * Finds a path from a request to a lease in its `under`. Superseded leases of the server `staleAt` hide newer ones.
    */
-  #findCycle(first: DeclaredWait, counts: IsKnown = () => true, staleAt?: string): readonly Link[] | undefined {
+  #findCycle(
+    first: DeclaredWait,
+    counts: IsKnown = () => true,
+    staleAt?: string,
+    follows: (link: Link) => boolean = () => true,
+  ): readonly Link[] | undefined {
     const seen = new Set([first]);
     const follow = (wait: DeclaredWait): readonly Link[] | undefined => {
       for (const link of this.#linksFrom(wait, counts, staleAt)) {
         const { lease } = link.holder;
-        if (!counts(lease)) continue;
+        if (!counts(lease) || !follows(link)) continue;
         if (first.under.includes(lease)) return [link];
         for (const next of this.#waits.values()) {
           if (seen.has(next) || !next.under.includes(lease) || !counts(next.id)) continue;
@@ -221,6 +235,10 @@ export class DeadlockChecker {
     }
     return false;
   }
+}
+
+function keyOf({ wait, resource, holder }: Link): string {
+  return `${wait.id} ${resource} ${holder.lease}`;
 }
 
 function isOneServer(cycle: readonly Link[]): boolean {

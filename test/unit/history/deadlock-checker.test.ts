@@ -47,6 +47,22 @@ describe('deadlock checker', () => {
     expect(violationsAfter('held by lease 2')).to.equal(3);
   });
 
+  for (const firstEnds of [true, false]) {
+    it(`times each cycle of a request on its own, if the first ${firstEnds ? 'ends' : 'lasts'} (L5)`, () => {
+      const { history, passes } = twoHolders();
+      const { cycles } = history;
+      cycles.waits({ id: 'request 4', server: 's', resources: ['c', 'a'], under: ['lease 2'] });
+      passes(900);
+      if (firstEnds) cycles.over('lease 1');
+      cycles.holds('lease 5', 's', ['c']);
+      cycles.waits({ id: 'request 6', server: 's', resources: ['b'], under: ['lease 5'] });
+      passes(firstEnds ? 1_100 : 200);
+      expect(history.violations).to.deep.equal([]);
+      passes(50);
+      expect(history.violations.join()).to.contain(`each other: request 4 at s for ${firstEnds ? 'c' : 'a'}`);
+    });
+  }
+
   it('ignores undeclared waits and ended leases', () => {
     const { history, passes } = twoHolders();
     const { cycles } = history;
