@@ -146,7 +146,9 @@ export class Deadlocks {
     const nowMs = this.#ctx.nowMs();
     const waitedMs = Math.ceil(nowMs - request.arrivedAtMs);
     const pauseMs = waitedMs < SUSPECT_AFTER_MS ? SUSPECT_AFTER_MS - waitedMs : Math.min(waitedMs, MAX_INTERVAL_MS);
-    this.#ctx.timers.set(tracked.nextCheck, nowMs + pauseMs);
+    // An early recheck must not replace the first check, because reports omit the request until then.
+    const firstCheckMs = request.arrivedAtMs + FIRST_CHECK_MS;
+    this.#ctx.timers.set(tracked.nextCheck, nowMs < firstCheckMs ? firstCheckMs : nowMs + pauseMs);
     tracked.checks += 1;
     tracked.checkedAtMs = nowMs;
     // A client that was disconnected when the cycle closed may have reconnected.

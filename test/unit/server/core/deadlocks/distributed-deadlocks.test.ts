@@ -211,6 +211,20 @@ describe('distributed deadlocks', () => {
     expect(refusals(a.client, b.client)).to.deep.equal([last]);
   });
 
+  it('are detected in time if a waiter has just moved to another server (L5)', async () => {
+    const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
+    const child = await clientAt(0, 'child');
+    waits(b.client, 'a', b.leaseId);
+    await passes(2_500);
+    const last = waits(child, 'b', a.leaseId);
+    await passes(50);
+    const secrets = { hash: hash('newer'), earlierHashes: [hash(`child ${last}`)] };
+    const again = request('b', { ...secrets, waitMs: 60_000, under: [a.leaseId as never] });
+    child.moveTo(rigs[2] as CoreRig, [{ stage: 'open', requestId: last, request: again }]);
+    await passes(900);
+    expect(child.answer('failed', last).failure.reason).to.equal('DEADLOCK');
+  });
+
   it('ignore a request cancelled at another server before the first server notices the move', async () => {
     const [a, b] = [await holder(0, 'one', 'a'), await holder(1, 'two', 'b')];
     const [{ id = 0, tokens = [] } = {}] = a.client.all('granted');
