@@ -47,13 +47,14 @@ export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 
 export const PLANS = {
   brief: ['acquire'],
   try: ['try'],
+  retry: ['try', 'try'],
   idle: ['try', 'work', 'work', 'work', 'work'],
   twice: ['acquire', 'release', 'acquire'],
   extend: ['acquire', 'extend'],
   early: ['acquire', 'extend', 'work', 'work', 'work'],
   keep: ['acquire', 'keep', 'release', 'acquire'],
   cycle: ['acquire', 'cycle'],
-  relay: ['acquire', 'pass', 'work'],
+  relay: ['acquire', 'pass'],
   stale: ['acquire', 'pass-late'],
   long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
 } satisfies Record<string, readonly Step[]>;

@@ -40,6 +40,11 @@ const CROWDS: readonly Cast[] = [
   ['session/balancer/long', 'unary/12/brief'],
   ['unary/balancer/extend', 'session/1/brief', 'session/21/try'],
 ];
+const MIXED: readonly Cast[] = [
+  ['unary/12/relay/short-reader', 'session/2/extend/reader', 'session/1/brief'],
+  ['unary/balancer/stale/short', 'session/2/early'],
+];
+const QUEUE_AND_TRY: Cast = ['unary/balancer/brief', 'session/1/brief', 'session/2/retry'];
 
 function each(stores: readonly Store[], kinds: readonly KindName[], casts: readonly Cast[]): readonly Scenario[] {
   const all = stores.flatMap((store) => kinds.flatMap((kind) => casts.map((clients) => ({ store, kind, clients }))));
@@ -59,6 +64,9 @@ function near(within: number, among: RegExp): Choice {
 export const SWEEPS: readonly Sweep[] = [
   sweep('one fault, with every kind of lock', each(BASIC, ALL_KINDS, ALONE), FAULT),
   sweep('one fault in the advisory scope', each(['postgres-advisory'], ALL_KINDS, ALONE), ANY_FAULT),
+  sweep('mixed clients', each(BASIC, ['lock', 'names'], MIXED)),
+  sweep('a late message, with a session that extends', each(BASIC, ['lock'], [['session/1/extend']]), /slow/),
+  sweep('a reset, with a waiter and a client that tries', each(['redis-together'], ['lock'], [QUEUE_AND_TRY]), /reset/),
   sweep('one fault, with a waiter', each(BASIC, ['lock'], PAIRS), FAULT),
   sweep(
     'a reset and two more faults',
@@ -137,6 +145,7 @@ export const SWEEPS: readonly Sweep[] = [
 
 /** What is added every night. */
 export const NIGHTLY_SWEEPS: readonly Sweep[] = [
+  sweep('mixed clients and one fault', each(BASIC, ['lock'], MIXED), /reset|hold|stray/),
   sweep('three faults', each(['embedded', 'postgres'], ['lock'], [SESSION]), FAULT, near(6, FAULT), near(5, FAULT)),
   sweep('two faults, with every kind of lock', each(BASIC, ALL_KINDS, ALONE), FAULT, near(3, FAULT)),
   sweep(

@@ -39,10 +39,10 @@ export class Worker {
     if (step === 'release') return this.#release();
     if (step === 'keep' || step === 'cycle') return this.#repeat(step);
     if (step === 'acquire') await this.#wait();
-    else if (step === 'try') this.#use(await this.acquire(this.kind, 0));
+    else if (step === 'try' && lease === undefined) this.#use(await this.acquire(this.kind, 0));
     else if (lease === undefined || lease.remainingMs() <= 0) return;
     else if (step === 'extend') await lease.extend();
-    else if (step !== 'work') await this.#pass(lease, step === 'pass-late');
+    else if (step.startsWith('pass')) await this.#pass(lease, step === 'pass-late');
     const halfMs = (step === 'work' ? run.ttlMs / 4 : USE_MS) / 2;
     await run.sleep(halfMs);
     run.choose(`${this.who} has ${Math.round((8 * (this.#lease?.remainingMs() ?? 0)) / run.ttlMs)}/8 of the TTL left`);

@@ -239,6 +239,19 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     'held, beside an open transaction',
     sqlEdit('ends > now and longest_ms = 0', 'ends > now'),
   ),
+  inRace(
+    'postgres-purge-clock',
+    'a purge checks the clock like a grant',
+    'held, if the clock is corrected at any reading',
+    { file: 'server/src/store/postgres/purger.ts', original: 'String(latestMs)', replacement: "'infinity'" },
+  ),
+  {
+    id: 'postgres-ceiling-clock',
+    title: 'a jump of the clock during a heartbeat does not lower the TTL ceiling',
+    edits: [sqlEdit("holdfast.checked_time() - interval '5 min'", "clock_timestamp() - interval '5 min'")],
+    tests: ['test/sweep/sql-races.test.ts'],
+    test: 'over for two servers, if the clock jumps ahead at any reading',
+  },
   {
     id: 'postgres-old-primary',
     title: 'no lease is lengthened while the old primary may be in use',

@@ -3,6 +3,7 @@ import type { Mutant } from '../mutant.js';
 /** For each sweep of schedules, the mutants that it must find, although it has no scenario for them. */
 const FOUND: Readonly<Record<string, readonly string[]>> = {
   'one fault in the advisory scope': ['advisory-undo-hash'],
+  'a reset, with a waiter and a client that tries': ['hand-off-owner-script'],
   'a reset and two more faults': ['own-grant-replaced'],
   'two late messages, without notifications': ['postgres-hand-off-replay'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
@@ -11,6 +12,38 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a lossy failover while a client is away': ['pause-adoption'],
 };
 
+const TESTS = ['test/sweep/schedules.test.ts'];
+
+/** The mutants that are listed with no other test. */
+const OWN: readonly Mutant[] = [
+  {
+    id: 'sweep-extension-from-call',
+    title: 'the validity of an extension counts from the call to the store',
+    edits: [
+      {
+        file: 'server/src/core/leases/extensions.ts',
+        original: '#recordRenewal(request, anchor, calledAtMs)',
+        replacement: '#recordRenewal(request, anchor, this.ctx.nowMs())',
+      },
+    ],
+    tests: TESTS,
+    test: 'a late message, with a session that extends',
+  },
+  {
+    id: 'sweep-last-reader-script',
+    title: 'the key of a read lock lasts as long as its last reader (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/lib/readers.lua',
+        original: "'ZREVRANGEBYLEX', index, '(f', '[e'",
+        replacement: "'ZRANGEBYLEX', index, '[e', '(f'",
+      },
+    ],
+    tests: TESTS,
+    test: 'mixed clients',
+  },
+];
+
 /** Repeats those mutants with the sweep as their test, so that a sweep that has gone blind is noticed. */
 export function withSweepMutants(mutants: readonly Mutant[]): readonly Mutant[] {
   const repeated = Object.entries(FOUND).flatMap(([test, ids]) =>
@@ -18,8 +51,8 @@ export function withSweepMutants(mutants: readonly Mutant[]): readonly Mutant[] 
       const mutant = mutants.find((each) => each.id === id);
       if (mutant === undefined) throw new RangeError(`unknown mutant: ${id}`);
       const { edits, title } = mutant;
-      return { id: `sweep-${id}`, title, edits, tests: ['test/sweep/schedules.test.ts'], test };
+      return { id: `sweep-${id}`, title, edits, tests: TESTS, test };
     }),
   );
-  return [...mutants, ...repeated];
+  return [...mutants, ...repeated, ...OWN];
 }
