@@ -113,12 +113,12 @@ describe('several PostgreSQL stores on one database', () => {
     expect(shown).to.deep.equal([['a: client a', 'b: client b'], ['b: client b']]);
   });
 
-  it('show permits in SQL by slot number, without revealing lock keys', async () => {
+  it('show permits in SQL by slot number, without revealing lock keys or encoded terms', async () => {
     const permits = permitsKey(resource('api'));
     const keys = [slotKey(permits, 1), permitOwnerKey(permits, hashOf('key'))];
     const claims = keys.map((key) => ({ resource: key, mode: 'exclusive' as const }));
-    await here.batch.acquire([{ claims, grantee: grantee('p'), earlierHashes: [], waits: false }]);
-    await here.granted('api', grantee('lock'));
+    await here.batch.acquire([{ claims, grantee: grantee('p', { value: 'v' }), earlierHashes: [], waits: false }]);
+    await here.granted('api', grantee('lock', { terms: 'ttl=30000,max=50000', value: 'v' }));
     const { rows } = await database.client.query('select name, slot, client_name from holdfast.locks order by slot');
     expect(rows).to.deep.equal([
       { name: 'api', slot: 1, client_name: 'client p' },

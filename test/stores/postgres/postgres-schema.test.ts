@@ -150,6 +150,7 @@ describe('the PostgreSQL store schema', () => {
     const tables = await sql(`select 'holdfast.' || tablename as name from pg_tables where schemaname = 'holdfast'`);
     const dump = await database.server.client(database.name);
     await dump.query(`begin; lock table ${tables.map(({ name }) => name)} in access share mode`);
+    await dump.query(`select pg_get_viewdef('holdfast.locks')`);
     expect(await sql(migrationText()).catch(String)).to.include('lock timeout');
     await sql('rollback');
     await sql(migrationText(await missingMigrations(options())));
