@@ -1,28 +1,33 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
+import { sharersIn } from '#support/redlock/model-readers.js';
 import { type ClusterRecord, tagEnd } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import type { NodeReplyStatus } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
 import { type IoredisNodeOptions, scriptConstants } from '../../../server/src/store/redlock/node/ioredis-node.js';
 import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 import { readRecord } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
 import { scriptTexts } from '../../../server/src/store/redlock/node/scripts/script-texts.js';
 import { Memo } from './memo.js';
+import type { Reliance } from './oracle.js';
 import type { Run } from './run.js';
 
 const CLUSTER = 'sweep';
 const NODE_KEYS = nodeKeys(CLUSTER);
 const WRAPPER = readFileSync(new URL('virtual-time.lua', import.meta.url), 'utf8');
-const MISSING: Entry = { value: '', expiryMs: 0 };
 
 interface Entry {
   readonly value: string;
   readonly expiryMs: number;
+  /** The last result of `endMsOf`, which is asked after every step. */
+  read?: { readonly lease: Reliance; readonly endMs: number };
 }
 
 /** The keys of one Redis, in the format of `virtual-time.lua`. */
 export class Keys {
   readonly id: string;
+  #record: ClusterRecord | undefined;
   #entries: ReadonlyMap<string, Entry> | undefined;
 
   constructor(readonly text = '[]') {
@@ -30,7 +35,19 @@ export class Keys {
   }
 
   get record(): ClusterRecord | undefined {
-    return readRecord(this.get(NODE_KEYS.record).value);
+    this.#record ??= readRecord(this.get(NODE_KEYS.record).value);
+    return this.#record;
+  }
+
+  /** Returns when the lease expires under a key, or 0 if it is missing there. */
+  endMsOf(key: string, lease: Reliance): number {
+    const entry = this.get(key);
+    if (entry.read?.lease !== lease) {
+      const records = lease.isShared ? sharersIn(entry.value, 0) : [{ value: entry.value, endsUs: Infinity }];
+      const ends = records.map(({ endsUs, value }) => (value.endsWith(`:${lease.token}`) ? endsUs / 1_000 : 0));
+      entry.read = { lease, endMs: Math.min(entry.expiryMs, Math.max(0, ...ends)) };
+    }
+    return entry.read.endMs;
   }
 
   /** When all leases that the node has accepted have expired. */
@@ -42,7 +59,7 @@ export class Keys {
     this.#entries ??= new Map(
       JSON.parse(this.text).map(([name, value, expiry]: string[]) => [name, { value, expiryMs: Number(expiry) }]),
     );
-    return this.#entries.get(key) ?? MISSING;
+    return this.#entries.get(key) ?? { value: '', expiryMs: 0 };
   }
 }
 
@@ -87,7 +104,10 @@ export class LuaEngine {
 
   execute(run: Run, node: RedisProcess, call: ScriptCall, done: (result: ScriptResult) => void): void {
     const { args, atUs, name, settings } = call;
-    if (name === 'pulse') return void done(ping(node.keys, atUs));
+    if (name === 'pulse') {
+      const { nowUs, stamp } = statusOf(node, atUs);
+      return void done({ keys: node.keys, published: [], reply: [`votes ${nowUs} ${atUs} ${stamp}`] });
+    }
     const script = `${node.identity} ${settings.keyTemplate} ${settings.windowMs} ${name}`;
     const key = `${script} ${node.keys.id} ${atUs} ${args.map((each) => each.toString('latin1'))}`;
     const compute = async (): Promise<ScriptResult> => {
@@ -116,8 +136,8 @@ export class LuaEngine {
 }
 
 /** Stands in for `pulse.lua`, which only reports the time and the stamp, and would be most of the calls. */
-function ping(keys: Keys, atUs: number): ScriptResult {
+export function statusOf({ keys }: RedisProcess, clockUs: number): NodeReplyStatus {
   const { value, expiryMs } = keys.get(NODE_KEYS.membership);
-  const nowUs = Math.max(atUs, Number(keys.get(NODE_KEYS.lastGrant).value));
-  return { keys, published: [], reply: [`votes ${nowUs} ${atUs} ${expiryMs < Math.floor(atUs / 1_000) ? '' : value}`] };
+  const stamp = (expiryMs < Math.floor(clockUs / 1_000) ? '' : value) as NodeReplyStatus['stamp'];
+  return { nowUs: Math.max(clockUs, Number(keys.get(NODE_KEYS.lastGrant).value)), clockUs, stamp };
 }

@@ -10,7 +10,7 @@ import type {
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { payloadOf, readBatchReply } from '../../../server/src/store/redlock/node/scripts/batch-scripts.js';
 import { runControlCommand } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
-import type { RedisProcess, ScriptCall } from './lua-engine.js';
+import { type RedisProcess, type ScriptCall, statusOf } from './lua-engine.js';
 import { ANSWER_FAULTS, breaks, type Fault, ignore, type Pipe, REQUEST_FAULTS, type Run } from './run.js';
 import { type Host, isAlive } from './servers.js';
 
@@ -28,6 +28,7 @@ export type RunScript = (node: Node, name: string, args: ScriptCall['args'], don
 
 export interface Node extends RedisProcess {
   readonly id: string;
+  readonly clock: Host['clock'];
   isUp: boolean;
   /** The name of a server that cannot reach the node. */
   cutFrom?: string | undefined;
@@ -40,6 +41,7 @@ export class RedisLink implements RedisNode {
   readonly id: string;
   readonly reconnectIfMoved = ignore;
   #listener: NodeListener | undefined;
+  #lastPing = { stamp: '', offsetMs: 0 };
   #line: { readonly up: Pipe; readonly down: Pipe; readonly pending: Set<Settle> } | undefined;
 
   constructor(
@@ -83,6 +85,14 @@ export class RedisLink implements RedisNode {
   }
 
   command(command: ControlCommand, answered: (reply: ControlReply) => void): void {
+    if (command.kind === 'pulse' && this.#line?.pending.size === 0 && this.run.lagMs === 0) {
+      const [wallMs, last] = [this.node.clock.wallMs(), this.#lastPing];
+      const status = statusOf(this.node, Math.floor(wallMs * 1_000));
+      this.#lastPing = { stamp: status.stamp, offsetMs: Math.round(wallMs - this.server.clock.nowMs()) };
+      // A ping that shows nothing new is answered at once, which saves most of a long run's steps.
+      if (last.stamp === status.stamp && last.offsetMs === this.#lastPing.offsetMs)
+        return void answered({ kind: 'done', outcome: command, status });
+    }
     void runControlCommand(command, (name, args) => new Promise((settle) => this.#send(name, args, settle))).then(
       answered,
     );

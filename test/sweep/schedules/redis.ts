@@ -1,4 +1,3 @@
-import { sharersIn } from '#support/redlock/model-readers.js';
 import { redlockSettings } from '#support/redlock/model-settings.js';
 import type { SimProcess } from '#support/sim-process.js';
 import type { ResourceKey } from '../../../server/src/core/names.js';
@@ -15,6 +14,8 @@ import { type Backend, type Host, LOW_TTL_MS, type Servers } from './servers.js'
 export const TEMPLATES = { old: 'holdfast:{ns}:lock:{name}', new: 'locks:{ns}:{name}' };
 /** The least that a server accepts, so that the leases decide the length of a quarantine. */
 const WINDOW_MS = 600;
+/** How long the nodes show a stopped server's last use of a node, and the time until the next poll. */
+export const LAST_USE_MS = 5_000 + 2_000;
 /** A round trip on a slow path stays below `--redis-node-deadline`. */
 const LAG_MS = 100;
 /** The number of a server that has no clients. */
@@ -39,10 +40,12 @@ export class RedisBackend implements Backend {
   /** The clock of all nodes. */
   readonly clock: SimProcess;
   readonly #machines = new Map<string, Node>();
+  readonly #redirects = new Map<string, string>();
   /** The stores of the running servers. */
   readonly #stores = new Map<RedlockStore, readonly RedisLink[]>();
   /** A change of the template need only wait for the leases that the nodes had then. */
   #oldKeysUntilMs = Infinity;
+  #lastExitMs = -Infinity;
 
   constructor(
     private readonly run: Run,
@@ -53,11 +56,15 @@ export class RedisBackend implements Backend {
   }
 
   get nodes(): readonly Node[] {
-    return this.options.addresses.map((address) => this.at(address));
+    return this.options.addresses.map((address) => this.at(this.#redirects.get(address) ?? address));
   }
 
-  get links(): readonly RedisLink[] {
-    return [...this.#stores.values()].flat();
+  redirect(address: string, to: string): void {
+    this.#redirects.set(address, to);
+    for (const link of [...this.#stores.values()].flat().filter(({ id }) => id === address)) {
+      link.reconnect();
+      link.node = this.at(to);
+    }
   }
 
   /** The longest quarantine, by the formula in `docs/internals/redlock.md`. */
@@ -65,9 +72,14 @@ export class RedisBackend implements Backend {
     return Math.max(this.run.ttlMs, 2 * this.options.windowMs) * 1.02 + 1_000;
   }
 
+  /** How long grants may stop if most nodes lose their data now. */
+  get pauseMs(): number {
+    return this.quarantineMs + Math.max(0, this.#lastExitMs + LAST_USE_MS - this.run.world.nowMs);
+  }
+
   /** Returns the Redis at an address, which is running and empty at first. */
   at(address: string): Node {
-    const empty = { id: address.slice(0, 2), identity: address, isUp: true };
+    const empty = { id: address.slice(0, 2), identity: address, clock: this.clock, isUp: true };
     const node = this.#machines.get(address) ?? { ...empty, keys: new Keys(), links: new Set() };
     this.#machines.set(address, node);
     return node;
@@ -83,6 +95,7 @@ export class RedisBackend implements Backend {
     await store.nodes?.declareNew();
     await run.sleep(1);
     servers.kill(ADMIN);
+    this.#lastExitMs = -Infinity;
   }
 
   async prepare(servers: Servers): Promise<void> {
@@ -112,34 +125,32 @@ export class RedisBackend implements Backend {
       addressOf: (index) => addresses[index] ?? '',
       events: { event: ignore, fatal: (why) => run.fail(why) },
     });
+    // A server that starts during a quarantine counts it again.
+    if (this.#isBootstrapping()) run.pauses.allow(this.pauseMs);
     this.#stores.set(store, links);
-    server.onExit.add(() => this.#stores.delete(store));
+    server.onExit.add(() => {
+      this.#stores.delete(store);
+      this.#lastExitMs = run.world.nowMs;
+    });
     store.open();
     return store;
   }
 
   /** Returns when the first quorum that any running server would accept for a grant is free of the lease. */
   keptMs(resource: ResourceKey, lease: Reliance): number {
-    let keptMs = Infinity;
+    const nowMs = this.clock.wallMs();
+    let endMs = Infinity;
     for (const [store, links] of this.#stores) {
       const { quorum, stamps } = (store.nodes.members as Membership).voterSet;
       const key = store.keys.keyOf(resource);
-      const times = links.map(({ id, node }) =>
-        stamps[id] === stampOf(node) ? this.#keptOnMs(node, key, lease) : Number.MAX_VALUE,
+      const ends = links.map(({ node }) =>
+        stamps[node.id] === stampOf(node) ? node.keys.endMsOf(key, lease) : Infinity,
       );
-      keptMs = Math.min(keptMs, times.sort((one, other) => one - other)[quorum - 1] ?? Infinity);
+      for (const each of ends) if (each < endMs && ends.filter((other) => other <= each).length >= quorum) endMs = each;
     }
-    if (this.#oldKeysUntilMs === Infinity) return keptMs;
+    if (this.#oldKeysUntilMs >= endMs) return endMs - nowMs;
     const oldKey = new LockKeys(TEMPLATES.old).keyOf(resource);
-    const hasOldKeys = this.nodes.some((node) => this.#keptOnMs(node, oldKey, lease) > 0);
-    return hasOldKeys ? Math.min(keptMs, this.#oldKeysUntilMs - this.clock.wallMs()) : keptMs;
-  }
-
-  #keptOnMs(node: Node, key: string, { isShared, token }: Reliance): number {
-    const [nowMs, { value, expiryMs }] = [this.clock.wallMs(), node.keys.get(key)];
-    const records = isShared ? sharersIn(value, nowMs * 1_000) : [{ value, endsUs: Infinity }];
-    const own = records.filter((record) => record.value.endsWith(`:${token}`));
-    return Math.min(expiryMs, Math.max(0, ...own.map(({ endsUs }) => endsUs / 1_000))) - nowMs;
+    return (this.nodes.some(({ keys }) => keys.endMsOf(oldKey, lease) > nowMs) ? this.#oldKeysUntilMs : endMs) - nowMs;
   }
 
   #scriptsOf(settings: RedlockSettings): RunScript {
@@ -161,8 +172,14 @@ export class RedisBackend implements Backend {
     if (count > 1) this.#allowQuarantine();
   }
 
+  #isBootstrapping(): boolean {
+    return (
+      this.run.isArmed && 2 * this.nodes.filter(({ keys }) => keys.record === undefined).length > this.nodes.length
+    );
+  }
+
   #allowQuarantine(moreMs = 0): void {
-    this.run.pauses.allow(this.quarantineMs + moreMs);
+    this.run.pauses.allow(this.pauseMs + moreMs);
     this.run.losses.allow();
   }
 

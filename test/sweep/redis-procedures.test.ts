@@ -1,0 +1,62 @@
+import assert from 'node:assert/strict';
+import '../support/plain-names.mjs';
+import { SeededRandom } from '#support/seeded-random.js';
+import type { LuaEngine as Engine } from './schedules/lua-engine.js';
+import type { Run } from './schedules/run.js';
+import { traceOf } from './schedules/search.js';
+
+// These modules run faster if they are loaded after plain-names.mjs.
+const { LuaEngine } = await import('./schedules/lua-engine.js');
+const { MISHAPS, PROCEDURES, playProcedure } = await import('./schedules/redis-procedures.js');
+
+const REPLAY = process.env['PROCEDURE'];
+/** Each night samples other schedules. */
+const SEED = Number(process.env['SEED'] || Math.floor(Date.now() / 86_400_000));
+const SAMPLES = Number(process.env['SAMPLES'] || (process.env['SWEEP'] === 'nightly' ? 2 : 0));
+
+describe('procedures on Redis nodes keep one holder, and cost no more than the manual says (S1, S2, S3)', function () {
+  this.timeout(30 * 60_000);
+  let engine: Engine;
+
+  before(async () => {
+    engine = await LuaEngine.start();
+  });
+
+  after(() => engine.stop());
+
+  /** Plays a text such as `grow 0:stop/n1 52:bg-late`. */
+  async function check(text: string): Promise<Run> {
+    const [name, ...deviations] = text.split(' ');
+    const schedule = new Map(deviations.map((each) => [Number.parseInt(each, 10), each.replace(/^\d+:/, '')]));
+    const run = await playProcedure(engine, name, schedule);
+    if (REPLAY) console.log(traceOf(run));
+    const command = `PROCEDURE='${text}' make test TESTS=sweep/redis-procedures.test.ts`;
+    assert(run.violation === undefined, `${run.violation}\nReplay it with: ${command}`);
+    for (const [at, option] of schedule) assert(run.points[at]?.options.includes(option), `${option} did not happen`);
+    return run;
+  }
+
+  if (REPLAY) return void it(REPLAY, () => check(REPLAY));
+
+  for (const [index, name] of Object.keys(PROCEDURES).entries()) {
+    it(`the procedure ${name}`, async () => {
+      const [plain, random] = [await check(name), new SeededRandom(SEED * 100 + index)];
+      const deviation = ({ points, schedule }: Run, among: readonly string[]): string => {
+        const last = Math.max(-1, ...schedule.keys());
+        const all = points.flatMap(({ options }, at) =>
+          options.flatMap((option) => (at > last && among.includes(option) ? `${at}:${option}` : [])),
+        );
+        return random.pick(all);
+      };
+      for (let sample = 0; sample < SAMPLES; sample += 1) {
+        const first = `${name} ${deviation(plain, MISHAPS)}`;
+        const among = sample % 2 === 0 ? MISHAPS : ['bg-lost', 'bg-late', 'bg-stuck'];
+        await check(`${first} ${deviation(await check(first), among)}`);
+      }
+    });
+  }
+
+  it('removing nodes beside a dead one', async () => {
+    for (const node of ['n1', 'n3']) await check(`shrink-to-one 0:stop/${node}`);
+  });
+});
