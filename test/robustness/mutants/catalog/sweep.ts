@@ -10,9 +10,12 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a changed TTL or clock, and another event': ['postgres-forget', 'greatest-ttl-script'],
   'a new primary or key template, and a late message': ['postgres-late-extension'],
   'a lossy failover while a client is away': ['pause-adoption'],
+  'the procedure replace-most-running': ['replaced-in-use'],
+  'the procedure grow-with-used': ['record-unread', 'record-unrelated'],
+  'the procedure wrong-addresses': ['record-left-early'],
 };
 
-const TESTS = ['test/sweep/schedules.test.ts'];
+const TESTS = ['test/sweep/schedules.test.ts', 'test/sweep/redis-procedures.test.ts'];
 
 /** The mutants that are listed with no other test. */
 const OWN: readonly Mutant[] = [
