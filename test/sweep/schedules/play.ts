@@ -46,11 +46,11 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
   for (let number = 1; number <= last; number += 1) {
     servers.at(number);
     await servers.ready();
-    const isNeeded = last === 1 || !scenario.clients.every((client) => /\/(12|21)\//.test(client));
-    run.events.set(`pause-${number}`, () => servers.pause(number, 'stop', isNeeded));
+    const canLeave = last > 1 && scenario.clients.every((client) => /\/(12|21)\//.test(client));
+    run.events.set(`pause-${number}`, () => servers.pause(number, 'stop', 1.25 * run.ttlMs, canLeave));
     // On Redis, a suspended server may mistake the gap for a jump of the nodes' clocks.
     if (!scenario.store.startsWith('redis'))
-      run.events.set(`suspend-${number}`, () => servers.pause(number, 'sleep', isNeeded));
+      run.events.set(`suspend-${number}`, () => servers.pause(number, 'sleep', run.ttlMs / 8, canLeave));
     run.events.set(`restart-${number}`, () => {
       run.allowOutage(RETRY_MS);
       servers.start(number, servers.at(number).maxTtlMs);

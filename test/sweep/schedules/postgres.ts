@@ -100,8 +100,9 @@ export class PostgresBackend implements Backend {
   }
 
   async prepare(servers: Servers): Promise<void> {
-    await this.run.sleep(0);
-    if (!this.setup.isPromoted) return;
+    if (!this.setup.isPromoted) return this.run.sleep(0);
+    // A new server waits for a host until the deadline.
+    this.#standbyFaults = ['slow', 'hold'];
     this.#promote(this.#first.contents);
     servers.at(1);
     await this.run.sleep(RETRY_MS);

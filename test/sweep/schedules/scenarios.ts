@@ -19,7 +19,8 @@ export const STORES = {
   'postgres-deaf': (run, { sql }) => new PostgresBackend(run, sql, { isDeaf: true }),
   'postgres-advisory': (run, { sql }) => new PostgresBackend(run, sql, { isAdvisory: true }),
   'postgres-standby': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true }),
-  'postgres-promoted': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true, isPromoted: true }),
+  'postgres-promoted': (run, { sql }) =>
+    new PostgresBackend(run, sql, { hasStandby: true, isPromoted: true, deadlineMs: 5_000 }),
   'postgres-defaults': (run, { sql }) => new PostgresBackend(run, sql, { deadlineMs: 5_000 }),
   'postgres-standby-defaults': (run, { sql }) => new PostgresBackend(run, sql, { hasStandby: true, deadlineMs: 5_000 }),
   redis: (run, { lua }) => new RedisBackend(run, lua, {}),

@@ -12,6 +12,8 @@ export interface Choice {
   readonly among: RegExp;
   /** Background points do not count. */
   readonly within?: number;
+  /** Selects points by their label. */
+  readonly at?: RegExp;
 }
 
 /** Plays every schedule whose deviations fit these choices in turn, and their beginnings. Returns the most reached. */
@@ -20,7 +22,7 @@ export async function enumerate(play: Play, [choice, ...rest]: readonly Choice[]
   let deepest = run.schedule.size;
   if (choice === undefined) return deepest;
   for (const [at, option] of nextDeviations(run, choice.within)) {
-    if (!choice.among.test(option)) continue;
+    if (!choice.among.test(option) || choice.at?.test(run.points[at]?.label ?? '') === false) continue;
     deepest = Math.max(deepest, await enumerate(play, rest, await deviate(play, run, at, option)));
   }
   return deepest;

@@ -88,14 +88,14 @@ export class Servers {
     for (const listener of server?.onExit ?? []) listener();
   }
 
-  /** Stops a server for longer than a TTL. `isNeeded`: some client cannot move to another server. */
-  pause(number: number, how: 'stop' | 'sleep', isNeeded: boolean): void {
+  /** Freezes a server. `canLeave`: every client also lists another server. */
+  pause(number: number, how: 'stop' | 'sleep', forMs: number, canLeave: boolean): void {
     const { run } = this;
-    const [{ clock }, forMs] = [this.at(number), 1.25 * run.ttlMs];
+    const { clock } = this.at(number);
     if (clock.paused) return;
-    // The move starts so late that it leaves no time for another fault.
-    if (isNeeded || run.schedule.size > 1) run.losses.allow(forMs + run.ttlMs);
-    run.pauses.allow(forMs + run.ttlMs);
+    // The move to that server starts so late that it leaves no time for another fault.
+    if (canLeave && run.schedule.size === 1) run.pauses.allow(forMs + run.ttlMs);
+    else run.allowOutage(forMs);
     clock.pause(how);
     run.world.after(forMs, () => clock.resume());
   }

@@ -17,13 +17,12 @@ const ALL_KINDS = Object.keys(KINDS) as KindName[];
 const SHARED: readonly Store[] = ['postgres', 'redis-together'];
 const BASIC: readonly Store[] = ['embedded', ...SHARED];
 const CHANGING: readonly Store[] = ['postgres-standby', 'redis-together'];
+const DEFAULTS: readonly Store[] = ['postgres-defaults', 'postgres-standby-defaults'];
 
 const ANY_FAULT = /reset|delay|slow|hold|stray|last|flush/;
 const FAULT = /reset|hold|stray|flush/;
 const LOCAL_EVENT = /restart|away|purge|revoke|forget|lower-max-ttl|clock-back|wipe/;
 const EVENT = new RegExp(`${LOCAL_EVENT.source}|reconfigure|promote|failover|return`);
-
-const FREEZE = /pause-|suspend-/;
 
 const SESSION: Cast = ['session/1/brief'];
 const ALONE: readonly Cast[] = [SESSION, ['unary/1/try']];
@@ -111,8 +110,8 @@ export const SWEEPS: readonly Sweep[] = [
     near(1, /failover/),
     near(1, /slow/),
   ),
-  sweep('a slow path to the database', each(['postgres-standby-defaults'], ['lock'], [KEEPER]), near(1, /lag-/)),
-  sweep('a frozen server', each(['embedded', 'postgres'], ['lock'], [['session/12/keep'], ['unary/1/extend']]), FREEZE),
+  sweep('a slow path to the database', each(DEFAULTS, ['lock'], [KEEPER]), { among: /lag-/, at: /has [78]/ }),
+  sweep('a frozen server', each(BASIC, ['lock'], [['session/12/keep'], ['unary/12/keep']]), /pause-1/),
   sweep(
     'a late login, heartbeat or check',
     each(['postgres', 'postgres-advisory'], ['lock'], [['session/1/long']]),
@@ -139,7 +138,7 @@ export const SWEEPS: readonly Sweep[] = [
     'a new server and a late login, beside an old primary',
     each(['postgres-promoted'], ['lock'], [SESSION]),
     near(1, /restart/),
-    near(1, /bg-late/),
+    near(1, /bg-late|bg-stuck/),
   ),
 ];
 
@@ -169,14 +168,10 @@ export const NIGHTLY_SWEEPS: readonly Sweep[] = [
     near(1, /slow/),
     near(30, /revoke|return/),
   ),
-  sweep(
-    'maintenance with the default settings',
-    each(['postgres-defaults', 'postgres-standby-defaults'], ['lock'], [KEEPER]),
-    /lag-|promote|reboot|restart/,
-  ),
+  sweep('maintenance with the default settings', each(DEFAULTS, ['lock'], [KEEPER]), /lag-|promote|reboot|suspend-/),
   sweep(
     'a frozen server or a clock that is ahead, with a waiter',
-    each(['embedded', 'postgres'], ['lock', 'read'], [RIVALS]),
+    each(['embedded', 'postgres'], ['read'], [RIVALS]),
     /pause-|suspend-|clock-ahead/,
   ),
   sweep(
@@ -194,7 +189,7 @@ export const NIGHTLY_SWEEPS: readonly Sweep[] = [
 ];
 
 /** The scenarios from which longer schedules are sampled, with every fault and event. */
-export const SAMPLED = ALL_STORES.filter((store) => !store.endsWith('defaults')).map((store) => ({
+export const SAMPLED = ALL_STORES.filter((store) => !DEFAULTS.includes(store)).map((store) => ({
   store,
   scenarios: each([store], ALL_KINDS, [...PAIRS, ...CROWDS]),
 }));
