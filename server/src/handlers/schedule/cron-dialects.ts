@@ -13,6 +13,8 @@ const MACROS: ReadonlyMap<string, string> = new Map([
 const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 /** A digit that names a weekday, and is neither a step nor the number of a week. */
 const WEEKDAY_DIGIT = /(?<![/#\d])0?\d/g;
+/** A day from Monday to Saturday that starts a step without an end, as in `1/2`. */
+const OPEN_STEP = /(?<=^|,)(0?[1-6]|MON|TUE|WED|THU|FRI|SAT)(?=\/)/gi;
 /** The positions of the day fields, from the end. */
 const [DAY, WEEKDAY] = [-3, -1];
 
@@ -38,11 +40,16 @@ export function explainExpression(fields: readonly string[]): string | undefined
     reasons.push('the weekday 1 is Monday here, but Sunday in Quartz and AWS');
     theirs = fromQuartz(ours);
     ours = ours.with(WEEKDAY, nameWeekdays(weekdays.includes('#') ? weekdays : listWeekdays(weekdays).join(), 0));
+  } else if (stepsOntoSunday(weekdays)) {
+    reasons.push('a step from a weekday goes on to Sunday here, but ends on Saturday in robfig/cron');
+    theirs = ours.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-6'));
+    ours = ours.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-7'));
   }
   if ([day, weekdays].every((field) => !/^[*?]$/.test(field)) && [day, weekdays].some((field) => /^[*?]/.test(field))) {
     reasons.push('a day needs to match only one of the two day fields here, but both in a crontab');
-    if ([day, weekdays].includes('*/1')) theirs = ours.map((field) => (field === '*/1' ? '*' : field));
-    ours = ours.with(DAY, day.replace(/[*?]/, '1-31')).with(WEEKDAY, weekdays.replace(/[*?]/, '0-7'));
+    const hasEveryDay = [day, weekdays].includes('*/1');
+    theirs = hasEveryDay ? ours.map((field) => (field === '*/1' ? '*' : field)) : undefined;
+    ours = ours.with(DAY, day.replace(/[*?]/, '1-31')).with(WEEKDAY, (ours.at(WEEKDAY) ?? '').replace('*', '0-7'));
   }
   if (fields.with(DAY, '').with(WEEKDAY, '').join().includes('?')) {
     const isAws = fields[5] === '*' && (fields[2] === '?') !== (fields[4] === '?');
@@ -67,6 +74,12 @@ function listWeekdays(field: string): readonly (number | string)[] {
   const parse = (item: string): readonly (number | string)[] =>
     CronExpressionParser.parse(`0 0 1 1 ${item}`, { tz: 'UTC' }).fields.dayOfWeek.values;
   return [...new Set([...new Set(field.split(','))].flatMap(parse).map((value) => (value === 7 ? 0 : value)))];
+}
+
+/** Whether the field includes Sunday only because a step without an end reaches 7. */
+function stepsOntoSunday(field: string): boolean {
+  const untilSaturday = field.replace(OPEN_STEP, '$&-6');
+  return untilSaturday !== field && listWeekdays(field).length > listWeekdays(untilSaturday).length;
 }
 
 function nameWeekdays(field: string, sunday: 0 | 1): string {

@@ -151,6 +151,10 @@ describe("the server's ticks of a cron expression", () => {
       '0 0 3 ? * 6#3': ['0 0 3 * * SAT#3', '0 0 3 * * FRI#3'],
       '0 0 3 ? * 6L': ['0 0 3 * * SATL', '0 0 3 * * FRIL'],
       '0 0 3 ? * 0': ['0 0 3 * * SUN'],
+      '0 0 * * 1/2': ['0 0 * * 1-7/2', '0 0 * * 1-6/2'],
+      '0 0 * * 2,mon/3': ['0 0 * * 2,mon-7/3', '0 0 * * 2,mon-6/3'],
+      '0 0 * * 6/1': ['0 0 * * 6-7/1', '0 0 * * 6-6/1'],
+      '0 0 */2 * 1/2': ['0 0 1-31/2 * 1-7/2'],
       '0 3 */1 * 1': ['0 3 1-31/1 * 1', '0 3 * * 1'],
       '0 3 */2 * MON': ['0 3 1-31/2 * MON'],
       '0 3 1-7 * */7': ['0 3 1-7 * 0-7/7'],
@@ -160,7 +164,7 @@ describe("the server's ticks of a cron expression", () => {
       expectEqualTicks(cron, plain[0] as string);
       for (const each of plain) expect(warningOf(each), each).to.equal(undefined);
     }
-    for (const cron of [...EXPRESSIONS, '0 0 3 * * ?', '0 0 3 ? * MON#2', '0 3 */2 * *'])
+    for (const cron of [...EXPRESSIONS, '0 0 3 * * ?', '0 0 3 ? * MON#2', '0 3 */2 * *', '0 0 * * 2/2'])
       expect(warningOf(cron, 'Europe/London'), cron).to.equal(undefined);
   });
 
