@@ -100,7 +100,7 @@ export class PostgresBackend implements Backend {
   }
 
   async prepare(servers: Servers): Promise<void> {
-    if (!this.setup.isPromoted) return this.run.sleep(0);
+    if (!this.setup.isPromoted) return;
     // A new server waits for a host until the deadline.
     this.#standbyFaults = ['slow', 'hold'];
     this.#promote(this.#first.contents);

@@ -220,6 +220,7 @@ export class Run {
     });
     // Outside a promise, the first tick would come before the promises of the first step.
     await Promise.resolve();
+    await new Promise(afterPromises);
     for (let steps = 0; !isDone && this.violation === undefined; steps += 1) {
       if (steps === MAX_STEPS) this.fail('the run does not end');
       this.world.step(Infinity, never);
