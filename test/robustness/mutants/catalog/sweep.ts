@@ -10,6 +10,9 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a changed TTL or clock, and another event': ['postgres-forget', 'greatest-ttl-script'],
   'a new primary or key template, and a late message': ['postgres-late-extension'],
   'a lossy failover while a client is away': ['pause-adoption'],
+  'a connection that ends under a holder': ['postgres-ended-session'],
+  'a clock that jumps ahead and back': ['postgres-corrected-clock'],
+  'a new server and a late login, beside an old primary': ['postgres-new-server'],
   'the procedure replace-most-running': ['replaced-in-use'],
   'the procedure grow-with-used': ['record-unread', 'record-unrelated'],
   'the procedure wrong-addresses': ['record-left-early'],
@@ -19,6 +22,19 @@ const TESTS = ['test/sweep/schedules.test.ts', 'test/sweep/redis-procedures.test
 
 /** The mutants that are listed with no other test. */
 const OWN: readonly Mutant[] = [
+  {
+    id: 'sweep-postgres-slow-extension',
+    title: 'a late extension is not refused before its deadline',
+    edits: [
+      {
+        file: 'server/src/store/postgres/postgres-store.ts',
+        original: 'nowMs + this.options.callDeadlineMs',
+        replacement: 'nowMs + allowanceMs',
+      },
+    ],
+    tests: TESTS,
+    test: 'a slow path to the database',
+  },
   {
     id: 'sweep-extension-from-call',
     title: 'the validity of an extension counts from the call to the store',
