@@ -145,6 +145,8 @@ export const SWEEPS: readonly Sweep[] = [
 /** What is added every night. */
 export const NIGHTLY_SWEEPS: readonly Sweep[] = [
   sweep('mixed clients and one fault', each(BASIC, ['lock'], MIXED), /reset|hold|stray/),
+  sweep('a late poll of a Redis node', each(['redis'], ['lock'], [['session/1/long']]), /bg-/),
+  sweep('a lasting condition on Redis', each(['redis'], ['lock'], [['session/12/long']]), /lag|pause-1/),
   sweep('three faults', each(['embedded', 'postgres'], ['lock'], [SESSION]), FAULT, near(6, FAULT), near(5, FAULT)),
   sweep('two faults, with every kind of lock', each(BASIC, ALL_KINDS, ALONE), FAULT, near(3, FAULT)),
   sweep(

@@ -7,7 +7,7 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a reset and two more faults': ['own-grant-replaced'],
   'two late messages, without notifications': ['postgres-hand-off-replay'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
-  'a changed TTL or clock, and another event': ['postgres-forget', 'greatest-ttl-script'],
+  'a changed TTL or clock, and another event': ['postgres-forget'],
   'a new primary or key template, and a late message': ['postgres-late-extension'],
   'a lossy failover while a client is away': ['pause-adoption'],
   'a connection that ends under a holder': ['postgres-ended-session'],
@@ -15,6 +15,7 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a new server and a late login, beside an old primary': ['postgres-new-server'],
   'the procedure replace-most-running': ['replaced-in-use'],
   'the procedure grow-with-used': ['record-unread', 'record-unrelated'],
+  'the procedure restart-after-a-week': ['greatest-ttl-script'],
   'the procedure wrong-addresses': ['record-left-early'],
 };
 
