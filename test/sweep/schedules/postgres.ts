@@ -66,7 +66,7 @@ export class PostgresBackend implements Backend {
   #setBackMs = 0;
   /** The recorded end of the pause when the clock last jumped ahead. It changes once a server has noticed. */
   #pauseAtJumpMs: number | undefined;
-  /** The servers that have sent no heartbeat since the primary or its clock changed. */
+  /** The servers whose last heartbeat saw another primary, or the clock before its jump. */
   #unaware = new Set<Host>();
   readonly #started = new Set<Host>();
   #standbyFaults: readonly Fault[] = ['slow'];
@@ -241,7 +241,10 @@ export class PostgresBackend implements Backend {
       },
       execute: (call, done) => {
         if (!machine.connections.has(connection)) return;
-        if (machine === this.#primary && call.plan?.startsWith('heartbeat')) this.#noteHeartbeat(server);
+        if (call.plan?.startsWith('heartbeat')) this.#noteHeartbeat(server, machine);
+        // Only a lease that has reached the new primary survives.
+        if (machine !== this.#primary && /^(acquire|adopt|hand_off)/.test(call.plan ?? ''))
+          this.run.losses.allow(DETECTION_MS);
         this.#execute(machine, call, id, done);
       },
       notify: (payloads) =>
@@ -263,10 +266,11 @@ export class PostgresBackend implements Backend {
   }
 
   /** The pause starts again for a server that another fault has delayed. */
-  #noteHeartbeat(server: Host): void {
+  #noteHeartbeat(server: Host, machine: Machine): void {
     const { pauses, schedule, ttlMs } = this.run;
     this.#started.add(server);
-    if (this.#unaware.delete(server) && schedule.size > 1) pauses.allow(FAILOVER_MS + ttlMs);
+    if (machine !== this.#primary) this.#unaware.add(server);
+    else if (this.#unaware.delete(server) && schedule.size > 1) pauses.allow(FAILOVER_MS + ttlMs);
   }
 
   /** Leaves out what a call does not depend on, so that more calls are equal. One without values only reads. */
