@@ -80,7 +80,8 @@ export class PostgresServer {
 
   /** Starts a streaming standby of this server. */
   async startStandby(): Promise<PostgresServer> {
-    const standby = await PostgresServer.#prepare({ settings: this.settings });
+    // The settings already say whether this server flushes.
+    const standby = await PostgresServer.#prepare({ settings: this.settings, durable: true });
     await standby.#program('pg_basebackup', '-R', '-c', 'fast', '-d', this.url());
     await standby.start();
     return standby;
