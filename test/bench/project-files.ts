@@ -3,9 +3,11 @@ import { ROOT } from '../support/project-root.js';
 
 /** The server as it is packaged. The Makefile stages it. */
 export const SERVER_MAIN = join(ROOT, 'build/staged/server/dist/main.js');
+export const BUILT_SERVER = join(ROOT, 'server/dist/main.js');
 export const CLI_MAIN = join(ROOT, 'client/dist/cli/main.js');
 export const GENERATOR_MAIN = join(ROOT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(ROOT, 'test/bench/results/latest.json');
+export const OUTAGES_FILE = join(ROOT, 'test/bench/results/outages.json');
 export const DOCUMENT = join(ROOT, 'docs/internals/benchmark-results.md');
 export const DEVELOPER_DOCUMENT = join(ROOT, 'docs/internals/performance.md');
 export const CAPACITY = join(ROOT, 'docs/internals/capacity.md');

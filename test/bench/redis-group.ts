@@ -1,51 +1,12 @@
-/**
- * `make bench-sentinel`: measures what a failover of a Redis group costs with the default settings, and the group's
- * rate against a single node's. The argument `outage` or `rate` selects one.
- */
-import { randomUUID } from 'node:crypto';
-import { setTimeout as elapsed } from 'node:timers/promises';
+/** `make bench-sentinel`: measures the rate of a Redis group against a single node's. */
 import { type Client, connect } from '@holdfast/client';
 import { Deployment } from '#support/deployment.js';
-import { LockCaller } from '#support/wire/lock-caller.js';
 
-const PROBE_EVERY_MS = 100;
-const FAILOVERS = 3;
 const WORKERS = 64;
 const RATE_RUNS = 9;
 const RATE_RUN_MS = 2_000;
 
 const say = (line: string): boolean => process.stdout.write(`${line}\n`);
-
-/** Repeats `attempt` until it has failed and then succeeded. Returns the seconds between the successes. */
-async function outageOf(attempt: () => Promise<boolean>): Promise<string> {
-  let [succeededMs, hasFailed] = [performance.now(), false];
-  for (; ; await elapsed(PROBE_EVERY_MS)) {
-    if (!(await attempt())) hasFailed = true;
-    else if (hasFailed) return ((performance.now() - succeededMs) / 1_000).toFixed(1);
-    else succeededMs = performance.now();
-  }
-}
-
-async function measureOutage(how: 'planned failover' | 'killed primary'): Promise<void> {
-  const deployment = await new Deployment({ store: 'redis', group: { downAfterMs: 5_000 }, servers: 1 }).start();
-  const { group } = deployment;
-  const caller = new LockCaller(deployment.server().address);
-  const succeeds = async (method: 'Acquire' | 'Extend', lock: object): Promise<boolean> =>
-    (await caller.call(method, lock)).code === undefined;
-  const newLock = () => ({ names: [randomUUID()], key: randomUUID() });
-  const held = newLock();
-  await succeeds('Acquire', held);
-  const outages = Promise.all([
-    outageOf(() => succeeds('Extend', held)),
-    outageOf(() => succeeds('Acquire', newLock())),
-  ]);
-  await elapsed(2_000);
-  await (how === 'planned failover' ? group.failOver() : (await group.primary()).kill());
-  const [extensions, grants] = await outages;
-  say(`${how}: no extensions for ${extensions} s, no grants for ${grants} s`);
-  caller.close();
-  await deployment.stop();
-}
 
 async function rateOf(client: Client): Promise<number> {
   const endMs = performance.now() + RATE_RUN_MS;
@@ -74,10 +35,4 @@ async function measureRate(): Promise<void> {
   await Promise.all([node.stop(), group.stop()]);
 }
 
-const [part] = process.argv.slice(2);
-if (part !== 'rate') {
-  // These mostly wait, so they can share the machine.
-  const ways = ['planned failover', 'killed primary'] as const;
-  await Promise.all(ways.flatMap((how) => Array.from({ length: FAILOVERS }, () => measureOutage(how))));
-}
-if (part !== 'outage') await measureRate();
+await measureRate();

@@ -140,12 +140,12 @@ export class Deployment {
   }
 
   /** Replaces a server that has exited, with the same flags, addresses and data. */
-  async restart(number: number): Promise<void> {
+  async restart(number: number, changes: Pick<ServerConfig, 'program'> = {}): Promise<void> {
     const { address, httpUrl, dataDir } = this.server(number);
     const config = numbered(this.#serverConfigs, number, 'server');
     const http = httpUrl === '' ? [] : ['--http-listen', new URL(httpUrl).host];
     const args = [...(config.args ?? []), '--listen', address, ...http];
-    this.servers[number - 1] = await this.launch({ ...config, args, dataDir });
+    this.servers[number - 1] = await this.launch({ ...config, ...changes, args, dataDir });
     await this.#serving(this.server(number));
   }
 

@@ -71,6 +71,7 @@ export const RELEASES: readonly Release[] = rowsOf(
   execFileSync(join(SCRIPTS, 'selected-releases'), { encoding: 'utf8' }),
 ).map(([version]) => findRelease(version));
 export const PREVIOUS_RELEASE = findRelease(ALL.at(-1)?.version);
+export const RELEASE_BEFORE_PREVIOUS = findRelease(ALL.at(-2)?.version);
 
 export const V0_2 = findRelease('0.2.0');
 export const V0_3 = findRelease('0.3.0');

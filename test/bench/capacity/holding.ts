@@ -46,12 +46,7 @@ export class Holders implements Load {
   readonly #leases: Lease[] = [];
 
   /** Connects `sessions` clients, which share `leases` leases evenly. */
-  static async start(
-    targets: readonly string[],
-    sessions: number,
-    leases: number,
-    prefix = 'orders',
-  ): Promise<Holders> {
+  static async start(targets: readonly string[], sessions: number, leases: number): Promise<Holders> {
     const holders = new Holders();
     const { clients } = holders;
     while (clients.length < sessions) {
@@ -60,7 +55,7 @@ export class Holders implements Load {
     }
     for (let first = 0; first < leases; first += AT_A_TIME.leases) {
       const acquire = (index: number): Promise<Lease> =>
-        (clients[index % sessions] as Client).acquire(`${prefix}/${String(index).padStart(25, '0')}`, {
+        (clients[index % sessions] as Client).acquire(`orders/${String(index).padStart(25, '0')}`, {
           waitMs: 120_000,
         });
       const count = Math.min(AT_A_TIME.leases, leases - first);

@@ -12,9 +12,7 @@ import {
   EMBEDDED,
   EMBEDDED_DEFERRING,
   POSTGRES,
-  POSTGRES_REPLICAS,
   REDIS,
-  REDIS_REPLICAS,
   UNARY_HTTP,
   UNARY_POSTGRES,
 } from '../rows/contestants.js';
@@ -22,7 +20,6 @@ import { readSettings } from '../settings.js';
 import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
 import { Holders, measureHolding, measureListing, startGoHolders, type Usage } from './holding.js';
-import { measureRecovery } from './recovery.js';
 import { measureSchedules } from './schedules.js';
 
 const LEASES = countFrom('LEASES', 100_000);
@@ -61,14 +58,6 @@ const TABLES: Readonly<Record<string, Table>> = {
     measure: async (testbed, target) => {
       const seconds = await measureSchedules(testbed, target, SCHEDULES);
       return [numberText(SCHEDULES), ...seconds.map((each) => each.toFixed(1))];
-    },
-  },
-  recovery: {
-    head: ['Served again after s', 'Lost'],
-    contestants: [EMBEDDED, EMBEDDED_DEFERRING, POSTGRES_REPLICAS, REDIS_REPLICAS],
-    measure: async (testbed, target) => {
-      const { servedMs, lost } = await measureRecovery(testbed, target);
-      return [(servedMs / 1_000).toFixed(1), numberText(lost)];
     },
   },
 };

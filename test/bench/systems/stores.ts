@@ -1,6 +1,7 @@
 import { installGuard, installRecords } from '@holdfast/client/postgres';
 import pg from 'pg';
 import { eventually } from '../../support/deadline.js';
+import type { PostgresServer } from '../../support/postgres/postgres-server.js';
 import type { System, Testbed } from './testbed.js';
 
 /** Apart from the connection limit, these restore defaults that the test helper overrides. */
@@ -39,9 +40,14 @@ export const postgres: System = async (testbed) => {
 /** PostgreSQL whose commits wait until a standby has flushed them too. The target is the primary's URL. */
 export const postgresWithStandby: System = async (testbed) => {
   const { postgres: primary } = await testbed.startStore({ store: 'postgres', postgres: DURABLE });
-  const standby = await primary.startStandby();
+  const standby = await startSynchronousStandby(primary);
   testbed.onStop(() => standby.stop());
   testbed.stores = () => [...primary.pids, ...standby.pids];
+  return primary.url();
+};
+
+export async function startSynchronousStandby(primary: PostgresServer): Promise<PostgresServer> {
+  const standby = await primary.startStandby();
   const client = await primary.client();
   try {
     await client.query(`alter system set synchronous_standby_names = '*'`);
@@ -51,8 +57,8 @@ export const postgresWithStandby: System = async (testbed) => {
   } finally {
     await client.end();
   }
-  return primary.url();
-};
+  return standby;
+}
 
 /** PostgreSQL with an application's accounts, and both kinds of idempotency table. */
 export const applicationDatabase: System = async (testbed) => {

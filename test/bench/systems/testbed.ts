@@ -1,4 +1,5 @@
-import { Deployment, type DeploymentConfig } from '../../support/deployment.js';
+import { setTimeout as elapsed } from 'node:timers/promises';
+import { Deployment, type DeploymentConfig, numbered } from '../../support/deployment.js';
 import { onSlowDisk } from '../../support/slow-disk.js';
 import { dataDirectory, removeDirectory, spawnServer, stopped } from './children.js';
 
@@ -13,8 +14,7 @@ export class Testbed {
   stores: () => readonly number[] = () => [];
   /** Returns the size of the stored data: on Redis, of one node. */
   storeBytes: () => Promise<number> = async () => 0;
-  /** Kills the first server with SIGKILL. Returns a function that starts it again. */
-  killFirstServer: () => Promise<() => Promise<unknown>> = () => Promise.reject(new Error('no server was started'));
+  readonly #restarts: ((downMs: number) => Promise<unknown>)[] = [];
   readonly #cleanups: (() => unknown)[] = [];
 
   /** @param flushDelayMs The delay to add to every flush of a lock server. */
@@ -36,14 +36,19 @@ export class Testbed {
       const server = spawnServer(program, rest, ready, { ...Object.fromEntries(inherited), ...env });
       this.servers[index] = server.child.pid;
       this.onStop(() => stopped(server.child));
-      if (index > 0) return server.ready;
-      this.killFirstServer = async () => {
-        await server.child.kill();
-        return start;
+      this.#restarts[index] = async (downMs) => {
+        await stopped(server.child);
+        await elapsed(downMs);
+        return start();
       };
       return server.ready;
     };
     return start();
+  }
+
+  /** Stops a lock server, and starts it again after `downMs`. */
+  async restartServer(index: number, downMs: number): Promise<void> {
+    await numbered(this.#restarts, index + 1, 'server')(downMs);
   }
 
   async newDirectory(): Promise<string> {

@@ -1,0 +1,104 @@
+import { connect } from '@holdfast/client';
+import type { DeploymentConfig } from '../../support/deployment.js';
+import { PREVIOUS_RELEASE, RELEASE_BEFORE_PREVIOUS } from '../../support/releases.js';
+import { BUILT_SERVER } from '../project-files.js';
+import { DURABLE } from '../systems/stores.js';
+import type { Testbed } from '../systems/testbed.js';
+import { restartEtcd } from './etcd.js';
+import * as events from './events.js';
+import { type Acquire, type Locker, measureOutage, type Outage } from './load.js';
+
+/** One run: a store, an event and a version. */
+export interface Cell {
+  readonly row: string;
+  readonly version: string;
+  measure(testbed: Testbed): Promise<Outage>;
+}
+
+/** A deploy replaces the servers of `predecessor`. */
+const BUILDS = [
+  { version: 'current', program: BUILT_SERVER, predecessor: PREVIOUS_RELEASE, connect },
+  {
+    version: PREVIOUS_RELEASE.version,
+    program: PREVIOUS_RELEASE.program,
+    predecessor: RELEASE_BEFORE_PREVIOUS,
+    connect: PREVIOUS_RELEASE.client().connect,
+  },
+];
+
+const POSTGRES: DeploymentConfig = { store: 'postgres', postgres: DURABLE };
+const SERVER_EVENTS = { deploy: events.deploy, 'killed server': events.killServer };
+
+export const CELLS: readonly Cell[] = [
+  cells('Embedded', { store: 'embedded' }, { ...SERVER_EVENTS, 'slow store': events.slowDisk }),
+  cells(
+    'Embedded, --defer-flush',
+    { store: 'embedded', args: ['--defer-flush'] },
+    { 'killed server': events.killServer },
+  ),
+  cells('PostgreSQL', POSTGRES, {
+    ...SERVER_EVENTS,
+    restart: events.restartPostgres,
+    'slow store': events.slowNetwork,
+    'planned failover': events.failOverPostgres,
+  }),
+  cells(
+    'PostgreSQL, lossless',
+    { ...POSTGRES, args: ['--postgres-lossless-failover'] },
+    { 'planned failover': events.failOverPostgres },
+  ),
+  cells(
+    'Redis',
+    { store: 'redis' },
+    { ...SERVER_EVENTS, 'rolling restart': events.restartRedis, 'slow store': events.slowNetwork },
+  ),
+  cells(
+    'Sentinel',
+    { store: 'redis', group: {} },
+    {
+      ...SERVER_EVENTS,
+      'rolling restart': events.restartRedis,
+      'planned failover': events.failOverGroup,
+      'killed primary': events.killPrimary,
+    },
+  ),
+  cells('Sentinel', { store: 'redis', group: { isRelayed: true } }, { 'slow store': events.slowNetwork }),
+  { row: 'etcd: rolling restart', version: 'current', measure: restartEtcd },
+].flat();
+
+function cells(store: string, config: DeploymentConfig, named: Readonly<Record<string, events.Event>>): Cell[] {
+  return Object.entries(named).flatMap(([name, prepare]) =>
+    BUILDS.map((build) => ({
+      row: `${store}: ${name}`,
+      version: build.version,
+      measure: async (testbed) => {
+        const deployment = await testbed.startStore(config);
+        const event = await prepare(deployment, build.program);
+        const { program } = prepare === events.deploy ? build.predecessor : build;
+        await deployment.addServer({ program });
+        if (config.store !== 'embedded') await deployment.addServer({ program });
+        const first = await startClient(testbed, build.connect, deployment.addresses);
+        const second = await startClient(testbed, build.connect, [...deployment.addresses].reverse());
+        return measureOutage(first, second, event);
+      },
+    })),
+  );
+}
+
+async function startClient(testbed: Testbed, open: typeof connect, addresses: readonly string[]): Promise<Locker> {
+  const client = await open(addresses, { preferFirst: true });
+  testbed.onStop(() => client.close());
+  function inMode(mode: 'exclusive' | 'shared'): Acquire {
+    return async (name, signal) => {
+      const lease = await client.acquire(name, { mode, ...(signal && { signal }) });
+      // Reading the signal now prevents the warning about an unnoticed loss.
+      const { signal: lost } = lease;
+      return async () => {
+        const isKept = !lost.aborted;
+        void lease.release();
+        return isKept;
+      };
+    };
+  }
+  return { exclusive: inMode('exclusive'), shared: inMode('shared') };
+}

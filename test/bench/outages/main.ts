@@ -1,0 +1,72 @@
+/** `make bench-outages`: measures the cells that `OUTAGES` matches, and merges each into the published table. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { loadavg } from 'node:os';
+import { setTimeout as elapsed } from 'node:timers/promises';
+import { commitText, machineText } from '../../support/machine.js';
+import { PREVIOUS_RELEASE } from '../../support/releases.js';
+import { times } from '../generator/driver.js';
+import { DOCUMENT, OUTAGES_FILE } from '../project-files.js';
+import { withSection, wrapped } from '../report/publish.js';
+import { markdownTable } from '../report/tables.js';
+import { cleanUpOnExit } from '../systems/children.js';
+import { Testbed } from '../systems/testbed.js';
+import { CELLS, type Cell } from './cells.js';
+import { LEASE_KINDS, type Outage } from './load.js';
+
+/** A cell mostly waits, so several can share the machine if they do not start together. */
+const AT_A_TIME = 3;
+const STAGGER_MS = 20_000;
+
+type Result = Outage & { readonly machine: string; readonly load: number };
+
+const nameOf = ({ row, version }: Cell): string => `${row}, ${version}`;
+
+function figures({ gapMs, leases }: Outage): readonly string[] {
+  const shares = LEASE_KINDS.map((kind) => leases[kind]).map((count) =>
+    count === undefined ? '–' : String(Math.floor((100 * count.kept) / count.all)),
+  );
+  return [(gapMs / 1_000).toFixed(1), ...shares];
+}
+
+function publish(name: string, result: Result): void {
+  const saved: Record<string, Result> = existsSync(OUTAGES_FILE) ? JSON.parse(readFileSync(OUTAGES_FILE, 'utf8')) : {};
+  saved[name] = result;
+  const entries = CELLS.map(nameOf).flatMap((key) => (saved[key] ? [`  "${key}": ${JSON.stringify(saved[key])}`] : []));
+  writeFileSync(OUTAGES_FILE, `{\n${entries.join(',\n')}\n}\n`);
+
+  const head = ['No grant, s', 'Uncontended kept, %', 'Contended kept, %', 'Readers kept, %'];
+  const lines = [...new Set(CELLS.map(({ row }) => row))].map((row) => {
+    const [current, previous] = [saved[`${row}, current`], saved[`${row}, ${PREVIOUS_RELEASE.version}`]];
+    const text = (_: string, column: number): string =>
+      `${current ? figures(current)[column] : '–'}${previous ? ` (${figures(previous)[column]})` : ''}`;
+    return [row, ...head.map(text)];
+  });
+  const all = Object.values(saved);
+  const origin =
+    `The figures in parentheses are those of ${PREVIOUS_RELEASE.version}. Measured with ` +
+    `${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
+    `${Math.max(...all.map(({ load }) => load))}.`;
+  const section = `${markdownTable(['', ...head], lines)}\n\n${wrapped(origin)}`;
+  writeFileSync(DOCUMENT, withSection(readFileSync(DOCUMENT, 'utf8'), 'outages', section, 'make bench-outages'));
+}
+
+cleanUpOnExit();
+const queue = CELLS.filter((cell) => new RegExp(process.env['OUTAGES'] ?? '').test(nameOf(cell)));
+if (queue.length === 0) throw new Error(`nothing to measure: OUTAGES matches none of\n${CELLS.map(nameOf).join('\n')}`);
+const setup = { date: new Date().toISOString().slice(0, 10), commit: commitText(), machine: machineText() };
+await times(AT_A_TIME, async (lane) => {
+  await elapsed(lane * STAGGER_MS);
+  for (let cell = queue.shift(); cell !== undefined; cell = queue.shift()) {
+    const testbed = new Testbed();
+    try {
+      const outage = await cell.measure(testbed);
+      process.stdout.write(`${nameOf(cell)}: ${JSON.stringify(outage)}\n`);
+      publish(nameOf(cell), { ...outage, ...setup, load: Math.ceil(loadavg()[0] ?? 0) });
+    } catch (error) {
+      process.stderr.write(`${nameOf(cell)} failed: ${error}\n`);
+      process.exitCode = 1;
+    }
+    await testbed.stop();
+  }
+});
+process.exit();
