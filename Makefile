@@ -26,7 +26,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload test-upgrades queue lint-python lint-go
-.PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-sentinel capacity demo payments pack dist release clean
+.PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-outages bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -188,8 +188,13 @@ bench: $(INSTALLED) ### run the benchmarks on the Node.js of the image; needs mi
 	@scripts/packaging/stage build/staged && $(BIN)/tsc -b test
 	@tools=$$(scripts/tools/conda-tools node) && PATH=$$tools:$$PATH npm run --silent bench -w test -- $(ARGS)
 
-bench-sentinel: tools build ### measure the outage of a Redis failover, and a group's rate; ARGS=outage or rate selects one
-	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts $(ARGS)
+bench-outages: tools build ### measure what deploys, restarts and failovers cost; OUTAGES='^Redis' selects rows
+	@[ -x .tools/bench/usr/bin/etcd ] || scripts/tools/unpack-debian .tools/bench etcd-server
+	@scripts/releases/build-releases 2 && $(BIN)/tsc -b test
+	@node test/dist/bench/outages/main.js
+
+bench-sentinel: tools build ### measure the rate of a Redis group against that of one node
+	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one
 	@scripts/packaging/stage build/staged && $(BIN)/tsc -b test

@@ -47,7 +47,11 @@ async function connect(testbed: Testbed, members: readonly string[], firstMember
     // A call whose answer was lost may have taken the lock.
     while (!(await when(free, { request_put: { key, value, lease: ID } })) && !(await when(own)))
       await elapsed(POLL_MS, undefined, { signal });
-    return () => when(own).finally(() => when(own, { request_delete_range: { key } }));
+    return async () => {
+      const isKept = await when(own);
+      await when(own, { request_delete_range: { key } });
+      return isKept;
+    };
   };
   return { exclusive };
 }
