@@ -27,7 +27,8 @@ export const PAUSES: Subject<PauseCall> = {
   tables: ['leases', 'shares', 'servers', 'token_bound'],
   states: {
     running: ending(1),
-    'too long': ending(20),
+    // The first caller is registered, so only the pause gives it a reason to write.
+    'too long': `${ending(20)} insert into holdfast.servers values ('0', ${HOUR_MS}, 'rows', now());`,
     'bound by a token': `${ending(20)} insert into holdfast.token_bound values (true, now() + interval '15 h');`,
     'over for two servers': `${ending(-9)} insert into holdfast.servers values ('other', ${CEILING_MS}, 'rows', now());`,
     'over with a long lease': ending(-9) + row('c', '1'.repeat(32), 2),

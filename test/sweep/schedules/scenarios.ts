@@ -40,15 +40,16 @@ export const KINDS = {
 /**
  * `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. `keep` works and renews the
  * lease, and `cycle` works under one lease after another, both until a TTL after the last deviation and its pause.
- * `pass` hands a lock handle off and restores it at once, and `pass-late` restores it after its expiry.
+ * `pass` hands a lock handle off and restores it at once, and `pass-late` restores it after its expiry. `rest` lasts
+ * until a brief holder has begun to release.
  */
-export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle' | 'pass' | 'pass-late';
+export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle' | 'pass' | 'pass-late' | 'rest';
 
 /** What a client does with the lock, which it releases at the end. */
 export const PLANS = {
   brief: ['acquire'],
   try: ['try'],
-  retry: ['try', 'try'],
+  later: ['rest', 'acquire'],
   idle: ['try', 'work', 'work', 'work', 'work'],
   twice: ['acquire', 'release', 'acquire'],
   extend: ['acquire', 'extend'],

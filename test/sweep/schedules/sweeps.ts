@@ -43,7 +43,7 @@ const MIXED: readonly Cast[] = [
   ['unary/12/relay/short-reader', 'session/2/extend/reader', 'session/1/brief'],
   ['unary/balancer/stale/short', 'session/2/early'],
 ];
-const QUEUE_AND_TRY: Cast = ['unary/balancer/brief', 'session/1/brief', 'session/2/retry'];
+const LATECOMERS: Cast = ['unary/balancer/brief', 'session/2/later', 'session/1/later'];
 
 function each(stores: readonly Store[], kinds: readonly KindName[], casts: readonly Cast[]): readonly Scenario[] {
   const all = stores.flatMap((store) => kinds.flatMap((kind) => casts.map((clients) => ({ store, kind, clients }))));
@@ -65,7 +65,11 @@ export const SWEEPS: readonly Sweep[] = [
   sweep('one fault in the advisory scope', each(['postgres-advisory'], ALL_KINDS, ALONE), ANY_FAULT),
   sweep('mixed clients', each(BASIC, ['lock', 'names'], MIXED)),
   sweep('a late message, with a session that extends', each(BASIC, ['lock'], [['session/1/extend']]), /slow/),
-  sweep('a reset, with a waiter and a client that tries', each(['redis-together'], ['lock'], [QUEUE_AND_TRY]), /reset/),
+  sweep(
+    'a reset, with clients that arrive during a release',
+    each(['redis-together'], ['lock'], [LATECOMERS]),
+    /reset/,
+  ),
   sweep('one fault, with a waiter', each(BASIC, ['lock'], PAIRS), FAULT),
   sweep(
     'a reset and two more faults',
@@ -144,7 +148,7 @@ export const SWEEPS: readonly Sweep[] = [
 
 /** What is added every night. */
 export const NIGHTLY_SWEEPS: readonly Sweep[] = [
-  sweep('mixed clients and one fault', each(BASIC, ['lock'], MIXED), /reset|hold|stray/),
+  sweep('mixed clients and a stray request', each(BASIC, ['lock'], MIXED), /stray/),
   sweep('a late poll of a Redis node', each(['redis'], ['lock'], [['session/1/long']]), /bg-/),
   sweep('a lasting condition on Redis', each(['redis'], ['lock'], [['session/12/long']]), /lag|pause-1/),
   sweep('three faults', each(['embedded', 'postgres'], ['lock'], [SESSION]), FAULT, near(6, FAULT), near(5, FAULT)),

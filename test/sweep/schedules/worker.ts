@@ -36,10 +36,11 @@ export class Worker {
   async take(step: Step): Promise<void> {
     const { run } = this;
     const lease = this.#lease;
+    if (step === 'rest') return run.sleep(USE_MS + 10);
     if (step === 'release') return this.#release();
     if (step === 'keep' || step === 'cycle') return this.#repeat(step);
     if (step === 'acquire') await this.#wait();
-    else if (step === 'try' && lease === undefined) this.#use(await this.acquire(this.kind, 0));
+    else if (step === 'try') this.#use(await this.acquire(this.kind, 0));
     else if (lease === undefined || lease.remainingMs() <= 0) return;
     else if (step === 'extend') await lease.extend();
     else if (step.startsWith('pass')) await this.#pass(lease, step === 'pass-late');

@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.js';
 /** For each sweep of schedules, the mutants that it must find, although it has no scenario for them. */
 const FOUND: Readonly<Record<string, readonly string[]>> = {
   'one fault in the advisory scope': ['advisory-undo-hash'],
-  'a reset, with a waiter and a client that tries': ['hand-off-owner-script'],
+  'a reset, with clients that arrive during a release': ['hand-off-owner-script'],
   'a reset and two more faults': ['own-grant-replaced'],
   'two late messages, without notifications': ['postgres-hand-off-replay'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
