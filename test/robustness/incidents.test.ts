@@ -17,10 +17,13 @@ describe('incident response', function () {
   for (const name of NAMES) {
     const incident = INCIDENTS.find((each) => each.name === name);
     if (incident === undefined) throw new RangeError(`unknown incident: ${name}`);
-    it(`one command names the cause of ${incident.name}, and its alert fires`, async () => {
-      const { alerts, output } = await staged(incident, (_scene, observe) => observe());
-      if (incident.alert !== undefined) expect(alerts).to.include(incident.alert);
-      expect(output).to.match(incident.cause);
+    it(`one command names the cause of ${incident.name}, its alert fires, and any repair ends it`, async () => {
+      await staged(incident, async (_scene, observe, repair) => {
+        const { alerts, output } = await observe();
+        if (incident.alert !== undefined) expect(alerts).to.include(incident.alert);
+        expect(output).to.match(incident.cause);
+        return repair?.(output);
+      });
     });
   }
 });

@@ -1,6 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { statSync } from 'node:fs';
+import { copyFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client, Lease } from '@holdfast/client';
 import pg from 'pg';
@@ -53,6 +53,10 @@ async function until(what: string, scene: Scene, metric: RegExp): Promise<void> 
   await eventually(PATIENCE_MS, what, async () => metric.test(await scene.metrics()) || undefined);
 }
 
+async function untilVoting(scene: Scene, node: string): Promise<void> {
+  await until(`the vote of ${node}`, scene, new RegExp(`node="${node}",state="admitted"\\} 1`));
+}
+
 export const INCIDENTS: readonly Incident[] = [
   {
     name: 'node-down',
@@ -60,12 +64,17 @@ export const INCIDENTS: readonly Incident[] = [
     alert: 'HoldfastQuorumAtRisk',
     command: NODES,
     cause: /redis-3 .*unavailable/,
-    remedy: 'Start the node, or replace it: holdfast admin replace redis-3.',
+    remedy: 'Start the node.',
     async stage(scene) {
       const deployment = await scene.beginWithNodes();
       await deployment.redis(3).kill();
       deployment.nodeProxy(1, 3).cut(true);
       await until('word of the node', scene, /node="redis-3",state="unavailable"\} 1/);
+      return async () => {
+        await deployment.redis(3).restart();
+        deployment.nodeProxy(1, 3).heal();
+        await untilVoting(scene, 'redis-3');
+      };
     },
   },
   {
@@ -79,6 +88,7 @@ export const INCIDENTS: readonly Incident[] = [
       const deployment = await scene.beginWithNodes();
       await deployment.redis(2).client.flushall();
       await until('word of the node', scene, /node="redis-2",state="quarantined"\} 1/);
+      return () => untilVoting(scene, 'redis-2');
     },
   },
   {
@@ -90,10 +100,14 @@ export const INCIDENTS: readonly Incident[] = [
     remedy: 'Run the revoke command that explain prints, and look at what the invoicer is doing.',
     async stage(scene) {
       await scene.begin(['--long-held', '1s']);
-      const lease = await (await scene.client('invoicer')).acquire(NAME, { ttlMs: 2_000 });
+      const lease = await (await scene.client('invoicer')).acquire(NAME, { ttlMs: 20_000 });
       scene.finally(() => lease.release());
       requestUntilTimeout(scene, await scene.client('web-1'));
       await until('a lease held for too long', scene, /^holdfast_leases_long_held 1$/m);
+      return async (output) => {
+        await scene.revokeAsShown(output);
+        await scene.untilGranted(NAME);
+      };
     },
   },
   {
@@ -109,6 +123,11 @@ export const INCIDENTS: readonly Incident[] = [
       await scene.beginWithNodes({ redisEnv: (number) => (number === 1 ? clock.env : {}) });
       clock.shiftBy(5_000);
       await until('word of the clock', scene, /clock_offset_seconds\{node="redis-1"\} [4-9]/);
+      return async () => {
+        clock.shiftBy(0);
+        await until('the right time', scene, /clock_offset_seconds\{node="redis-1"\} -?0/);
+        await untilVoting(scene, 'redis-1');
+      };
     },
   },
   {
@@ -133,6 +152,10 @@ export const INCIDENTS: readonly Incident[] = [
         const now = Number(/store_call_seconds_count\{verb="acquire"\} (\d+)/.exec(await scene.metrics())?.[1]);
         return now > before + 1 || undefined;
       });
+      return async () => {
+        proxy.heal();
+        await scene.untilNotReported(/ms to answer/);
+      };
     },
   },
   {
@@ -163,6 +186,12 @@ export const INCIDENTS: readonly Incident[] = [
       scene.finally(() => authority.remove());
       const { cert, key } = authority.issue('server', { validFrom: '20200101000000Z' });
       await scene.begin(['--tls-cert', cert, '--tls-key', key], authority.file);
+      return async () => {
+        const renewed = authority.issue('server', { days: 90 });
+        copyFileSync(renewed.cert, cert);
+        copyFileSync(renewed.key, key);
+        await scene.untilNotReported(/--tls-cert/);
+      };
     },
   },
   {
@@ -184,6 +213,10 @@ export const INCIDENTS: readonly Incident[] = [
       for (let number = 0; number < size / 100; number += 1)
         void client.acquire(`orders/${number}`).catch(() => undefined);
       await scene.server.ended;
+      return async () => {
+        await scene.begin(['--data-dir', scene.server.dataDir]);
+        await scene.untilGranted('stock/7');
+      };
     },
   },
   {
@@ -200,17 +233,22 @@ export const INCIDENTS: readonly Incident[] = [
         ['stock/7', NAME],
       ] as const;
       const clients = [await scene.client('invoicer'), await scene.client('packer')] as const;
-      let holding = 0;
+      let [holding, finished] = [0, 0];
       for (const [index, [first, second]] of wants.entries()) {
         const client = clients[index] ?? clients[0];
-        const both = client.using(first, async () => {
+        const both = client.using(first, { ttlMs: 20_000 }, async () => {
           holding += 1;
           await eventually(PATIENCE_MS, 'both jobs', () => holding === 2 || undefined);
           await client.acquire(second, { waitMs: 3_600_000 });
+          finished += 1;
         });
         both.catch(() => undefined);
       }
       await until('a suspected deadlock', scene, /^holdfast_deadlocks_suspected_total [1-9]/m);
+      return async () => {
+        await scene.holdfast('revoke', NAME);
+        await eventually(PATIENCE_MS, 'the other job', () => finished > 0 || undefined);
+      };
     },
   },
   {
@@ -250,6 +288,11 @@ export const INCIDENTS: readonly Incident[] = [
       await psql.query('select from holdfast.leases where name = $1 for update', [NAME]);
       requestUntilTimeout(scene, client);
       await until('waits in vain', scene, /outcome="wait_expired"\} ([4-9]|\d\d)/);
+      return async (output) => {
+        const admin = await deployment.postgres.client();
+        await admin.query(/select pg_terminate_backend\(\d+\)/.exec(output)?.[0] ?? '').finally(() => admin.end());
+        await scene.untilGranted(NAME);
+      };
     },
   },
   {
@@ -275,9 +318,13 @@ export const INCIDENTS: readonly Incident[] = [
     remedy: 'holdfast sessions shows who opens them. Share one client per process, or raise --max-sessions.',
     async stage(scene) {
       await scene.begin(['--max-sessions', '3']);
-      for (let count = 0; count < 3; count += 1) await scene.client('leaky');
+      const clients = await Promise.all([1, 2, 3].map(() => scene.client('leaky')));
       const { stderr } = await runHoldfast(['run', NAME, '--', 'true'], { env: scene.environment });
       if (!/too many sessions.*holdfast doctor/.test(stderr) || stderr.includes('no server')) throw new Error(stderr);
+      return async () => {
+        await Promise.all(clients.map((client) => client.close()));
+        await scene.untilGranted(NAME);
+      };
     },
   },
   {
@@ -311,6 +358,29 @@ export const INCIDENTS: readonly Incident[] = [
         'word of the outage',
         async () => /^holdfast_store_available 0$/m.test(await scene.metrics()) || undefined,
       );
+      return async () => {
+        await deployment.redis(2).client.config('SET', 'maxmemory', '100mb');
+        await untilVoting(scene, 'redis-2');
+        await scene.untilGranted(NAME);
+      };
+    },
+  },
+  {
+    name: 'changed-password',
+    report: 'Somebody has “secured” the Redis nodes. Locks still work.',
+    alert: undefined,
+    command: ['doctor'],
+    cause:
+      /^error +redis-1, redis-2, redis-3: .*password.*until the server has to reconnect\n.*the same user name and password\n(?!error)/,
+    remedy: 'Give the servers the password, or take it back, before any server reconnects.',
+    async stage(scene) {
+      const { redises } = await scene.beginWithNodes();
+      for (const { client } of redises) await client.config('SET', 'requirepass', 'secret');
+      await scene.untilGranted(NAME);
+      return async () => {
+        for (const { client } of redises) await client.config('SET', 'requirepass', '');
+        await scene.untilNotReported(/password/);
+      };
     },
   },
   {
@@ -322,8 +392,12 @@ export const INCIDENTS: readonly Incident[] = [
     remedy: 'Stop one server: each has an embedded store of its own. Replicas need PostgreSQL or Redis.',
     async stage(scene) {
       await scene.begin();
-      await scene.addServer();
+      const other = await scene.addServer();
       for (const address of scene.addresses) await (await scene.client('invoicer', address)).acquire(NAME);
+      return async () => {
+        await other.kill();
+        await scene.untilNotReported(/do not list each other/);
+      };
     },
   },
   {
@@ -336,8 +410,13 @@ export const INCIDENTS: readonly Incident[] = [
     async stage(scene) {
       const deployment = await scene.startPostgres();
       await scene.begin(deployment.flags());
-      await scene.addServer([...deployment.flags(), '--max-ttl', '10m']);
+      const other = await scene.addServer([...deployment.flags(), '--max-ttl', '10m']);
       await until('word of the other server', scene, /^holdfast_servers_known 2$/m);
+      return async () => {
+        await other.stop();
+        await scene.addServer(deployment.flags());
+        await scene.untilNotReported(/differs between servers/);
+      };
     },
   },
   {
@@ -352,6 +431,7 @@ export const INCIDENTS: readonly Incident[] = [
       await (await scene.client('trainer')).acquire({ name: 'gpus', of: 8 });
       const client = await scene.client('renderer');
       for (let count = 0; count < 5; count += 1) await client.acquire({ name: 'gpus', of: 4 }).catch(() => undefined);
+      return () => client.acquire({ name: 'gpus', of: 8 });
     },
   },
   {
@@ -363,12 +443,16 @@ export const INCIDENTS: readonly Incident[] = [
     remedy: 'End the notebook’s lease, or let the trainer ask for fewer permits or wait for less time.',
     async stage(scene) {
       await scene.begin();
-      await (await scene.client('notebook')).acquire({ name: 'gpus', of: 8 });
+      const lease = await (await scene.client('notebook')).acquire({ name: 'gpus', of: 8 });
       for (const [index, permits] of [8, 1].entries()) {
         const client = await scene.client(index === 0 ? 'trainer' : 'renderer');
         client.acquire({ name: 'gpus', permits, of: 8 }, { waitMs: 3_600_000 }).catch(() => undefined);
         await until('a waiter', scene, new RegExp(`^holdfast_waiters ${index + 1}$`, 'm'));
       }
+      return async () => {
+        await lease.release();
+        await until('the grant to the trainer', scene, /^holdfast_waiters 1$/m);
+      };
     },
   },
   {
@@ -383,6 +467,10 @@ export const INCIDENTS: readonly Incident[] = [
       const client = await scene.client('checkout');
       const timeOut = (): Promise<never> => Promise.reject(new Error('the provider did not answer'));
       for (let count = 0; count < 2; count += 1) await client.once('payments/7f3a', {}, timeOut).catch(() => undefined);
+      return async () => {
+        await scene.holdfast('intents', 'settle', 'payments/7f3a', '--not-done');
+        await client.once('payments/7f3a', {}, async () => 'paid');
+      };
     },
   },
   {
@@ -395,9 +483,17 @@ export const INCIDENTS: readonly Incident[] = [
     async stage(scene) {
       await scene.begin(['--long-held', '1s', '--long-held-except', 'report/tick/']);
       const client = await scene.client('scheduler-1');
-      const hang = (lease: Lease): Promise<unknown> => once(lease.signal, 'abort');
-      client.runScheduled('report', { everyMs: 1_000, ttlMs: 2_000 }, hang).catch(() => undefined);
+      let runs = 0;
+      const hang = (lease: Lease): Promise<unknown> => {
+        runs += 1;
+        return once(lease.signal, 'abort');
+      };
+      client.schedule('report', { everyMs: 1_000, ttlMs: 20_000 }, hang).catch(() => undefined);
       await until('a lease held for too long', scene, /^holdfast_leases_long_held 1$/m);
+      return async (output) => {
+        await scene.revokeAsShown(output);
+        await eventually(PATIENCE_MS, 'the next run', () => runs > 1 || undefined);
+      };
     },
   },
   {
@@ -413,13 +509,14 @@ export const INCIDENTS: readonly Incident[] = [
       await runServer({ args: ['migrate', '--postgres-url', primary.url()] });
       const standby = deployment.own(await primary.startStandby());
       const url = `postgres://postgres@127.0.0.1:${primary.port},127.0.0.1:${standby.port}/postgres`;
-      await scene.begin([...postgresFlags(url), '--postgres-lossless-failover']);
+      await scene.begin([...postgresFlags(url), '--postgres-lossless-failover', '--max-ttl', '30s']);
       await standby.halt();
       await (await scene.client('web-1')).acquire(NAME);
       await primary.halt();
       await standby.start();
       await standby.promote();
       await until('word of the loss', scene, /^holdfast_postgres_commit_losses_total 1$/m);
+      return () => scene.untilGranted('stock/7');
     },
   },
   ...TIMEOUT_INCIDENTS,

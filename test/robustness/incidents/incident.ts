@@ -1,5 +1,8 @@
 import type { Scene } from './scene.js';
 
+/** Follows the remedy, given the output that showed the cause. Resolves once the incident is seen to be over. */
+export type Repair = (output: string) => Promise<unknown>;
+
 /** An incident for on-call practice. */
 export interface Incident {
   readonly name: string;
@@ -12,5 +15,6 @@ export interface Incident {
   /** Matches the cause in that output. */
   readonly cause: RegExp;
   readonly remedy: string;
-  stage(scene: Scene): Promise<void>;
+  /** Resolves to no repair if the remedy is to wait for a TTL, or lies in the application. */
+  stage(scene: Scene): Promise<Repair> | Promise<void>;
 }

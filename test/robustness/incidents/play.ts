@@ -1,6 +1,6 @@
 import { firingAlerts } from '#support/firing-alerts.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import type { Incident } from './incident.js';
+import type { Incident, Repair } from './incident.js';
 import { Scene } from './scene.js';
 
 /** The observable signs of an incident. */
@@ -13,16 +13,16 @@ export interface Symptoms {
 /** Stages an incident; `observe` may be called while it lasts. */
 export async function staged<T>(
   incident: Incident,
-  during: (scene: Scene, observe: () => Promise<Symptoms>) => Promise<T>,
+  during: (scene: Scene, observe: () => Promise<Symptoms>, repair: Repair | undefined) => Promise<T>,
 ): Promise<T> {
   const scene = new Scene();
   try {
-    await incident.stage(scene);
+    const repair = (await incident.stage(scene)) ?? undefined;
     const observe = async (): Promise<Symptoms> => ({
       output: await outputOf(incident, scene),
       alerts: firingAlerts(scene.folder, await scene.metrics(), scene.addresses.slice(1)),
     });
-    return await during(scene, observe);
+    return await during(scene, observe, repair);
   } finally {
     await scene.end();
   }

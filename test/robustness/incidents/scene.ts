@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { type Client, connect } from '@holdfast/client';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
+import { runHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 import type { Plan } from '../faults/harness/plan.js';
@@ -91,6 +93,33 @@ export class Scene {
     const client = await connect(address, { name, namespace, token: this.#token });
     this.finally(() => client.close());
     return client;
+  }
+
+  /** Runs `holdfast` as the operator, and returns its output. Rejects if the command fails. */
+  async holdfast(...args: readonly string[]): Promise<string> {
+    const { code, stderr, stdout } = await runHoldfast(args, { env: this.environment });
+    if (code !== 0) throw new Error(`holdfast ${args.join(' ')} failed: ${stdout}${stderr}`);
+    return stdout;
+  }
+
+  /** Runs the revocation that an output of `holdfast explain` suggests. */
+  async revokeAsShown(explanation: string): Promise<void> {
+    const command = /to revoke it: holdfast (.*)/.exec(explanation)?.[1];
+    if (command === undefined) throw new Error(`no revocation is suggested: ${explanation}`);
+    await this.holdfast(...command.split(' '));
+  }
+
+  /** Resolves once a new client has got the lock. */
+  async untilGranted(name: string): Promise<void> {
+    await (await this.client('newcomer')).using(name, { waitMs: MAX_TTL_MS + PATIENCE_MS }, () => undefined);
+  }
+
+  /** Resolves once `holdfast doctor` succeeds without this finding. */
+  async untilNotReported(finding: RegExp): Promise<void> {
+    await eventually(PATIENCE_MS, `the end of ${finding}`, async () => {
+      const { code, stdout } = await runHoldfast(['doctor'], { env: this.environment });
+      return (code === 0 && !finding.test(stdout)) || undefined;
+    });
   }
 
   /** Returns the server's metrics as text, or an empty string if it has exited. */

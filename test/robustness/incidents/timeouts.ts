@@ -1,4 +1,6 @@
 import { once } from 'node:events';
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
@@ -47,8 +49,13 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
         const lease = await billing.acquire(`orders/${order}`);
         if (order % 10 !== 0) await lease.release();
       }
-      keepDoing(scene, (round) => checkout.using(`orders/${round % 50}`, WAIT, () => undefined));
+      // On a busy machine, so short a wait would also time out for free names.
+      keepDoing(scene, (round) => checkout.using(`orders/${(round % 5) * 10}`, WAIT, () => undefined));
       await untilShown(scene, ['doctor'], /on 5 names/);
+      return async () => {
+        await billing.close();
+        await scene.untilGranted('orders/10');
+      };
     },
   },
   {
@@ -57,13 +64,14 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
     alert: undefined,
     command: ['doctor'],
     cause: /waits for exports: .*\n.*the semaphore is too small for the demand/,
-    remedy: 'Raise the limit of the semaphore, or give the exports a longer wait.',
+    remedy: 'Raise the limit of the semaphore with resizable, or give the exports a longer wait.',
     async stage(scene) {
       const clients = await twoReplicas(scene, 'export-1', 'export-2');
       for (const client of [...clients, ...clients, ...clients]) {
         keepDoing(scene, () => client.using({ name: 'exports', of: 3 }, WAIT, () => sleep(2_000)));
       }
       await untilShown(scene, ['doctor'], /too small for the demand:[^\n]*longer\n/);
+      return () => clients[0].acquire({ name: 'exports', of: 7, resizable: true });
     },
   },
   {
@@ -78,6 +86,7 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
       const client = await scene.client('refunds');
       keepDoing(scene, () => client.using('accounts/7', () => client.using('accounts/7', WAIT, () => undefined)));
       await untilShown(scene, ['doctor'], /waits for accounts/);
+      return () => client.using('accounts/7', (outer) => client.using('accounts/7', { join: outer }, () => undefined));
     },
   },
   {
@@ -92,6 +101,10 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
       const client = await scene.client('mailer');
       keepDoing(scene, () => client.acquire('mail/outbox'));
       await untilShown(scene, ['doctor'], /forbidden/);
+      return async () => {
+        appendFileSync(join(scene.folder, 'permissions'), 'shop acquire default/mail/*\n');
+        await eventually(PATIENCE_MS, 'a grant', () => client.acquire('mail/drafts').catch(() => undefined));
+      };
     },
   },
   {
@@ -118,10 +131,14 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
     remedy: 'End the export’s lease, or cancel the migration until the export has finished.',
     async stage(scene) {
       const [exporter, web] = await twoReplicas(scene, 'export', 'web-1');
-      await exporter.acquire('catalog', { mode: 'shared' });
-      (await scene.client('migration')).acquire('catalog', { waitMs: 3_600_000 }).catch(() => undefined);
+      await exporter.acquire('catalog', { mode: 'shared', ttlMs: 20_000 });
+      (await scene.client('migration')).using('catalog', { waitMs: 3_600_000 }, () => undefined).catch(() => undefined);
       keepDoing(scene, () => web.using('catalog', { ...WAIT, mode: 'shared' }, () => undefined));
       await untilShown(scene, ['doctor'], /waits for catalog/);
+      return async () => {
+        await scene.revokeAsShown(await scene.holdfast('explain', 'catalog'));
+        await web.acquire('catalog', { mode: 'shared', waitMs: PATIENCE_MS });
+      };
     },
   },
   {
@@ -150,11 +167,18 @@ export const TIMEOUT_INCIDENTS: readonly Incident[] = [
     async stage(scene) {
       const deployment = await scene.startPostgres();
       await scene.begin([...deployment.flags(), '--postgres-deadline', '1s']);
-      const admin = await deployment.postgres.client();
-      await admin.query(`alter system set synchronous_standby_names = 'standby1'`);
-      await admin.query('select pg_reload_conf()');
-      await admin.end();
+      const requireStandby = async (name: string): Promise<void> => {
+        const admin = await deployment.postgres.client();
+        await admin.query(`alter system set synchronous_standby_names = '${name}'`);
+        await admin.query('select pg_reload_conf()');
+        await admin.end();
+      };
+      await requireStandby('standby1');
       await untilShown(scene, ['servers'], /synchronous standby/);
+      return async () => {
+        await requireStandby('');
+        await scene.untilGranted('orders/42');
+      };
     },
   },
 ];

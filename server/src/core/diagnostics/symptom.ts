@@ -8,6 +8,6 @@ export interface Symptom {
   readonly remedy: string;
   /** Set if the server grants no leases because of the problem. */
   readonly preventsGrants?: true;
-  /** Set if an examination found the subject unusable. After `connect`, a running server's connections may still work. */
+  /** Set if an examination found the subject unusable. After `connect`, open connections may still work. */
   readonly failedTo?: 'connect' | 'grant';
 }
