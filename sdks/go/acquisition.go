@@ -76,11 +76,11 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 			if lease.isSuperseded.Load() {
 				done(nil)
 			} else {
-				a.keeper.release(lock, validity, lease.noteFailure, done)
+				a.keeper.release(lock, lease.countsAsLost(), validity, lease.noteFailure, done)
 			}
 		})
 	case outcome.NeedsRelease:
-		a.withdraw = func(done func()) { a.keeper.release(lock, 0, func(error) {}, func(error) { done() }) }
+		a.withdraw = func(done func()) { a.keeper.release(lock, false, 0, func(error) {}, func(error) { done() }) }
 	}
 	return publicError(err)
 }

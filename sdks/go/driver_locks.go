@@ -72,7 +72,9 @@ func (h sessionHolder) Granted(grant driver.Grant) {
 	lease := h.newLease(h.parent, h.target, granted, grant.Sent)
 	lease.margin = grant.Margin
 	h.hold(lease, nil, func(done func(error)) {
-		grant.Release(func(failure *driver.Failure) { done(publicError(unary.DriverError(failure))) })
+		grant.Release(lease.countsAsLost(), func(failure *driver.Failure) {
+			done(publicError(unary.DriverError(failure)))
+		})
 	})
 	h.decided <- nil
 }

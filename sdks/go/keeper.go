@@ -183,11 +183,15 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 //
 // Time alone does not end a lease, because the embedded store restores it for a whole TTL at a restart. So a release
 // is given up only after a server has granted another lease since its validity ended. That also bounds their number.
-func (k *keeper) release(lock unary.LockFields, validity time.Duration, failed, done func(error)) {
+func (k *keeper) release(lock unary.LockFields, isLost bool, validity time.Duration, failed, done func(error)) {
 	c := k.client
 	request, _ := json.Marshal(lock)
 	started, mayBeHeld := c.now(), validity > 0
 	e := &unary.Entry{Request: request, Rank: started.Monotonic}
+	if isLost {
+		e.OlderRequest = request
+		e.Request, _ = json.Marshal(unary.ReleaseRequest{LockFields: lock, Lost: true})
+	}
 	e.Patience = func() time.Duration { return releasePatience }
 	e.Finish = func(_ instant, _ unary.Answer, err *unary.Error) bool {
 		if err == nil {

@@ -163,6 +163,25 @@ func TestAReleaseOutlastsAnOutageButNotAServerThatGrants(t *testing.T) {
 	f.abandon()
 }
 
+func TestAReleaseIsRepeatedWithoutItsLossForAnOlderServer(t *testing.T) {
+	var refusals atomic.Int64
+	f := start(t, map[string]http.HandlerFunc{"Release": func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"lost":true`) {
+			refusals.Add(1)
+			reply(400, `{"code":"invalid_argument","message":"unknown key"}`)(w, r)
+		} else {
+			io.WriteString(w, released)
+		}
+	}})
+	lease := f.hold(t)
+	f.wall.Store(int64(time.Hour))
+	expect(t, lease.Err(), ErrLost)
+	<-lease.released
+	if expect(t, lease.releaseErr, nil); refusals.Load() == 0 {
+		t.Fatal("the loss was not reported")
+	}
+}
+
 func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
 	var started atomic.Int64
 	answer := make(chan struct{})

@@ -134,6 +134,12 @@ func (l *Lease) releaseWithin(limit time.Duration) error {
 	return err
 }
 
+// countsAsLost reports whether the release must tell the servers of a loss.
+func (l *Lease) countsAsLost() bool {
+	err := l.Err()
+	return errors.Is(err, ErrLost) && err != errLostByClose
+}
+
 func (l *Lease) String() string { return "lease on " + l.names() }
 
 func (l *Lease) names() string { return strings.Join(l.target.names, ", ") }

@@ -37,6 +37,7 @@ class Replicas implements Transport, Runtime {
   connectMs: number | undefined;
   readonly #rigs = CoreRig.several(2);
   readonly stores = this.#rigs.map(({ store }) => store);
+  readonly telemetries = this.#rigs.map(({ telemetry }) => telemetry);
   heartbeats = 0;
   readonly clock = (this.#rigs[0] as CoreRig).clock;
   readonly streams: { readonly target: number; readonly handler: StreamHandler }[] = [];
@@ -113,7 +114,7 @@ class Replicas implements Transport, Runtime {
         this.heartbeats += message.frames.filter(({ kind }) => kind === 'heartbeat').length;
         this.after(this.#frozenForMs(target), () => server.receive(message.frames, this.nowMs()));
       },
-      end: () => undefined,
+      end: () => void this.after(this.#frozenForMs(target), () => server.closed()),
     };
   }
 
@@ -162,6 +163,39 @@ class Replicas implements Transport, Runtime {
     new Supervisor(supervised, command, this.clock, longestKillAfterMs(ttlMs) - 1, ignore).start();
   }
 }
+
+describe('a lease that its holder loses in an outage of the store', () => {
+  const reactions: Record<string, (lease: Lease, client: Client) => unknown> = {
+    releases: (lease) => lease.release(),
+    'closes its client': (_, client) => client.close(),
+    'works on': () => undefined,
+  };
+  const outages = [
+    { targetCount: 1, hints: false },
+    { targetCount: 2, hints: false },
+    { targetCount: 2, hints: true },
+  ];
+
+  for (const [reaction, react] of Object.entries(reactions)) {
+    it(`counts as lost once if the holder ${reaction}, whether or not the replicas hear of its moves`, async () => {
+      for (const outage of outages) {
+        for (const ttlMs of [3_000, 30_000]) {
+          const replicas = Object.assign(new Replicas(1), { targetCount: outage.targetCount });
+          const client = await replicas.connect();
+          const [lease] = await replicas.leases(client, 1, ttlMs);
+          lease?.signal.addEventListener('abort', () => react(lease, client));
+          for (const store of replicas.stores) [store.unavailable, store.servers.hints] = [true, outage.hints];
+          await replicas.clock.advance(ttlMs + SETTINGS.limits.graceMs);
+          const ends = replicas.telemetries.flatMap((each) => each.ends).filter((end) => end !== 'moved');
+          const logged = replicas.telemetries
+            .flatMap(({ events }) => events)
+            .filter(({ kind }) => kind === 'lease_lost');
+          expect([ends, logged.length], JSON.stringify({ ...outage, ttlMs })).to.deep.equal([['expired'], 1]);
+        }
+      }
+    });
+  }
+});
 
 describe('a client that lists a frozen and a healthy replica', () => {
   async function expectNoLoss(replicas: Replicas, held: (Lease | LockHandle)[], ttlMs: number, freezeMs: number) {

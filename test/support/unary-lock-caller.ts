@@ -54,8 +54,8 @@ export class UnaryLockCaller {
     return this.#describe(this.core.unary.extend(this.#lock(wanted, key), terms));
   }
 
-  release(wanted: Wanted, key: string): Promise<string> {
-    return this.core.unary.release(this.#lock(wanted, key));
+  release(wanted: Wanted, key: string, isLost = false): Promise<string> {
+    return this.core.unary.release(this.#lock(wanted, key), isLost);
   }
 
   #lock(wanted: Wanted, key: string): UnaryLock {

@@ -171,6 +171,11 @@ export class Lease implements AsyncDisposable {
     this.#abortsOnRelease = true;
   }
 
+  /** Makes the release report a loss, because the work was stopped ahead of the lease's end. @internal */
+  countAsLost(): void {
+    this.#lease.request.isLost = true;
+  }
+
   /** The error for a lost lease; `undefined` if it is held or its holder released it. @internal */
   get loss(): LeaseLostError | undefined {
     if (this.#hasLeft) return undefined;

@@ -104,6 +104,7 @@ export class Closing {
     this.ctx.engage();
     this.acquisitions.failAll(() => new ClientClosedError());
     this.#releaseTimeout.start(options.closeTimeoutMs);
+    this.leases.reportLosses();
     if (outbox.open) this.opened();
     for (const { stage } of requests.values()) if (stage.kind === 'held') this.leases.closed(stage.lease, this.#result);
     if (!outbox.open) this.broken();

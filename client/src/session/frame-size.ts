@@ -28,8 +28,9 @@ function kindSizeBound(kind: ClientFrame['kind']): number {
       return text(kind.value.clientName) + text(kind.value.namespace) + text(kind.value.sessionId) + 48;
     case 'heartbeat':
       return 3 * NUMBER_BYTES;
-    case 'cancel':
     case 'release':
+      return NUMBER_BYTES + 2;
+    case 'cancel':
     case 'extend':
       return NUMBER_BYTES;
     case 'close':
@@ -63,7 +64,7 @@ function idsSizeBound({ leaseIds }: LeaseIds): number {
 export function resumeEntrySizeBound(entry: ResumeEntry): number {
   const acquire = entry.acquire === undefined ? 0 : field(acquireSizeBound(entry.acquire));
   return field(
-    2 +
+    (entry.lost ? 4 : 2) +
       acquire +
       ((entry.heldMs ?? entry.waitedMs) === undefined ? 1 : 2) * NUMBER_BYTES +
       text(entry.leaseId) +

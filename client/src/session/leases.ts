@@ -203,6 +203,13 @@ export class Leases {
     }
   }
 
+  /** Releases the lost leases ahead of a Close frame, which cannot report a loss. */
+  reportLosses(): void {
+    for (const request of this.ctx.requests.values()) {
+      if (request.isLost && request.stage.kind === 'held') this.releases.sendRelease(request);
+    }
+  }
+
   /** Ends a lease because the client is closing. */
   closed(lease: HeldLease, result: Promise<ReleaseResult>): void {
     this.ctx.disengage();
@@ -258,6 +265,7 @@ export class Leases {
 
   /** Releases a lost lease, but not before its deadline, because the holder may still be working. */
   #releaseAtDeadline(lease: HeldLease): void {
+    lease.request.isLost = true;
     const leftMs = lease.deadline.remainingMs(this.ctx.clock);
     if (leftMs > 0) this.ctx.alarms.set(lease.request.alarm, this.ctx.clock.nowMs() + leftMs + ROUNDING_MS);
     else this.#releaseLost(lease);

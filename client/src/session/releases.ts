@@ -36,7 +36,9 @@ export class Releases {
   sendRelease(request: SentRequest): void {
     const { outbox, replies } = this.ctx;
     if (!outbox.open) return;
-    request.releaseId = outbox.send({ $case: 'release', value: { requestId: BigInt(request.id) } });
+    const requestId = BigInt(request.id);
+    const value = request.isLost ? { requestId, lost: true } : { requestId };
+    request.releaseId = outbox.send({ $case: 'release', value });
     replies.set(request.releaseId, { kind: 'release', request });
   }
 

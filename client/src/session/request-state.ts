@@ -79,9 +79,10 @@ const NO_EXTENSIONS: readonly PendingExtension[] = [];
 
 function lossError(lease: HeldLease, how: LossCause): LeaseLostError {
   const { maxHoldMs, name } = lease.request.spec;
-  const isCapped = (how === 'deadline' || how === 'expired') && hasReachedMaxHold(lease);
-  const cause = lease.stall === undefined ? LOSS_MESSAGES[how] : `was not extended in time: ${lease.stall}`;
-  const why = isCapped ? `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)` : cause;
+  const hasRunOut = how === 'deadline' || how === 'expired';
+  let why = lease.stall === undefined ? LOSS_MESSAGES[how] : `was not extended in time: ${lease.stall}`;
+  if (hasRunOut && hasReachedMaxHold(lease)) why = `has been held for as long as maxHoldMs allows (${maxHoldMs} ms)`;
+  if (hasRunOut && lease.isRevoked) why = LOSS_MESSAGES.revoked;
   return new LeaseLostError(`the lease on ${JSON.stringify(name)} ${why}`, name, lease.leaseId, how);
 }
 
@@ -178,6 +179,8 @@ export interface SentRequest {
   slots?: readonly number[] | undefined;
   /** The id of the Release sent last for it; 0 before the first. */
   releaseId: number;
+  /** Set if the holder has lost the lease. The release says so, because it can arrive before the server's deadline. */
+  isLost?: true;
 }
 
 /** The last reported queue status of a waiting request. @internal */

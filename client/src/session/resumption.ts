@@ -87,7 +87,7 @@ export class Resumption {
       case 'givenUp': {
         const acquire = acquireMessage(spec, spec.ttlMs, 0, secrets, request.slots);
         const heldMs = heldFor(nowMs, stage.heldSinceMs);
-        return { requestId, claim: GIVEN_UP, acquire, leaseId: '', tokens: [], heldMs };
+        return { requestId, claim: GIVEN_UP, acquire, leaseId: '', tokens: [], heldMs, lost: request.isLost };
       }
     }
   }

@@ -14,7 +14,16 @@ import {
 } from '@holdfast/protocol';
 import { UnavailableError } from '../errors.js';
 import { errorFromEnd, errorFromUnaryFailure } from '../session/failures.js';
-import type { AcquireFields, CallLimits, Extension, Grant, LockFields, LockServer, Runtime } from '../unary/ports.js';
+import type {
+  AcquireFields,
+  CallLimits,
+  Extension,
+  Grant,
+  LockFields,
+  LockServer,
+  ReleaseFields,
+  Runtime,
+} from '../unary/ports.js';
 import { ConnectionCredentials } from './access.js';
 import { AddressRotation } from './address-rotation.js';
 import type { Destination } from './admin-client.js';
@@ -65,8 +74,8 @@ export class GrpcLockServer implements LockServer {
     return { revokeRequested, token, validMs: Number(validMs) };
   }
 
-  async release(fields: LockFields, limits: CallLimits): Promise<boolean> {
-    const request = wireLock(fields);
+  async release(fields: ReleaseFields, limits: CallLimits): Promise<boolean> {
+    const request = { ...wireLock(fields), lost: fields.lost };
     const { outcome } = await this.#call<ReleaseResponse>(limits, (client, ...rest) =>
       client.release(request, ...rest),
     );

@@ -9,7 +9,7 @@ import type { SentAt } from '../session/send-times.js';
 import { Stalls } from '../session/stalls.js';
 import { abortMarginMs, extensionDelayMs, MIN_CALL_MS, OUTAGE_WAIT_MS } from '../timeline.js';
 import { formatHandle, type HandleState, namesOf } from './handle-text.js';
-import type { Extension, LockServer, Runtime } from './ports.js';
+import type { Extension, LockServer, ReleaseFields, Runtime } from './ports.js';
 import { ServerRotation } from './server-rotation.js';
 
 /** What the handles of one client share. @internal */
@@ -21,6 +21,7 @@ export interface HandleHost {
 
 /** Timers stand still while the machine is suspended, so the wall clock is checked this often. */
 const CHECK_INTERVAL_MS = 250;
+const REVOKED = 'it was revoked by an operator';
 
 /**
  * A lock that needs no connection, and that can be handed to another process. Only `using` extends it automatically.
@@ -162,15 +163,14 @@ export class LockHandle implements AsyncDisposable {
   #enforceDeadline(): number {
     if (this.#end !== undefined || this.#deadline === undefined) return 0;
     const leftMs = this.#deadline.remainingMs(this.#host.runtime);
-    if (leftMs <= 0) this.#finish('deadline', `it was not extended in time${this.#whyNotExtended()}`);
+    if (leftMs <= 0) this.#finish('deadline', this.#revokeRequested ? REVOKED : this.#whyNotExtended());
     return Math.max(0, leftMs);
   }
 
   #whyNotExtended(): string {
-    if (this.#stalls === undefined) return '; call extend(), or run the work in using()';
-    if (this.#revokeRequested) return ': an operator revoked it';
+    if (this.#stalls === undefined) return 'it was not extended in time; call extend(), or run the work in using()';
     const stall = this.#stalls.explainLoss(this.#state.ttlMs || this.#validMs);
-    return `: ${stall ?? 'no server confirmed an extension, or it reached its maximum hold'}`;
+    return `it was not extended in time: ${stall ?? 'no server confirmed an extension, or it reached its maximum hold'}`;
   }
 
   /**
@@ -310,7 +310,8 @@ export class LockHandle implements AsyncDisposable {
     this.#isLossObserved = true;
     this.#finish('released', 'it was released');
     if (this.#isSuperseded) return 'released';
-    return await releaseLock(this.#host, this.#state.lock, this.#host.timeoutMs, onFailure);
+    const lock: ReleaseFields = { ...this.#state.lock, ...(loss && { lost: true }) };
+    return await releaseLock(this.#host, lock, this.#host.timeoutMs, onFailure);
   }
 
   /** Releases the lock unless it was handed off. Never throws. */
@@ -371,7 +372,7 @@ export class LockHandle implements AsyncDisposable {
 /** Releases a lock or cancels the wait for it, retrying for `withinMs`. @internal */
 export async function releaseLock(
   { servers, timeoutMs }: HandleHost,
-  lock: HandleState['lock'],
+  lock: ReleaseFields,
   withinMs: number,
   onFailure?: () => void,
 ): Promise<'released' | 'unknown'> {

@@ -49,8 +49,11 @@ export interface LockServer {
   acquire(request: AcquireFields, limits: CallLimits): Promise<Grant | undefined>;
   extend(request: LockFields & { readonly ttlMs: number }, limits: CallLimits): Promise<Extension>;
   /** Resolves with whether the store confirmed the release. */
-  release(request: LockFields, limits: CallLimits): Promise<boolean>;
+  release(request: ReleaseFields, limits: CallLimits): Promise<boolean>;
 }
+
+/** A lock to release. `lost` is set if its holder has lost it, so that the servers count it as lost. */
+export type ReleaseFields = LockFields & { readonly lost?: true };
 
 /** The clock, timers and randomness of the platform. */
 export interface Runtime extends Pick<Clock, 'nowMs' | 'wallMs' | 'after'> {

@@ -59,7 +59,7 @@ type lockingHolder struct {
 
 func (h lockingHolder) Granted(grant driver.Grant) {
 	release := grant.Release
-	grant.Release = func(done func(*driver.Failure)) { h.locker.locked(func() { release(done) }) }
+	grant.Release = func(isLost bool, done func(*driver.Failure)) { h.locker.locked(func() { release(isLost, done) }) }
 	h.Holder.Granted(grant)
 }
 

@@ -9,7 +9,7 @@ export type ClientFrame =
   | HeldListFrame
   | AcquireFrame
   | { readonly kind: 'cancel'; readonly id: number; readonly requestId: RequestId }
-  | { readonly kind: 'release'; readonly id: number; readonly requestId: RequestId }
+  | { readonly kind: 'release'; readonly id: number; readonly requestId: RequestId; readonly isLost?: boolean }
   | { readonly kind: 'extend'; readonly id: number; readonly requestId: RequestId }
   | { readonly kind: 'close'; readonly id: number }
   /** A frame that decodes but has an invalid value, such as a secret of the wrong length or an unknown kind. */
@@ -58,6 +58,8 @@ export type ResumeEntry =
       readonly request: AcquireRequest;
       /** Time since the grant; `undefined` if the client received none. */
       readonly heldMs?: number;
+      /** Whether the holder had lost the lease. */
+      readonly isLost?: boolean;
     };
 
 /**

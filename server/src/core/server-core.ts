@@ -32,6 +32,7 @@ import type {
   StreamPort,
 } from './session-api.js';
 import { releaseAbandonedPermits } from './sessions/abandoned-permits.js';
+import { acknowledgeMoves } from './sessions/move-announcements.js';
 import { passOnWaits } from './sessions/moved-waits.js';
 import { Resumption } from './sessions/resumption.js';
 import { listSessions, type SessionPage } from './sessions/session-listing.js';
@@ -88,6 +89,7 @@ export class ServerCore implements ServerCoreApi {
     if (ports.store.capabilities.severalServers) {
       releaseAbandonedPermits(ctx, leaseEnds);
       passOnWaits(ctx, scheduler);
+      acknowledgeMoves(ctx);
       ports.store.listen(new StoreNotifications(ctx, leaseEnds));
     }
     this.#ctx = ctx;

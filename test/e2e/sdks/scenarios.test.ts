@@ -138,7 +138,9 @@ function scenarios(this: Mocha.Suite, store: Store): void {
       const { leaseId, worker } = await holding(sdk, { names: [`${sdk}/revoked`], ttl: TTL + 3 });
       await deployment.cli('revoke', `${sdk}/revoked`, '--lease', leaseId);
       await worker.next('revoked');
-      expect((await worker.ends('lost')).how, sdk).to.equal(sdk === 'typescript' ? 'deadline' : 'revoked');
+      const { how, message } = await worker.ends('lost');
+      expect(how, sdk).to.equal(sdk === 'typescript' ? 'deadline' : 'revoked');
+      expect(message, sdk).to.not.include('not extended in time');
     });
   });
 

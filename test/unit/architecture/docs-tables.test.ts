@@ -123,6 +123,7 @@ describe('docs/reference/client.md', () => {
         'isLive',
         'finish',
         'ignoreLoss',
+        'countAsLost',
         'lossAtRelease',
         'endedAtMaxHold',
         'checkJob',

@@ -62,6 +62,14 @@ describe('client: lease reporting', () => {
     expect(() => lease.token).to.throw('was revoked by an operator');
   });
 
+  it('names the revocation when a revoked lease runs out', async () => {
+    const { lease, id } = await harness.hold('r');
+    harness.stream.say(0, { $case: 'revokeRequested', value: { requestId: BigInt(id) } });
+    await harness.clock.settle();
+    harness.clock.stall(lease.ttlMs);
+    expect(() => lease.token).to.throw('was revoked by an operator');
+  });
+
   it('formats a released lease', async () => {
     const { lease } = await harness.hold('r');
     void lease.release();

@@ -27,7 +27,7 @@ export type HeldEnd = CommandEnd | { readonly kind: 'lost'; readonly isGone: boo
 
 /** The part of a lease that a command runs under. */
 export type CommandLease = SupervisedLease &
-  Pick<Lease, 'id' | 'name' | 'sequencer' | 'slot' | 'slots' | 'token' | 'ttlMs'>;
+  Pick<Lease, 'id' | 'name' | 'sequencer' | 'slot' | 'slots' | 'token' | 'ttlMs'> & { countAsLost?(): void };
 
 /**
  * Runs the command of `holdfast run`, `once` or `tick` under a lease that the caller has acquired and will release.
@@ -85,6 +85,8 @@ export class HeldCommand {
     const end = await command.ended;
     // Check before the release whether the command finished within its lease.
     const isLost = lease.remainingMs() <= 0 || supervisor.stop !== 'none';
+    // A command that stops in time after a revocation has done what the operator asked for.
+    if (isLost && !lease.revoked) lease.countAsLost?.();
     // If a signal ended the command, none of its processes may stay behind. On a terminal, those that got it decide.
     const isStopped = !isLost && (command.hasOwnSession || signalCommandOnly) && wasStopped(end, received);
     if (isStopped && signalCommandOnly) command.signalAll('SIGTERM');

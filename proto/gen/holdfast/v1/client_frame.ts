@@ -130,7 +130,11 @@ export interface ResumeEntry {
    * CLAIM_OPEN: time since the request was first made, by the client's monotonic clock. Keeps its queue position at
    * any server. Servers before 0.4.0 ignore it.
    */
-  waitedMs?: bigint | undefined;
+  waitedMs?:
+    | bigint
+    | undefined;
+  /** CLAIM_GIVEN_UP: as in `Release`. */
+  lost?: boolean | undefined;
 }
 
 /** The entry's state at the client. */
@@ -296,6 +300,8 @@ export interface Cancel {
 export interface Release {
   /** The id of the `Acquire` that made the lease. */
   requestId: bigint;
+  /** The holder lost the lease before its work ended. Affects only monitoring. Servers before 0.11.0 ignore it. */
+  lost?: boolean | undefined;
 }
 
 /** Extends a lease by its time to live from now. */
@@ -721,6 +727,7 @@ function createBaseResumeEntry(): ResumeEntry {
     tokens: [],
     heldMs: undefined,
     waitedMs: undefined,
+    lost: undefined,
   };
 }
 
@@ -762,6 +769,9 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
         throw new globalThis.Error("value provided for field message.waitedMs of type int64 too large");
       }
       writer.uint32(56).int64(message.waitedMs);
+    }
+    if (message.lost !== undefined) {
+      writer.uint32(64).bool(message.lost);
     }
     return writer;
   },
@@ -845,6 +855,14 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
             message.waitedMs = reader.int64() as bigint;
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.lost = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -873,6 +891,7 @@ export const ResumeEntry: MessageFns<ResumeEntry> = {
     message.waitedMs = (object.waitedMs !== undefined && object.waitedMs !== null)
       ? BigInt(object.waitedMs)
       : undefined;
+    message.lost = object.lost ?? undefined;
     return message;
   },
 };
@@ -1677,7 +1696,7 @@ export const Cancel: MessageFns<Cancel> = {
 };
 
 function createBaseRelease(): Release {
-  return { requestId: 0n };
+  return { requestId: 0n, lost: undefined };
 }
 
 export const Release: MessageFns<Release> = {
@@ -1687,6 +1706,9 @@ export const Release: MessageFns<Release> = {
         throw new globalThis.Error("value provided for field message.requestId of type uint64 too large");
       }
       writer.uint32(8).uint64(message.requestId);
+    }
+    if (message.lost !== undefined) {
+      writer.uint32(16).bool(message.lost);
     }
     return writer;
   },
@@ -1712,6 +1734,14 @@ export const Release: MessageFns<Release> = {
             message.requestId = reader.uint64() as bigint;
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.lost = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1730,6 +1760,7 @@ export const Release: MessageFns<Release> = {
   fromPartial(object: DeepPartial<Release>): Release {
     const message = createBaseRelease();
     message.requestId = (object.requestId !== undefined && object.requestId !== null) ? BigInt(object.requestId) : 0n;
+    message.lost = object.lost ?? undefined;
     return message;
   },
 };

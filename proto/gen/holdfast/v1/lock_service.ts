@@ -176,7 +176,14 @@ export interface ReleaseRequest {
   /** As in `AcquireRequest`. */
   sharedNames: string[];
   /** As in `AcquireRequest`. */
-  permit?: NamedPermit | undefined;
+  permit?:
+    | NamedPermit
+    | undefined;
+  /**
+   * The holder lost the lock before its work ended. Affects only monitoring. Servers before 0.11.0 refuse this field
+   * in JSON with HTTP 400: repeat the call without it.
+   */
+  lost?: boolean | undefined;
 }
 
 /** The result of a release. */
@@ -1227,7 +1234,7 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
 };
 
 function createBaseReleaseRequest(): ReleaseRequest {
-  return { names: [], namespace: "", key: "", sharedNames: [], permit: undefined };
+  return { names: [], namespace: "", key: "", sharedNames: [], permit: undefined, lost: undefined };
 }
 
 export const ReleaseRequest: MessageFns<ReleaseRequest> = {
@@ -1246,6 +1253,9 @@ export const ReleaseRequest: MessageFns<ReleaseRequest> = {
     }
     if (message.permit !== undefined) {
       NamedPermit.encode(message.permit, writer.uint32(42).fork()).join();
+    }
+    if (message.lost !== undefined) {
+      writer.uint32(48).bool(message.lost);
     }
     return writer;
   },
@@ -1303,6 +1313,14 @@ export const ReleaseRequest: MessageFns<ReleaseRequest> = {
             message.permit = NamedPermit.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lost = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1327,6 +1345,7 @@ export const ReleaseRequest: MessageFns<ReleaseRequest> = {
     message.permit = (object.permit !== undefined && object.permit !== null)
       ? NamedPermit.fromPartial(object.permit)
       : undefined;
+    message.lost = object.lost ?? undefined;
     return message;
   },
 };

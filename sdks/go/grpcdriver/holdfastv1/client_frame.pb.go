@@ -522,7 +522,9 @@ type ResumeEntry struct {
 	HeldMs *int64 `protobuf:"varint,6,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`
 	// CLAIM_OPEN: time since the request was first made, by the client's monotonic clock. Keeps its queue position at
 	// any server. Servers before 0.4.0 ignore it.
-	WaitedMs      *int64 `protobuf:"varint,7,opt,name=waited_ms,json=waitedMs,proto3,oneof" json:"waited_ms,omitempty"`
+	WaitedMs *int64 `protobuf:"varint,7,opt,name=waited_ms,json=waitedMs,proto3,oneof" json:"waited_ms,omitempty"`
+	// CLAIM_GIVEN_UP: as in `Release`.
+	Lost          *bool `protobuf:"varint,8,opt,name=lost,proto3,oneof" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,6 +606,13 @@ func (x *ResumeEntry) GetWaitedMs() int64 {
 		return *x.WaitedMs
 	}
 	return 0
+}
+
+func (x *ResumeEntry) GetLost() bool {
+	if x != nil && x.Lost != nil {
+		return *x.Lost
+	}
+	return false
 }
 
 // Keeps the session's leases alive. Send it at least once per the latest `heartbeat_interval_ms`.
@@ -1192,7 +1201,9 @@ func (x *Cancel) GetRequestId() uint64 {
 type Release struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the `Acquire` that made the lease.
-	RequestId     uint64 `protobuf:"varint,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId uint64 `protobuf:"varint,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The holder lost the lease before its work ended. Affects only monitoring. Servers before 0.11.0 ignore it.
+	Lost          *bool `protobuf:"varint,2,opt,name=lost,proto3,oneof" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1232,6 +1243,13 @@ func (x *Release) GetRequestId() uint64 {
 		return x.RequestId
 	}
 	return 0
+}
+
+func (x *Release) GetLost() bool {
+	if x != nil && x.Lost != nil {
+		return *x.Lost
+	}
+	return false
 }
 
 // Extends a lease by its time to live from now.
@@ -1346,7 +1364,7 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\x06resume\x18\x06 \x01(\bR\x06resume\"P\n" +
 	"\x06Resume\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.holdfast.v1.ResumeEntryR\aentries\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\bR\x04last\"\xf3\x02\n" +
+	"\x04last\x18\x02 \x01(\bR\x04last\"\x95\x03\n" +
 	"\vResumeEntry\x124\n" +
 	"\x05claim\x18\x01 \x01(\x0e2\x1e.holdfast.v1.ResumeEntry.ClaimR\x05claim\x12.\n" +
 	"\aacquire\x18\x02 \x01(\v2\x14.holdfast.v1.AcquireR\aacquire\x12\x1d\n" +
@@ -1355,7 +1373,8 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\blease_id\x18\x04 \x01(\tR\aleaseId\x12\x16\n" +
 	"\x06tokens\x18\x05 \x03(\x04R\x06tokens\x12\x1c\n" +
 	"\aheld_ms\x18\x06 \x01(\x03H\x00R\x06heldMs\x88\x01\x01\x12 \n" +
-	"\twaited_ms\x18\a \x01(\x03H\x01R\bwaitedMs\x88\x01\x01\"R\n" +
+	"\twaited_ms\x18\a \x01(\x03H\x01R\bwaitedMs\x88\x01\x01\x12\x17\n" +
+	"\x04lost\x18\b \x01(\bH\x02R\x04lost\x88\x01\x01\"R\n" +
 	"\x05Claim\x12\x15\n" +
 	"\x11CLAIM_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1366,7 +1385,8 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\n" +
 	"\b_held_msB\f\n" +
 	"\n" +
-	"_waited_ms\"d\n" +
+	"_waited_msB\a\n" +
+	"\x05_lost\"d\n" +
 	"\tHeartbeat\x12\x1b\n" +
 	"\tpush_seen\x18\x01 \x01(\x04R\bpushSeen\x12\x1d\n" +
 	"\n" +
@@ -1422,10 +1442,12 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\x06_value\"'\n" +
 	"\x06Cancel\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x01 \x01(\x04R\trequestId\"(\n" +
+	"request_id\x18\x01 \x01(\x04R\trequestId\"J\n" +
 	"\aRelease\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x01 \x01(\x04R\trequestId\"'\n" +
+	"request_id\x18\x01 \x01(\x04R\trequestId\x12\x17\n" +
+	"\x04lost\x18\x02 \x01(\bH\x00R\x04lost\x88\x01\x01B\a\n" +
+	"\x05_lost\"'\n" +
 	"\x06Extend\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\"\a\n" +
@@ -1514,6 +1536,7 @@ func file_holdfast_v1_client_frame_proto_init() {
 	file_holdfast_v1_client_frame_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_client_frame_proto_msgTypes[7].OneofWrappers = []any{}
 	file_holdfast_v1_client_frame_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_v1_client_frame_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

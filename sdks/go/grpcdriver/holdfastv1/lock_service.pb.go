@@ -738,7 +738,10 @@ type ReleaseRequest struct {
 	// As in `AcquireRequest`.
 	SharedNames []string `protobuf:"bytes,4,rep,name=shared_names,json=sharedNames,proto3" json:"shared_names,omitempty"`
 	// As in `AcquireRequest`.
-	Permit        *NamedPermit `protobuf:"bytes,5,opt,name=permit,proto3" json:"permit,omitempty"`
+	Permit *NamedPermit `protobuf:"bytes,5,opt,name=permit,proto3" json:"permit,omitempty"`
+	// The holder lost the lock before its work ended. Affects only monitoring. Servers before 0.11.0 refuse this field
+	// in JSON with HTTP 400: repeat the call without it.
+	Lost          bool `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -806,6 +809,13 @@ func (x *ReleaseRequest) GetPermit() *NamedPermit {
 		return x.Permit
 	}
 	return nil
+}
+
+func (x *ReleaseRequest) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
 }
 
 // The result of a release.
@@ -2036,13 +2046,14 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"\x0eExtendResponse\x12\x19\n" +
 	"\bvalid_ms\x18\x01 \x01(\x04R\avalidMs\x12)\n" +
 	"\x10revoke_requested\x18\x02 \x01(\bR\x0frevokeRequested\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"\xab\x01\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"\xbf\x01\n" +
 	"\x0eReleaseRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12!\n" +
 	"\fshared_names\x18\x04 \x03(\tR\vsharedNames\x120\n" +
-	"\x06permit\x18\x05 \x01(\v2\x18.holdfast.v1.NamedPermitR\x06permit\"\xa0\x01\n" +
+	"\x06permit\x18\x05 \x01(\v2\x18.holdfast.v1.NamedPermitR\x06permit\x12\x12\n" +
+	"\x04lost\x18\x06 \x01(\bR\x04lost\"\xa0\x01\n" +
 	"\x0fReleaseResponse\x12>\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2$.holdfast.v1.ReleaseResponse.OutcomeR\aoutcome\"M\n" +
 	"\aOutcome\x12\x17\n" +

@@ -51,7 +51,7 @@ type Grant struct {
 	// Margin is how long before the end of its validity the lease counts as lost.
 	Margin time.Duration
 	// Release must be called once, also for a lost lease. It calls done once, which must not block.
-	Release func(done func(*Failure))
+	Release func(isLost bool, done func(*Failure))
 }
 
 // Validity says that a lease can be relied on for Duration from the moment at which the client sent a request.

@@ -14,6 +14,29 @@ type result struct {
 // send delivers a flight, a group of lease extensions or releases, to one server: as a single call if it has one entry,
 // and otherwise as BatchLocks. It returns a result for each entry, or the error of the whole call.
 func (l *Lane) send(ctx context.Context, f *flight, to *Server) (sent instant, results []result, err *Error) {
+	requests := make([]json.RawMessage, len(f.entries))
+	for i, e := range f.entries {
+		requests[i] = e.Request
+	}
+	if sent, results, err = l.call(ctx, f, to, requests); err == nil || err.status != http.StatusBadRequest {
+		return sent, results, err
+	}
+	// One unknown field makes a server refuse the whole call.
+	hasChanged := false
+	for i, e := range f.entries {
+		if e.OlderRequest != nil {
+			requests[i], hasChanged = e.OlderRequest, true
+		}
+	}
+	if hasChanged {
+		return l.call(ctx, f, to, requests)
+	}
+	return sent, results, err
+}
+
+func (l *Lane) call(
+	ctx context.Context, f *flight, to *Server, requests []json.RawMessage,
+) (sent instant, results []result, err *Error) {
 	results = make([]result, len(f.entries))
 	send := func(method string, request, response any) *Error {
 		// The request function runs just before the call is sent. A lease's validity counts from that moment.
@@ -22,12 +45,8 @@ func (l *Lane) send(ctx context.Context, f *flight, to *Server) (sent instant, r
 		return l.transport.send(ctx, to, c)
 	}
 	if len(f.entries) == 1 {
-		err = send(l.method, f.entries[0].Request, &results[0].answer)
+		err = send(l.method, requests[0], &results[0].answer)
 		return sent, results, err
-	}
-	requests := make([]json.RawMessage, len(f.entries))
-	for i, e := range f.entries {
-		requests[i] = e.Request
 	}
 	var response struct{ Extensions, Releases []batchResult }
 	if err := send("BatchLocks", map[string]any{l.field: requests}, &response); err != nil {

@@ -15,6 +15,11 @@ type LockFields struct {
 	Permit      *driver.Permit `json:"permit,omitempty"`
 }
 
+type ReleaseRequest struct {
+	LockFields
+	Lost bool `json:"lost,omitempty"`
+}
+
 type ExtendRequest struct {
 	LockFields
 	TTLMs int64 `json:"ttlMs,omitempty,string"`

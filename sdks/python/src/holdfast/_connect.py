@@ -25,7 +25,7 @@ ENVELOPE = struct.Struct(">BI")
 END_OF_STREAM = 2
 
 
-def encode(call: Call) -> tuple[dict[str, str], bytes]:
+def encode(call: Call, *, binary: bool = False) -> tuple[dict[str, str], bytes]:
     """Returns the headers and the body of one try. Both carry a new nonce, so that no cache has an answer."""
     nonce = secrets.randbits(NONCE_BITS)
     # In the body, the nonce's bits become spaces and tabs after the opening brace, which JSON ignores.
@@ -44,9 +44,14 @@ def encode(call: Call) -> tuple[dict[str, str], bytes]:
         return {**headers, "Content-Type": "application/connect+json"}, ENVELOPE.pack(0, len(body)) + body
     headers["Connect-Timeout-Ms"] = str(max(1, int(call.timeout * 1000)))
     # A large result of `once` can exceed the limit, because inside JSON each of its quotes takes two bytes.
-    if len(body) > MAX_REQUEST_BYTES:
+    if binary or len(body) > MAX_REQUEST_BYTES:
         return {**headers, "Content-Type": BINARY}, call.request.SerializeToString()
     return {**headers, "Content-Type": "application/json"}, body
+
+
+def needs_binary(body: bytes, response: Response) -> bool:
+    """Whether to repeat a call in protobuf, where servers before 0.11.0 ignore `lost` instead of refusing it."""
+    return response.status == 400 and body.startswith(b"{") and b'"lost":true' in body
 
 
 def fields_of(value: Any) -> Any:

@@ -146,8 +146,8 @@ class Connection:
         finally:
             self._disconnect()
 
-    def _post(self, call: Call) -> Any:
-        headers, body = _connect.encode(call)
+    def _post(self, call: Call, *, binary: bool = False) -> Any:
+        headers, body = _connect.encode(call, binary=binary)
         was_open, is_reusable = self._http is not None, False
         try:
             connection = self._http or self._open(call.timeout)
@@ -158,7 +158,9 @@ class Connection:
             path = self._prefix + METHODS[type(call.request)][0]
             response = post(connection.sock, path, {**headers, **self._connection_headers}, body)
             try:
-                return _connect.decode(self._endpoint.url, call, headers, response)
+                if not _connect.needs_binary(body, response):
+                    return _connect.decode(self._endpoint.url, call, headers, response)
+                binary = True
             finally:
                 is_reusable = response.is_reusable
         except (ConnectionError, ssl.SSLEOFError):
@@ -167,8 +169,8 @@ class Connection:
         finally:
             if not is_reusable:
                 self._disconnect()
-        # The other side had closed the idle connection.
-        return self._post(call)
+        # The other side had closed the idle connection, or needs the other encoding.
+        return self._post(call, binary=binary)
 
     def _open(self, timeout: float) -> http.client.HTTPConnection:
         url = urlsplit(self._endpoint.url)

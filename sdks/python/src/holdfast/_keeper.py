@@ -128,7 +128,9 @@ class Keeper:
             return
         entry.failures, entry.tried = 0, None
         self._extensions.pop(entry, None)
-        entry.request = pb.ReleaseRequest(**entry.acquisition.identity())
+        error = entry.state.ended.result().error
+        is_lost = isinstance(error, LeaseLostError) and error.how not in ("released", "closed")
+        entry.request = pb.ReleaseRequest(**entry.acquisition.identity(), lost=is_lost and entry.state.is_granted)
         self._loop.clear_timer(entry)
         state, release = entry.state, partial(self._release, entry)
         if not entry.acquisition.needs_release:

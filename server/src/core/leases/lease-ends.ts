@@ -28,11 +28,16 @@ export class LeaseEnds {
   ) {}
 
   /** Handles a `Release` frame. The client may not know yet that the request was granted. */
-  release(session: Session, requestId: number, frameId: number): void {
+  release(session: Session, requestId: number, frameId: number, isLost = false): void {
     const request = session.requests.get(requestId);
     // `held` is the set of leases with which the client's heartbeats are compared.
     session.attachment?.held.released(requestId);
-    const answer = (outcome: ReleasedOutcome): void => session.send({ kind: 'released', id: frameId, outcome });
+    if (request !== undefined && isLost) request.isLostToHolder = true;
+    const answer = (outcome: ReleasedOutcome): void => {
+      // This answer tells the holder of a loss that neither side had noticed.
+      if (outcome === 'expired' && request?.hasMoved === false) request.isLostToHolder = true;
+      session.send({ kind: 'released', id: frameId, outcome });
+    };
     if (request === undefined) answer('expired');
     else this.releaseRequest(request, 'released', answer);
   }
@@ -169,6 +174,8 @@ export class LeaseEnds {
     const all = session.requests.values();
     this.scheduler.cancelAll(all);
     for (const request of all) {
+      const hasRunOut = !request.hasMoved && this.ctx.nowMs() >= request.deadlines.serverMs;
+      request.isLostToHolder ||= request.state === 'unadopted' && hasRunOut;
       if (request.state === 'unadopted') this.remove(request, 'expired');
     }
     this.ctx.settleSession(session);
@@ -177,7 +184,8 @@ export class LeaseEnds {
   #onFreed(request: LeaseRequest, end: LeaseEnd, answer: ReleaseAnswer): void {
     if (request.state === 'ended') return;
     this.#answer(request, answer === 'gone' ? 'expired' : answer);
-    this.#finish(request, end);
+    const hasVanished = request.isLostToHolder && answer === 'gone' && this.ctx.nowMs() < request.deadlines.serverMs;
+    this.#finish(request, hasVanished && end === 'released' ? 'displaced' : end);
     request.owner.settle();
   }
 
@@ -187,13 +195,25 @@ export class LeaseEnds {
     for (const listener of listeners) listener(outcome);
   }
 
-  #finish(request: LeaseRequest, cause: LeaseEnd): void {
+  /** Decides how an end counts. Of the servers that have a record of a lost lease, all but one count it as moved. */
+  #classify(request: LeaseRequest, cause: LeaseEnd): LeaseEnd {
+    const end = request.isLostToHolder && (cause === 'released' || cause === 'closed') ? 'expired' : cause;
+    if (!isLoss(end)) return end;
     // A lease whose client has continued at another server ends only at this server, and does not count as lost.
-    const end = (cause === 'expired' || cause === 'displaced') && request.hasMoved ? 'moved' : cause;
+    if (request.hasMoved && !request.isLostToHolder) return 'moved';
+    // An outage that prevents an adoption can also hide the move. The lease then expires at its previous server.
+    const isUnconfirmed = end === 'expired' && request.deadlines.serverMs === 0 && this.ctx.peers.isShared;
+    const knownAtMs = this.ctx.sessions.get(request.owner.id)?.moveAcknowledgedAtMs ?? Number.NEGATIVE_INFINITY;
+    return isUnconfirmed && knownAtMs < request.arrivedAtMs ? 'moved' : end;
+  }
+
+  #finish(request: LeaseRequest, cause: LeaseEnd): void {
+    const end = this.#classify(request, cause);
     const { lease } = request;
     for (const { resource } of request.places) resource.removeHolder(request);
     this.ctx.endRequest(request);
     if (lease === undefined) return;
+    if (request.isLostToHolder && isLoss(end)) this.#logLoss(request, end);
     const nowMs = this.ctx.nowMs();
     const heldMs = nowMs - lease.grantedAtMs;
     this.ctx.telemetry.leaseEnded(end, heldMs, Math.max(0, request.deadlines.clientMs - nowMs));
@@ -218,15 +238,21 @@ export class LeaseEnds {
   }
 
   #notifyLost(request: LeaseRequest, reason: LostReason): void {
-    const { owner } = request;
-    const { grantedAtMs, leaseId, token } = request.heldLease();
-    owner.notify(request, { kind: 'lost', reason });
+    request.owner.notify(request, { kind: 'lost', reason });
     // Log no loss if the client has moved, because the lease may live on at its new server.
     if (reason !== 'revoked' && request.hasMoved) return;
+    this.#logLoss(request, reason);
+  }
+
+  #logLoss(request: LeaseRequest, reason: LostReason): void {
+    if (request.isLossLogged) return;
+    request.isLossLogged = true;
+    const { askedAtMs, owner, renewedAtMs } = request;
+    const { grantedAtMs, leaseId, token } = request.heldLease();
     const resource = request.resource.key;
     const { id: sessionId, clientName, identity } = owner;
-    // The `anchor` is the client's latest frame. Without a stream, the last renewal is the latest sign of life.
-    const heardAtMs = owner.recipient?.anchor.receivedAtMs ?? Math.max(request.renewedAtMs, grantedAtMs);
+    // The `anchor` is the client's latest frame. Without a stream, the last extension is the latest sign of life.
+    const heardAtMs = owner.recipient?.anchor.receivedAtMs ?? Math.max(askedAtMs, renewedAtMs, grantedAtMs);
     const event = {
       kind: 'lease_lost' as const,
       sessionId,
@@ -243,4 +269,8 @@ export class LeaseEnds {
     this.ctx.recent.lostLock(request, reason);
     this.ctx.telemetry.event(event);
   }
+}
+
+function isLoss(end: LeaseEnd): end is 'expired' | 'displaced' {
+  return end === 'expired' || end === 'displaced';
 }

@@ -115,6 +115,8 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
   detachedAtMs: number | undefined;
   /** When another server last reported that the client has moved there. */
   movedAtMs = Number.NEGATIVE_INFINITY;
+  /** When another server last acknowledged that the session's leases have left it. */
+  moveAcknowledgedAtMs = Number.NEGATIVE_INFINITY;
   /** The id of the client's latest frame. Ids must increase. */
   lastFrameId = 0;
   clientName: string;

@@ -1,7 +1,26 @@
 import type { CoreContext } from '../core-context.js';
 import type { Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
+import type { SessionId } from '../names.js';
+import { isString } from '../peers/shapes.js';
+import { jsonTopic, type Topic } from '../peers/topic.js';
 import { SESSION_MOVED } from '../peers/topics.js';
+
+const MOVE_HEARD: Topic<SessionId> = { ...jsonTopic('move-heard', isString<SessionId>), isThrottled: true };
+
+/**
+ * Answers the announcement of a move. This server will then not count the session's leases as lost, so the new server
+ * must, even if the store never lets it adopt them.
+ */
+export function acknowledgeMoves(ctx: CoreContext): void {
+  ctx.peers.on(SESSION_MOVED, ({ session: id }) => {
+    if (ctx.sessions.get(id)?.renewals.shortestTtlMs !== undefined) ctx.peers.send(MOVE_HEARD, id);
+  });
+  ctx.peers.on(MOVE_HEARD, (id) => {
+    const session = ctx.sessions.get(id);
+    if (session !== undefined) session.moveAcknowledgedAtMs = ctx.nowMs();
+  });
+}
 
 /** Tells the other servers that a session has resumed here, because its previous server may not know that it left. */
 export function announceMove(ctx: CoreContext, { id, secretHash }: Session, { openId }: Attachment): void {

@@ -61,8 +61,9 @@ export class MovedRequests {
   }
 
   /** Releases a request that the client has abandoned, in whatever state, and reports the store's answer. */
-  giveUp(reply: ResumeReply, { heldMs, request, requestId }: GivenUpEntry): void {
+  giveUp(reply: ResumeReply, { heldMs, isLost, request, requestId }: GivenUpEntry): void {
     const known = reply.session.requests.get(requestId);
+    if (known !== undefined && isLost) known.isLostToHolder = true;
     const answer = (outcome: ReleasedOutcome | 'gone'): void => {
       reply.result({ requestId, outcome: outcome === 'unknown' ? 'unknown' : 'released' });
     };

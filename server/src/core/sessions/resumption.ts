@@ -159,6 +159,7 @@ export class Resumption {
         this.#revocations.notify(request);
         return;
       case 'lost':
+        request.isLostToHolder = true;
         if (!request.hasEnded) this.#leaseEnds.remove(request, 'displaced');
         reply.result({ requestId, outcome: 'lost' });
         return;

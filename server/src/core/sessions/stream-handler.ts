@@ -197,7 +197,7 @@ export class CoreStreamHandler implements StreamHandler {
       case 'release':
         if (backlog.cancel(session, frame.requestId))
           session.send({ kind: 'released', id: frame.id, outcome: 'released' });
-        else leaseEnds.release(session, frame.requestId, frame.id);
+        else leaseEnds.release(session, frame.requestId, frame.id, frame.isLost);
         return;
       case 'extend':
         extensions.extendNow(session, attachment, frame.requestId, frame.id);

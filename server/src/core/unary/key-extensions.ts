@@ -126,6 +126,7 @@ export class KeyExtensions {
       return this.#isShared ? undefined : heldLock(request, this.#timing(nowMs, request.durationFrom(nowMs)));
     }
     if (request.durationFrom(ctx.nowMs()) === 0) return GONE;
+    request.askedAtMs = ctx.nowMs();
     request.extending = true;
     const [answer, calledAtMs] = await new Promise<readonly [ExtendAnswer, number]>((resolve) =>
       ctx.store.extendAll(request, request.durationFrom(ctx.nowMs()), (...result) => resolve([result[0], result[1]])),

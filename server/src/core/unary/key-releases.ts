@@ -5,6 +5,8 @@ import type { MinimumHold } from '../leases/minimum-hold.js';
 import { SHARED } from '../model/lock-kind.js';
 import { isPending } from '../model/request-state.js';
 import type { ResourceKey, SessionId } from '../names.js';
+import { isString } from '../peers/shapes.js';
+import { jsonTopic, type Topic } from '../peers/topic.js';
 import { KEY_RELEASED } from '../peers/topics.js';
 import type { ReleaseAnswer } from '../ports/index.js';
 import { Deadline } from '../structures/timer-queue.js';
@@ -17,6 +19,9 @@ import { hashesOf, keysOf, type ReleaseOutcome, type UnaryLock } from './unary-l
  * Releases of this server's own grants are announced in batches, because no other server is likely to need the news.
  */
 const ANNOUNCE_AFTER_MS = 50;
+
+/** Passes a holder's report of a loss on to the server that monitors the lease. */
+const KEY_LOST: Topic<SessionId> = { ...jsonTopic('lost-key', isString<SessionId>), isThrottled: true };
 
 /**
  * Releases unary locks, whose callers have no session, only a lock key, and may call any server. Also retires the key:
@@ -43,10 +48,14 @@ export class KeyReleases {
     this.#isShared = ctx.ports.store.capabilities.severalServers;
     this.released = new ReleasedKeys(() => ctx.nowMs(), this.#isShared);
     ctx.peers.on(KEY_RELEASED, (id) => this.#onReleasedElsewhere(id));
+    ctx.peers.on(KEY_LOST, (id) => this.#markLost(id));
   }
 
-  /** Releases the lease, or cancels the wait for it, whichever server has it. */
-  async release(lock: UnaryLock): Promise<ReleaseOutcome> {
+  /** Releases the lease, or cancels the wait for it, whichever server has it. `isLost` is the holder's report. */
+  async release(lock: UnaryLock, isLost: boolean): Promise<ReleaseOutcome> {
+    // The report goes first, because the next grant would end the other server's record.
+    const isLostElsewhere = isLost && !this.#markLost(lock.id);
+    if (isLostElsewhere) this.ctx.peers.send(KEY_LOST, lock.id);
     this.released.add(lock.id);
     const request = this.owners.get(lock.id)?.request;
     if (request !== undefined) {
@@ -64,12 +73,22 @@ export class KeyReleases {
       }
     }
     const recordedToken = request?.lease?.token;
-    let answer = await this.#releaseStored(lock, recordedToken);
+    let answer = await this.#releaseStored(lock, recordedToken, isLost);
     // Another server may have granted the key during the first attempt. The key is retired now, so no further grant can
     // be confirmed, and a second attempt finds any that was.
-    if (answer === 'gone' && this.#isShared) answer = await this.#releaseStored(lock, recordedToken);
+    if (answer === 'gone' && this.#isShared) answer = await this.#releaseStored(lock, recordedToken, isLost);
+    // An outage may have dropped the first report, and ended since.
+    if (isLostElsewhere) this.ctx.peers.send(KEY_LOST, lock.id);
     this.ctx.peers.send(KEY_RELEASED, lock.id);
     return answer === 'unknown' ? answer : 'released';
+  }
+
+  /** Makes the key's lease count as lost when it ends. Returns false if this server has no record of it. */
+  #markLost(id: SessionId): boolean {
+    const request = this.owners.get(id)?.request;
+    if (request?.lease === undefined) return false;
+    request.isLostToHolder = true;
+    return true;
   }
 
   #onReleasedElsewhere(id: SessionId): void {
@@ -88,11 +107,11 @@ export class KeyReleases {
    * Releases what only the store knows. Reads it first, because it may have a minimum hold or be in any slot.
    * `recordedToken` is that of a lease whose end this server has already recorded.
    */
-  async #releaseStored(lock: UnaryLock, recordedToken: bigint | undefined): Promise<ReleaseAnswer> {
+  async #releaseStored(lock: UnaryLock, recordedToken: bigint | undefined, isLost: boolean): Promise<ReleaseAnswer> {
     const found = await this.stored.find(lock);
     if (found.kind === 'unknown') return 'unknown';
     // The key is enough to release a lock, even if the call names the wrong mode or limit.
-    if (found.kind === 'other') return await this.#releaseStored(found.lock, recordedToken);
+    if (found.kind === 'other') return await this.#releaseStored(found.lock, recordedToken, isLost);
     const { isRevoked, slots = [], terms, token } = found.kind === 'found' ? found : {};
     const heldMs = found.kind === 'found' ? heldMsOf(found, this.ctx.clock) : 0;
     const resources = await this.#lockedResources(lock, slots);
@@ -108,20 +127,21 @@ export class KeyReleases {
     }
     const answer = await this.#free(lock, resources);
     const hasEnded = isKept || answer === 'released';
-    if (hasEnded && found.kind === 'found' && found.token !== recordedToken) this.#recordEnd(lock, found);
+    if (hasEnded && found.kind === 'found' && found.token !== recordedToken) this.#recordEnd(lock, found, isLost);
     return answer;
   }
 
   /** Records the release in the history and the log, because the server that granted the lease may have stopped. */
-  #recordEnd({ id: sessionId, identity, resources, use }: UnaryLock, found: StoredLock): void {
+  #recordEnd({ id: sessionId, identity, resources, use }: UnaryLock, found: StoredLock, isLost: boolean): void {
     const { grantedAtWallMs, isRevoked, leaseId, slots, terms, token } = found;
     const heldMs = heldMsOf(found, this.ctx.clock);
     const holder = { clientName: terms?.clientName ?? '', identity, sessionId };
-    const end = isRevoked ? 'revoked' : 'released';
+    const cause = isLost ? 'expired' : 'released';
+    const end = isRevoked ? 'revoked' : cause;
     const past: PastLease = { ...holder, token, use, slot: slots[0], grantedAtWallMs, heldMs, end };
     for (const resource of resources) this.ctx.history.add(resource, past);
     if (this.ctx.settings.logsLeases !== true) return;
-    this.ctx.telemetry.event({ kind: 'lease_ended', end: 'released', heldMs, sessionId, leaseId, resources, token });
+    this.ctx.telemetry.event({ kind: 'lease_ended', end: cause, heldMs, sessionId, leaseId, resources, token });
   }
 
   /** Returns the lock keys or slots that the key may hold, or `undefined` if the store cannot tell. */

@@ -97,10 +97,10 @@ export class UnaryLocks {
   }
 
   /** Releases the lease, or cancels the wait for it, and retires the key, so that a delayed `Acquire` fails. */
-  release(lock: UnaryLock): Promise<ReleaseOutcome> {
+  release(lock: UnaryLock, isLost = false): Promise<ReleaseOutcome> {
     this.#acquisitions.paused.forget(lock.id);
     this.#acquisitions.queued.release(lock.id);
-    return this.#releases.release(lock);
+    return this.#releases.release(lock, isLost);
   }
 
   /** Whether the key was told to repeat its `Acquire`. */

@@ -74,7 +74,7 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
     const lock = parseLock(core, identity, request, {});
     if ('failure' in lock) return lock;
     const { OUTCOME_RELEASED, OUTCOME_UNKNOWN } = ReleaseResponse_Outcome;
-    const isReleased = (await core.unary.release(lock)) === 'released';
+    const isReleased = (await core.unary.release(lock, request.lost)) === 'released';
     return { response: { outcome: isReleased ? OUTCOME_RELEASED : OUTCOME_UNKNOWN } };
   };
 

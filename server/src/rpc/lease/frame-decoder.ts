@@ -147,8 +147,10 @@ function convertFrame({ kind }: WireFrame, id: number, caller: Caller): ClientFr
   switch (kind?.$case) {
     case 'acquire':
       return { kind: 'acquire', id, request: acquireRequest(kind.value, caller) };
-    case 'release':
-      return { kind: 'release', id, requestId: safeNumber(kind.value.requestId, 'request_id') };
+    case 'release': {
+      const frame = { kind: 'release', id, requestId: safeNumber(kind.value.requestId, 'request_id') } as const;
+      return kind.value.lost ? { ...frame, isLost: true } : frame;
+    }
     // A heartbeat has the number of the last grant, loss or resume result (push) that the client has processed, and the
     // count and a hash of its leases. With these, the server checks that both sides agree on what is held.
     case 'heartbeat':
@@ -274,6 +276,7 @@ function resumeEntry(wire: WireResumeEntry, caller: Caller): ResumeEntry {
         stage: 'given_up',
         requestId,
         request,
+        ...(wire.lost && { isLost: true }),
         ...(wire.heldMs !== undefined && { heldMs: Math.max(0, Number(wire.heldMs)) }),
       };
     default:

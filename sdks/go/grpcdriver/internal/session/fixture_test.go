@@ -208,7 +208,9 @@ func (h *holder) Lost(bool)                     { h.events = append(h.events, "l
 func (h *holder) story() string                 { return strings.Join(h.events, " ") }
 
 func (h *holder) release() {
-	h.Release(func(failure *driver.Failure) { h.events = append(h.events, fmt.Sprint("confirmed:", failure == nil)) })
+	h.Release(false, func(failure *driver.Failure) {
+		h.events = append(h.events, fmt.Sprint("confirmed:", failure == nil))
+	})
 }
 
 func equal[T comparable](f *fixture, got, want T) {

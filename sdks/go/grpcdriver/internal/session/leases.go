@@ -26,6 +26,8 @@ type lease struct {
 	isEnding, isLost bool
 	releaseID        uint64
 	onReleased       func(*driver.Failure)
+	// lossReport is the release's field Lost. It is nil unless the holder has lost the lease.
+	lossReport *bool
 }
 
 func deadlineOf(v driver.Validity) time.Duration { return v.Sent.Monotonic + v.Duration }
@@ -89,7 +91,12 @@ func (s *Session) begin(r *request, grant *pb.Granted) {
 	}
 	r.holder.Granted(driver.Grant{
 		Validity: validity, LeaseID: grant.LeaseId, Token: grant.Tokens[0], Slots: slots, Margin: margin,
-		Release: func(done func(*driver.Failure)) { s.release(r, done) },
+		Release: func(isLost bool, done func(*driver.Failure)) {
+			if isLost {
+				r.lossReport = new(true)
+			}
+			s.release(r, done)
+		},
 	})
 }
 
@@ -173,7 +180,8 @@ func (s *Session) giveUp(r *request) {
 }
 
 func (st *Stream) sendRelease(r *request) {
-	r.releaseID = st.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Release{Release: &pb.Release{RequestId: r.id}}})
+	release := &pb.Release{RequestId: r.id, Lost: r.lossReport}
+	r.releaseID = st.send(&pb.ClientFrame{Kind: &pb.ClientFrame_Release{Release: release}})
 	st.releases[r.releaseID] = r
 }
 

@@ -105,6 +105,16 @@ func TestHeartbeatsSummariseOnlyWhatIsHeld(t *testing.T) {
 	equal(f, w.last().GetRelease().GetRequestId(), lost.id)
 }
 
+func TestALossIsReportedInTheReleaseAndInAResume(t *testing.T) {
+	f := start(t, "a")
+	for _, isLost := range []bool{false, true} {
+		h := f.hold(driver.Request{})
+		h.Release(isLost, func(*driver.Failure) {})
+		equal(f, f.latest().last().GetRelease().GetLost(), isLost)
+		equal(f, f.resumeEntry(f.sent[h.id]).GetLost(), isLost)
+	}
+}
+
 func TestAShorterIntervalCountsFromTheLastHeartbeat(t *testing.T) {
 	f := start(t, "a")
 	h := f.request(driver.Request{})

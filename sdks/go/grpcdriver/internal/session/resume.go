@@ -36,7 +36,7 @@ func (s *Session) resume() {
 func (s *Session) resumeEntry(r *request) *pb.ResumeEntry {
 	entry := &pb.ResumeEntry{RequestId: r.id, Acquire: s.message(r), Claim: pb.ResumeEntry_CLAIM_GIVEN_UP}
 	if r.grant != nil {
-		entry.HeldMs = new(driver.Milliseconds(s.now() - r.heldSince))
+		entry.HeldMs, entry.Lost = new(driver.Milliseconds(s.now()-r.heldSince)), r.lossReport
 	}
 	if r.stage == held {
 		entry.Claim, entry.LeaseId, entry.Tokens = pb.ResumeEntry_CLAIM_HELD, r.grant.LeaseId, r.grant.Tokens

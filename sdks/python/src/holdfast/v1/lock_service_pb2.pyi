@@ -206,18 +206,20 @@ class NamedPermit(_message.Message):
     def __init__(self, name: _Optional[str] = ..., of: _Optional[int] = ..., resizable: bool = ..., weight: _Optional[int] = ..., capacity: _Optional[int] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
-    __slots__ = ["key", "names", "namespace", "permit", "shared_names"]
+    __slots__ = ["key", "lost", "names", "namespace", "permit", "shared_names"]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     PERMIT_FIELD_NUMBER: _ClassVar[int]
     SHARED_NAMES_FIELD_NUMBER: _ClassVar[int]
     key: str
+    lost: bool
     names: _containers.RepeatedScalarFieldContainer[str]
     namespace: str
     permit: NamedPermit
     shared_names: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ...) -> None: ...
+    def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ..., lost: bool = ...) -> None: ...
 
 class ReleaseResponse(_message.Message):
     __slots__ = ["outcome"]

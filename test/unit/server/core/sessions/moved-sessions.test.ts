@@ -520,6 +520,28 @@ describe('core: a grant that was not delivered before its client moved', () => {
     expect(stored?.token).to.not.equal(token);
   });
 
+  it('counts a lease as lost that its holder lists as given up and lost', async () => {
+    const move = await Move.begin(false);
+    move.holder.cut();
+    move.holder.moveTo(move.first, [{ ...move.heldEntry(), stage: 'given_up', isLost: true }]);
+    await move.first.clock.advance(250);
+    expect(move.first.telemetry.ends).to.deep.equal(['expired']);
+  });
+
+  for (const call of ['release', 'resume']) {
+    it(`counts and logs a loss that only the answer to a ${call} shows`, async () => {
+      const move = await Move.begin(false);
+      const { clock, store, telemetry } = move.first;
+      store.release([{ resource: resource('r'), hashes: [hash('h1')], token: move.token }], () => undefined);
+      await clock.settle();
+      if (call === 'release') move.holder.release(move.lease);
+      else move.holder.moveTo(move.first, [move.heldEntry()]);
+      await clock.advance(250);
+      expect(telemetry.ends).to.deep.equal(['displaced']);
+      expect(telemetry.events.filter(({ kind }) => kind === 'lease_lost')).to.have.length(1);
+    });
+  }
+
   it('counts a lost lease once, at the server that renewed it last', async () => {
     const move = await Move.begin(false);
     for (const server of [move.second, move.first]) {

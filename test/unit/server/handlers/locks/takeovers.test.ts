@@ -45,6 +45,25 @@ describe('the monitoring of a unary lock at several servers', () => {
     [one, other, granter] = [server(1), server(2), server(3)];
   });
 
+  for (const where of ['the granting', 'another']) {
+    it(`counts a loss once that the holder reports to ${where} server, during and after an outage`, async () => {
+      const rigs = [granter, one, other];
+      await runFor(TTL_MS - 500, at(granter).acquire('a', 'k', { ttlMs: TTL_MS }));
+      for (const isDown of [true, false]) {
+        for (const { store } of rigs) store.unavailable = isDown;
+        granter.store.servers.hints = !isDown;
+        if (isDown) await runFor(50, at(granter).extend('a', 'k'));
+        await runFor(50, at(where === 'another' ? other : granter).release('a', 'k', true));
+      }
+      await runFor(TTL_MS, Promise.resolve());
+      expect(rigs.flatMap(({ telemetry }) => telemetry.ends)).to.eql(['expired']);
+      expect(logged('lease_lost', ...rigs)).to.have.length(1);
+      expect(logged('lease_lost', granter)[0]).to.have.property('silentMs').below(500);
+      const history = rigs.flatMap(({ core }) => core.history(resource('a')).leases);
+      expect(new Set(history.map(({ end }) => end))).to.have.keys('expired');
+    });
+  }
+
   for (const [kind, wanted] of Object.entries(KINDS)) {
     it(`passes a ${kind} to one other server when the granting server stops`, async () => {
       await grantAndStop(wanted);

@@ -1,0 +1,73 @@
+import { connect } from '@holdfast/client';
+import { LockClient } from '@holdfast/client/fetch';
+import { expect } from 'chai';
+import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
+import { startHoldfast } from '#support/holdfast-command.js';
+import { itWith, V0_6, V0_10 } from '#support/releases.js';
+import { SDKS, usesHttp } from '#support/sdks/clients.js';
+import { proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { type ServerProcess, startServer } from '#support/server-process.js';
+
+const args = ['--http-listen', '127.0.0.1:0'];
+const SECONDS = 5;
+
+describe('the release of a lost lease', () => {
+  let server: ServerProcess;
+
+  afterEach(async () => {
+    await Worker.killAll();
+    await server.stop();
+  });
+
+  async function loseHandle(): Promise<void> {
+    const lock = await new LockClient(server.httpUrl, { timeoutMs: PATIENCE_MS }).acquire('handle', {
+      ttlMs: SECONDS * 1_000,
+    });
+    await eventually(PATIENCE_MS, 'the loss', () => lock.signal.aborted || undefined);
+    expect(await lock.release()).to.equal('released');
+  }
+
+  it('counts as one loss with every client, although it precedes the deadline of the server', async () => {
+    server = await startServer({ args });
+    const run = ['run', 'run', '--max-hold', `${SECONDS}s`, '--', 'sleep', '600'];
+    await awaitAll<unknown>([
+      withEachSdk((sdk) => new Worker(sdk, [server], { names: [sdk], maxHold: SECONDS }).ends('lost')),
+      startHoldfast(run, { server: server.address }).ended,
+      loseHandle(),
+    ]);
+    const names = [...SDKS, 'run', 'handle'];
+    for (const name of names) await server.logged((line) => line.event === 'lease_lost' && line['resource'] === name);
+    await eventually(PATIENCE_MS, 'the metric to count each loss', async () => {
+      const metrics = await (await fetch(server.metricsUrl ?? '')).text();
+      return metrics.includes(`holdfast_leases_ended_total{end="expired"} ${names.length}\n`) || undefined;
+    });
+    expect(server.logs.filter(({ event }) => event === 'lease_lost')).to.have.length(names.length);
+  });
+
+  itWith(V0_6, 'is confirmed to a lock handle by 0.6.0, which gives no reason for its refusal', async () => {
+    server = await V0_6.startServer({ args });
+    await loseHandle();
+  });
+
+  itWith(V0_10, 'frees the lock over HTTP at 0.10.0, which does not know the report of a loss', async () => {
+    server = await V0_10.startServer({ args });
+    await using client = await connect(server.address);
+    const losses = SDKS.filter(usesHttp).map(async (sdk) => {
+      const { proxy, endpoint } = await proxyFor(sdk, server);
+      try {
+        const worker = new Worker(sdk, [endpoint], { names: [sdk], ttl: SECONDS });
+        await worker.next('held');
+        // Extensions still reach the server, which therefore keeps the lock after its loss.
+        proxy.treat('down', { kind: 'swallow' });
+        await worker.next('stopped');
+        proxy.cut();
+        proxy.heal();
+        await worker.ends('lost');
+        await (await client.acquire(sdk, { waitMs: 0 })).release();
+      } finally {
+        await proxy.stop();
+      }
+    });
+    await awaitAll([...losses, loseHandle()]);
+  });
+});
