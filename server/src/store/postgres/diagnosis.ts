@@ -1,4 +1,4 @@
-import type { Symptom } from '../../core/diagnostics/symptom.js';
+import { STORE_FINDINGS, type Symptom } from '../../core/diagnostics/symptom.js';
 import { coverMs } from '../../core/storage/expiry-rule.js';
 import type { Connection } from './connection/connection.js';
 import { connectionError } from './connection/connection-error.js';
@@ -88,8 +88,7 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
   // The longest that a lease of this server can last: `--max-ttl` plus the allowance for clock error.
   const ownLongestMs = coverMs(options.maxTtlMs, options);
   if (runningLongestMs > ownLongestMs) {
-    const finding = `another server has a longer --max-ttl or clock margin, which sets the pause after a failover`;
-    add('warning', finding, 'give all servers the same values');
+    add('warning', STORE_FINDINGS.longerTtl, 'give all servers the same values');
   }
   if (ceilingMs > Math.max(ownLongestMs, runningLongestMs)) {
     const finding = `a failover pauses grants for over ${Math.floor(ceilingMs / 1_000)} s, more than --max-ttl needs`;
@@ -201,7 +200,7 @@ async function checkSettings(
     );
   if (direct === undefined && (await isPooled(connection))) {
     const remedy = 'add --postgres-direct-url, so that servers hear each other and detect deadlocks across servers';
-    add('note', 'is behind a pooler', remedy);
+    add('warning', STORE_FINDINGS.pooler, remedy);
   }
   return symptoms;
 }

@@ -1,4 +1,4 @@
-import type { Symptom } from '../../../core/diagnostics/symptom.js';
+import { STORE_FINDINGS, type Symptom } from '../../../core/diagnostics/symptom.js';
 import { resourceKey } from '../../../core/names.js';
 import type { Clock } from '../../../core/ports/index.js';
 import { LockKeys } from '../coordinator/keys.js';
@@ -111,7 +111,7 @@ async function examine(connection: Connection, options: ExaminedNode, report: Re
   const found = await probe(connection, options, inspection.facts);
   if ('kind' in found) return found;
   if (!found.mayUseChannel) {
-    report('error', 'denies the channel through which servers notify each other', REMEDIES.no_permission);
+    report('error', STORE_FINDINGS.deniedChannel, REMEDIES.no_permission);
   }
   const replicas = [...String(info.reply).matchAll(/^slave\d+:ip=([\w.:%-]+),port=(\d+),/gm)];
   return { ...found, replicas: replicas.map(([, host = '', port]) => ({ host, port: Number(port) })) };

@@ -11,6 +11,7 @@ import {
   LeaseHistory,
   type PastLease,
 } from '../../../../../server/src/core/diagnostics/lease-history.js';
+import { STORE_FINDINGS } from '../../../../../server/src/core/diagnostics/symptom.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
 import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-info.js';
 
@@ -170,9 +171,20 @@ describe('admin handlers on three replicas', () => {
     expect(symptoms.map(({ servers }) => servers)).to.deep.equal([[]]);
   });
 
+  it('report why no other server is heard, in place of the silence', async () => {
+    const subjects = async () => (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ subject }) => subject);
+    admin.receivesPeerMessages = false;
+    expect(await subjects()).to.deep.equal(['other servers']);
+    for (const finding of [STORE_FINDINGS.pooler, STORE_FINDINGS.deniedChannel]) {
+      admin.symptoms = [{ severity: 'warning', subject: 'store', finding, remedy: '' }];
+      expect(await subjects()).to.deep.equal(['store']);
+    }
+  });
+
   it('report a setting that differs, and no other', async () => {
     for (const each of admins) Object.assign(each.settings, { '--max-ttl': '1m', '--grace': '30s' });
     admins[1].settings['--max-ttl'] = '5m';
+    admin.symptoms = [{ severity: 'warning', subject: 'store', finding: STORE_FINDINGS.longerTtl, remedy: '' }];
     const { symptoms } = await admin.call(admin.handlers.diagnose, {});
     expect(symptoms.map(({ subject }) => subject)).to.deep.equal(['--max-ttl']);
     expect(symptoms[0]?.finding).to.match(/: 1m on host-0, host-2; 5m on host-1$/);
