@@ -153,6 +153,9 @@ export const LOG_EVENTS = {
     'node',
     'leftMs',
   ),
+  node_copy_started: event('info', 'copying the locks to a quarantined node', 'node'),
+  node_copied: event('info', 'locks copied: the quarantine ends', 'node', 'durationMs'),
+  node_not_copied: event('warn', 'locks not copied: the quarantine continues', 'node', 'cause'),
   redis_failover: event(
     'warn',
     'Redis failover: the group has a new primary, so grants pause',

@@ -93,10 +93,17 @@ function logNodeEvent(logger: Pick<Logger, 'log'>, event: MembershipEvent): void
       logger.log(event.kind, { node: event.node, kind: event.fault.kind, cause: event.fault.message });
       break;
     case 'node_admitted':
+    case 'node_copy_started':
       logger.log(event.kind, { node: event.node });
       break;
     case 'node_quarantined':
       logger.log(event.kind, { node: event.node, leftMs: Math.ceil(event.leftMs) });
+      break;
+    case 'node_copied':
+      logger.log(event.kind, { node: event.node, durationMs: Math.ceil(event.durationMs) });
+      break;
+    case 'node_not_copied':
+      logger.log(event.kind, { node: event.node, cause: event.cause });
       break;
     case 'redis_failover':
       logger.log(event.kind, { node: event.node, primary: event.primary, leftMs: Math.ceil(event.leftMs) });

@@ -28,7 +28,7 @@ import { type ScriptConstants, type ScriptName, type ScriptShas, scriptTexts } f
 /** How long connecting, and each verification, may take. */
 const VERIFY_DEADLINE_MS = 3_000;
 const CHECK_EVERY_MS = 5_000;
-/** The shorter check interval for an unusable node. */
+/** The shorter check interval for an unusable node, and the longest delay before reconnecting. */
 const RECHECK_EVERY_MS = 1_000;
 /** Messages between servers are dropped while this many commands are unanswered, because extensions queue behind them. */
 const MAX_MESSAGE_BACKLOG = 4_096;
@@ -251,7 +251,7 @@ export class IoredisNode implements RedisNode {
   /** Drops the connection and reconnects after a backoff. */
   #lost(fault: NodeFault): void {
     this.#end(fault);
-    this.#next(reconnectDelayMs(this.#failures, this.#options.random), () => this.#connect());
+    this.#next(reconnectDelayMs(this.#failures, this.#options.random, RECHECK_EVERY_MS), () => this.#connect());
     this.#failures += 1;
     this.#down(fault);
   }

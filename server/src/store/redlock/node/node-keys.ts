@@ -28,6 +28,8 @@ export interface NodeKeys {
   readonly serverTtls: string;
   /** For a group: the tag, the time of its last confirmation, and the key template that is in use during its pause. */
   readonly tenure: string;
+  /** The latest copy of the locks to this node: whose turn it is, its lowest complete ballot, and when its masks end. */
+  readonly copy: string;
   /** Exists while any lock has a waiter. */
   readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
@@ -50,6 +52,7 @@ export function nodeKeys(clusterId: string): NodeKeys {
     maxTtl: key('ttl'),
     serverTtls: key('ttls'),
     tenure: key('tenure'),
+    copy: key('copy'),
     anyWaiters: key('want'),
     hints: key('hints'),
   };

@@ -11,6 +11,8 @@ const MEMBERS_ONLY: ReadonlySet<BatchOperation> = new Set(['acquire', 'hand_off'
 
 /** A quarantined node may have lost data and has no vote. `VoterSet.stamps` lists only the nodes that have one. */
 const QUARANTINED: Absence = { kind: 'unverified', message: 'has no vote now' };
+/** A mask is like a quarantine of one lock. */
+const MASKED: Absence = { kind: 'unverified', message: 'has only a disputed copy of this lock' };
 
 export interface RoundPorts {
   readonly clock: Pick<Clock, 'nowMs' | 'after' | 'atTurnEnd'>;
@@ -115,7 +117,8 @@ function deliverVotes<V extends BatchOperation>(
       calls.forEach((call, index) => {
         const vote = reply.votes[index];
         if (vote === undefined) throw new Error(`${voters.nodeName(node)} answered ${reply.votes.length} entries`);
-        call.vote(node, vote, nowUs, late);
+        if (vote.kind === 'masked') call.absent(node, MASKED, { sent: false, late });
+        else call.vote(node, vote, nowUs, late);
       });
       return;
     }

@@ -2,6 +2,7 @@ import { MAX_PERMITS } from '../../../../core/model/lock-kind.js';
 import { type Hash, isPermit, queueKey, type ResourceKey, slotKey } from '../../../../core/names.js';
 import { type HolderRecord, storedSlot, type UnknownHolders } from '../../../../core/ports/inspection.js';
 import { takeFirst } from '../../../../core/storage/store-reader.js';
+import { isMask } from '../copy/masks.js';
 import type { LockKeys } from '../keys.js';
 import { MAX_ENTRIES, type NodeLease, type ReadEntry } from '../nodes/redis-node.js';
 import type { VoterSet } from '../voters.js';
@@ -107,15 +108,15 @@ export class LockReader {
   }
 }
 
-/** A stored lease: `hash:token`, with `~` in front for a reader. Another program's lock does not match. */
-const LEASE_VALUE = /^(~?)([0-9a-f]{32}):(\d{1,16})$/;
+/** A stored lease or mask: `hash:token`, with `~` in front for a reader. Another program's lock does not match. */
+const LEASE_VALUE = /^(~?)([0-9a-f]{32}):0?(\d{1,16})$/;
 
 /** The leases on one resource, according to at least a quorum of nodes. */
 interface Tally {
   readonly kind: 'tally';
   /** Leases that a quorum stores. */
   readonly confirmed: readonly HolderRecord[];
-  /** Leases that have a quorum only if nodes that did not answer store them too. */
+  /** Leases that have a quorum only if silent nodes store them too, or masks stand for them. */
   readonly uncertain: readonly HolderRecord[];
 }
 
@@ -136,16 +137,27 @@ function tally(resource: ResourceKey, byNode: readonly (readonly NodeLease[])[],
   for (const stored of byNode.flat()) {
     const [, mark, hash, digits] = LEASE_VALUE.exec(stored.value) ?? [];
     const token = digits === undefined ? undefined : BigInt(digits);
-    const copy: Copy = { stored, hash: hash as Hash | undefined, token, isShared: mark === '~' };
+    const copy: Copy = {
+      stored,
+      hash: isMask(stored.value) ? undefined : (hash as Hash | undefined),
+      token,
+      isShared: mark === '~',
+    };
     const id = [stored.slot, mark, digits].join();
     byLease.set(id, [copy, ...(byLease.get(id) ?? [])]);
   }
   const silent = voterSet.size - byNode.length;
+  // A reader's mask stands for one token. Any other may stand for every lease of its lock or slot.
+  const wholeMasks = [...byLease.values()].flat().filter(({ isShared, stored }) => !isShared && isMask(stored.value));
   const confirmed: HolderRecord[] = [];
   const uncertain: HolderRecord[] = [];
   for (const copies of byLease.values()) {
-    if (copies.length + silent < voterSet.quorum) continue;
-    (copies.length >= voterSet.quorum ? confirmed : uncertain).push(merge(resource, copies, voterSet.quorum));
+    const abstaining = wholeMasks.filter(
+      (mask) => mask.stored.slot === copies[0].stored.slot && !copies.includes(mask),
+    );
+    if (copies.length + abstaining.length + silent < voterSet.quorum) continue;
+    const certain = copies.filter(({ stored }) => !isMask(stored.value));
+    (certain.length >= voterSet.quorum ? confirmed : uncertain).push(merge(resource, copies, voterSet.quorum));
   }
   return { kind: 'tally', confirmed, uncertain };
 }

@@ -104,11 +104,7 @@ export async function replaceNode(ports: AdminCommandPorts, nodeId: string): Pro
     if (other !== undefined) return `the Redis at ${address} is ${other[0]}`;
     return withMemberEntry(record, nodeId, quarantinedEntry(record, address));
   };
-  return changed(
-    ports,
-    change,
-    `the Redis at ${address} takes the place of ${nodeId}, and votes once all current leases have expired`,
-  );
+  return changed(ports, change, `the Redis at ${address} takes the place of ${nodeId}, and votes after its quarantine`);
 }
 
 /**
@@ -136,11 +132,16 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
     if (keepsWorkingQuorum(nextRecord(record, next, ''), recovery.nodes)) return next;
     return refused(noQuorumText(absentMembers(record, recovery.nodes)));
   };
-  return changed(
-    ports,
-    change,
-    'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`',
-  );
+  const message =
+    'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`';
+  return changed(ports, change, message + exchangeWarning(Object.keys(view.record?.seats ?? {}), goal));
+}
+
+/** A node that takes a removed one's place starts empty, and the next removal does not wait for it to get the leases. */
+function exchangeWarning(ids: readonly NodeId[], goal: readonly NodeId[]): string {
+  const kept = ids.filter((id) => goal.includes(id)).length;
+  if (kept === goal.length || 2 * kept > ids.length) return '';
+  return '; warning: exchanging most nodes at once can end leases, unlike exchanging one at a time with `holdfast admin wait` in between';
 }
 
 function noQuorumText(absent: readonly NodeId[]): string {

@@ -55,7 +55,7 @@ export interface VotingEntry {
   readonly at: string;
 }
 
-/** A member that has no vote until every lease that it may have lost has expired. */
+/** A member that has no vote until every lease that it may have lost has expired, or has been copied to it. */
 export interface QuarantinedEntry {
   readonly tag: undefined;
   /** The generation in which the quarantine began. */
@@ -64,6 +64,8 @@ export interface QuarantinedEntry {
   readonly at: string;
   /** The previous voting tag, unless the node has moved. */
   readonly was?: NodeTag;
+  /** The empty node that was added together with this one, and voted at once. */
+  readonly addedWith?: NodeId;
 }
 
 /** Settings that all servers of a cluster must share. */

@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
+import type { Copier } from '../copy/copier.js';
 import type { PollResult } from '../nodes/control-command.js';
 import type { NodeId } from '../nodes/redis-node.js';
 import type { RedlockSettings } from '../settings.js';
@@ -44,6 +45,7 @@ export interface MemberRecoveryPorts {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly random: Random;
   readonly view: ClusterView;
+  readonly copier: Copier;
   readonly members: readonly Member[];
   readonly addressOf: (node: number) => string;
   readonly medianUs: () => number | undefined;
@@ -57,8 +59,8 @@ export interface MemberRecoveryPorts {
  * a random id that changes whenever the node may have lost data.
  *
  * A node with a new tag loses its vote at once, and regains it after a quarantine, when every lease that it may have
- * lost has expired. If there is no record, or too few of its tags remain for a quorum, all nodes bootstrap: they agree
- * on a record from scratch. A node at a new address needs `holdfast admin replace`.
+ * lost has been copied to it or has expired. If there is no record, or too few of its tags remain for a quorum, all
+ * nodes bootstrap: they agree on a record from scratch. A node at a new address needs `holdfast admin replace`.
  */
 export class MemberRecovery {
   #quarantines: QuarantineTimers;
@@ -284,7 +286,9 @@ export class MemberRecovery {
         : withMemberEntry(record, id, quarantinedEntry(record, now.at, entry.tag));
     }
     const isBeingRemoved = record.goal?.includes(id) === false;
-    return this.leftMs(id) === 0 && !isBeingRemoved ? withMemberEntry(record, id, now) : undefined;
+    if (isBeingRemoved) return undefined;
+    const isOver = this.leftMs(id) === 0 || this.ports.copier.advance(record, member, entry, now.tag);
+    return isOver ? withMemberEntry(record, id, now) : undefined;
   }
 
   /** Approves the node's current tag for the next bootstrap. Returns false if a record change would suffice. */

@@ -120,6 +120,11 @@ export class Member {
     return this.votes && this.#activeFault === undefined;
   }
 
+  /** Whether the node's tag is known, and no jump of its clock may have expired its keys. */
+  get isTrusted(): boolean {
+    return this.tracker.tag !== undefined && !this.ports.clockMonitor.suspects(this.index);
+  }
+
   get reachable(): boolean {
     return this.#connected && this.#activeFault === undefined;
   }
@@ -247,7 +252,7 @@ export class Member {
       id: this.node.id,
       address: (this.#connected ? this.#primaryAddress : undefined) ?? address,
       state: this.#state(),
-      detail: this.problem() ?? (this.#facts?.isFull === true ? FULL : ''),
+      detail: this.problem() ?? this.#limitation(),
       quarantineLeftMs: this.reachable ? this.#leftMs : undefined,
       version: this.#facts?.version ?? '',
       clockOffsetMs: known ? offsetMs - medianOffsetMs : undefined,
@@ -255,6 +260,13 @@ export class Member {
       memory: this.tracker.tag?.split(/[@/]/)[0],
       ...(this.reachable && this.#facts?.isFull === true && { isFull: true }),
     };
+  }
+
+  /** Says why a voting node cannot take every lease back. `holdfast admin wait` waits until this is empty. */
+  #limitation(): string {
+    if (this.#facts?.isFull === true) return FULL;
+    const leftMs = this.tracker.lastPoll?.masksLeftMs ?? 0;
+    return leftMs > 0 ? `may have disputed copies of locks for another ${Math.ceil(leftMs / 1_000)} s` : '';
   }
 
   /** For a group, the address of its last known primary. */

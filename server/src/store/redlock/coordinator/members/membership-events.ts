@@ -7,6 +7,10 @@ export type MembershipEvent =
   | { readonly kind: 'node_admitted'; readonly node: NodeId }
   /** The node may have lost data, and has no vote for another `leftMs`. `node_admitted` ends the quarantine. */
   | { readonly kind: 'node_quarantined'; readonly node: NodeId; readonly leftMs: number }
+  /** This server copies the locks to a quarantined node, has done so, or cannot. */
+  | { readonly kind: 'node_copy_started'; readonly node: NodeId }
+  | { readonly kind: 'node_copied'; readonly node: NodeId; readonly durationMs: number }
+  | { readonly kind: 'node_not_copied'; readonly node: NodeId; readonly cause: string }
   /** A group has a new primary, and grants nothing for another `leftMs`. `node_admitted` ends the pause. */
   | { readonly kind: 'redis_failover'; readonly node: NodeId; readonly primary: string; readonly leftMs: number }
   /** The node has evicted keys, so it may have lost locks. */

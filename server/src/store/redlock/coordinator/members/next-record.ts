@@ -166,7 +166,8 @@ function addition(
   }
   const other = votingEntryFor(second);
   if (other === undefined) return undefined;
-  const seats = { ...record.seats, [first]: one, [second]: quarantinedEntry(record, other.at) };
+  const waiting = { ...quarantinedEntry(record, other.at), addedWith: first };
+  const seats = { ...record.seats, [first]: one, [second]: waiting };
   return { seats, quorum: quorum(Object.keys(seats).length) };
 }
 

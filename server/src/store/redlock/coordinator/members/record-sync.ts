@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
+import { Copier, KNOWS_MASKS } from '../copy/copier.js';
 import type { ControlCommand, PollResult } from '../nodes/control-command.js';
 import type { NodeId, NodeReplyStatus } from '../nodes/redis-node.js';
 import { nodeQuarantineMs, overlapMs, quarantineMs, type RedlockSettings } from '../settings.js';
@@ -14,7 +15,7 @@ import type { PollReport } from './tag-tracker.js';
 
 export interface RecordSyncPorts {
   readonly settings: RedlockSettings;
-  readonly clock: Pick<Clock, 'nowMs'>;
+  readonly clock: Pick<Clock, 'nowMs' | 'after'>;
   readonly random: Random;
   readonly events: MembershipEvents;
   readonly members: readonly Member[];
@@ -42,6 +43,7 @@ const FIRST_POLLS_MS = 1_000;
 export class RecordSync {
   readonly view: ClusterView;
   readonly recovery: MemberRecovery;
+  readonly #copier: Copier;
   /** A random id that distinguishes this server's reachability reports from those of other servers. */
   readonly #server: string;
   /** The nodes that this server last reported as reachable. */
@@ -65,9 +67,11 @@ export class RecordSync {
       members.map(({ node }) => node.id),
     );
     this.#server = [...random.bytes(SERVER_BYTES)].map((byte) => byte.toString(16).padStart(2, '0')).join('');
+    this.#copier = new Copier({ ...ports, server: this.#server });
     this.recovery = new MemberRecovery({
       ...ports,
       view: this.view,
+      copier: this.#copier,
       medianUs: () => this.medianUs(),
       learn: (record) => this.#updateView(() => this.view.learn(record)),
       waitMs: (longestMs) => nodeQuarantineMs(settings, longestMs),
@@ -173,7 +177,9 @@ export class RecordSync {
     }
     if (this.recovery.needsBootstrap()) return this.#bootstrapStatus(member);
     const leftMs = this.recovery.leftMs(id);
-    return leftMs === undefined ? without('may have lost its data') : quarantined(leftMs);
+    const copy = this.#copier.statusOf(record, member);
+    const note = copy === undefined ? '' : ` (${copy})`;
+    return leftMs === undefined ? without(`may have lost its data${note}`) : quarantined(leftMs, note);
   }
 
   /** What a poll leaves on a node for other servers to read: which members this server reaches, and its longest TTL. */
@@ -185,7 +191,8 @@ export class RecordSync {
     const maxTtlMs = Math.max(this.#maxTtlFor(member), sees.includes(member.node.id) ? 0 : this.#greatestTtlMs);
     const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
     const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
-    return { maxTtlMs, server: this.#server, sees, ...group };
+    const abilities = sees.length > 0 && group === undefined ? [KNOWS_MASKS] : [];
+    return { maxTtlMs, server: this.#server, sees: [...sees, ...abilities], ...group };
   }
 
   /** Returns the voting members that this server reaches. */

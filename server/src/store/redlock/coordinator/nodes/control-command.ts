@@ -1,4 +1,5 @@
 import type { ClusterRecord, MembershipStamp, NodeTag } from '../members/cluster-record.js';
+import type { CopyResult, CopyStep } from './copy-steps.js';
 import type { ClusterConfiguration, NodeFault, NodeId, NodeReplyStatus } from './node-state.js';
 
 /**
@@ -49,6 +50,8 @@ export type ControlCommand =
    * that servers of release 0.1.0 compare with their own.
    */
   | { readonly kind: 'install'; readonly record: ClusterRecord; readonly earlier: ClusterConfiguration }
+  /** One step of copying the locks to a quarantined node. A node with another stamp refuses. */
+  | { readonly kind: 'copy'; readonly stamp: MembershipStamp; readonly input: CopyStep }
   /** Scans for keys of an existing cluster. */
   | { readonly kind: 'census' }
   /**
@@ -76,6 +79,8 @@ export interface PollResult {
   readonly otherDatabase: number | undefined;
   /** For a group, the first `keyTemplate` that a poll has sent under this tag. Otherwise empty. */
   readonly keyTemplate: string;
+  /** The time until every mask that a copy has written to the node has expired. */
+  readonly masksLeftMs: number;
 }
 
 export interface V1State {
@@ -94,6 +99,7 @@ export type ControlOutcome =
   | { readonly kind: 'prepare'; readonly promised: false; readonly above: number | undefined }
   | { readonly kind: 'accept'; readonly accepted: boolean }
   | { readonly kind: 'install' }
+  | CopyResult
   /** Up to three of the keys found. */
   | { readonly kind: 'census'; readonly found: readonly string[] }
   | { readonly kind: 'reset'; readonly forgottenKeys: number };

@@ -45,6 +45,7 @@ const OK = Object.freeze({ kind: 'ok' } as const);
 const AHEAD = Object.freeze({ kind: 'ahead' } as const);
 const BEHIND = Object.freeze({ kind: 'behind' } as const);
 const LOST = Object.freeze({ kind: 'lost' } as const);
+const MASKED = Object.freeze({ kind: 'masked' } as const);
 const REFUSED = Object.freeze({ kind: 'refused' } as const);
 
 /** The proposed token does not exceed the ballot: the highest token that the node has accepted for the lock. */
@@ -77,6 +78,8 @@ function extendVote(letter: string, details: Details) {
       return { kind: 'missing', ballot: details.numberIfAny() } as const;
     case 'l':
       return LOST;
+    case 'k':
+      return MASKED;
     case 'r':
       return { kind: 'lost', isRetired: true } as const;
     default:
@@ -171,6 +174,7 @@ const VOTES: Readonly<Record<string, HandOffVote>> = {
   f: ok('fresh', false),
   F: ok('fresh', true),
   h: Object.freeze({ kind: 'held' }),
+  k: MASKED,
   a: AHEAD,
   b: BEHIND,
 };

@@ -96,6 +96,7 @@ const poll: ControlScript<'poll'> = {
       // Another database of this Redis that has a record of the same cluster. Its servers would not see these locks.
       otherDatabase: details.numberIfAny(),
       keyTemplate: details.text(),
+      masksLeftMs: details.number(),
     };
   },
 };
@@ -156,6 +157,13 @@ const install: ControlScript<'install'> = {
   outcome: () => ({ kind: 'install' }),
 };
 
+/** The codec of `lua/copy.lua`, which runs one step of copying the locks to a quarantined node. */
+const copy: ControlScript<'copy'> = {
+  name: 'copy',
+  args: ({ stamp, input }) => [stamp, JSON.stringify(input)],
+  outcome: (details) => ({ ...JSON.parse(details.text()), kind: 'copy' }),
+};
+
 const EXAMPLES = 3;
 
 /** The codec of `lua/census.lua`, which looks for keys of an earlier cluster before `holdfast admin init`. */
@@ -191,6 +199,7 @@ export const CONTROL_SCRIPTS: { readonly [K in PlainKind]: ControlScript<K> } = 
   prepare,
   accept,
   install,
+  copy,
 };
 
 type RunScript = (name: ControlKind, args: readonly string[]) => Promise<Outcome>;

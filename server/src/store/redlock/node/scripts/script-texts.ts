@@ -86,6 +86,7 @@ function declarations(constants: ScriptConstants): string {
     MAX_TTL_KEY: keys.maxTtl,
     SERVER_TTLS_KEY: keys.serverTtls,
     TENURE_KEY: keys.tenure,
+    COPY_KEY: keys.copy,
     ANY_WAITERS_KEY: keys.anyWaiters,
     HINTS_CHANNEL: keys.hints,
     V1_ADMISSION_KEY: keys.v1Admission,

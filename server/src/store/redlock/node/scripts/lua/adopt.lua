@@ -12,7 +12,7 @@ local function adoptOne(key, value, px, presented)
   if not current then return missing(key) end
   if type(current) == 'table' then return fault(current) end
   if isShared(current) then return extendReader(key, current, value, px, presented) end
-  if current ~= value and not among(current, presented) then return LOST end
+  if current ~= value and not among(current, presented) then return isMask(current) and MASKED or LOST end
   -- The expiry comes first: Redis stops enforcing maxmemory on a script after its first write.
   local raised = pcall('PEXPIRE', key, px, 'GT')
   if type(raised) == 'table' then return fault(raised) end
@@ -30,8 +30,11 @@ local function adoptAll(keys, value, px, presented)
     local current = readLock(keys[i])
     if type(current) == 'table' then return fault(current) end
     local isHeld = current == value or (current and among(current, presented))
-    if ensureIndex(keys[i], current) then isHeld = findReader(keys[i], value) or findReader(keys[i], presented) end
-    if not isHeld then return LOST end
+    local isIndexed = ensureIndex(keys[i], current)
+    if isIndexed then isHeld = findReader(keys[i], value) or findReader(keys[i], presented) end
+    if not isHeld then
+      return (isMask(current) or (isIndexed and hasMaskedReader(keys[i], value, presented))) and MASKED or LOST
+    end
   end
   local vote = OK
   for i = 1, #keys do

@@ -17,7 +17,7 @@ local isBookkeeping = {}
 for _, key in ipairs({
   MEMBERSHIP_KEY, MEMBERSHIP_BACKUP_KEY, RECORD_KEY, PROPOSAL_KEY, LATEST_EXPIRY_KEY, REACHABILITY_KEY,
   V1_ADMISSION_KEY, V1_QUARANTINE_KEY, V1_CONFIGURATION_KEY, LAST_GRANT_KEY, MAX_TTL_KEY, ANY_WAITERS_KEY,
-  SERVER_TTLS_KEY, TENURE_KEY
+  SERVER_TTLS_KEY, TENURE_KEY, COPY_KEY
 }) do isBookkeeping[key] = true end
 local nextCursor, keys = unpack(call('SCAN', cursor, 'MATCH', LOCK_PATTERN, 'COUNT', 1000))
 for _, key in ipairs(keys) do

@@ -21,7 +21,7 @@ for i = 1, #entries, 3 do
         if not current then return missing(key) end
         if type(current) == 'table' then return fault(current) end
         if isShared(current) then return extendReader(key, current, value, px) end
-        return LOST
+        return isMask(current) and MASKED or LOST
       end
     end
     vote = slowPath(key, value, px, current)

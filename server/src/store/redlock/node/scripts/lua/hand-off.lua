@@ -5,6 +5,7 @@
 --#include lib/ballot
 --#include lib/read-waiters
 --#include lib/among
+--#include lib/masks
 
 local SWAPPED, SWAPPED_WITH_WAITERS, CREATED, CREATED_WITH_WAITERS = 's', 'S', 'f', 'F'
 
@@ -21,7 +22,10 @@ local function handOff(key, value, px, token, from, metadata, retires)
   end
   local current = pcall('GET', key)
   if type(current) == 'table' then return fault(current) end
-  if current and not among(current, from) then return HELD end
+  if current and not among(current, from) then
+    if not isMask(current) then return HELD end
+    if not among(current, masksOf(from)) then return MASKED end
+  end
   local t = tonumber(token)
   if t > maxToken then return TOKEN_AHEAD end
   if t < minToken then return TOKEN_BEHIND end

@@ -12,7 +12,7 @@ local renewedAt, text = string.match(call('GET', MEMBERSHIP_BACKUP_KEY) or '', '
 -- Restore a stamp that expired because no server was running. If it expired early, the clock jumped: leave it lost.
 if membership == '' then
   if renewedAt and clock >= tonumber(renewedAt) + tonumber(MEMBERSHIP_PX) * 1000 then
-    if leaveExpired == '1' then return { status(), '', '0', '0', '', 'none', '', '', '' } end
+    if leaveExpired == '1' then return { status(), '', '0', '0', '', 'none', '', '', '', '0' } end
     membership = text
   end
 end
@@ -89,6 +89,8 @@ end
 for node in string.gmatch(reachableNodes, '%S+') do pcall('HSET', REACHABILITY_KEY, node .. ' ' .. server, clockText) end
 call('PEXPIRE', REACHABILITY_KEY, REACHABILITY_MS)
 
+local masksUntil = pcall('HGET', COPY_KEY, 'tag') == tag and tonumber(call('HGET', COPY_KEY, 'masks')) or 0
+
 --#include lib/other-database
 
 return {
@@ -100,5 +102,6 @@ return {
   isV1Voter and 'voter' or v1Admission and 'present' or 'none',
   table.concat(reachedByOthers, ' '),
   otherDatabase(),
-  keyTemplate
+  keyTemplate,
+  format('%.0f', math.max(0, math.ceil((masksUntil - clock) / 1000)))
 }

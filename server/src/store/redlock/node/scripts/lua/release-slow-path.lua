@@ -32,12 +32,13 @@ end
 
 -- Removes a reader. The last reader frees the lock.
 local function releaseReader(key, current, values, tombstone, waits)
-  local reader = ensureIndex(key, current) and findReader(key, values)
+  local function nextReader() return findReader(key, values) or findReader(key, masksOf(values)) end
+  local reader = ensureIndex(key, current) and nextReader()
   if not reader then return tombstone > 0 and writeTombstone(key, tombstone) or GONE end
   while reader do
     removeReader(key, reader)
     pcall('DEL', metadataKey(key, reader.value))
-    reader = findReader(key, values)
+    reader = nextReader()
   end
   if settleReaders(key) then return RELEASED end
   return announceRelease(key, waits) and RELEASED_WITH_WAITERS or RELEASED
@@ -48,7 +49,7 @@ local function release(key, values, tombstone, waits)
   if current then
     if type(current) == 'table' then return fault(current) end
     if isShared(current) then return releaseReader(key, current, values, tombstone, waits) end
-    if matchesAny(current, values) then
+    if matchesAny(current, values) or (isMask(current) and matchesAny(current, masksOf(values))) then
       local deleted = pcall('DEL', key, metadataKey(key, current))
       if type(deleted) == 'table' then return fault(deleted) end
       return announceRelease(key, waits) and RELEASED_WITH_WAITERS or RELEASED

@@ -6,6 +6,7 @@
 --   "eEXPIRY VALUE OFFSET"  finds the expired readers and the last one to expire
 --   "fOFFSET"               is a blank line to reuse
 -- The lock key is the source of truth. Servers of 0.2.0 rewrite it with another header, which invalidates the index.
+--#include lib/masks
 local READER_INDEX, INDEXED_HEADER, LINE_BYTES = '\0r', '~indexed\n', 68
 
 -- Tests for the "~" that starts both a read lock's text and a value that requests one.
@@ -117,10 +118,15 @@ local function addReader(key, isIndexed, value, px)
   return writeReader(key, value, now + tonumber(px) * 1000, blank and sub(blank, 2) or size)
 end
 
+local function hasMaskedReader(key, value, presented)
+  return findReader(key, masksOf(value)) or findReader(key, masksOf(presented or {}))
+end
+
 -- Extends the reader that has "value" or one of "presented", and stores it under "value".
 local function extendReader(key, current, value, px, presented)
-  local reader = ensureIndex(key, current) and (findReader(key, value) or (presented and findReader(key, presented)))
-  if not reader then return missing(key) end
+  if not ensureIndex(key, current) then return missing(key) end
+  local reader = findReader(key, value) or (presented and findReader(key, presented))
+  if not reader then return hasMaskedReader(key, value, presented) and MASKED or missing(key) end
   call('ZREM', key .. READER_INDEX, indexEntries(reader.value, reader.expiry, reader.offset))
   return writeReader(key, value, math.max(tonumber(reader.expiry), now + tonumber(px) * 1000), reader.offset)
 end

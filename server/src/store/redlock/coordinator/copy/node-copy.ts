@@ -1,0 +1,171 @@
+import type { Clock } from '../../../../core/ports/index.js';
+import type { Acceptor } from '../members/paxos.js';
+import type { CopyRefusal, CopyResult, CopyStep, SourceLock, TargetLock } from '../nodes/copy-steps.js';
+import { FAR_BALLOT } from '../refusal-text.js';
+import type { RedlockSettings } from '../settings.js';
+import { mergeLeases, tokenOf } from './masks.js';
+
+const KEYS_PER_READ = 500;
+/** Well within the two seconds after which a silent server loses its turn. */
+const RENEW_TURN_MS = 250;
+/** Copied locks are read again after this pause, because a release may have reached the target before the copy. */
+const RECHECK_AFTER_MS = 100;
+const MAX_RECHECKS = 5;
+const MAX_UNCHECKED_LEASES = 20_000;
+/** Bounds the memory for skipping keys that several scans find. Further keys are copied each time. */
+const MAX_KNOWN_CHARACTERS = 8_000_000;
+/** Ballots of free locks are copied for three windows and this long. Every node refuses older tokens by its clock. */
+const BALLOT_MARGIN_MS = 5_000;
+
+/** Phrases that follow a node's name. */
+const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
+  stamp: 'has another tag or cluster record than expected',
+  turn: "has ended this server's turn to copy",
+  claimed: 'has received a copy for another cluster or member',
+  neighbour: 'has keys of another Holdfast cluster',
+  readers: 'has a lock with too many readers',
+  ballot: `finds that another node ${FAR_BALLOT}`,
+};
+
+export class CopyFailure extends Error {
+  constructor(
+    message: string,
+    /** Whether another server is copying. */
+    readonly isTurnTaken = false,
+  ) {
+    super(message);
+  }
+}
+
+export interface CopyPlan {
+  /** Voters that store a record in which the target has no vote. Every earlier quorum includes one of them. */
+  readonly sources: readonly Acceptor[];
+  readonly target: Acceptor;
+  readonly begin: Extract<CopyStep, { step: 'begin' }>;
+}
+
+/** A lock with leases that was written to the target. */
+interface Written {
+  /** The tokens of the first read. A later lease has a quorum without the target. */
+  readonly tokens: ReadonlySet<number>;
+  readonly values: string;
+}
+
+/**
+ * One attempt to copy all locks to a quarantined Redis node. Each write replaces whole locks and is safe by itself, so
+ * the attempt may stop, and the node may get its vote, between any two. docs/internals/redlock.md has the argument.
+ */
+export class NodeCopy {
+  readonly #known = new Set<string>();
+  #knownCharacters = 0;
+  readonly #unchecked = new Map<string, Written>();
+  #uncheckedLeases = 0;
+  #renewedMs = 0;
+  /** The lowest time that any of the nodes has reported, so that a clock that is ahead hides no ballot. */
+  #earliestUs = Number.POSITIVE_INFINITY;
+
+  constructor(
+    private readonly settings: RedlockSettings,
+    private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
+    private readonly plan: CopyPlan,
+  ) {}
+
+  /** Calls `onStarted` before the first lock is written. Rejects with a `CopyFailure` unless the copy is complete. */
+  async run(onStarted: () => void): Promise<void> {
+    const { begin, sources, target } = this.plan;
+    const { windowMs } = this.settings;
+    this.#renewedMs = this.clock.nowMs();
+    const { nowUs } = await this.#ask(target, begin);
+    for (const node of [...sources, target]) await this.#copyPages(node, (cursor) => ({ step: 'survey', cursor }));
+    onStarted();
+    const oldestUs = this.#earliestUs - (3 * windowMs + BALLOT_MARGIN_MS) * 1_000;
+    // The target may have loaded ended leases from its disk.
+    for (const node of [target, ...sources]) {
+      await this.#copyPages(node, (cursor) => ({ step: 'scan', cursor, oldestUs }));
+    }
+    await this.#recheck();
+    await this.#write({ floorUs: nowUs - windowMs * 1_000 });
+  }
+
+  /** Runs a step on every page of a node's keys, and copies whatever it lists. */
+  async #copyPages(node: Acceptor, stepAt: (cursor: string) => CopyStep): Promise<void> {
+    let next = '0';
+    do {
+      const { cursor, keys = [], retired = [] } = await this.#ask(node, stepAt(next));
+      if (retired.length > 0 || this.#isRenewalDue()) await this.#write({ retired });
+      const pending = [...new Set(keys)].filter((key) => this.#noteIfNew(key));
+      while (pending.length > 0) {
+        await this.#copyBatch(pending);
+        if (this.#uncheckedLeases >= MAX_UNCHECKED_LEASES) await this.#recheck();
+      }
+      next = cursor as string;
+    } while (next !== '0');
+  }
+
+  #noteIfNew(key: string): boolean {
+    if (this.#known.has(key)) return false;
+    this.#knownCharacters += key.length;
+    if (this.#knownCharacters <= MAX_KNOWN_CHARACTERS) this.#known.add(key);
+    return true;
+  }
+
+  /** Copies the written locks again until they stop changing. */
+  async #recheck(): Promise<void> {
+    for (let round = 0; round < MAX_RECHECKS && this.#unchecked.size > 0; round += 1) {
+      await new Promise<void>((resolve) => this.clock.after(RECHECK_AFTER_MS, resolve));
+      const pending = [...this.#unchecked.keys()];
+      while (pending.length > 0) await this.#copyBatch(pending, true);
+    }
+    this.#unchecked.clear();
+    this.#uncheckedLeases = 0;
+  }
+
+  /** Copies as many locks as every source reads in one call, and removes them from `pending`. */
+  async #copyBatch(pending: string[], isRecheck = false): Promise<void> {
+    const read: CopyStep = { step: 'read', keys: pending.slice(0, KEYS_PER_READ) };
+    const lists = await Promise.all(this.plan.sources.map(async (node) => (await this.#ask(node, read)).locks ?? []));
+    const locks = pending.splice(0, Math.min(...lists.map(({ length }) => length))).flatMap((key, index) => {
+      const found = lists.map((list) => list[index] as SourceLock);
+      return this.#nextWrite(key, found, isRecheck ? this.#unchecked.get(key) : undefined) ?? [];
+    });
+    if (locks.length > 0 || this.#isRenewalDue()) await this.#write({ locks });
+  }
+
+  /** Returns what to write for one lock, unless the target has that already, and notes whether to check it again. */
+  #nextWrite(key: string, found: readonly SourceLock[], before: Written | undefined): TargetLock | undefined {
+    const tokens = before?.tokens ?? new Set(found.flatMap(({ leases = [] }) => leases.map(tokenOf)));
+    const merged = mergeLeases(found, tokens);
+    const values = merged.map(({ value }) => value).join();
+    this.#unchecked.delete(key);
+    if (values === before?.values) return undefined;
+    if (merged.length > 0) this.#unchecked.set(key, { tokens, values });
+    this.#uncheckedLeases += tokens.size;
+    // A later ballot without its lease would make the target dispute that lease in the next copy.
+    const ballot = before === undefined ? Math.max(...found.map((lock) => Number(lock.ballot))) : 0;
+    const rate = 1 + this.settings.clockRateDrift;
+    return { key, ballot, leases: merged.map((lease) => ({ ...lease, leftMs: Math.ceil(lease.leftMs * rate) })) };
+  }
+
+  #isRenewalDue(): boolean {
+    return this.clock.nowMs() - this.#renewedMs >= RENEW_TURN_MS;
+  }
+
+  async #write(data: Omit<Extract<CopyStep, { step: 'write' }>, 'step' | 'copier'>): Promise<void> {
+    this.#renewedMs = this.clock.nowMs();
+    await this.#ask(this.plan.target, { step: 'write', copier: this.plan.begin.copier, ...data });
+  }
+
+  async #ask({ member, stamp }: Acceptor, input: CopyStep): Promise<CopyResult & { readonly nowUs: number }> {
+    const { id } = member.node;
+    const reply = await member.sendCommand({ kind: 'copy', stamp, input }, this.settings.nodeDeadlineMs);
+    if (reply.kind === 'fault') throw new CopyFailure(`${id} ${reply.fault.message}`);
+    const result = reply.outcome as CopyResult;
+    if (result.refusal !== undefined) {
+      throw new CopyFailure(`${id} ${REFUSALS[result.refusal]}`, result.refusal === 'turn' && input.step === 'begin');
+    }
+    // This very reply may have revealed a jump of the node's clock, which expires locks.
+    if (!member.isTrusted) throw new CopyFailure(`${id} is being checked`);
+    this.#earliestUs = Math.min(this.#earliestUs, reply.status.nowUs);
+    return { ...result, nowUs: reply.status.nowUs };
+  }
+}

@@ -1,0 +1,155 @@
+-- One step of copying the locks to a quarantined node. copy-steps.ts describes the input and the result, both JSON.
+--#include lib/lock-values
+--#include lib/readers
+local expectedMembership, input = ARGV[1], cjson.decode(ARGV[2])
+local tag = string.match(membership, ' (.+)$')
+
+local TURN_US, PAGE_KEYS = 2e6, 5000
+-- A read ends after the lock that exhausts its budget. A lock is copied in one piece, so its size has a limit too.
+local LEASES_PER_READ, MAX_READERS = 1000, 5000
+local VALUE = string.rep('%x', 32) .. ':%d+'
+local EXCLUSIVE, READER = '^' .. VALUE .. '$', '(' .. VALUE .. ') (%d+)\n'
+
+local function digits(number) return format('%.0f', number) end
+local function unlessEmpty(list) return list[1] and list end
+local function state(field) return call('HGET', COPY_KEY, 'tag') == tag and call('HGET', COPY_KEY, field) end
+local function ballotOf(key) return tonumber(call('GET', key .. BALLOT)) or 0 end
+
+-- Returns the text of a lock, or nil if the key is absent or has another program's data.
+local function lockText(key)
+  local text = pcall('GETRANGE', key, '0', LAST_VALUE_BYTE)
+  if type(text) == 'table' then
+    if not find(text.err, 'WRONGTYPE', 1, true) then error(text) end
+    return nil
+  end
+  if isShared(text) then text = call('GET', key) end
+  return find(text, isShared(text) and READER or EXCLUSIVE) and text
+end
+
+local function currentCopier()
+  return math.abs(clock - (tonumber(state('renewed')) or 0)) < TURN_US and state('copier')
+end
+
+local steps = {}
+
+-- A tag takes copies for one quarantine only. Otherwise a cluster with a wrong address could overwrite a complete copy.
+function steps.begin()
+  local quarantine = state('quarantine')
+  if quarantine and quarantine ~= input.quarantine then return { refusal = 'claimed' } end
+  if (currentCopier() or input.copier) ~= input.copier then return { refusal = 'turn' } end
+  call('HSET', SERVER_TTLS_KEY, digits(input.maxTtlMs), clockText)
+  if not quarantine then call('DEL', COPY_KEY) end
+  call('HSET', COPY_KEY, 'tag', tag, 'quarantine', input.quarantine, 'copier', input.copier, 'renewed', clockText)
+  return {}
+end
+
+-- Another cluster's locks can match this cluster's key template, and a copy would then delete them.
+function steps.survey()
+  local ownPrefix = string.match(MEMBERSHIP_KEY, '^.*%z')
+  local cursor, keys = unpack(call('SCAN', input.cursor, 'MATCH', 'holdfast\0*\0*', 'COUNT', PAGE_KEYS))
+  for _, key in ipairs(keys) do
+    if sub(key, 1, #ownPrefix) ~= ownPrefix then return { refusal = 'neighbour' } end
+  end
+  return { cursor = cursor }
+end
+
+function steps.scan()
+  local cursor, found = unpack(call('SCAN', input.cursor, 'MATCH', LOCK_PATTERN .. '*', 'COUNT', PAGE_KEYS))
+  local keys, retired = {}, {}
+  for _, key in ipairs(found) do
+    local at = find(key, '\0', 1, true) or #key + 1
+    local lock, suffix = sub(key, 1, at - 1), sub(key, at)
+    if suffix == '' or (suffix == BALLOT and ballotOf(lock) > input.oldestUs) then
+      keys[#keys + 1] = lock
+    elseif suffix ~= READER_INDEX and sub(suffix, 1, #RETIRED) == RETIRED and sub(key, 1, at) ~= 'holdfast\0' then
+      retired[#retired + 1] = { key = key, leftMs = math.max(1, call('PTTL', key)) }
+    end
+  end
+  return { cursor = cursor, keys = unlessEmpty(keys), retired = unlessEmpty(retired) }
+end
+
+-- A voter knows every token within its window. After a copy by its own cluster, it also knows those since that copy's
+-- window, until their ballots may expire.
+local function ballotFloor()
+  local floor, founded = tonumber(state('floor')), string.match(call('GET', RECORD_KEY) or '', '^%d+ ')
+  local isValid = floor and string.match(state('quarantine'), '^%d+ ') == founded and now < floor + BALLOT_PX * 500
+  return digits(math.min(isValid and floor or now, now - WINDOW_US))
+end
+
+local function leasesOf(key)
+  local text, leases = lockText(key), {}
+  -- No lease outlasts the expiry bound. A key that does is stuck, which must not spread.
+  local function add(value, leftMs)
+    leases[#leases + 1] = {
+      value = value,
+      leftMs = math.max(1, math.ceil(math.min(leftMs, (latestExpiry - now) / 1000))),
+      isShared = isShared(text),
+      metadata = call('GET', metadataKey(key, value)) or nil
+    }
+  end
+  if isShared(text) then
+    for value, expiry in string.gmatch(text, READER) do
+      if tonumber(expiry) > now then add(value, (expiry - now) / 1000) end
+      if #leases > MAX_READERS then break end
+    end
+  elseif text then
+    local leftMs = call('PTTL', key)
+    add(text, leftMs == -1 and math.huge or leftMs)
+  end
+  -- Blank and expired lines take time too.
+  return leases, math.ceil(#(text or '') / LINE_BYTES)
+end
+
+function steps.read()
+  local locks, floor, budget = {}, ballotFloor(), LEASES_PER_READ
+  for i, key in ipairs(input.keys) do
+    local leases, cost = leasesOf(key)
+    if #leases > MAX_READERS then return { refusal = 'readers' } end
+    locks[i] = { ballot = digits(ballotOf(key)), floor = floor, leases = unlessEmpty(leases) }
+    budget = budget - cost
+    if budget <= 0 then break end
+  end
+  return { locks = locks }
+end
+
+-- Replaces a lock with one command, so that an error cannot leave it free. Returns its expiry, and that of its masks.
+local function writeLock(key, leases)
+  local lines, px, maskPx = { '~\n' }, 0, 0
+  for i, lease in ipairs(leases) do
+    px = math.max(px, lease.leftMs)
+    if isMask(lease.value) then maskPx = math.max(maskPx, lease.leftMs) end
+    if lease.isShared then lines[i + 1] = format('%s %016.0f\n', lease.value, now + lease.leftMs * 1000) end
+    if lease.metadata then call('SET', metadataKey(key, lease.value), lease.metadata, 'PX', digits(lease.leftMs)) end
+  end
+  if leases[1] then
+    local text = leases[1].isShared and table.concat(lines) or leases[1].value
+    call('SET', key, text, 'PX', digits(px))
+    ensureIndex(key, text)
+  elseif lockText(key) then
+    call('UNLINK', key, key .. READER_INDEX)
+  end
+  return px, maskPx
+end
+
+function steps.write()
+  if currentCopier() ~= input.copier then return { refusal = 'turn' } end
+  for _, lock in ipairs(input.locks or {}) do
+    if lock.ballot > now + WINDOW_US then return { refusal = 'ballot' } end
+  end
+  call('HSET', COPY_KEY, 'renewed', clockText)
+  local longestPx, masksUntil = 0, tonumber(state('masks')) or 0
+  for _, lock in ipairs(input.locks or {}) do
+    if lock.ballot > ballotOf(lock.key) then call('SET', lock.key .. BALLOT, digits(lock.ballot), 'PX', BALLOT_PX) end
+    local px, maskPx = writeLock(lock.key, lock.leases)
+    longestPx, masksUntil = math.max(longestPx, px), math.max(masksUntil, clock + maskPx * 1000)
+  end
+  for _, retired in ipairs(input.retired or {}) do call('SET', retired.key, '1', 'NX', 'PX', digits(retired.leftMs)) end
+  if masksUntil > clock then call('HSET', COPY_KEY, 'masks', digits(masksUntil)) end
+  if input.floorUs then call('HSET', COPY_KEY, 'floor', digits(input.floorUs)) end
+  local accepted = longestPx > 0
+  --#include lib/record-expiry
+  return {}
+end
+
+local hasStamp = membership == expectedMembership and sub(membership, -#TAG_END) == TAG_END
+return { status(), cjson.encode(hasStamp and steps[input.step]() or { refusal = 'stamp' }) }
