@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import type { Page } from 'playwright-core';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { startWorkload } from '#support/workers/workload.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 import { rowsOf, useBrowser } from './browser.js';
@@ -365,6 +366,7 @@ describe('the console at three replicas on Redis', () => {
     await rowsOf(page, 'Replicas').filter({ hasText: 'serving' }).nth(2).waitFor();
     await page.getByText('Voting nodes: 3 of 3').waitFor();
     await rowsOf(page, 'Findings').getByText('--long-held').waitFor();
+    await preventCopies(deployment.redises);
     await deployment.cli('--access-token', ADMIN.token, 'admin', 'node', 'reset', 'redis-2', '--yes');
     await deployment.replica(1).kill();
     await rowsOf(page, 'Store nodes')

@@ -9,6 +9,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { postgresFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { runServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { WallClock } from '#support/wall-clock.js';
@@ -79,13 +80,14 @@ export const INCIDENTS: readonly Incident[] = [
   },
   {
     name: 'node-flushed',
-    report: 'Somebody has “cleaned up” a Redis.',
+    report: 'Somebody has “cleaned up” a Redis that two clusters share.',
     alert: 'HoldfastNodeQuarantined',
     command: NODES,
     cause: /redis-2 .*quarantined/,
     remedy: 'Wait: it votes again after the time under VOTES IN. Ask whoever did it to do it to one node at a time.',
     async stage(scene) {
       const deployment = await scene.beginWithNodes();
+      await preventCopies(deployment.redises);
       await deployment.redis(2).client.flushall();
       await until('word of the node', scene, /node="redis-2",state="quarantined"\} 1/);
       return () => untilVoting(scene, 'redis-2');

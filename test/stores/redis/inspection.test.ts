@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { RealCluster } from '#support/redlock/real-cluster.js';
 import { grantee, hashOf, resource } from '#support/stores/store-entries.js';
 import { tokenOf } from '#support/stores/store-operations.js';
@@ -70,6 +71,7 @@ describe('reading holders from three Redis nodes', () => {
 
   it('never trusts a wiped node that reports a lock as free', async () => {
     await plant([1, 2], { [KEY]: VALUE });
+    await preventCopies(cluster.redises);
     await cluster.redis(2).client.flushall();
     expect(await read()).to.include({ kind: 'unknown' });
     await eventually(PATIENCE_MS, 'a quorum read', async () => (await read('b')).kind === 'known' || undefined);

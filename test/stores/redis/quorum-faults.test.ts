@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import type { RedisServer } from '#support/redis-server.js';
 import { lockKey } from '#support/redlock/node-keys.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { RealCluster } from '#support/redlock/real-cluster.js';
 import { makeFit, makeUnfit } from '#support/redlock/unfit-node.js';
 import { acquireEntry, grantee, hashOf, resource } from '#support/stores/store-entries.js';
@@ -61,6 +62,7 @@ describe('the Redis store on five real nodes', () => {
       for (const node of MINORITY) await waitForState(node, 'unavailable');
       expect(await on.extend('r', 'r', token, TTL_MS)).to.equal('renewed');
       await hold('other');
+      await preventCopies([cluster.redis(3)]);
       await makeFit(cluster.redis(2), 'replica');
       await waitForState(2, 'quarantined');
     });
@@ -179,6 +181,7 @@ describe('the Redis store on five real nodes', () => {
         return kind === 'granted' || undefined;
       });
       await cluster.close(other);
+      await preventCopies(cluster.redises);
       const wipedAtMs = performance.now();
       await cluster.redis(3).client.flushall();
       await waitForState(3, 'quarantined');

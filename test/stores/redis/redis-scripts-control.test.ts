@@ -46,6 +46,26 @@ describe('the control scripts of a Redis node', () => {
       ...{ server: 's1', sees: [], ...changed },
     });
 
+  it('limit the leases that one step of a copy reads', async () => {
+    const { stamp, nowUs } = (await poll('one')).status;
+    const readers = (count: number): string =>
+      `~\n${Array.from({ length: count }, (_, index) => `${'a'.repeat(32)}:${nowUs - index} ${nowUs + 6e8}\n`).join('')}`;
+    await redis.client.mset({ a: readers(600), b: readers(600), c: readers(600), huge: readers(5_001) });
+    const read = (...keys: string[]) => outcomeOf({ kind: 'copy', stamp, input: { step: 'read', keys } });
+    expect(await read('a', 'b', 'c')).to.nested.include({ 'locks.length': 2, 'locks[1].leases.length': 600 });
+    expect(await read('huge')).to.include({ refusal: 'readers' });
+  });
+
+  it('let one server of one cluster copy to a tag', async () => {
+    const { stamp } = (await poll('one')).status;
+    const begin = (quarantine: string) =>
+      outcomeOf({ kind: 'copy', stamp, input: { step: 'begin', copier: 's1', quarantine, maxTtlMs: 1 } });
+    expect(await begin('100 2 c')).to.deep.equal({ kind: 'copy' });
+    expect(await begin('200 2 c')).to.include({ refusal: 'claimed' });
+    const write = await outcomeOf({ kind: 'copy', stamp, input: { step: 'write', copier: 's2' } });
+    expect(write).to.include({ refusal: 'turn' });
+  });
+
   it('report the status of an empty node', async () => {
     const { status, outcome } = await done({ kind: 'pulse' });
     expect(outcome).to.deep.equal({ kind: 'pulse' });

@@ -3,6 +3,67 @@ import type { Mutant } from '../mutant.js';
 /** Mutants of the scripts that a Redis node runs. */
 export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
   {
+    id: 'copy-neighbour-script',
+    title: 'no locks are copied beside another cluster (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: "return { refusal = 'neighbour' }",
+        replacement: 'break',
+      },
+    ],
+    test: 'leaves the locks of another cluster on the node alone',
+  },
+  {
+    id: 'copy-claim-script',
+    title: 'a tag takes the copies of one cluster only (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: 'if quarantine and quarantine ~= input.quarantine then',
+        replacement: 'if false then',
+      },
+    ],
+    test: 'let one server of one cluster copy to a tag',
+  },
+  {
+    id: 'copy-budget-script',
+    title: 'each read of a copy has a budget (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: 'if budget <= 0 then break end',
+        replacement: '',
+      },
+    ],
+    test: 'limit the leases that one step of a copy reads',
+  },
+  {
+    id: 'copy-masks-wait-script',
+    title: 'admin wait outlasts the masks of a copy (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: 'if masksUntil > clock then',
+        replacement: 'if false then',
+      },
+    ],
+    test: 'makes admin wait outlast the mask of a disputed lock',
+  },
+  {
+    id: 'copy-beside-release',
+    title: 'no locks are copied while a released server runs',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/copy/copier.ts',
+        original: 'if (polled.some(hasOlderServer))',
+        replacement: 'if (polled.length === 0)',
+      },
+    ],
+    tests: ['test/e2e/operations/redis.test.ts'],
+    test: 'copies no locks while a 0.10.0 server runs, and says so',
+  },
+  {
     id: 'shared-repair-script',
     title: 'a reader is not restored beside a writer (Lua)',
     edits: [
@@ -46,8 +107,8 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/adopt.lua',
-        original: '    if not isHeld then return LOST end',
-        replacement: '',
+        original: '    if not isHeld then',
+        replacement: '    if false then',
       },
     ],
     test: 'swaps all locks of a lease, or none',
@@ -94,8 +155,8 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/hand-off.lua',
-        original: '  if current and not among(current, from) then return HELD end',
-        replacement: '',
+        original: '  if current and not among(current, from) then',
+        replacement: '  if false then',
       },
     ],
     test: 'is refused if another value is stored, whatever the token',
@@ -130,8 +191,8 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/release-slow-path.lua',
-        original: '    if matchesAny(current, values) then',
-        replacement: '    if true then',
+        original: '    if matchesAny(current, values) or',
+        replacement: '    if true or',
       },
     ],
     test: 'never deletes another token of the same secret',

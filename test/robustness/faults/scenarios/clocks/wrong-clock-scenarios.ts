@@ -1,5 +1,6 @@
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import type { LogLine, ServerProcess } from '#support/server-process.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import {
@@ -130,6 +131,7 @@ const E7: ProcessScenario = {
     deployment.heal();
     const tookIt = await asked(deployment, 2 * deployment.quarantineMs + STEP_TIMEOUT_MS);
     stage.check('E7', 'the node took a token from before what it had taken', !tookIt);
+    await preventCopies(deployment.redises);
     const startMs = performance.now();
     const reset = await runHoldfast(['admin', 'node', 'reset', 'redis-3', '--yes'], {
       server: deployment.server(1).address,

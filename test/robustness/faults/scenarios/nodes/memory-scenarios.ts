@@ -6,6 +6,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import type { RedisServer } from '#support/redis-server.js';
 import { admitWithoutQuarantine } from '#support/redlock/admit-without-quarantine.js';
 import { lockKey } from '#support/redlock/node-keys.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
@@ -29,6 +30,7 @@ const C6: ProcessScenario = {
   },
   play: async (stage) => {
     const { deployment, afterMs, faultAtUs } = await heldByThree(stage, {}, async (before) => {
+      await preventCopies(before.redises);
       await before.redis(3).restart({ empty: true });
       await eventually(PATIENCE_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
       if (stage.control !== undefined) return admitWithoutQuarantine(before.redises, 'default', 'redis-3');
@@ -161,6 +163,7 @@ const C24: ProcessScenario = {
   control: NO_QUARANTINE,
   play: async (stage) => {
     const { deployment, faultAtUs, afterMs } = await heldByThree(stage, {}, async (before) => {
+      await preventCopies(before.redises);
       await before.redis(3).client.flushall();
       if (stage.control !== undefined) return;
       await eventually(before.quarantineMs + STEP_TIMEOUT_MS, 'most of the wait', async () => {

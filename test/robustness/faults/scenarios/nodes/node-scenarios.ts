@@ -1,4 +1,5 @@
 import { nowUs } from '#support/history/events.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY, NO_QUARANTINE } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -214,6 +215,7 @@ const C17: ProcessScenario = {
     await client.connect(deployment.server().address);
     const fill = Array.from({ length: KEYS }, (_, index) => deployment.redis(3).client.set(`other-${index}`, '1'));
     await Promise.all(fill);
+    await preventCopies(deployment.redises);
     const startMs = performance.now();
     const loading = deployment.redis(3).restart();
     let grants = 0;

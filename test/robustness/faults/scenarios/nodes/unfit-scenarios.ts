@@ -2,6 +2,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { makeCertificates, type TestCertificates } from '#support/redis-certificates.js';
 import { startRedis } from '#support/redis-server.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { makeFit, makeUnfit } from '#support/redlock/unfit-node.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
@@ -131,6 +132,7 @@ const C14: ProcessScenario = {
     const primary = await startRedis({ directives: COPIES_AT_ONCE });
     try {
       const { deployment, afterMs, faultAtUs } = await heldByThree(stage, {}, async (deployment) => {
+        await preventCopies(deployment.redises);
         const { client } = deployment.redis(3);
         const startMs = performance.now();
         await client.replicaof('127.0.0.1', primary.port);

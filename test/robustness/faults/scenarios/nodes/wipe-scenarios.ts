@@ -1,5 +1,6 @@
 import { eventually } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
 import { measured, type ProcessScenario, seconds } from '../scenario.js';
@@ -60,6 +61,7 @@ export const C22: ProcessScenario = {
     await holder.connect(deployment.server().address);
     const { token, atUs } = await acquireEverywhere(deployment, holder, LONG_TTL_MS);
     for (const number of [1, 2, 3, 4, 5]) {
+      await preventCopies(deployment.redises);
       await deployment.redis(number).restart({ empty: true });
       await deployment.admitted(number, deployment.quarantineMs + STEP_TIMEOUT_MS);
       const isKept = await holder.mayWrite(R);

@@ -146,7 +146,8 @@ const C26: ProcessScenario = {
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/adopt.lua',
-        original: 'if current ~= value and not among(current, presented) then return LOST end',
+        original:
+          'if current ~= value and not among(current, presented) then return isMask(current) and MASKED or LOST end',
         replacement: '',
       },
     ],

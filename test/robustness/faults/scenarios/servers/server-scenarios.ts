@@ -1,5 +1,6 @@
 import { eventually } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
+import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { type Control, OVERLAPPING_HOLDERS } from '../../harness/stage.js';
@@ -154,6 +155,7 @@ const B6: ProcessScenario = {
     await client.connect(deployment.server(1).address);
     const askedMs = performance.now();
     const first = await client.acquire(R, longestMs, STEP_TIMEOUT_MS);
+    await preventCopies(deployment.redises);
     await deployment.redis(3).restart({ empty: true });
     await sleepUntil(nowUs() + longestMs * 250);
     await Promise.all(deployment.servers.map((server) => server.kill()));

@@ -113,8 +113,8 @@ export class Copier {
     } catch (error) {
       if (!(error instanceof CopyFailure)) throw error;
       progress.notBeforeMs = clock.nowMs() + Math.min(MAX_RETRY_MS, FIRST_RETRY_MS * 2 ** progress.failures);
-      // A target with another stamp has got its vote meanwhile, or needs a new copy.
-      const hasMovedOn = !member.tracker.isRecordRead;
+      // A node with a new stamp shows that the quarantine has ended, or that it needs another copy.
+      const hasMovedOn = [plan.target, ...plan.sources].some((each) => !each.member.tracker.isRecordRead);
       if (error.isTurnTaken || hasMovedOn) return;
       progress.failures += 1;
       this.#reportProblem(member, progress, error.message);
