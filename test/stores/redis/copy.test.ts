@@ -113,6 +113,22 @@ describe('copying the locks to a real Redis node', () => {
     expect(await node(3).exists(theirs)).to.equal(1);
   });
 
+  it('deletes a failed acquire from a quarantined node, which may have got a copy of it', async () => {
+    await preventCopies([cluster.redis(3)]);
+    await outcomeOfReset();
+    const key = lockKey('split');
+    await node(2).set(key, `${hashOf('rival')}:${token}`);
+    cluster.redis(2).pause();
+    const answer = on.acquire('split', holder('loser'));
+    await node(3).set(
+      key,
+      await eventually(PATIENCE_MS, 'one vote', async () => (await node(1).get(key)) ?? undefined),
+    );
+    cluster.redis(2).resume();
+    expect((await answer).kind).to.not.equal('granted');
+    await eventually(PATIENCE_MS, 'the deletion', async () => (await node(3).exists(key)) === 0 || undefined);
+  });
+
   it('keeps the timer and the lease while the ACL denies a scan, and then copies', async () => {
     await node(1).acl('SETUSER', 'user', '-scan');
     expect(await outcomeOfReset()).to.include('redis-1 denies this user a required permission');

@@ -158,7 +158,7 @@ describe('checking a Redis node', () => {
     await node.waitForEvent(({ kind }) => kind === 'verified');
     const scripts = async (): Promise<string> =>
       /number_of_cached_scripts:(\d+)/.exec(await redis.client.info('memory'))?.[1] ?? '';
-    expect(await scripts()).to.equal('18');
+    expect(await scripts()).to.equal('19');
     const other = await NodeRig.verified(redis.url, { serverId: 'server-2' });
     await other.node.close();
     expect(await scripts()).to.equal('18');

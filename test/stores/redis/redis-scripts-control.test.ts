@@ -66,6 +66,35 @@ describe('the control scripts of a Redis node', () => {
     expect(write).to.include({ refusal: 'turn' });
   });
 
+  /** Writes a copy of the lock `a`. Takes the turn each time, because a slow machine could lose it. */
+  async function writeCopy(...values: readonly string[]): Promise<ControlOutcome> {
+    const { stamp } = (await poll('one')).status;
+    const locks = [
+      { key: 'a', ballot: 0, leases: values.map((value) => ({ value, leftMs: 60_000, isShared: false })) },
+    ];
+    const [, outcome] = await Promise.all([
+      outcomeOf({ kind: 'copy', stamp, input: { step: 'begin', copier: 's1', quarantine: '100 2 c', maxTtlMs: 1 } }),
+      outcomeOf({ kind: 'copy', stamp, input: { step: 'write', copier: 's1', locks } }),
+    ]);
+    return outcome;
+  }
+
+  it('keep a lease that another cluster has granted during a copy', async () => {
+    const [ours, theirs] = [`${'a'.repeat(32)}:7`, `${'b'.repeat(32)}:9`];
+    await writeCopy(ours);
+    for (const text of [theirs, `~\n${ours} ${9e15}\n${theirs} ${9e15}\n`]) {
+      await redis.client.set('a', text);
+      for (const values of [[], [ours]]) expect(await writeCopy(...values)).to.include({ refusal: 'neighbour' });
+      expect(await redis.client.get('a')).to.equal(text);
+    }
+  });
+
+  it('mask the copy of a lease whose release has arrived first', async () => {
+    await redis.client.set('a\0b', '8');
+    await writeCopy(`${'a'.repeat(32)}:7`);
+    expect(await redis.client.get('a')).to.equal(`ffffffff${'a'.repeat(24)}:07`);
+  });
+
   it('report the status of an empty node', async () => {
     const { status, outcome } = await done({ kind: 'pulse' });
     expect(outcome).to.deep.equal({ kind: 'pulse' });

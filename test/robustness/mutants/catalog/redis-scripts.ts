@@ -3,6 +3,30 @@ import type { Mutant } from '../mutant.js';
 /** Mutants of the scripts that a Redis node runs. */
 export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
   {
+    id: 'copy-late-neighbour-script',
+    title: 'a copy replaces no lease that has appeared since its survey (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: "then return 'neighbour' end",
+        replacement: 'then break end',
+      },
+    ],
+    test: 'keep a lease that another cluster has granted during a copy',
+  },
+  {
+    id: 'copy-tombstone-script',
+    title: 'a copy does not undo a release (Lua)',
+    edits: [
+      {
+        file: 'server/src/store/redlock/node/scripts/lua/copy.lua',
+        original: 'maskIfReleased(lock.leases[1], ballot)',
+        replacement: '',
+      },
+    ],
+    test: 'mask the copy of a lease whose release has arrived first',
+  },
+  {
     id: 'copy-neighbour-script',
     title: 'no locks are copied beside another cluster (Lua)',
     edits: [

@@ -30,6 +30,8 @@ export interface NodeKeys {
   readonly tenure: string;
   /** The latest copy of the locks to this node: whose turn it is, its lowest complete ballot, and when its masks end. */
   readonly copy: string;
+  /** The lock values that the running copy may replace, because they belong to no other cluster. */
+  readonly ownValues: string;
   /** Exists while any lock has a waiter. */
   readonly anyWaiters: string;
   /** The pub/sub channel for notifications. */
@@ -53,6 +55,7 @@ export function nodeKeys(clusterId: string): NodeKeys {
     serverTtls: key('ttls'),
     tenure: key('tenure'),
     copy: key('copy'),
+    ownValues: key('own'),
     anyWaiters: key('want'),
     hints: key('hints'),
   };

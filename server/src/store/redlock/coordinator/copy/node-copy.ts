@@ -10,6 +10,8 @@ const KEYS_PER_READ = 500;
 const RENEW_TURN_MS = 250;
 /** Copied locks are read again after this pause, because a release may have reached the target before the copy. */
 const RECHECK_AFTER_MS = 100;
+/** An attempt can end at any time, and should leave few locks unchecked. */
+const RECHECK_EVERY_MS = 1_000;
 const MAX_RECHECKS = 5;
 const MAX_UNCHECKED_LEASES = 20_000;
 /** Bounds the memory for skipping keys that several scans find. Further keys are copied each time. */
@@ -21,7 +23,7 @@ const BALLOT_MARGIN_MS = 5_000;
 const REFUSALS: Readonly<Record<CopyRefusal, string>> = {
   stamp: 'has another tag or cluster record than expected',
   turn: "has ended this server's turn to copy",
-  claimed: 'has received a copy for another cluster or member',
+  claimed: 'has received a copy for another cluster or an earlier quarantine',
   neighbour: 'has keys of another Holdfast cluster',
   readers: 'has a lock with too many readers',
   ballot: `finds that another node ${FAR_BALLOT}`,
@@ -61,6 +63,7 @@ export class NodeCopy {
   readonly #unchecked = new Map<string, Written>();
   #uncheckedLeases = 0;
   #renewedMs = 0;
+  #recheckedMs = 0;
   /** The lowest time that any of the nodes has reported, so that a clock that is ahead hides no ballot. */
   #earliestUs = Number.POSITIVE_INFINITY;
 
@@ -76,30 +79,57 @@ export class NodeCopy {
     const { windowMs } = this.settings;
     this.#renewedMs = this.clock.nowMs();
     const { nowUs } = await this.#ask(target, begin);
-    for (const node of [...sources, target]) await this.#copyPages(node, (cursor) => ({ step: 'survey', cursor }));
+    // Whatever the target stores before the survey is this cluster's, such as ended leases from its disk.
+    for await (const { keys = [] } of this.#pages(target, { step: 'scan', oldestUs: Number.MAX_SAFE_INTEGER })) {
+      await this.#noteOwn(keys);
+    }
+    for (const node of [target, ...sources]) await this.#survey(node);
     onStarted();
     const oldestUs = this.#earliestUs - (3 * windowMs + BALLOT_MARGIN_MS) * 1_000;
-    // The target may have loaded ended leases from its disk.
     for (const node of [target, ...sources]) {
-      await this.#copyPages(node, (cursor) => ({ step: 'scan', cursor, oldestUs }));
+      for await (const page of this.#pages(node, { step: 'scan', oldestUs })) await this.#copyPage(page);
     }
     await this.#recheck();
     await this.#write({ floorUs: nowUs - windowMs * 1_000 });
   }
 
-  /** Runs a step on every page of a node's keys, and copies whatever it lists. */
-  async #copyPages(node: Acceptor, stepAt: (cursor: string) => CopyStep): Promise<void> {
-    let next = '0';
+  /** Runs a step on every page of a node's keys, and keeps the turn meanwhile. */
+  async *#pages(
+    node: Acceptor,
+    step: { step: 'survey' } | { step: 'scan'; oldestUs: number },
+  ): AsyncIterable<CopyResult> {
+    let cursor = '0';
     do {
-      const { cursor, keys = [], retired = [] } = await this.#ask(node, stepAt(next));
-      if (retired.length > 0 || this.#isRenewalDue()) await this.#write({ retired });
-      const pending = [...new Set(keys)].filter((key) => this.#noteIfNew(key));
-      while (pending.length > 0) {
-        await this.#copyBatch(pending);
-        if (this.#uncheckedLeases >= MAX_UNCHECKED_LEASES) await this.#recheck();
-      }
-      next = cursor as string;
-    } while (next !== '0');
+      const page = await this.#ask(node, { ...step, cursor });
+      if (this.#isRenewalDue()) await this.#write({});
+      yield page;
+      cursor = page.cursor as string;
+    } while (cursor !== '0');
+  }
+
+  async #noteOwn(all: readonly string[]): Promise<void> {
+    const { begin, target } = this.plan;
+    for (let at = 0; at < all.length; ) {
+      const keys = all.slice(at, at + KEYS_PER_READ);
+      const { locks = [] } = await this.#ask(target, { step: 'note', copier: begin.copier, keys });
+      at += locks.length;
+    }
+  }
+
+  async #survey(node: Acceptor): Promise<void> {
+    for await (const _ of this.#pages(node, { step: 'survey' })) {
+      // The node refuses a page that has a key of another cluster.
+    }
+  }
+
+  async #copyPage({ keys = [], retired }: CopyResult): Promise<void> {
+    if (retired !== undefined) await this.#write({ retired });
+    const pending = [...new Set(keys)].filter((key) => this.#noteIfNew(key));
+    do {
+      if (pending.length > 0) await this.#copyBatch(pending);
+      const isDue = this.clock.nowMs() - this.#recheckedMs >= RECHECK_EVERY_MS;
+      if (isDue || this.#uncheckedLeases >= MAX_UNCHECKED_LEASES) await this.#recheck();
+    } while (pending.length > 0);
   }
 
   #noteIfNew(key: string): boolean {
@@ -118,6 +148,7 @@ export class NodeCopy {
     }
     this.#unchecked.clear();
     this.#uncheckedLeases = 0;
+    this.#recheckedMs = this.clock.nowMs();
   }
 
   /** Copies as many locks as every source reads in one call, and removes them from `pending`. */

@@ -31,6 +31,8 @@ export interface RetiredKey {
 export type CopyStep =
   /** Takes the turn to copy. `quarantine` starts with the record's `foundedUs`. The target must remember `maxTtlMs`. */
   | { readonly step: 'begin'; readonly copier: string; readonly quarantine: string; readonly maxTtlMs: number }
+  /** Works like `read`, and lets later writes replace the leases that it finds. A survey must come in between. */
+  | { readonly step: 'note'; readonly copier: string; readonly keys: readonly string[] }
   /** Searches one page of keys for another cluster. */
   | { readonly step: 'survey'; readonly cursor: string }
   /** Lists one page of retired keys, and of locks that are taken or have a ballot above `oldestUs`. */

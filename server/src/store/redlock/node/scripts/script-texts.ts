@@ -87,6 +87,7 @@ function declarations(constants: ScriptConstants): string {
     SERVER_TTLS_KEY: keys.serverTtls,
     TENURE_KEY: keys.tenure,
     COPY_KEY: keys.copy,
+    OWN_VALUES_KEY: keys.ownValues,
     ANY_WAITERS_KEY: keys.anyWaiters,
     HINTS_CHANNEL: keys.hints,
     V1_ADMISSION_KEY: keys.v1Admission,

@@ -4,7 +4,7 @@
 local expectedMembership, input = ARGV[1], cjson.decode(ARGV[2])
 local tag = string.match(membership, ' (.+)$')
 
-local TURN_US, PAGE_KEYS = 2e6, 5000
+local TURN_US, OWN_VALUES_PX, PAGE_KEYS = 2e6, 4000, 5000
 -- A read ends after the lock that exhausts its budget. A lock is copied in one piece, so its size has a limit too.
 local LEASES_PER_READ, MAX_READERS = 1000, 5000
 local VALUE = string.rep('%x', 32) .. ':%d+'
@@ -112,6 +112,43 @@ function steps.read()
   return { locks = locks }
 end
 
+-- Another cluster can arrive at any time. So a write replaces only the values that were here before the survey, or that
+-- a copy has written.
+local function noteOwn(locks)
+  for _, lock in ipairs(locks) do
+    for _, lease in ipairs(lock.leases or {}) do call('SADD', OWN_VALUES_KEY, lease.value) end
+  end
+  call('PEXPIRE', OWN_VALUES_KEY, OWN_VALUES_PX)
+end
+
+function steps.note()
+  if currentCopier() ~= input.copier then return { refusal = 'turn' } end
+  call('HSET', COPY_KEY, 'renewed', clockText)
+  local result = steps.read()
+  noteOwn(result.locks or {})
+  return result
+end
+
+local function refusalOf(locks)
+  local budget = 2 * MAX_READERS
+  for _, lock in ipairs(locks) do
+    if lock.ballot > now + WINDOW_US then return 'ballot' end
+    local stored, cost = leasesOf(lock.key)
+    if #stored > MAX_READERS or budget <= 0 then return 'readers' end
+    budget = budget - cost
+    for _, lease in ipairs(stored) do
+      if call('SISMEMBER', OWN_VALUES_KEY, lease.value) == 0 then return 'neighbour' end
+    end
+  end
+end
+
+-- A release that has overtaken the copy has left a ballot just above its token. So can the next reader of a read lock.
+local function maskIfReleased(lease, ballot)
+  if lease and not lease.isShared and not isMask(lease.value) and ballot == tonumber(sub(lease.value, 34)) + 1 then
+    lease.value, lease.metadata = masksOf(lease.value)[1], nil
+  end
+end
+
 -- Replaces a lock with one command, so that an error cannot leave it free. Returns its expiry, and that of its masks.
 local function writeLock(key, leases)
   local lines, px, maskPx = { '~\n' }, 0, 0
@@ -132,14 +169,15 @@ local function writeLock(key, leases)
 end
 
 function steps.write()
-  if currentCopier() ~= input.copier then return { refusal = 'turn' } end
-  for _, lock in ipairs(input.locks or {}) do
-    if lock.ballot > now + WINDOW_US then return { refusal = 'ballot' } end
-  end
+  local locks = input.locks or {}
+  local refusal = currentCopier() ~= input.copier and 'turn' or refusalOf(locks)
+  if refusal then return { refusal = refusal } end
   call('HSET', COPY_KEY, 'renewed', clockText)
   local longestPx, masksUntil = 0, tonumber(state('masks')) or 0
-  for _, lock in ipairs(input.locks or {}) do
-    if lock.ballot > ballotOf(lock.key) then call('SET', lock.key .. BALLOT, digits(lock.ballot), 'PX', BALLOT_PX) end
+  for _, lock in ipairs(locks) do
+    local ballot = ballotOf(lock.key)
+    maskIfReleased(lock.leases[1], ballot)
+    if lock.ballot > ballot then call('SET', lock.key .. BALLOT, digits(lock.ballot), 'PX', BALLOT_PX) end
     local px, maskPx = writeLock(lock.key, lock.leases)
     longestPx, masksUntil = math.max(longestPx, px), math.max(masksUntil, clock + maskPx * 1000)
   end
@@ -148,6 +186,7 @@ function steps.write()
   if input.floorUs then call('HSET', COPY_KEY, 'floor', digits(input.floorUs)) end
   local accepted = longestPx > 0
   --#include lib/record-expiry
+  if input.floorUs then call('UNLINK', OWN_VALUES_KEY) else noteOwn(locks) end
   return {}
 end
 
