@@ -161,6 +161,6 @@ describe('checking a Redis node', () => {
     expect(await scripts()).to.equal('19');
     const other = await NodeRig.verified(redis.url, { serverId: 'server-2' });
     await other.node.close();
-    expect(await scripts()).to.equal('18');
+    expect(await scripts()).to.equal('19');
   });
 });

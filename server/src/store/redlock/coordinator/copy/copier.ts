@@ -41,6 +41,7 @@ interface Progress {
 export class Copier {
   readonly #progress = new Map<Member, Progress>();
   #isBusy = false;
+  #attempts = 0;
 
   constructor(private readonly ports: CopierPorts) {}
 
@@ -93,7 +94,7 @@ export class Copier {
     return {
       sources,
       target: { member: target, stamp: membershipStamp('', tag) },
-      begin: { step: 'begin', copier: server, quarantine, maxTtlMs },
+      begin: { step: 'begin', copier: `${server} ${this.#attempts}`, quarantine, maxTtlMs },
     };
   }
 
@@ -102,6 +103,7 @@ export class Copier {
     const { member } = plan.target;
     const [node, startedMs] = [member.node.id, clock.nowMs()];
     this.#isBusy = true;
+    this.#attempts += 1;
     progress.status ??= COPYING;
     try {
       await new NodeCopy(settings, clock, plan).run(() => {

@@ -27,7 +27,7 @@ export interface RetiredKey {
   readonly leftMs: number;
 }
 
-/** One call of `lua/copy.lua`. The steps with a `copier`, which identifies a server, run on the target. */
+/** One call of `lua/copy.lua`. The steps with a `copier`, which is `server attempt`, run on the target. */
 export type CopyStep =
   /** Takes the turn to copy. `quarantine` starts with the record's `foundedUs`. The target must remember `maxTtlMs`. */
   | { readonly step: 'begin'; readonly copier: string; readonly quarantine: string; readonly maxTtlMs: number }

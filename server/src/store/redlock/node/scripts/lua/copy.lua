@@ -36,7 +36,9 @@ local steps = {}
 function steps.begin()
   local quarantine = state('quarantine')
   if quarantine and quarantine ~= input.quarantine then return { refusal = 'claimed' } end
-  if (currentCopier() or input.copier) ~= input.copier then return { refusal = 'turn' } end
+  -- A server may take the turn from its own earlier attempt, whose late calls are then refused.
+  local server = string.match(input.copier, '%S+')
+  if string.match(currentCopier() or server, '%S+') ~= server then return { refusal = 'turn' } end
   call('HSET', SERVER_TTLS_KEY, digits(input.maxTtlMs), clockText)
   if not quarantine then call('DEL', COPY_KEY) end
   call('HSET', COPY_KEY, 'tag', tag, 'quarantine', input.quarantine, 'copier', input.copier, 'renewed', clockText)
