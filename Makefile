@@ -138,7 +138,7 @@ faults: $(INSTALLED) ### run the fault scenarios with real processes, each with 
 	@scripts/build
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source robustness/faults/scenarios/main.ts
 
-soak: $(INSTALLED) ### run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=postgres, advisory, sentinel or embedded runs only its faults
+soak: $(INSTALLED) ### run normal load, then random faults, for MINUTES=5 each, and check for leaks; SEED=k; STORE=postgres, advisory, redlock, redlock-3, sentinel or embedded runs only its faults
 	@scripts/build
 	@PATH=$$(scripts/tools/go-toolchain):$$PATH && cd test/e2e/sdks && \
 	  CGO_ENABLED=1 CC=gcc go build -race -buildvcs=false -o ../../../build/soak-client ./workers/soak

@@ -1,7 +1,7 @@
 /**
  * `make soak`: injects random faults for MINUTES (default 5) into a store, its servers and their clients. STORE is
- * redlock (the default), sentinel, postgres, advisory (PostgreSQL in that scope) or embedded. SEED=k repeats the faults,
- * but not the processes' timing.
+ * redlock (five nodes, the default), redlock-3, sentinel, postgres, advisory (PostgreSQL in that scope) or embedded.
+ * SEED=k repeats the faults, but not the processes' timing.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,6 +24,7 @@ const OVERHEAD_MS = 400_000;
 /** The advisory and embedded controls need a broken connection; the others need only two contending servers. */
 const CONTROL_MINUTES: Readonly<Record<StoreName, number>> = {
   redlock: 0.4,
+  'redlock-3': 0.4,
   sentinel: 0.2,
   postgres: 0.4,
   advisory: 1,

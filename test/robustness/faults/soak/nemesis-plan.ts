@@ -8,6 +8,8 @@ const LATEST_MS = 2_500;
 const SHORTEST_MS = 300;
 const LONGEST_MS = 4_000;
 const MOST_BLOWS = 4;
+/** One in so many rounds restarts all independent nodes in turn, beginning with the first round. */
+const ROLL_EVERY = 3;
 /** Long enough for several servers to probe the wrong clock. Shorter steps may go unnoticed. */
 const SHORTEST_STEP_MS = 1_000;
 const HOUR_MS = 3_600_000;
@@ -142,7 +144,7 @@ export function* roundsOf(seed: number, topology: Topology): Generator<Round, ne
   for (let number = 1; ; number += 1) {
     const ofPrimary = topology.group && OF_PRIMARY[(seed + number) % OF_PRIMARY.length];
     const first = ofPrimary ? [{ fault: ofPrimary(random, topology), ...when(random) }] : [];
-    yield { number, scheduledFaults: [...first, ...scheduleFaults(random, topology)] };
+    yield { number, scheduledFaults: [...first, ...scheduleFaults(random, topology, number)] };
   }
 }
 
@@ -152,9 +154,10 @@ function storeFaults({ store, nodes, group }: Topology): readonly Maker[] {
   return nodes === 0 ? [] : [...OF_NODES, ...OF_STORE_LINKS];
 }
 
-function scheduleFaults(random: SeededRandom, topology: Topology): readonly ScheduledFault[] {
+function scheduleFaults(random: SeededRandom, topology: Topology, round: number): readonly ScheduledFault[] {
   const luck = random.unit();
   const hasNodes = topology.nodes > 0 && topology.group === undefined;
+  if (hasNodes && round % ROLL_EVERY === 1) return rollingRestart(random, topology);
   if (hasNodes && luck < 0.12) return [clockStep(random, topology)];
   if (hasNodes && luck < 0.24) return [majorityGone(random, topology)];
   const makers = [...storeFaults(topology), ...OF_ALL];
@@ -185,6 +188,15 @@ function clockStep(random: SeededRandom, topology: Topology): ScheduledFault {
   const { atMs } = when(random);
   const forMs = Math.round(random.between(SHORTEST_STEP_MS, LONGEST_MS));
   return { fault: { kind: 'step_node_clock', node, stepMs: random.pick(NODE_STEPS_MS) }, atMs, forMs };
+}
+
+/** Plans restarts that lead to copies, beside a fault of a link, a server or a client. */
+function rollingRestart(random: SeededRandom, topology: Topology): readonly ScheduledFault[] {
+  const faults: readonly Fault[] = [
+    { kind: 'roll_nodes', nodes: random.shuffled(numbers(topology.nodes)), empty: random.chance(0.5) },
+    random.pick([...OF_STORE_LINKS, ...OF_ALL])(random, topology),
+  ];
+  return faults.map((fault) => ({ fault, ...when(random) }));
 }
 
 function majorityGone(random: SeededRandom, topology: Topology): ScheduledFault {

@@ -3,7 +3,7 @@ import { makeFit, makeUnfit } from '#support/redlock/unfit-node.js';
 import type { ServerProcess } from '#support/server-process.js';
 import type { TcpProxy } from '#support/tcp-proxy.js';
 import type { WallClock } from '#support/wall-clock.js';
-import type { ProxiedDeployment } from '../harness/proxied-deployment.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
 import { sendInvalidTraffic } from '../harness/unauthenticated-client.js';
 import { sleepUntil } from '../scenarios/steps.js';
@@ -64,6 +64,7 @@ export class Nemesis {
     const over = (): Promise<void> => sleepUntil(nowUs() + forMs * 1_000);
     switch (fault.kind) {
       case 'kill_nodes':
+      case 'roll_nodes':
       case 'stop_nodes':
       case 'flush_nodes':
       case 'hold_commands':
@@ -120,6 +121,13 @@ export class Nemesis {
         await Promise.all(nodes.map((node) => node.kill()));
         await this.#gone(fault.nodes.length, over);
         await Promise.all(nodes.map((node) => node.restart({ empty: fault.empty })));
+        return;
+      case 'roll_nodes':
+        for (const number of fault.nodes) {
+          await this.deployment.redis(number).kill();
+          await this.deployment.redis(number).restart({ empty: fault.empty });
+          await this.deployment.admitted(number, this.deployment.quarantineMs + 2 * STEP_TIMEOUT_MS);
+        }
         return;
       case 'stop_nodes':
         for (const node of nodes) node.pause();

@@ -3,7 +3,7 @@ import type { ControlResult } from '../scenarios/scenario.js';
 import type { LeakRow } from './leaks.js';
 import type { Fault } from './strikes.js';
 
-export type StoreName = 'redlock' | 'sentinel' | 'postgres' | 'advisory' | 'embedded';
+export type StoreName = 'redlock' | 'redlock-3' | 'sentinel' | 'postgres' | 'advisory' | 'embedded';
 
 /** The result of a soak run. */
 export interface SoakResult {

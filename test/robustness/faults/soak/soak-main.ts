@@ -15,6 +15,7 @@ const FREED_AT_DETACH: SoakControl = {
 };
 const CONTROLS: Readonly<Record<StoreName, SoakControl>> = {
   redlock: { control: NO_HOLDER_CHECK },
+  'redlock-3': { control: NO_HOLDER_CHECK },
   sentinel: { control: NO_HOLDER_CHECK },
   postgres: { control: NO_HOLDER_CHECK_IN_SQL },
   advisory: FREED_AT_DETACH,

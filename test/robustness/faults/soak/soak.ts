@@ -4,6 +4,7 @@ import { nowUs } from '#support/history/events.js';
 import type { CountLeft } from '#support/history/leaks.js';
 import type { KeysAllowed } from '#support/history/leftover-keys.js';
 import { BALLOT_MS, leftovers } from '#support/redlock/node-keys.js';
+import type { LogLine } from '#support/server-process.js';
 import { WallClock } from '#support/wall-clock.js';
 import type { Participant } from '../harness/participant.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
@@ -29,6 +30,7 @@ const REDIS_DIRECTIVES = [
 const GROUP = { downAfterMs: 1_500, isRelayed: true, isHurried: true, redis: () => ({ directives: REDIS_DIRECTIVES }) };
 const CASTS: Readonly<Record<StoreName, Topology>> = {
   redlock: { nodes: 5, servers: 3, clients: 6 },
+  'redlock-3': { nodes: 3, servers: 3, clients: 6 },
   sentinel: { group: GROUP, nodes: 3, servers: 3, clients: 6 },
   postgres: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
   advisory: { store: 'postgres', nodes: 0, servers: 3, clients: 6 },
@@ -68,6 +70,8 @@ export class Soak {
   readonly #faultCounts: Partial<Record<Fault['kind'], number>> = {};
   readonly #heaps: number[] = [];
   readonly #baseline: Inspection[] = [];
+  /** The log of each server process that has taken part in a round. */
+  readonly #logs = new Set<readonly LogLine[]>();
   #crowd: Crowd | undefined;
   #everyKind: EveryKind | undefined;
   #leaks: readonly LeakRow[] = [];
@@ -109,6 +113,11 @@ export class Soak {
       const { text, isEnough } = goWork(this.#stage.record.events);
       this.say(text);
       if (!isEnough) violations.push(`too little work: ${text}`);
+    }
+    if (this.control === undefined && this.store.startsWith('redlock')) {
+      const copies = [...this.#logs].flat().filter(({ event }) => event === 'node_copied').length;
+      this.say(`${copies} complete copies to restarted nodes`);
+      if (copies === 0) violations.push('too little work: no restarted node received a copy');
     }
     const { seed, minutes } = this;
     const [rounds, faultCounts, leaks, writes] = [
@@ -216,6 +225,7 @@ export class Soak {
     for (const { kind } of round.scheduledFaults.map(({ fault }) => fault))
       this.#faultCounts[kind] = (this.#faultCounts[kind] ?? 0) + 1;
     this.#stage.record.add({ kind: 'fault_begins', fault: label });
+    for (const { logs } of deployment.servers) this.#logs.add(logs);
     await nemesis.play(round);
     const withinMs = TTL_MS + deployment.quarantineMs + STEP_TIMEOUT_MS;
     this.#stage.faultEnds(label, NAMES, withinMs);

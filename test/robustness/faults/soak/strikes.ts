@@ -16,6 +16,8 @@ export interface Topology {
 /** A fault on one or more nodes. */
 export type NodeFault =
   | { readonly kind: 'kill_nodes'; readonly nodes: readonly number[]; readonly empty: boolean }
+  /** Restarts each node as soon as the one before votes again. */
+  | { readonly kind: 'roll_nodes'; readonly nodes: readonly number[]; readonly empty: boolean }
   | { readonly kind: 'stop_nodes'; readonly nodes: readonly number[] }
   | { readonly kind: 'flush_nodes'; readonly nodes: readonly number[] }
   /** `CLIENT PAUSE`: the nodes accept commands but do not reply. */
@@ -132,6 +134,7 @@ export function majorityOf({ nodes }: Topology): number {
 export function targetsOf(fault: Fault): readonly string[] {
   switch (fault.kind) {
     case 'kill_nodes':
+    case 'roll_nodes':
     case 'stop_nodes':
     case 'flush_nodes':
     case 'hold_commands':
