@@ -82,7 +82,7 @@ export class MemberRecovery {
   readonly nodes: NodeLookup = {
     votingEntryFor: (id) => {
       const member = this.ports.members.find(({ node }) => node.id === id);
-      return member && this.votingEntryFor(member);
+      return member === undefined || member.isSilent ? undefined : this.votingEntryFor(member);
     },
     isOver: (id) => this.leftMs(id) === 0,
   };

@@ -129,6 +129,13 @@ export class Member {
     return this.#connected && this.#activeFault === undefined;
   }
 
+  /** Whether a command has waited for a node deadline without any reply. A proposal times out much later. */
+  get isSilent(): boolean {
+    const { clock, settings } = this.ports;
+    const sinceMs = Math.max(this.#sender.sentMs ?? Number.POSITIVE_INFINITY, this.#answeredMs);
+    return clock.nowMs() - sinceMs > settings.nodeDeadlineMs;
+  }
+
   /** Returns the node's clock minus this server's monotonic clock, if the estimate is recent and trusted. */
   offsetMs(nowMs: number): number | undefined {
     if (!this.#connected || this.ports.clockMonitor.suspects(this.index)) return undefined;

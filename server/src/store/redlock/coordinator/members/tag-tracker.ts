@@ -32,6 +32,8 @@ export class TagTracker {
   #tag: NodeTag | undefined;
   #lastPoll: PollResult | undefined;
   #polledStamp: MembershipStamp | undefined;
+  /** The stamp that was known when the last poll was sent. */
+  #askedStamp: MembershipStamp | undefined;
   /** When the last poll was answered. `#askedMs` is when the last poll was sent. */
   #polledMs = Number.NEGATIVE_INFINITY;
   #askedMs = Number.NEGATIVE_INFINITY;
@@ -154,7 +156,10 @@ export class TagTracker {
       this.#lastPoll === undefined ||
       nowMs - this.#polledMs >= this.#pollEveryMs ||
       this.#polledMs < this.#neededMs;
-    if (!isDue || nowMs - this.#askedMs < POLL_RETRY_MS) return undefined;
+    // A new record is read at once, because the node refuses this server's calls until then.
+    const hasNewRecord = this.#tag !== undefined && !this.isRecordRead && this.#askedStamp !== this.#stamp;
+    if (!hasNewRecord && (!isDue || nowMs - this.#askedMs < POLL_RETRY_MS)) return undefined;
+    this.#askedStamp = this.#stamp;
     this.#askedMs = nowMs;
     // A stamp expires either because no server polled the node, which is harmless, or because the node's clock jumped,
     // which also expired its locks. The poll that discovers the expiry must therefore not restore the stamp. Its reply
