@@ -24,7 +24,7 @@ describe('Redis node checker', () => {
     redis = new ModelRedis({ nowMs: () => 10_000, after: () => ({ cancel: () => undefined }) }, 'redis-1');
     value = `a1b2:${redis.clockUs}` as LockValue;
     watch = new NodeChecker(redis, {
-      ...{ nowMs: () => 10_000, windowMs: 200, leases: { longestMs: 0 } },
+      ...{ nowMs: () => 10_000, windowMs: 200, leases: { longestMs: 0, proposals: new Map() } },
       ...{ stands: () => undefined, voted: () => undefined, repaired: () => undefined, unadmitted: () => undefined },
       violated: (guarantee, what) => void found.push(`${guarantee} ${what}`),
     });
@@ -79,6 +79,25 @@ describe('Redis node checker', () => {
     sets();
     play(release('e5f6:1' as LockValue, value), [gone, released]);
     expect(found).to.not.deep.equal([]);
+  });
+
+  it('reports an accept soon after data loss, unless the last copy was complete and came after that loss', () => {
+    const status = { nowUs: 0, clockUs: 0, stamp: ' tag' as MembershipStamp };
+    const copy = (last: object) => (): unknown =>
+      watch.command({ kind: 'copy', stamp: status.stamp, input: { step: 'write', copier: 'a', ...last } }, () => ({
+        kind: 'done',
+        status,
+        outcome: { kind: 'copy' },
+      }));
+    const lose = (): void => watch.forgot();
+    const counts = [lose, lose, copy({}), copy({ floorUs: 1 }), lose].map((step, index) => {
+      step();
+      redis.keys.delete(KEY);
+      value = `a1b2:${redis.clockUs + index}` as LockValue;
+      play(acquire(), [{ kind: 'ok' }], sets);
+      return found.splice(0).length;
+    });
+    expect(counts).to.deep.equal([0, 1, 1, 0, 1]);
   });
 
   it('reports a change made by a rejected batch', () => {

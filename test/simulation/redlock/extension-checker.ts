@@ -88,7 +88,7 @@ export class ExtensionChecker {
       this.#confirmed.add(about);
       return;
     }
-    if (vote.kind === 'fault') return;
+    if (vote.kind === 'fault' || vote.kind === 'masked') return;
     if (round.server !== undefined && round.server.sleptMs >= round.sentMs) round.sentMs = this.ports.nowMs();
     this.#refused(node, valueAt(key, value));
     if (vote.kind === 'lost' && vote.isRetired)

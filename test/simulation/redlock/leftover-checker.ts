@@ -43,7 +43,8 @@ interface PendingCall {
  * reachable if it answered a much later call and nothing was lost in between.
  *
  * Repairs by another server are exempt. That server may process an old extension before a quorum has seen the release,
- * and correctly repair the lease on a node that has. The node then keeps it until it expires.
+ * and correctly repair the lease on a node that has. The node then keeps it until it expires. The same goes for a
+ * value that a copy has written, but only on the copy's target.
  */
 export class LeftoverChecker {
   /** Values that the server requested but does not hold, and since when. Oldest first. */
@@ -135,7 +136,7 @@ export class LeftoverChecker {
       for (const value of valuesIn(redis.keys.get(key))) {
         const there = valueAt(key, value);
         const leftMs = this.#leftSinceMs.get(there);
-        if (leftMs === undefined || this.ports.isRepaired(there)) continue;
+        if (leftMs === undefined || this.ports.isRepaired(there) || redis.copied.values.has(value)) continue;
         if (sentMs <= leftMs + this.#graceMs || sentMs > leftMs + this.#keptMs) continue;
         const sinceMs = known?.get(there) ?? nowMs;
         seen ??= new Map();

@@ -1,6 +1,7 @@
-import { findReader, isShared, type ModelReader, sharersIn } from '#support/redlock/model-readers.js';
+import { findReader, isShared, type ModelReader, maskOf, sharersIn } from '#support/redlock/model-readers.js';
 import type { ModelRedis, Witness } from '#support/redlock/model-redis.js';
 import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import type { CopyStep } from '../../../server/src/store/redlock/coordinator/nodes/copy-steps.js';
 import type {
   BatchOperation,
   BatchOperations,
@@ -18,6 +19,7 @@ import type {
   NodeToken,
   RepairEntry,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
+import { readRecord } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
 import { isReadLock, splitByKey, votesByKey } from './split-by-key.js';
 
 /** A key's state before or after a script. For a read lock, the state of the entry's own reader. */
@@ -31,6 +33,8 @@ interface KeyState {
 interface Memory {
   /** The greatest token it ever accepted. */
   accepted: NodeToken;
+  /** The greatest token that it accepted as part of a quorum. A copy need not restore any other. */
+  chosen: NodeToken;
   /** When each value was released. A released value must not return. */
   readonly overMs: Map<string, number>;
 }
@@ -52,8 +56,8 @@ const TAKES: ReadonlySet<BatchOperation> = new Set(['acquire', 'hand_off', 'exte
 export interface NodeCheckerPorts {
   nowMs(): number;
   readonly windowMs: number;
-  /** The longest lease that any node has accepted. Shared by all node checkers. */
-  readonly leases: { longestMs: number };
+  /** The longest lease that any node has accepted, and who accepted each proposal. Shared by all node checkers. */
+  readonly leases: { longestMs: number; readonly proposals: Map<string, Set<Memory>> };
   violated(guarantee: string, what: string, lock: string): void;
   /** Reports a stored value and its expiry by the node's clock. */
   stands(key: string, value: LockValue, expiresInMs: number): void;
@@ -68,7 +72,7 @@ export interface NodeCheckerPorts {
 /**
  * Checks the rules of a single Redis node, which catches faults long before two clients collide:
  * - accepted tokens increase, even across data loss, and are too recent to predate such a loss (S2);
- * - after data loss, the node accepts nothing until all earlier leases have expired (S1);
+ * - after data loss, the node accepts nothing until all earlier leases have expired or a copy is complete (S1);
  * - only its owner changes or deletes a lock, and an accepting vote means that the lock is stored (S1);
  * - an expiry is never shortened (S3);
  * - a released lock does not return (S4).
@@ -85,6 +89,8 @@ export class NodeChecker implements Witness {
   #forgottenUntilMs = 0;
   /** The last accept since the last data loss. */
   #takenMs: number | undefined;
+  /** Whether the node has lost data that no complete copy has replaced. */
+  #lacksData = false;
 
   constructor(
     private readonly redis: ModelRedis,
@@ -92,13 +98,14 @@ export class NodeChecker implements Witness {
   ) {}
 
   forgot(): void {
+    this.#lacksData = true;
     // Nothing is lost before the first grant, so a cluster that is declared new may vote at once.
     if (this.ports.leases.longestMs === 0 || this.#takenMs === undefined) return;
     this.#lastTakenMs = this.#takenMs;
     this.#takenMs = undefined;
     this.#forgotMs = this.ports.nowMs();
     this.#latestUs = Number.NEGATIVE_INFINITY;
-    this.#forgottenUntilMs = Math.max(0, ...this.#standUntilMs.values());
+    this.#forgottenUntilMs = Math.max(this.#forgottenUntilMs, ...this.#standUntilMs.values());
     this.#standUntilMs.clear();
   }
 
@@ -106,7 +113,34 @@ export class NodeChecker implements Witness {
     const reply = run();
     if (command.kind === 'reset') this.forgot();
     if (command.kind === 'retag') this.ports.unadmitted();
+    if (command.kind === 'copy' && reply.kind === 'done' && !('refusal' in reply.outcome)) this.#copied(command.input);
     return reply;
+  }
+
+  #copied(input: CopyStep): void {
+    if (input.step !== 'write') return;
+    const { copied, keys } = this.redis;
+    for (const { key, leases } of input.locks ?? []) {
+      if (keys.has(BOOKKEEPING.record)) this.#report('S1', key, 'let a copy replace a lock while it could vote');
+      for (const { value } of leases) copied.values.add(value);
+    }
+    if (input.floorUs === undefined) return;
+    copied.atMs = this.ports.nowMs();
+    for (const memory of this.#lacksData ? this.#locks.values() : []) {
+      memory.accepted = memory.chosen;
+      for (const [value, atMs] of memory.overMs) if (atMs <= this.#forgotMs) memory.overMs.delete(value);
+    }
+    this.#lacksData = false;
+  }
+
+  #noteProposal(key: string, token: NodeToken): void {
+    const { proposals } = this.ports.leases;
+    const record = readRecord(this.redis.keys.get(BOOKKEEPING.record) ?? '');
+    const id = `${record?.key} ${key} ${token}`;
+    const acceptors = (proposals.get(id) ?? new Set<Memory>()).add(this.#memoryOf(key));
+    proposals.set(id, acceptors);
+    if (acceptors.size >= (record?.quorum ?? 1))
+      for (const each of acceptors) each.chosen = Math.max(each.chosen, token);
   }
 
   batch<V extends BatchOperation>(batch: NodeBatch<V>, run: () => BatchReply<V>): BatchReply<V> {
@@ -181,7 +215,7 @@ export class NodeChecker implements Witness {
     if (!isShared(whole.value) || isAlone) return whole;
     const nowUs = Math.max(this.redis.clockUs, Number(this.redis.keys.get(BOOKKEEPING.highestUs) ?? 0));
     const sharers = sharersIn(whole.value, nowUs);
-    const values = valuesOfAny(entry);
+    const values = operation === 'release' ? withMasks(valuesOfAny(entry)) : valuesOfAny(entry);
     const own = findReader(sharers, values);
     const others = sharers.filter((sharer) => findReader([sharer], values) === undefined);
     return { value: own?.value, expiresInMs: own === undefined ? -2 : (own.endsUs - nowUs) / 1_000, others };
@@ -203,7 +237,7 @@ export class NodeChecker implements Witness {
         else this.#refused(step);
         return;
       case 'hand_off':
-        if (vote.kind === 'ok') this.#accepted(step.entry, before, after, step.entry.from);
+        if (vote.kind === 'ok') this.#accepted(step.entry, before, after, withMasks(step.entry.from));
         else this.#refused(step);
         return;
       case 'extend':
@@ -258,10 +292,11 @@ export class NodeChecker implements Witness {
     }
     const nowMs = this.ports.nowMs();
     const sinceMs = nowMs - this.#lastTakenMs;
-    if (nowMs < this.#forgottenUntilMs || sinceMs < 2 * this.ports.windowMs) {
+    if (this.#lacksData && (nowMs < this.#forgottenUntilMs || sinceMs < 2 * this.ports.windowMs)) {
       this.#report('S1', key, `accepted ${token} ${sinceMs.toFixed()} ms after an accept that it has since lost`);
     }
     memory.accepted = Math.max(memory.accepted, token);
+    this.#noteProposal(key, token);
     this.#has(key, value, after);
     this.#stands(key, value, before, from);
   }
@@ -286,7 +321,7 @@ export class NodeChecker implements Witness {
   #released({ entry: { key }, vote, before, after }: Step, values: readonly LockValue[]): void {
     const whole: readonly string[] = values.filter((value) => !value.endsWith(':'));
     const isNamed = (there: string): boolean =>
-      whole.includes(there) || values.some((value) => value.endsWith(':') && there.startsWith(value));
+      withMasks(values).some((value) => value === there || (value.endsWith(':') && there.startsWith(value)));
     if (before.value !== undefined && !isNamed(before.value) && after.value !== before.value) {
       this.#report('S1', key, `deleted ${before.value} where ${values.join(' or ')} was released`);
     }
@@ -319,7 +354,7 @@ export class NodeChecker implements Witness {
   #memoryOf(key: string): Memory {
     const known = this.#locks.get(key);
     if (known !== undefined) return known;
-    const fresh = { accepted: 0, overMs: new Map<string, number>() };
+    const fresh = { accepted: 0, chosen: 0, overMs: new Map<string, number>() };
     this.#locks.set(key, fresh);
     return fresh;
   }
@@ -331,6 +366,11 @@ export class NodeChecker implements Witness {
 
 function valuesOf({ values }: NodeReleaseEntry): readonly LockValue[] {
   return values;
+}
+
+/** A holder may release or hand off its own mask. */
+function withMasks(values: readonly LockValue[]): readonly LockValue[] {
+  return [...values, ...values.map(maskOf)];
 }
 
 function valuesOfAny(entry: {

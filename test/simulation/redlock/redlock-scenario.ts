@@ -38,6 +38,8 @@ export interface RedlockScenario extends Scenario {
   readonly lastStartsMs: number;
   /** Nodes may evict keys. */
   readonly evicts: boolean;
+  /** Another cluster uses the nodes too, so that no copy shortens a quarantine. */
+  readonly hasNeighbour?: boolean;
 }
 
 /** The TTL multiplier of the last server if `isMixed` is set. */
@@ -281,11 +283,13 @@ const PROFILES: Readonly<Record<string, Profile<Chosen>>> = {
 
 /** The fraction of runs that add read-write locks, on separate names. */
 const WITH_READERS = 0.3;
+const NEIGHBOUR_EVERY = 3;
 const READERS_SEED = 0x4ead;
 const READ: readonly string[] = ['m1', 'm2'];
 
 export function redlockScenarioFor(random: SeededRandom, seed: number): RedlockScenario {
-  return withReaders(scenarioWithoutReaders(random), new SeededRandom(seed ^ READERS_SEED));
+  const scenario = { ...scenarioWithoutReaders(random), hasNeighbour: seed % NEIGHBOUR_EVERY === 0 };
+  return withReaders(scenario, new SeededRandom(seed ^ READERS_SEED));
 }
 
 /** Adds readers from a separate random generator, so that seeds without them are unaffected. */

@@ -3,7 +3,7 @@ import { findLeaks } from '#support/history/leaks.js';
 import { findLeftoverKeys, type KeyLeft } from '#support/history/leftover-keys.js';
 import type { Hold } from '#support/history/types.js';
 import { RETIRED_PREFIX } from '#support/redlock/model-operations.js';
-import { sharersIn } from '#support/redlock/model-readers.js';
+import { keepsToken, sharersIn } from '#support/redlock/model-readers.js';
 import { ModelRedis } from '#support/redlock/model-redis.js';
 import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '#support/redlock/script-context.js';
 import type { SimProcess } from '#support/sim-process.js';
@@ -78,7 +78,7 @@ class RedlockDeployment implements SimDeployment {
   readonly #nodesRate: number;
   readonly #keys: LockKeys;
   readonly #memory: MemoryFaults;
-  readonly #leases = { longestMs: 0 };
+  readonly #leases = { longestMs: 0, proposals: new Map() };
   readonly #stands: ExpiryChecker;
   readonly #extensionChecker: ExtensionChecker;
   readonly #putBack: ServerCheckers['putBack'] = new Map();
@@ -94,9 +94,11 @@ class RedlockDeployment implements SimDeployment {
     this.#nodesRate = rate(MAX_CLOCKS_RATE_ERROR);
     const newMachine = (id: string, address = ''): ModelRedis => {
       const offsetMs = random.between(-MAX_CLOCK_OFFSET_MS, MAX_CLOCK_OFFSET_MS);
-      return new ModelRedis(clock, id, {
+      const machine = new ModelRedis(clock, id, {
         ...{ offsetMs, rate: this.#nodesRate * rate(MAX_NODE_RATE_ERROR), without, address },
       });
+      machine.hasNeighbour = scenario.hasNeighbour === true;
+      return machine;
     };
     this.#redises = Array.from({ length: scenario.redises }, (_, index) => newMachine(nodeIdOf(index)));
     const settings = settingsOf(scenario);
@@ -160,17 +162,18 @@ class RedlockDeployment implements SimDeployment {
     return having.length >= Math.max(...this.servers.map(({ store }) => store?.nodes.quorum ?? this.#quorum));
   }
 
-  /** The quarantine stands in for a node that has lately lost its data. Other faults can end a lease early. */
+  /** The quarantine stands in for a node's lost data until a copy has replaced it. Other faults can end a lease early. */
   keptMs({ grant, resource, sinceMs }: Hold): number {
     const { clockFaults, evicts, isRebuilt, maxTtlMs } = this.parts.scenario;
     if (evicts || isRebuilt || (clockFaults !== 'none' && clockFaults !== 'walls')) return Infinity;
-    const [key, suffix] = [this.#keys.keyOf(resourceKey('default', resource)), `:${grant.token}`];
-    const kept = this.#redises.map(({ clockUs, forgotMs, keys, rate }) => {
-      if (forgotMs > sinceMs - LONGER * maxTtlMs) return Number.MAX_VALUE;
+    const key = this.#keys.keyOf(resourceKey('default', resource));
+    const kept = this.#redises.map(({ clockUs, copied, forgotMs, keys, rate }) => {
+      if (forgotMs > sinceMs - LONGER * maxTtlMs && forgotMs >= copied.atMs) return Number.MAX_VALUE;
       const value = keys.get(key) ?? '';
-      const records = grant.isShared ? sharersIn(value, clockUs) : [{ value, endsUs: Infinity }];
-      const own = records.find((record) => record.value.endsWith(suffix));
-      return own === undefined ? 0 : Math.min(keys.expiresInMs(key), (own.endsUs - clockUs) / 1_000) / rate;
+      const records =
+        grant.isShared && value.startsWith('~') ? sharersIn(value, clockUs) : [{ value, endsUs: Infinity }];
+      const own = records.flatMap((record) => (keepsToken(record.value, grant.token) ? record.endsUs : []));
+      return own.length === 0 ? 0 : Math.min(keys.expiresInMs(key), (Math.max(...own) - clockUs) / 1_000) / rate;
     });
     return kept.sort((one, other) => other - one)[this.#quorum - 1] ?? 0;
   }

@@ -154,6 +154,8 @@ function declaration(model: ModelSide): readonly Step[] {
 function kindsOf(step: Step, answer: Answer): readonly string[] {
   if (step.kind === 'control' && answer?.kind === 'done') {
     const { outcome } = answer;
+    if (outcome.kind === 'copy' && step.command.kind === 'copy')
+      return [`copy ${outcome.refusal ?? step.command.input.step}`];
     if (outcome.kind === 'prepare') return [`prepare ${outcome.promised}`];
     return [outcome.kind === 'accept' ? `accept ${outcome.accepted}` : outcome.kind];
   }

@@ -45,6 +45,7 @@ const WEIGHTS: Readonly<Record<Choice['kind'], number>> = {
   prepare: 4,
   accept: 4,
   install: 4,
+  copy: 5,
   retag: 1,
   census: 2,
   reset: 1,
@@ -77,9 +78,24 @@ const choice: fc.Arbitrary<Choice> = fc.record({
   entries: fc.array(entry, { minLength: 1, maxLength: 4 }),
 });
 
+/** The values of `expiry` that select a step of a copy. All others select a write. */
+export const COPY_STEPS = { note: 4, read: 5, scan: 6, begin: 7 };
+
+/** Puts most steps of a copy after those that they need, and before calls that meet what they have written. */
+function withContext(chosen: Choice): readonly Choice[] {
+  if (chosen.kind !== 'copy' || chosen.memory >= 6) return [chosen];
+  const step = (expiry: number): Choice => ({
+    ...chosen,
+    entries: chosen.entries.map((each) => ({ ...each, expiry })),
+  });
+  const before = chosen.memory === 5 ? [COPY_STEPS.begin] : [COPY_STEPS.begin, COPY_STEPS.note];
+  const after = ['extend', 'adopt', chosen.server === 0 ? 'release' : 'hand_off'] as const;
+  return [...before.map(step), chosen, ...after.map((kind) => ({ ...chosen, kind }))];
+}
+
 const rarely = fc.nat(3).map((one) => one === 3);
 
 export const sequences: fc.Arbitrary<Sequence> = fc.record({
   scene: fc.record({ sharedKeys: rarely, stranger: rarely }),
-  choices: fc.array(choice, { minLength: 5, maxLength: 50, size: 'max' }),
+  choices: fc.array(choice, { minLength: 5, maxLength: 50, size: 'max' }).map((all) => all.flatMap(withContext)),
 });

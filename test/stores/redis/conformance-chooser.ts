@@ -1,6 +1,6 @@
 import { hashOf, tokenOf } from '#support/redis-entries.js';
 import { recordOf } from '#support/redlock/admit-nodes.js';
-import { isShared, sharersIn } from '#support/redlock/model-readers.js';
+import { isMask, isShared, maskOf, sharersIn } from '#support/redlock/model-readers.js';
 import { ballotKey, ballotOf, nowUs, stampOf, WRONG_TYPE } from '#support/redlock/script-context.js';
 import type { Hash } from '../../../server/src/core/names.js';
 import {
@@ -9,6 +9,7 @@ import {
   nodeTag,
   tagOf,
 } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import type { CopyStep, TargetLock } from '../../../server/src/store/redlock/coordinator/nodes/copy-steps.js';
 import {
   anyValueOf,
   type BatchOperation,
@@ -22,7 +23,7 @@ import {
   type NodeToken,
   sharedValue,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
-import type { Choice, EntryChoice } from './conformance-choices.js';
+import { type Choice, COPY_STEPS, type EntryChoice } from './conformance-choices.js';
 import type { ModelSide } from './conformance-model.js';
 import { lockKey } from './conformance-settings.js';
 import { NODE, SERVERS, type Step } from './conformance-steps.js';
@@ -75,7 +76,7 @@ export class Chooser {
       case 'free_slots':
         return this.#batch(kind, choice);
       default:
-        return { kind: 'control', server, command: this.#controlCommand(kind, server, first) };
+        return { kind: 'control', server, command: this.#controlCommand(kind, server, choice.entries) };
     }
   }
 
@@ -154,7 +155,8 @@ export class Chooser {
     return { ...this.#locks(entry, value), presented, value, expiryMs: expiryMs(entry) };
   }
 
-  #controlCommand(kind: ControlCommand['kind'], server: number, { more, token }: EntryChoice): ControlCommand {
+  #controlCommand(kind: ControlCommand['kind'], server: number, entries: readonly EntryChoice[]): ControlCommand {
+    const [{ more, token } = PLAIN] = entries;
     const context = this.model.context(server);
     const there = stampOf(context);
     const facts = { identity: context.identity, promotion: more % 16 === 15 ? 'promotion' : '' };
@@ -172,6 +174,8 @@ export class Chooser {
             sees: more % 2 ? ['a', 'b'] : [],
           },
         };
+      case 'copy':
+        return { kind, stamp, input: this.#copyStep(server, entries) };
       case 'retag':
         return { kind, tag };
       case 'prepare':
@@ -183,6 +187,37 @@ export class Chooser {
       default:
         return { kind };
     }
+  }
+
+  #copyStep(server: number, entries: readonly EntryChoice[]): CopyStep {
+    const [first = PLAIN] = entries;
+    const context = this.model.context(server);
+    const { keys, scene } = this.model;
+    // A ballot of another type fails the script, and no server copies shared keys.
+    if (scene.sharedKeys || [0, 1, 2].some((name) => keys.get(ballotKey(lockKey(scene, name))) === WRONG_TYPE))
+      return { step: 'survey', cursor: '0' };
+    const copier = ['two 1', 'one 2'][first.token - 10] ?? 'one 1';
+    if (first.expiry === COPY_STEPS.begin) {
+      const quarantine = `${first.secret === 3 ? 7 : recordOf({}).foundedUs} 2 ${NODE}`;
+      return { step: 'begin', copier, quarantine, maxTtlMs: 5_000 * first.more };
+    }
+    if (first.expiry === COPY_STEPS.scan) return { step: 'scan', cursor: '0', oldestUs: this.#token(first, server) };
+    const locks = entries.map((entry) => this.#key(entry));
+    if (first.expiry === COPY_STEPS.read) return { step: 'read', keys: locks };
+    if (first.expiry === COPY_STEPS.note) return { step: 'note', copier, keys: locks };
+    const floor = first.more % 2 === 0 && { floorUs: nowUs(context) - 10_000_000 };
+    return { step: 'write', copier, locks: entries.map((entry) => this.#copiedLock(entry, server)), ...floor };
+  }
+
+  /** Returns a lock that is free, or has a holder or two readers. Most values are masked. */
+  #copiedLock(entry: EntryChoice, server: number): TargetLock {
+    const isShared = entry.beside === 2;
+    const leases = (entry.value === 7 ? [] : isShared ? [0, 1] : [0]).map((by) => {
+      const value = this.#fresh({ ...entry, secret: entry.secret + by }, server);
+      const stored = (entry.value + by) % 3 === 2 ? { value, metadata: 'copied holder' } : { value: maskOf(value) };
+      return { ...stored, isShared, leftMs: Math.ceil(expiryMs(entry)) * (1 + by) };
+    });
+    return { key: this.#key(entry), ballot: this.#token(entry, server), leases };
   }
 
   #nextNumber(): number {
@@ -274,7 +309,7 @@ export class Chooser {
   #known(lock: string, which: number): LockValue {
     const there = this.#standing(lock);
     const proposed = this.#proposed.get(lock) ?? [];
-    const status = there === undefined || there === WRONG_TYPE ? proposed[0] : there;
+    const status = there === undefined || there === WRONG_TYPE || isMask(there) ? proposed[0] : there;
     const known = [status, status, proposed[0], proposed[1], proposed[2], status, status][which];
     const value = (known ?? lockValue(HASHES[0] ?? hashOf('a1'), 1)) as LockValue;
     if (which === 5) return lockValue(value.slice(0, 32) as Hash, (tokenOf(value) || 1) + 1);

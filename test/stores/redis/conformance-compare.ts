@@ -52,7 +52,7 @@ function withoutLayout(value: string): string {
 
 /** Tests deep equality, with a tolerance for remaining TTLs. */
 function near(left: unknown, right: unknown, name = ''): boolean {
-  if (name === 'expiresInMs' && typeof left === 'number' && typeof right === 'number') {
+  if ((name === 'expiresInMs' || name === 'leftMs') && typeof left === 'number' && typeof right === 'number') {
     return left === right || (left !== -1 && right !== -1 && Math.abs(left - right) <= TOLERANCE_MS);
   }
   if (typeof left !== 'object' || typeof right !== 'object' || left === null || right === null) {

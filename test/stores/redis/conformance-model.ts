@@ -132,8 +132,13 @@ export class ModelSide {
 }
 
 function realValue(key: string, value: string): string {
-  const hashes: readonly string[] = [BOOKKEEPING.proposal, BOOKKEEPING.reachability, BOOKKEEPING.serverTtls];
-  if (value === WRONG_TYPE || hashes.includes(key)) return NO_TEXT;
+  const hashes: readonly string[] = [
+    BOOKKEEPING.proposal,
+    BOOKKEEPING.reachability,
+    BOOKKEEPING.serverTtls,
+    BOOKKEEPING.copy,
+  ];
+  if (value === WRONG_TYPE || key === BOOKKEEPING.ownValues || hashes.includes(key)) return NO_TEXT;
   if (key === BOOKKEEPING.mark) return value.replace(' ', '\u0000');
   if (!key.startsWith(WANT_PREFIX)) return value;
   const wants = JSON.parse(value) as readonly { who: string; seenUs: number }[];
@@ -163,6 +168,8 @@ export function realKey(key: string): string {
     [BOOKKEEPING.mark]: keys.v1Quarantine,
     [BOOKKEEPING.greatestTtlMs]: keys.maxTtl,
     [BOOKKEEPING.serverTtls]: keys.serverTtls,
+    [BOOKKEEPING.copy]: keys.copy,
+    [BOOKKEEPING.ownValues]: keys.ownValues,
     [BOOKKEEPING.wants]: keys.anyWaiters,
   };
   return names[key] ?? key;

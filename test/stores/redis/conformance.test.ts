@@ -51,5 +51,7 @@ const EVERYTHING = [
   ...['prepare', 'accept'].flatMap((half) => [`${half} true`, `${half} false`]),
   ...['read ok', 'scan ok'],
   ...['poll', 'install', 'retag', 'census', 'reset', 'pulse'],
+  ...['begin', 'note', 'survey', 'scan', 'read', 'write', 'stamp', 'turn', 'neighbour'].map((each) => `copy ${each}`),
+  ...['extend', 'adopt', 'adopt several:', 'hand_off'].map((operation) => `${operation} masked`),
   'hint released',
 ];

@@ -94,6 +94,12 @@ export class MembershipRig {
     this.redises = Array.from({ length: size }, (_, index) => new ModelRedis(this.world, `redis-${index + 1}`));
   }
 
+  /** Prevents copies, so that only the timer ends a quarantine. */
+  withoutCopies(): this {
+    for (const redis of this.redises) redis.hasNeighbour = true;
+    return this;
+  }
+
   get waitMs(): number {
     return quarantineMs(this.settings, 0);
   }

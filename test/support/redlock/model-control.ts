@@ -19,6 +19,7 @@ import {
   readRecord,
   recordText,
 } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
+import { copyStateOf, runCopyStep } from './model-copy.js';
 import { BALLOT_PREFIX, BOOKKEEPING, nowUs, type ScriptContext, stampOf, status } from './script-context.js';
 
 const EXAMPLES = 3;
@@ -26,6 +27,8 @@ const REACHABILITY_TTL_MS = 5_000;
 
 /** Runs one control command atomically. The reply has the node's status after the command. */
 export function runControlCommand(ctx: ScriptContext, command: ControlCommand): ControlReply {
+  if (command.kind === 'copy' && 'copier' in command.input && ctx.outOfMemory)
+    return { kind: 'fault', fault: { kind: 'out_of_memory', message: 'is out of memory' } };
   const outcome = outcomeOf(ctx, command);
   return { kind: 'done', status: status(ctx), outcome };
 }
@@ -48,6 +51,11 @@ function outcomeOf(ctx: ScriptContext, command: ControlCommand): ControlOutcome 
     case 'install':
       install(ctx, command);
       return { kind: 'install' };
+    case 'copy':
+      return {
+        kind: 'copy',
+        ...(takesPart(ctx, command.stamp) ? runCopyStep(ctx, command.input) : { refusal: 'stamp' }),
+      };
     case 'census':
       return { kind: 'census', found: census(ctx) };
     case 'reset':
@@ -82,6 +90,7 @@ const NOTHING_FOUND: PollResult = {
   seenByOthers: [],
   otherDatabase: undefined,
   keyTemplate: '',
+  masksLeftMs: 0,
 };
 
 const promotionOf = (tag: NodeTag): string => tag.split('/')[1] ?? '';
@@ -128,6 +137,7 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
     seenByOthers: reachabilityOfOthers(ctx, command),
     otherDatabase: undefined,
     keyTemplate: tenure?.keyTemplate ?? '',
+    masksLeftMs: Math.max(0, Math.ceil(((copyStateOf(ctx).masksUntilUs ?? 0) - ctx.clockUs) / 1_000)),
   };
 }
 

@@ -208,6 +208,7 @@ export class ModelNode implements RedisNode, ModelConnection {
       clockUs: redis.clockUs,
       without: redis.without,
       outOfMemory: redis.outOfMemory,
+      hasNeighbour: redis.hasNeighbour,
       publish: this.#publish,
     };
   }

@@ -21,6 +21,26 @@ export function isShared(text: string | undefined): text is string {
   return text?.startsWith(MARK) === true;
 }
 
+export function isMask(text: string | undefined): boolean {
+  return /^f{8}[0-9a-f]*:0\d/.test(text ?? '');
+}
+
+/** Returns the form in which a copy stores a disputed value. */
+export function maskOf(value: string): LockValue {
+  return `ffffffff${value.slice(8).replace(/:(?=\d)/, ':0')}` as LockValue;
+}
+
+/** Whether a stored value keeps a lease: as the lease, as its mask, or as a mask that no holder can release. */
+export function keepsToken(value: string, token: bigint): boolean {
+  return value.endsWith(`:${token}`) || value.endsWith(`:0${token}`) || /^f{32}:0/.test(value);
+}
+
+/** Whether the node abstains from a vote on a lease with these values. */
+export function isMasked(ctx: ScriptContext, lock: string, values: readonly string[]): boolean {
+  const there = ctx.keys.get(lock);
+  return isMask(there) || findReader(sharersIn(there, nowUs(ctx)), values.map(maskOf)) !== undefined;
+}
+
 /** Returns a reader's value as the node stores it. */
 export function withoutMark(value: LockValue): LockValue {
   return (isShared(value) ? value.slice(MARK.length) : value) as LockValue;
@@ -63,6 +83,7 @@ export function extendReader(
 ): ExtendVote {
   const readers = sharersIn(ctx.keys.get(lock), nowUs(ctx));
   const own = findReader(readers, [value]) ?? findReader(readers, presented);
+  if (own === undefined && isMasked(ctx, lock, [value, ...presented])) return { kind: 'masked' };
   if (own === undefined) return { kind: 'missing', ballot: ballotOf(ctx, lock) };
   const endsUs = Math.max(own.endsUs, nowUs(ctx) + Math.ceil(expiryMs) * 1_000);
   const isSwapped = !ctx.without.has('adoption swap');
@@ -84,7 +105,7 @@ interface KeptShare {
 /** Removes a reader, and frees the lock if it was the last. Returns `undefined` if no reader matches. */
 export function releaseReader(ctx: ScriptContext, { key, values, waits }: NodeReleaseEntry): ReleaseVote | undefined {
   const readers = sharersIn(ctx.keys.get(key), nowUs(ctx));
-  const left = readers.filter((reader) => findReader([reader], values) === undefined);
+  const left = readers.filter((reader) => findReader([reader], [...values, ...values.map(maskOf)]) === undefined);
   if (left.length === readers.length) return undefined;
   storeReaders(ctx, key, left);
   return { kind: 'released', wanted: left.length === 0 && announce(ctx, key, waits) };

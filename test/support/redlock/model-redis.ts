@@ -56,8 +56,12 @@ export class ModelRedis {
   /** Writes that need memory are refused. */
   outOfMemory = false;
   evictedKeys = 0;
+  /** Another cluster uses this Redis too. That prevents copies, so only the timer ends a quarantine. */
+  hasNeighbour = false;
   /** When the node last lost its data. */
   forgotMs = Number.NEGATIVE_INFINITY;
+  /** When the last complete copy to the node ended, and the values that copies have written. Its witness sets both. */
+  readonly copied = { atMs: Number.NEGATIVE_INFINITY, values: new Set<string>() };
   witness: Witness | undefined;
   #offsetMs: number;
   #rate: number;

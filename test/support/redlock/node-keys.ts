@@ -8,7 +8,8 @@ export function lockKey(name: string): string {
 
 /** The default ballot TTL. */
 export const BALLOT_MS = 600_000;
-const BOOKKEEPING = /^holdfast\0[^\0]+\0(adm|cfg|mark|memory|members|next|now|seat|sights|tenure|ttls?|until|want)$/;
+const BOOKKEEPING =
+  /^holdfast\0[^\0]+\0(adm|cfg|copy|mark|memory|members|next|now|own|seat|sights|tenure|ttls?|until|want)$/;
 
 function kindOf(key: string): KeyLeft['kind'] {
   if (BOOKKEEPING.test(key)) return 'own';

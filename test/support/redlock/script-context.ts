@@ -30,6 +30,8 @@ export const BOOKKEEPING = {
   greatestTtlMs: '\u0000greatest time to live',
   serverTtls: '\u0000times to live',
   tenure: '\u0000tenure',
+  copy: '\u0000copy',
+  ownValues: '\u0000own values',
   /** Exists while any lock has a waiter. */
   wants: '\u0000wants',
 } as const;
@@ -65,6 +67,8 @@ export interface ScriptContext {
   readonly without: ReadonlySet<ScriptRule>;
   /** Writes that need memory are refused, until the script has made one that needs none. */
   outOfMemory: boolean;
+  /** The database also has the keys of another cluster. */
+  readonly hasNeighbour?: boolean;
   /** Notifies all subscribed servers. */
   publish(hint: 'released', key: string): void;
 }

@@ -84,9 +84,8 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'test/support/redlock/model-operations.ts',
-        original:
-          "    if (![entry.value, ...entry.presented].some((value) => isAt(ctx, key, value))) return { kind: 'lost' };",
-        replacement: '',
+        original: '!values.some((value) => isAt(ctx, key, value))',
+        replacement: 'false',
       },
     ],
     test: 'of a multi-resource lock is atomic per node, and is completed key by key',
@@ -149,10 +148,7 @@ export const NODE_MODEL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'test/support/redlock/model-operations.ts',
-        original: lines(
-          "  if (there !== undefined && !entry.from.some((value) => value === there)) return { kind: 'held' };",
-          '',
-        ),
+        original: lines("  if (there !== undefined && !isOwn) return { kind: isMask(there) ? 'masked' : 'held' };", ''),
         replacement: '',
       },
     ],

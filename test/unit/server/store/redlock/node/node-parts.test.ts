@@ -179,7 +179,7 @@ describe('the text of a script', () => {
   it('exists once for each operation and control command', () => {
     const names = scriptTexts(constants).map(([name]) => name);
     expect(new Set(names).size).to.equal(names.length);
-    expect(names).to.have.length(18);
+    expect(names).to.have.length(19);
   });
 
   it('escapes glob characters in the key template', () => {

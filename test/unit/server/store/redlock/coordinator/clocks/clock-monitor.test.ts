@@ -10,7 +10,7 @@ describe('the clock monitor', () => {
   });
 
   it('revokes the vote of a node whose clock jumped ahead and back', async () => {
-    const rig = new MembershipRig();
+    const rig = new MembershipRig().withoutCopies();
     const server = await rig.ready();
     server.holdLeases();
     await rig.world.advance(200);
@@ -39,7 +39,7 @@ describe('the clock monitor', () => {
   });
 
   it('tolerates small steps and fast clocks, but not an accumulated shift', async () => {
-    const rig = new MembershipRig();
+    const rig = new MembershipRig().withoutCopies();
     const server = await rig.ready();
     server.holdLeases();
     rig.redis(1).stepClock(80);
@@ -86,7 +86,7 @@ describe('the clock monitor', () => {
   });
 
   it('blames two nodes that shifted equally when three others did not', async () => {
-    const rig = new MembershipRig();
+    const rig = new MembershipRig().withoutCopies();
     const server = await rig.ready();
     server.holdLeases();
     await rig.world.advance(200);
@@ -138,7 +138,7 @@ describe('the clock monitor', () => {
   });
 
   it('accepts any clock offset from a new process', async () => {
-    const rig = new MembershipRig();
+    const rig = new MembershipRig().withoutCopies();
     const server = await rig.ready();
     rig.redis(1).stop();
     rig.redis(1).stepClock(5_000);

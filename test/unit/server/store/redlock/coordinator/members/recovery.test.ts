@@ -247,7 +247,7 @@ describe('a cluster of nodes', () => {
   });
 
   it('takes over the votes and data of the previous wire version', async () => {
-    const rig = new MembershipRig(3);
+    const rig = new MembershipRig(3).withoutCopies();
     for (const redis of rig.redises) {
       redis.keys.set('\u0000admission', redis.facts.v1Identity, 5_000);
       redis.keys.set('\u0000configuration', `${rig.settings.configuration.hash}/1`);
@@ -270,7 +270,7 @@ describe('a cluster of nodes', () => {
 describe('a member of a cluster', () => {
   it('is quarantined after a wipe or restart, even with its data', async () => {
     for (const lose of ['wipe', 'empty', 'kept'] as const) {
-      const rig = new MembershipRig();
+      const rig = new MembershipRig().withoutCopies();
       const server = await rig.ready();
       server.holdLeases();
       if (lose === 'wipe') rig.redis(2).wipe();
@@ -323,7 +323,7 @@ describe('a member of a cluster', () => {
   });
 
   it('is quarantined after an admin reset', async () => {
-    const rig = new MembershipRig();
+    const rig = new MembershipRig().withoutCopies();
     const server = await rig.ready();
     expect(await rig.during(server.membership.reset('redis-9'))).to.include({ kind: 'refused' });
     expect(await rig.during(server.membership.reset('redis-2'))).to.include({ kind: 'done' });
@@ -337,7 +337,7 @@ describe('a member of a cluster', () => {
   });
 
   it('has no vote at a new address until an operator approves it', async () => {
-    const rig = new MembershipRig(3, {}, ['10.0.0.1', '10.0.0.2', '10.0.0.3']);
+    const rig = new MembershipRig(3, {}, ['10.0.0.1', '10.0.0.2', '10.0.0.3']).withoutCopies();
     const first = await rig.ready();
     const moved = rig.server({}, { 2: { redis: rig.spare('redis-3'), address: '10.0.0.9' } });
     await rig.world.advance(10_000);
@@ -410,7 +410,7 @@ describe('a member of a cluster', () => {
 
 describe('reconfiguring a cluster', () => {
   it('grows it from one node to three and shrinks it again', async () => {
-    const rig = new MembershipRig(3);
+    const rig = new MembershipRig(3).withoutCopies();
     const alone = rig.server({}, {}, 1);
     await rig.world.advance(50);
     expect(await rig.during(alone.membership.declareNew())).to.include({ kind: 'done' });
