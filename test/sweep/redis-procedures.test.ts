@@ -2,17 +2,20 @@ import assert from 'node:assert/strict';
 import '../support/plain-names.mjs';
 import { SeededRandom } from '#support/seeded-random.js';
 import type { LuaEngine as Engine } from './schedules/lua-engine.js';
-import type { Run } from './schedules/run.js';
+import type { Point, Run } from './schedules/run.js';
 import { traceOf } from './schedules/search.js';
 
 // These modules run faster if they are loaded after plain-names.mjs.
 const { LuaEngine } = await import('./schedules/lua-engine.js');
+const { SETTINGS, playCopy } = await import('./schedules/redis-copies.js');
 const { MISHAPS, PROCEDURES, playProcedure } = await import('./schedules/redis-procedures.js');
 
 const REPLAY = process.env['PROCEDURE'];
 /** Each night samples other schedules. */
 const SEED = Number(process.env['SEED'] || Math.floor(Date.now() / 86_400_000));
 const SAMPLES = Number(process.env['SAMPLES'] || (process.env['SWEEP'] === 'nightly' ? 2 : 0));
+/** How many of a copy's single deviations are played in each setting. */
+const COPY_SAMPLES = Number(process.env['COPY_SAMPLES'] || (process.env['SWEEP'] === 'nightly' ? 60 : 0));
 
 describe('procedures on Redis nodes keep one holder, and cost no more than the manual says (S1, S2, S3)', function () {
   this.timeout(30 * 60_000);
@@ -28,7 +31,7 @@ describe('procedures on Redis nodes keep one holder, and cost no more than the m
   async function check(text: string): Promise<Run> {
     const [name, ...deviations] = text.split(' ');
     const schedule = new Map(deviations.map((each) => [Number.parseInt(each, 10), each.replace(/^\d+:/, '')]));
-    const run = await playProcedure(engine, name, schedule);
+    const run = await (name in SETTINGS ? playCopy : playProcedure)(engine, name, schedule);
     if (REPLAY) console.log(traceOf(run));
     const command = `PROCEDURE='${text}' make test TESTS=sweep/redis-procedures.test.ts`;
     assert(run.violation === undefined, `${run.violation}\nReplay it with: ${command}`);
@@ -41,13 +44,7 @@ describe('procedures on Redis nodes keep one holder, and cost no more than the m
   for (const [index, name] of Object.keys(PROCEDURES).entries()) {
     it(`the procedure ${name}`, async () => {
       const [plain, random] = [await check(name), new SeededRandom(SEED * 100 + index)];
-      const deviation = ({ points, schedule }: Run, among: readonly string[]): string => {
-        const last = Math.max(-1, ...schedule.keys());
-        const all = points.flatMap(({ options }, at) =>
-          options.flatMap((option) => (at > last && among.includes(option) ? `${at}:${option}` : [])),
-        );
-        return random.pick(all);
-      };
+      const deviation = (run: Run, among: readonly string[]): string => random.pick(deviationsOf(run, among));
       for (let sample = 0; sample < SAMPLES; sample += 1) {
         const first = `${name} ${deviation(plain, MISHAPS)}`;
         const among = sample % 2 === 0 ? MISHAPS : ['bg-lost', 'bg-late', 'bg-stuck'];
@@ -56,7 +53,33 @@ describe('procedures on Redis nodes keep one holder, and cost no more than the m
     });
   }
 
+  for (const name of Object.keys(SETTINGS)) {
+    it(`a copy in the setting ${name}`, async () => {
+      const random = new SeededRandom(SEED);
+      const sampled = random.shuffled(deviationsOf(await check(name))).slice(0, COPY_SAMPLES);
+      for (const [index, first] of sampled.entries()) {
+        const later = deviationsOf(await check(`${name} ${first}`));
+        if (index % 3 === 0 && later.length > 0) await check(`${name} ${first} ${random.pick(later)}`);
+      }
+    });
+  }
+
+  it('every fault and event at the first write and the last reply of a copy', async () => {
+    const { points } = await check('three');
+    const isWrite = ({ label }: Point): boolean => label.endsWith('(write)');
+    for (const at of [points.findIndex(isWrite), points.findLastIndex(isWrite)])
+      for (const option of points[at].options) await check(`three ${at}:${option}`);
+  });
+
   it('removing nodes beside a dead one', async () => {
     for (const node of ['n1', 'n3']) await check(`shrink-to-one 0:stop/${node}`);
   });
 });
+
+/** Lists the deviations that can follow those of a run. */
+function deviationsOf({ points, schedule }: Run, among?: readonly string[]): readonly string[] {
+  const last = Math.max(-1, ...schedule.keys());
+  return points.flatMap(({ options }, at) =>
+    options.flatMap((option) => (at > last && (among ?? options).includes(option) ? `${at}:${option}` : [])),
+  );
+}

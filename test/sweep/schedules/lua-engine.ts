@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
-import { sharersIn } from '#support/redlock/model-readers.js';
+import { isShared, keepsToken, sharersIn } from '#support/redlock/model-readers.js';
 import { type ClusterRecord, tagEnd } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type { NodeReplyStatus } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
@@ -39,12 +39,15 @@ export class Keys {
     return this.#record;
   }
 
-  /** Returns when the lease expires under a key, or 0 if it is missing there. */
+  /** Returns when the lease or its mask expires under a key, or 0 if it is missing there. */
   endMsOf(key: string, lease: Reliance): number {
     const entry = this.get(key);
     if (entry.read?.lease !== lease) {
-      const records = lease.isShared ? sharersIn(entry.value, 0) : [{ value: entry.value, endsUs: Infinity }];
-      const ends = records.map(({ endsUs, value }) => (value.endsWith(`:${lease.token}`) ? endsUs / 1_000 : 0));
+      const records =
+        lease.isShared && isShared(entry.value)
+          ? sharersIn(entry.value, 0)
+          : [{ value: entry.value, endsUs: Infinity }];
+      const ends = records.map(({ endsUs, value }) => (keepsToken(value, lease.token) ? endsUs / 1_000 : 0));
       entry.read = { lease, endMs: Math.min(entry.expiryMs, Math.max(0, ...ends)) };
     }
     return entry.read.endMs;
@@ -108,7 +111,7 @@ export class LuaEngine {
       const { nowUs, stamp } = statusOf(node, atUs);
       return void done({ keys: node.keys, published: [], reply: [`votes ${nowUs} ${atUs} ${stamp}`] });
     }
-    const script = `${node.identity} ${settings.keyTemplate} ${settings.windowMs} ${name}`;
+    const script = `${node.identity} ${settings.keyTemplate} ${settings.windowMs} ${settings.ballotMs} ${name}`;
     const key = `${script} ${node.keys.id} ${atUs} ${args.map((each) => each.toString('latin1'))}`;
     const compute = async (): Promise<ScriptResult> => {
       const sha = this.#shas.get(script) ?? (await this.#load(node, call));

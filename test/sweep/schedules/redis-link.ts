@@ -28,7 +28,7 @@ export type RunScript = (node: Node, name: string, args: ScriptCall['args'], don
 
 export interface Node extends RedisProcess {
   readonly id: string;
-  readonly clock: Host['clock'];
+  clock: Host['clock'];
   isUp: boolean;
   /** The name of a server that cannot reach the node. */
   cutFrom?: string | undefined;
@@ -42,6 +42,7 @@ export class RedisLink implements RedisNode {
   readonly reconnectIfMoved = ignore;
   #listener: NodeListener | undefined;
   #lastPing = { stamp: '', offsetMs: 0 };
+  #copySteps = 0;
   #line: { readonly up: Pipe; readonly down: Pipe; readonly pending: Set<Settle> } | undefined;
 
   constructor(
@@ -52,6 +53,7 @@ export class RedisLink implements RedisNode {
     private readonly runScript: RunScript,
     /** If set, all copies of a batch have one fault, and so have all replies. */
     private readonly together: Map<object, (Fault | undefined)[]> | undefined,
+    private readonly failsOnlyCopies = false,
   ) {
     this.id = node.id;
     server.onExit.add(() => void this.close());
@@ -126,6 +128,8 @@ export class RedisLink implements RedisNode {
   }
 
   #choose(batch: NodeBatch | undefined, leg: 0 | 1, label: string, faults: readonly Fault[]): Fault | undefined {
+    if (this.failsOnlyCopies)
+      return label.includes('copy') ? this.run.choose(label, faults) : void this.run.note(label);
     if (batch === undefined) {
       if (label.endsWith('pulse')) return undefined;
       return this.run.chooseBackground(`${label} in generation ${this.node.keys.record?.generation ?? 0}`, faults);
@@ -141,14 +145,15 @@ export class RedisLink implements RedisNode {
     const [line, from, { identity }] = [this.#line, this.server.clock.name, node];
     if (line === undefined) return void settle({ kind: 'fault', fault: CLOSED });
     line.pending.add(settle);
+    const what = name === 'copy' ? `copy ${++this.#copySteps} (${JSON.parse(String(args[1])).step})` : name;
     const reset = (): void => run.send(() => line === this.#line && this.reconnect());
     const answer = (reply: unknown): void => {
       if (line !== this.#line) return void (batch && run.choose(`${id} runs a late ${summaryOf(batch, reply)}`));
-      const back = this.#choose(batch, 1, `${id} > ${from} ${batch ? summaryOf(batch, reply) : name}`, ANSWER_FAULTS);
+      const back = this.#choose(batch, 1, `${id} > ${from} ${batch ? summaryOf(batch, reply) : what}`, ANSWER_FAULTS);
       line.down(() => line === this.#line && line.pending.delete(settle) && settle({ kind: 'reply', reply }), back);
       if (breaks(back)) reset();
     };
-    const fault = this.#choose(batch, 0, `${from} > ${id} ${name}`, REQUEST_FAULTS);
+    const fault = this.#choose(batch, 0, `${from} > ${id} ${what}`, REQUEST_FAULTS);
     line.up(() => node.identity === identity && this.runScript(node, name, args, answer), fault);
     if (breaks(fault)) reset();
   }

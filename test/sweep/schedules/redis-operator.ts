@@ -9,6 +9,8 @@ import type { Servers } from './servers.js';
 export const WEEK_MS = 7 * 86_400_000;
 /** The time between two actions. */
 export const STEP_MS = 250;
+/** How soon after its restart a node votes, if nothing disturbs the copy. */
+export const COPY_MS = 1_000;
 
 /**
  * Acts on a Redis cluster with two servers, and tells the run what the manual allows. Leases may end once no majority
@@ -120,7 +122,8 @@ export class Operator {
     await this.#command(({ members }) => members?.reconfigure(without), mayRepair);
     this.#leaving = without;
     if (hasNewKeys) this.#allowPause();
-    for (const { id } of added) this.#lacking.add(id);
+    // One of two added nodes gets a copy.
+    for (const { id } of added.slice(this.run.schedule.size === 0 ? 1 : 0)) this.#lacking.add(id);
     if (hasNewKeys || !this.#hasLeases(remaining.map(({ id }) => id))) this.#allowLosses();
   }
 
@@ -132,7 +135,10 @@ export class Operator {
         await this.reconfigure(this.#leaving);
       if (this.#record?.goal !== undefined) return 'the nodes are still being changed';
       const reports = this.#admin.report().filter(({ id }) => this.#record?.seats[id] !== undefined);
-      return this.#admin.blockingReason() ?? reports.find(({ state }) => state === 'quarantined')?.detail;
+      return (
+        this.#admin.blockingReason() ??
+        reports.find(({ detail, state }) => state === 'quarantined' || (state === 'admitted' && detail))?.detail
+      );
     });
     await this.run.sleep(this.run.ttlMs);
     for (const { id } of this.#working) this.#lacking.delete(id);
@@ -142,12 +148,20 @@ export class Operator {
     [this.#endLosses, this.#endPause] = [undefined, undefined];
   }
 
+  /** Waits only as long as a copy takes. In a run without deviations, the next restart may then cost nothing. */
+  async awaitCopies(): Promise<void> {
+    await this.run.sleep(COPY_MS - STEP_MS);
+    if (this.run.schedule.size > 0) return;
+    if (this.#working.length < this.redis.nodes.length) this.run.fail('a restarted node does not vote in time');
+    this.#lacking.clear();
+  }
+
   /** Does nothing until every timer of the cluster has run out. */
   linger(): Promise<void> {
     return this.run.sleep(this.redis.quarantineMs + LAST_USE_MS);
   }
 
-  /** Whether most nodes of a new list are sure to have the leases. That is not so after growing from one node. */
+  /** Whether most nodes of a new list are sure to have the leases. */
   #hasLeases(ids: readonly string[]): boolean {
     return 2 * ids.filter((id) => this.#lacking.has(id)).length < ids.length;
   }

@@ -2,7 +2,7 @@ import { type Acquire, Route } from './client.js';
 import type { LuaEngine } from './lua-engine.js';
 import type { Oracle } from './oracle.js';
 import { playOut } from './play.js';
-import { ADMIN, RedisBackend, TEMPLATES } from './redis.js';
+import { ADMIN, addressesOf, RedisBackend, TEMPLATES } from './redis.js';
 import { Operator, STEP_MS, WEEK_MS } from './redis-operator.js';
 import { Run, type Schedule } from './run.js';
 import { LOW_TTL_MS, type Servers } from './servers.js';
@@ -15,6 +15,8 @@ const TTL_MS = 3_000;
 /** What an operator does, or what happens meanwhile. `stop/n1` calls `stop` with `n1`. */
 const ACTIONS: Readonly<Record<string, (operator: Operator, ...args: string[]) => unknown>> = {
   wait: (operator) => operator.wait(),
+  copied: (operator) => operator.awaitCopies(),
+  neighbour: ({ redis }) => redis.addNeighbour(),
   linger: (operator) => operator.linger(),
   wipe: (operator, ...nodes) => nodes.map((node) => operator.restart(node, 'empty')),
   reboot: (operator, ...nodes) => nodes.map((node) => operator.restart(node, 'saved')),
@@ -54,6 +56,9 @@ const DEPLOY = 'deploy/1 deploy/2';
 /** The procedures of `redis-nodes.md`: the number of nodes, the steps, and another cluster's machines. */
 export const PROCEDURES: Readonly<Record<string, readonly [size: number, steps: string, foreign?: string]>> = {
   'rolling-restart': [3, 'wipe/n1 wait reboot/n2 wait restore/n3'],
+  'rolling-restart-by-timer': [3, 'neighbour wipe/n1 wait reboot/n2 wait restore/n3'],
+  'quick-restarts': [3, 'wipe/n1 copied reboot/n2 copied restore/n3 copied'],
+  'quick-restarts-of-five': [5, 'wipe/n1/n2 copied restore/n3 copied wipe/n4/n5 copied'],
   'restart-two-of-five': [5, 'wipe/n4 restore/n5 wait reboot/n2/n3'],
   'restart-most': [3, 'reboot/n2 restore/n3'],
   'restart-single': [1, 'restore/n1'],
@@ -65,6 +70,7 @@ export const PROCEDURES: Readonly<Record<string, readonly [size: number, steps: 
   'wrong-address': [3, 'redirect/n3-other linger redirect/n3', OTHER],
   'wrong-addresses': [3, 'redirect/n2-other/n3-other linger redirect/n2/n3', OTHER],
   grow: [3, `list/5 ${DEPLOY} reconfigure`],
+  'grow-by-timer': [3, `neighbour list/5 ${DEPLOY} reconfigure`],
   'grow-with-used': [3, `list/5 ${DEPLOY} reconfigure`, 'n5'],
   'grow-from-one': [1, `list/3 ${DEPLOY} reconfigure`],
   shrink: [5, `reconfigure/n4/n5 wait list/3 ${DEPLOY}`],
@@ -106,11 +112,6 @@ export function playProcedure(engine: LuaEngine, name: string, schedule: Schedul
       await act(step);
     }
   });
-}
-
-/** Lists the added nodes first, so that they answer first. */
-function addressesOf(count: number): readonly string[] {
-  return Array.from({ length: count }, (_, index) => `n${count - index}`);
 }
 
 /** Starts three holders, and a client that keeps asking both servers for another name. They work until the run ends. */

@@ -5,6 +5,7 @@ import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js'
 import type { Membership } from '../../../server/src/store/redlock/coordinator/members/membership.js';
 import { RedlockStore } from '../../../server/src/store/redlock/coordinator/redlock-store.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
+import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 import { Keys, type LuaEngine, stampOf } from './lua-engine.js';
 import type { Reliance } from './oracle.js';
 import { type Node, RedisLink, type RunScript } from './redis-link.js';
@@ -13,7 +14,7 @@ import { type Backend, type Host, LOW_TTL_MS, type Servers } from './servers.js'
 
 export const TEMPLATES = { old: 'holdfast:{ns}:lock:{name}', new: 'locks:{ns}:{name}' };
 /** The least that a server accepts, so that the leases decide the length of a quarantine. */
-const WINDOW_MS = 600;
+export const WINDOW_MS = 600;
 /** How long the nodes show a stopped server's last use of a node, and the time until the next poll. */
 export const LAST_USE_MS = 5_000 + 2_000;
 /** A round trip on a slow path stays below `--redis-node-deadline`. */
@@ -26,18 +27,21 @@ export interface RedisSetup {
   readonly isDegraded?: boolean;
   /** Each fault hits the server's links to all nodes. */
   readonly failsTogether?: boolean;
+  /** Only the messages of copies are points. */
+  readonly failsOnlyCopies?: boolean;
 }
 
 /** The options of a server. An address begins with the node's id: `n3-new` is another machine for `n3`. */
 export interface Options extends Pick<RedlockSettings, 'keyTemplate' | 'windowMs'> {
   readonly addresses: readonly string[];
+  readonly ballotMs?: number;
 }
 
 /** The real Redlock store, on three nodes unless the options are changed. */
 export class RedisBackend implements Backend {
   /** The options of the next server that starts. */
   options: Options = { addresses: ['n1', 'n2', 'n3'], keyTemplate: TEMPLATES.old, windowMs: WINDOW_MS };
-  /** The clock of all nodes. */
+  /** The clock of all nodes that have none of their own. */
   readonly clock: SimProcess;
   readonly #machines = new Map<string, Node>();
   readonly #redirects = new Map<string, string>();
@@ -85,6 +89,12 @@ export class RedisBackend implements Backend {
     return node;
   }
 
+  /** Gives every node the stamp of another cluster, so that no new copy begins and only the timer is left. */
+  addNeighbour(): void {
+    const stamp = [nodeKeys('neighbour').membership, 'record tag', '', 'string'];
+    for (const node of this.nodes) node.keys = new Keys(JSON.stringify([...JSON.parse(node.keys.text), stamp]));
+  }
+
   /** Runs `admin init` on these machines. */
   async found(servers: Servers, addresses: readonly string[]): Promise<void> {
     const { options, run } = this;
@@ -95,7 +105,7 @@ export class RedisBackend implements Backend {
     await store.nodes?.declareNew();
     await run.sleep(1);
     servers.kill(ADMIN);
-    this.#lastExitMs = -Infinity;
+    await run.sleep(LAST_USE_MS);
   }
 
   async prepare(servers: Servers): Promise<void> {
@@ -119,7 +129,9 @@ export class RedisBackend implements Backend {
     const { addresses, ...shared } = this.options;
     const settings = redlockSettings({ maxTtlMs: server.maxTtlMs, ...shared });
     const together = this.setup.failsTogether ? new Map() : undefined;
-    const links = this.nodes.map((node) => new RedisLink(run, server, node, this.#scriptsOf(settings), together));
+    const links = this.nodes.map(
+      (node) => new RedisLink(run, server, node, this.#scriptsOf(settings), together, this.setup.failsOnlyCopies),
+    );
     const store = new RedlockStore(settings, links, {
       ...server,
       addressOf: (index) => addresses[index] ?? '',
@@ -144,7 +156,7 @@ export class RedisBackend implements Backend {
       const { quorum, stamps } = (store.nodes.members as Membership).voterSet;
       const key = store.keys.keyOf(resource);
       const ends = links.map(({ node }) =>
-        stamps[node.id] === stampOf(node) ? node.keys.endMsOf(key, lease) : Infinity,
+        stamps[node.id] === stampOf(node) ? node.keys.endMsOf(key, lease) + (nowMs - node.clock.wallMs()) : Infinity,
       );
       for (const each of ends) if (each < endMs && ends.filter((other) => other <= each).length >= quorum) endMs = each;
     }
@@ -155,7 +167,7 @@ export class RedisBackend implements Backend {
 
   #scriptsOf(settings: RedlockSettings): RunScript {
     return (node, name, args, done) => {
-      const atUs = Math.floor(this.clock.wallMs() * 1_000);
+      const atUs = Math.floor(node.clock.wallMs() * 1_000);
       this.engine.execute(this.run, node, { settings, name, args, atUs }, ({ published, reply }) => {
         done(reply);
         for (const hint of published) {
@@ -203,6 +215,11 @@ export class RedisBackend implements Backend {
     endPause(this.quarantineMs);
     endLosses();
   }
+}
+
+/** Lists the added nodes first, so that they answer first. */
+export function addressesOf(count: number): readonly string[] {
+  return Array.from({ length: count }, (_, index) => `n${count - index}`);
 }
 
 /** Starts another Redis process on the node's machine, with these keys. */

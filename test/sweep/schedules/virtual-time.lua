@@ -10,6 +10,7 @@ for _, entry in ipairs(contents) do
   if (expiries[key] or ms) >= ms then
     if kind == 'string' then real('SET', key, value)
     elseif kind == 'hash' then real('HSET', key, unpack(value))
+    elseif kind == 'set' then real('SADD', key, unpack(value))
     else for _, member in ipairs(value) do real('ZADD', key, 0, member) end end
   end
 end
@@ -46,12 +47,14 @@ local reply = (function(redis)
   --#script
 end)({ call = inVirtualTime(redis.call), pcall = inVirtualTime(redis.pcall) })
 
+local READS = { string = 'GET', hash = 'HGETALL', set = 'SMEMBERS' }
 local keys = real('KEYS', '*')
 table.sort(keys)
 for i, key in ipairs(keys) do
   assert(real('PTTL', key) == -1, 'a script has set an expiry in a way that virtual-time.lua does not know')
   local kind = real('TYPE', key).ok
-  local value = kind == 'zset' and real('ZRANGE', key, 0, -1) or real(kind == 'hash' and 'HGETALL' or 'GET', key)
+  local value = kind == 'zset' and real('ZRANGE', key, 0, -1) or real(READS[kind], key)
+  if kind == 'set' then table.sort(value) end
   keys[i] = { key, value, expiries[key] and digits(expiries[key]) or '', kind }
   real('DEL', key)
 end

@@ -9,6 +9,7 @@ import { IDEMPOTENT_ROUTES_MUTANTS } from './idempotent-routes.js';
 import { INTENTS_MUTANTS } from './intents.js';
 import { JOBS_MUTANTS } from './jobs.js';
 import { LOCK_HANDLES_MUTANTS } from './lock-handles.js';
+import { NODE_COPY_MUTANTS } from './node-copy.js';
 import { NODE_MODEL_MUTANTS } from './node-model.js';
 import { ONCE_MUTANTS } from './once.js';
 import { OVERLOAD_MUTANTS } from './overload.js';
@@ -29,6 +30,7 @@ export const MUTANTS: readonly Mutant[] = withSweepMutants([
   ...REDLOCK_MUTANTS,
   ...REDIS_SCRIPTS_MUTANTS,
   ...GROUP_MUTANTS,
+  ...NODE_COPY_MUTANTS,
   ...NODE_MODEL_MUTANTS,
   ...POSTGRES_MUTANTS,
   ...ONCE_MUTANTS,

@@ -1,0 +1,52 @@
+import type { Mutant } from '../mutant.js';
+
+const COPIER = 'coordinator/copy/copier.ts';
+const COPY = 'coordinator/copy/node-copy.ts';
+const MASKS = 'coordinator/copy/masks.ts';
+const LUA = 'node/scripts/lua';
+
+const FORGETFUL = 'a copy in the setting forgetful';
+const DISTURBED = 'every fault and event at the first write and the last reply of a copy';
+
+function mutant(
+  id: string,
+  title: string,
+  [file, original, replacement]: readonly [string, string, string],
+  test = 'a copy in the setting three',
+): Mutant {
+  const edits = [{ file: `server/src/store/redlock/${file}`, original, replacement }];
+  return { id: `sweep-copy-${id}`, title, edits, tests: ['test/sweep/redis-procedures.test.ts'], test };
+}
+
+/** The rules of a copy to a restarted Redis node that the sweep must find missing. */
+export const NODE_COPY_MUTANTS: readonly Mutant[] = [
+  mutant('sources', 'a copy reads from a quorum', [COPIER, '? record.quorum :', '? record.quorum - 1 :']),
+  mutant('expiry', 'a copy takes the longest expiry', [MASKS, 'Math.max(lease.leftMs, other.leftMs)', 'lease.leftMs']),
+  mutant('ballot', 'a copy raises the ballots', [COPY, '{ key, ballot, leases', '{ key, ballot: 0, leases']),
+  mutant('retired', 'a copy includes the retired keys', [COPY, '#write({ retired })', '#write({})']),
+  mutant(
+    'backup',
+    'a copy removes the old locks of its target',
+    [COPY, '[target, ...sources]) {', 'sources) {'],
+    FORGETFUL,
+  ),
+  mutant('mask', 'a copy masks a disputed value', [MASKS, 'token <= seenUpTo', 'false']),
+  mutant('conflict', 'conflicting values become one mask', [MASKS, 'leases.length === 1', 'true']),
+  mutant('floor', 'a missing ballot says nothing about old tokens', [MASKS, 'Number(floor)', '0'], FORGETFUL),
+  mutant(
+    'tag',
+    'only the tag that got a copy votes',
+    [COPIER, ' && progress.tag === member.tracker.tag', ''],
+    DISTURBED,
+  ),
+  mutant(
+    'stamp',
+    'a voter refuses a late copy',
+    [`${LUA}/copy.lua`, 'membership == expectedMembership and ', ''],
+    DISTURBED,
+  ),
+  mutant('extend', 'a mask abstains from an extension', [`${LUA}/extend.lua`, 'and MASKED or', 'and LOST or']),
+  mutant('adopt', 'a mask abstains for several names', [`${LUA}/adopt.lua`, '))) and MASKED or', '))) and LOST or']),
+  mutant('reader', 'the mask of a reader abstains', [`${LUA}/lib/readers.lua`, 'and MASKED or', 'and LOST or']),
+  mutant('read', 'a mask abstains from a read', ['coordinator/inspection/lock-reader.ts', ' + abstaining.length', '']),
+];
