@@ -39,6 +39,8 @@ export const C9: ProcessScenario = {
         'the lease put back',
         async () => (await isEverywhere(deployment, token)) || undefined,
       );
+      // A copy puts the lease back just before the node votes again.
+      for (const node of nodes) await deployment.admitted(node, STEP_TIMEOUT_MS);
       stage.check('I11', `${nodes.length} flushed cost the lease`, await holder.mayWrite(R));
     }
     const flushedUs = nowUs();
