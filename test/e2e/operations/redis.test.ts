@@ -11,7 +11,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '#support/redis-server.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
-import { itWith, V0_2, V0_10 } from '#support/releases.js';
+import { itWith, V0_2 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
@@ -102,21 +102,6 @@ describe('operating Redis nodes', () => {
       return result.code === 0 || result.stderr.includes('disputed') ? result : undefined;
     });
     expect(waited.stderr).to.match(/not safe to restart.*redis-3 may have disputed copies of locks for another \d+ s/);
-  });
-
-  itWith(V0_10, 'copies no locks while a 0.10.0 server runs, and says so', async () => {
-    const deployment = await started(new Deployment({ store: 'redis', nodes: 3 }).start());
-    const server = await deployment.addServer();
-    const previous = await deployment.addServer({ program: V0_10.program });
-    await using client = await connect(server.address);
-    await client.acquire('leader', { ttlMs: 60_000, waitMs: WITHIN_MS });
-    await succeeds(previous, 'run', 'ready', '--', 'true');
-    await deployment.redis(3).restart({ empty: true });
-    const cause = 'a server older than 0.11.0 is running';
-    expect(await server.logged((line) => line.event === 'node_copied' || line.cause === cause)).to.include({ cause });
-    expect((await holdfast(server, 'doctor')).stdout).to.include(`no copy of the locks: ${cause}`);
-    await previous.stop();
-    await server.logged(({ event }) => event === 'node_copied');
   });
 
   itWith(V0_2, 'lists, respects and revokes a lease that a 0.2.0 server has left, which has no metadata', async () => {

@@ -72,7 +72,7 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
         replacement: 'if false then',
       },
     ],
-    test: 'makes admin wait outlast the mask of a disputed lock',
+    test: 'reports the masks of a voting node, for which admin wait waits',
   },
   {
     id: 'copy-beside-release',
@@ -84,7 +84,7 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
         replacement: 'if (polled.length === 0)',
       },
     ],
-    tests: ['test/e2e/operations/redis.test.ts'],
+    tests: ['test/stores/redis/copy.test.ts'],
     test: 'copies no locks while a 0.10.0 server runs, and says so',
   },
   {
