@@ -431,6 +431,19 @@ describe('reconfiguring a cluster', () => {
     expect(server.votes()).to.deep.equal([true, false, false]);
   });
 
+  it('warns of exchanging most nodes, but not of exchanging one or only removing some', async () => {
+    for (const [listed, without, warns] of [
+      [5, ['redis-1', 'redis-2'], true],
+      [4, ['redis-1'], false],
+      [3, ['redis-1', 'redis-2'], false],
+    ] as const) {
+      const rig = new MembershipRig(listed);
+      const server = await serverWithMembers(rig, 3);
+      const { kind, message } = await rig.during(server.membership.reconfigure(without));
+      expect([kind, message.includes('warning: exchanging most nodes')], message).to.deep.equal(['done', warns]);
+    }
+  });
+
   /** Returns a server that lists all nodes of the rig, of which the first `size` are members. */
   async function serverWithMembers(rig: MembershipRig, size: number): Promise<MembershipServer> {
     const founder = rig.server({}, {}, size);
