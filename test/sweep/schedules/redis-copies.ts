@@ -57,7 +57,8 @@ export function playCopy(engine: LuaEngine, name: string, schedule: Schedule): P
     };
     const passAllOn = (): Promise<unknown> => Promise.all(earlier.filter((lease) => !lease.hasEnded).map(passOn));
     const events = {
-      'wipe-target': () => restart(target, new Keys()),
+      // The delay lets a copy end first.
+      'wipe-target': () => run.world.after(1, () => restart(target, new Keys())),
       'flush-target': () => Object.assign(target, { keys: new Keys() }),
       'flush-source': () => Object.assign(others[1], { keys: new Keys() }),
       turnover: passAllOn,

@@ -18,8 +18,20 @@ function mutant(
   return { id: `sweep-copy-${id}`, title, edits, tests: ['test/sweep/redis-procedures.test.ts'], test };
 }
 
-/** The rules of a copy to a restarted Redis node that the sweep must find missing. */
+/** The rules of a copy to a restarted Redis node. */
 export const NODE_COPY_MUTANTS: readonly Mutant[] = [
+  {
+    id: 'copy-stamp-script',
+    title: 'sources and targets of a copy must have the expected stamp (Lua)',
+    edits: [
+      {
+        file: `server/src/store/redlock/${LUA}/copy.lua`,
+        original: 'membership == expectedMembership and ',
+        replacement: '',
+      },
+    ],
+    test: 'give the same replies and store the same keys',
+  },
   mutant('sources', 'a copy reads from a quorum', [COPIER, '? record.quorum :', '? record.quorum - 1 :']),
   mutant('expiry', 'a copy takes the longest expiry', [MASKS, 'Math.max(lease.leftMs, other.leftMs)', 'lease.leftMs']),
   mutant('ballot', 'a copy raises the ballots', [COPY, '{ key, ballot, leases', '{ key, ballot: 0, leases']),
@@ -39,14 +51,12 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
     [COPIER, ' && progress.tag === member.tracker.tag', ''],
     DISTURBED,
   ),
-  mutant(
-    'stamp',
-    'a voter refuses a late copy',
-    [`${LUA}/copy.lua`, 'membership == expectedMembership and ', ''],
-    DISTURBED,
-  ),
   mutant('extend', 'a mask abstains from an extension', [`${LUA}/extend.lua`, 'and MASKED or', 'and LOST or']),
   mutant('adopt', 'a mask abstains for several names', [`${LUA}/adopt.lua`, '))) and MASKED or', '))) and LOST or']),
   mutant('reader', 'the mask of a reader abstains', [`${LUA}/lib/readers.lua`, 'and MASKED or', 'and LOST or']),
-  mutant('read', 'a mask abstains from a read', ['coordinator/inspection/lock-reader.ts', ' + abstaining.length', '']),
+  mutant('read', 'a mask abstains from a read', [
+    'coordinator/inspection/lock-reader.ts',
+    'of byNode.flat()',
+    'of byNode.flat().filter(({ value }) => !isMask(value))',
+  ]),
 ];
