@@ -319,6 +319,32 @@ describe('a session with a queued request', () => {
   });
 });
 
+describe('a session with a lease and an unanswered request', () => {
+  /** Acquires for 40 s over stores with these delays. Returns the lease's state and the replicas that were dialled. */
+  async function acquireFrom(startMs: number, delaysMs: readonly number[]): Promise<unknown> {
+    const replicas = new Replicas(1);
+    const client = await replicas.connect();
+    const [lease] = await replicas.leases(client, 1, 30_000);
+    await replicas.clock.advance(startMs);
+    for (const [index, store] of replicas.stores.entries()) store.answerDelayMs = () => delaysMs[index] ?? 0;
+    for (let turn = 0; turn < 20; turn += 1) {
+      void client.acquire(`new ${turn}`).catch(() => undefined);
+      await replicas.clock.advance(2_000);
+    }
+    return [lease?.state, replicas.streams.map(({ target }) => target)];
+  }
+
+  it('stays at its replica if every store call takes 3 s', async () => {
+    for (const startMs of moments(6, 15_000))
+      expect(await acquireFrom(startMs, [3_000, 3_000]), `from ${startMs} ms`).to.deep.equal(['held', [0]]);
+  });
+
+  it('leaves a replica whose store calls hang', async () => {
+    for (const startMs of moments(6, 15_000))
+      expect(await acquireFrom(startMs, [60_000, 0]), `from ${startMs} ms`).to.deep.equal(['held', [0, 1]]);
+  });
+});
+
 describe('a session whose answers are a third of the TTL late', () => {
   for (const [where, setup] of [
     ['its only server', { targetCount: 1 }],

@@ -4,10 +4,10 @@ import type { ExtendedFrame, HeartbeatFrame, HeldListFrame } from '../frames.js'
 import type { LeaseRequest, Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
 import { type Anchor, anchoredValidity } from '../model/validity.js';
-import type { ExtendAnswer } from '../ports/index.js';
+import type { ExtendAnswer, Timer } from '../ports/index.js';
 import { repeatMoveAnnouncement } from '../sessions/move-announcements.js';
 import type { Resumption } from '../sessions/resumption.js';
-import { reportStoreOutage } from '../sessions/store-outage.js';
+import { planSignOfLife, reportStoreOutage } from '../sessions/store-outage.js';
 import type { LeaseEnds } from './lease-ends.js';
 
 /** The `Heartbeat` or `Extend` frame that triggered an extension. */
@@ -25,6 +25,7 @@ interface Round {
   renewed: number;
   /** The ids of the renewed requests, by their new validity in milliseconds. */
   readonly byDuration: Map<number, number[]>;
+  signOfLife?: Timer;
 }
 
 /**
@@ -77,6 +78,7 @@ export class Extensions {
       }
     }
     reportStoreOutage(this.ctx, attachment, needsRenewal);
+    if (round.pending > 0) round.signOfLife = planSignOfLife(this.ctx, session, attachment);
     this.#answerIfDone(trigger, round);
   }
 
@@ -188,8 +190,9 @@ export class Extensions {
   }
 
   /** Sends one `Extended` frame per heartbeat, once the store has answered for every lease. */
-  #answerIfDone(trigger: Trigger, { pending, renewed, byDuration }: Round): void {
+  #answerIfDone(trigger: Trigger, { pending, renewed, byDuration, signOfLife }: Round): void {
     if (pending > 0) return;
+    signOfLife?.cancel();
     const groups = Array.from(byDuration, ([durationMs, requestIds]) => ({ durationMs, requestIds }));
     this.#answer(trigger, renewed, groups);
   }

@@ -95,6 +95,8 @@ export interface StoreNodes {
   blockingReason(): string | undefined;
   /** Whether held leases can be resumed and extended here, which is also true during most pauses in granting. */
   canExtend(): boolean;
+  /** When a slow call was last answered. Includes the store's own calls, behind which an extension may be queued. */
+  readonly slowAnswerAtMs?: number | undefined;
   /** Declares a new cluster, which skips the quarantine. Requires that all nodes answer and are empty. */
   declareNew(): Promise<NodesOutcome>;
   /** Makes one node discard its state, as a wipe would. The node is then quarantined. */

@@ -10,7 +10,7 @@ const RETRY_MS = 100;
 const OBSTRUCTED_PROBES = 3;
 /** The database is too slow if this many probes in a row each take longer than `SLOW_MS`. */
 const SLOW_PROBES = 3;
-const SLOW_MS = 500;
+export const SLOW_MS = 500;
 /**
  * Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. Setting
  * `synchronous_commit` makes a `CommitCounter` count the call, so that even an idle server notices a lagging standby.
@@ -93,7 +93,8 @@ export class CommitProbe {
     // The database shows the cause only while the commit is waiting.
     this.#timer = this.options.clock.after(this.options.callDeadlineMs / 2, () => {
       hasWaited = true;
-      void this.#findCause();
+      // While commits are slow but complete, extensions need the connection more.
+      if (this.#slowProbes === 0) void this.#findCause();
     });
     try {
       const sentAtMs = this.options.clock.nowMs();

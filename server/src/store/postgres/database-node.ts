@@ -7,6 +7,7 @@ import { blockingSessions } from './blocking-sessions.js';
 import type { CommitProbe } from './commit-probe.js';
 import { connectionError } from './connection/connection-error.js';
 import type { ConnectionPool } from './connection/connection-pool.js';
+import type { Dispatcher } from './dispatcher.js';
 import type { DatabaseHeartbeat } from './failover/database-heartbeat.js';
 import type { PrimaryMonitor } from './failover/primary-monitor.js';
 import { resourceColumns } from './operations/claimed-resources.js';
@@ -25,6 +26,7 @@ export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
   readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'fault'>;
   readonly probe: Pick<CommitProbe, 'stall' | 'obstacle' | 'slowMs'>;
+  readonly dispatcher: Pick<Dispatcher, 'slowAnswerAtMs'>;
   readonly primaries: Pick<PrimaryMonitor, 'startDelay'>;
   /** Returns why advisory locks cannot be taken. Set, like `lockKeys`, only if leases also take advisory locks. */
   readonly lockFault: (() => string | undefined) | undefined;
@@ -65,6 +67,10 @@ export class DatabaseNode implements StoreNodes {
     if (!database.isConnected) return database.fault?.message ?? 'connecting to the database';
     const pause = pauseText(heartbeat) ?? primaries.startDelay;
     return heartbeat.fault ?? stallText(probe.stall) ?? pause ?? lockFault?.() ?? probe.obstacle;
+  }
+
+  get slowAnswerAtMs(): number | undefined {
+    return this.options.dispatcher.slowAnswerAtMs;
   }
 
   canExtend(): boolean {

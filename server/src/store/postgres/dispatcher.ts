@@ -1,5 +1,6 @@
 import { chooseByPriority, type Overtakable } from '../../core/structures/priority.js';
 import { type CallSource, type PendingCall, statementQueue } from './call-queue.js';
+import { SLOW_MS } from './commit-probe.js';
 import type { Connection } from './connection/connection.js';
 import { ConnectionError, connectionError } from './connection/connection-error.js';
 import { ConnectionPool, type ConnectionPoolOptions } from './connection/connection-pool.js';
@@ -41,6 +42,8 @@ export interface DispatcherOptions extends Omit<ConnectionPoolOptions, 'changed'
 /** Assigns queued SQL calls to free connections by priority, and fails them while the database is unavailable. */
 export class Dispatcher {
   readonly database: ConnectionPool;
+  /** When the database last answered a call that took longer than `SLOW_MS`. */
+  slowAnswerAtMs: number | undefined;
   readonly #resume = (): void => this.pump();
   readonly #urgent = statementQueue({ pump: this.#resume });
   readonly #classes: readonly CallClass[];
@@ -125,10 +128,13 @@ export class Dispatcher {
 
   async #run(pending: PendingCall, connection: Connection): Promise<void> {
     this.#inFlight += 1;
+    const { clock } = this.options;
+    const sentAtMs = clock.nowMs();
     let deliver: () => void;
     try {
       const send = (call: SqlCall): Promise<readonly Row[]> => answered(connection, call);
       const rows = await (this.options.commits?.count(pending.call, send, this.options.floor) ?? send(pending.call));
+      if (clock.nowMs() - sentAtMs > SLOW_MS) this.slowAnswerAtMs = clock.nowMs();
       deliver = () => pending.answered(rows);
     } catch (error) {
       const { message } = connectionError(error);

@@ -87,6 +87,9 @@ export class DatabaseHeartbeat {
   #registeredAtMs = Number.POSITIVE_INFINITY;
   #pausedUntilMs = 0;
   #timer: Timer | undefined;
+  /** The shared heartbeat that is under way, and the one that follows it. */
+  #running: Promise<void> | undefined;
+  #following: Promise<void> | undefined;
 
   constructor(private readonly options: DatabaseHeartbeatOptions) {
     this.#clock = new DatabaseClock(options.clockRateDrift);
@@ -139,13 +142,30 @@ export class DatabaseHeartbeat {
     await this.#ask(ask);
   }
 
+  /**
+   * Like `take`, but callers that arrive during a heartbeat share the next one. On a slow path every granting call needs
+   * a heartbeat, and separate ones would occupy all connections ahead of the extensions.
+   */
+  takeShared(ask: Ask): Promise<void> {
+    const begin = (): Promise<void> => {
+      this.#following = undefined;
+      this.#running = this.take(ask).finally(() => {
+        this.#running = undefined;
+      });
+      return this.#running;
+    };
+    // The running heartbeat may have read the database's clock before the caller's own call did.
+    this.#following ??= this.#running?.then(begin, begin);
+    return this.#following ?? begin();
+  }
+
   /** Sends heartbeats until `stop`. */
   start(ask: Ask): void {
     this.#timer = this.options.clock.after(INTERVAL_MS, () => {
       const again = (): void => {
         if (this.#timer !== undefined) this.start(ask);
       };
-      this.take(ask)
+      this.takeShared(ask)
         .then(() => this.#confirmPromotion(ask))
         .then(again, again);
     });

@@ -169,6 +169,7 @@ export class OperationQueue<Request, Answer> implements CallSource {
 
   /** Retries requests that had no effect, after a heartbeat has refreshed the estimate of the database's clock. */
   #retryLate(entries: readonly Entry<Request, Answer>[]): void {
+    this.#isSlow = true;
     for (const entry of entries) entry.tries += 1;
     const lasting = entries.filter(({ tries }) => tries < MAX_TRIES);
     this.ports.afterHeartbeat(() => {

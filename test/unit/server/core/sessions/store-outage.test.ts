@@ -54,6 +54,22 @@ describe('core: a store outage', () => {
     }
   });
 
+  for (const [fault, isReported] of [
+    ['waits', false],
+    ['fails', true],
+  ] as const) {
+    it(`is ${isReported ? '' : 'not '}reported if an extension ${fault} while slow calls are answered`, async () => {
+      const [rig] = CoreRig.several(2) as [CoreRig];
+      const { client } = await holder(rig);
+      const nodes = new ScriptedNodes([nodeReport()], 1);
+      Object.defineProperty(nodes, 'slowAnswerAtMs', { get: () => rig.clock.nowMs() - 1 });
+      Object.defineProperty(rig.store, 'nodes', { value: nodes });
+      if (fault === 'fails') rig.store.unavailable = true;
+      else rig.store.answerDelayMs = () => TTL_MS;
+      expect((await heartbeat(rig, client, 4)) > 0).to.equal(isReported);
+    });
+  }
+
   it('is reported for unreachable nodes only once the store has stopped answering', async () => {
     const [rig] = CoreRig.several(2) as [CoreRig];
     const { client } = await holder(rig);
