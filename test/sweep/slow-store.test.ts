@@ -18,11 +18,11 @@ const TTL_MS = 30_000;
 const LAG_MS = 2_000;
 
 /** Takes leases of several ages, and then keeps acquiring over a slow path. Returns the leases that must last. */
-async function work(run: SweepRun, clients: readonly Acquire[]): Promise<readonly Lease[]> {
+async function work(run: SweepRun, clients: readonly Acquire[], waitMs: number): Promise<readonly Lease[]> {
   const leases: Lease[] = [];
   let turn = 0;
   const take = async (acquire: Acquire, isShared: boolean, keeps: boolean): Promise<void> => {
-    const lease = await acquire({ names: [isShared ? 'read' : `name-${turn++}`], isShared }, TTL_MS);
+    const lease = await acquire({ names: [isShared ? 'read' : `name-${turn++}`], isShared }, waitMs);
     if (keeps && lease !== undefined) leases.push(lease);
     else await lease?.release();
   };
@@ -56,7 +56,11 @@ describe('sessions that keep acquiring lose no lease while every server has a sl
     await engines.lua.stop();
   });
 
-  for (const store of ['postgres-defaults', 'redis'] as const) {
+  // Redis grants nothing meanwhile, so its load comes from requests that give up.
+  for (const [store, waitMs] of [
+    ['postgres-defaults', TTL_MS],
+    ['redis', 3_000],
+  ] as const) {
     for (const addresses of [
       ['12', '21'],
       ['1', '2'],
@@ -72,7 +76,7 @@ describe('sessions that keep acquiring lose no lease while every server has a sl
             const targets = [...numbers].map((number) => () => servers.at(+number));
             return sessionClient(run, new Route(run, 'AB'.charAt(index), targets));
           });
-          const leases = await work(run, clients);
+          const leases = await work(run, clients, waitMs);
           const lost = leases.filter((lease) => lease.remainingMs() <= 0);
           if (lost.length > 0) run.fail(`${lost.length} of ${leases.length} leases were lost`);
         });

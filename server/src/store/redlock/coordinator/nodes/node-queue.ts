@@ -15,12 +15,19 @@ import {
 
 /** One call running and one in transit. More would only queue inside Redis. */
 const MAX_IN_FLIGHT = 2;
+/** A stuck node gets renewals until this many calls are in flight. */
+const MAX_IN_FLIGHT_WHEN_STUCK = 6;
 /** How many batches may queue for a slow node while the other nodes proceed. */
 const MAX_QUEUED = 32;
 /** How many releases are kept for an unavailable node. The keys of dropped releases expire on their own. */
 const MAX_CLEANUPS = 4_096;
 /** The retry delay after a failed cleanup. */
 const CLEANUP_RETRY_MS = 250;
+
+/** Whether an operation keeps a held lease. */
+export function isRenewal(operation: BatchOperation): boolean {
+  return operation === 'extend' || operation === 'adopt';
+}
 
 /** A call that is queued or in flight. */
 export interface QueuedNodeCall {
@@ -60,7 +67,8 @@ interface Cleanup {
 
 /**
  * Sends batches to one Redis node in order, with at most two in flight. A node that misses a deadline is stuck: calls
- * fail immediately until it answers, so that a slow node delays grants only once.
+ * fail immediately until it answers, so that a slow node delays grants only once. Renewals are still sent,
+ * because a node behind a slow path is stuck nearly all the time.
  *
  * Also runs the node's maintenance: cleanups of stale values, which wait until the node is reachable, and repairs,
  * which restore a lease that a quorum has confirmed but this node lacks.
@@ -89,8 +97,18 @@ export class NodeQueue {
     return this.#overdue > 0;
   }
 
+  /** Whether a renewal would be sent at once. */
+  get takesRenewal(): boolean {
+    return this.#queue.length === 0 && this.#inFlight < (this.isStuck ? MAX_IN_FLIGHT_WHEN_STUCK : MAX_IN_FLIGHT);
+  }
+
   /** Sends the batch once the node has capacity. `answered` is called once, unless the call expires unsent. */
   call<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): QueuedNodeCall {
+    if (this.isStuck && isRenewal(batch.operation) && this.takesRenewal) {
+      // Maintenance goes first, so that a stuck node runs its calls in the same order as any other.
+      this.#runMaintenance(Number.POSITIVE_INFINITY);
+      return this.#send(batch, answered);
+    }
     if (this.isStuck || this.#queue.length >= MAX_QUEUED) {
       const message = this.isStuck ? 'has not answered for some time' : 'has too many calls waiting';
       answered({ kind: 'fault', fault: { kind: 'overloaded', message } });
@@ -151,11 +169,11 @@ export class NodeQueue {
   }
 
   /** Maintenance goes first, because a stale value would block the next acquire. */
-  #runMaintenance(): void {
+  #runMaintenance(maxInFlight = this.isStuck ? 0 : MAX_IN_FLIGHT): void {
     if (this.#cleanups.length === 0 && this.#repairs.length === 0) return;
-    if (this.#maintenancePaused || this.isStuck || !this.ports.voters.reachable(this.index)) return;
-    if (this.#cleanups.length > 0 && this.#inFlight < MAX_IN_FLIGHT) this.#cleanUpNow();
-    if (this.#repairs.length > 0 && this.#inFlight < MAX_IN_FLIGHT) this.#repairNow();
+    if (this.#maintenancePaused || !this.ports.voters.reachable(this.index)) return;
+    if (this.#cleanups.length > 0 && this.#inFlight < maxInFlight) this.#cleanUpNow();
+    if (this.#repairs.length > 0 && this.#inFlight < maxInFlight) this.#repairNow();
   }
 
   /** Drops repairs from before a membership change. The next extension finds what is still missing. */

@@ -42,6 +42,18 @@ describe('a node’s queue', () => {
     expect(keys()).to.deep.equal(['first', 'second', 'third', 'set off']);
   });
 
+  it('sends a stuck node only a few extensions, each behind the cleanups that wait', () => {
+    const value = lockValue(hashOf('h'), 1);
+    const extend = (key: string) =>
+      queue.call({ operation: 'extend', entries: [{ key, value, expiryMs: 1_000 }] }, () => undefined);
+    extend('overdue').expire();
+    queue.cleanUp({ key: 'left', values: [value], tombstone: 1 }, 60_000);
+    call('refused');
+    expect(keys()).to.deep.equal(['overdue']);
+    for (const key of 'abcdef') extend(key);
+    expect(keys()).to.deep.equal(['overdue', 'left', ...'abcd']);
+  });
+
   it('drops repairs after a disconnect, because the lease may have been released', () => {
     const repair = { key: 'repaired', value: lockValue(hashOf('h'), 1), token: 1, ballot: undefined, notAfterUs: 1 };
     call('first');
