@@ -61,6 +61,7 @@ export class Extensions {
     }
     // `unadopted` leases were resumed after a reconnect, and the store has not confirmed them yet.
     let needsRenewal = session.unadopted.size > 0;
+    let isAtRisk = false;
     repeatMoveAnnouncement(this.ctx, session, attachment);
     this.resumption.retryUnadopted(session);
     const trigger = { session, attachment, anchor: attachment.anchor, frameId: frame.id };
@@ -74,10 +75,11 @@ export class Extensions {
         // `isSeen`: the client has acknowledged the grant.
         if (!extendable || !attachment.held.isSeen(request.id)) continue;
         needsRenewal = true;
+        isAtRisk ||= request.deadlines.clientMs - this.ctx.nowMs() <= request.ttlMs / 3;
         if (!request.extending) this.#extendDue(request, trigger, round);
       }
     }
-    reportStoreOutage(this.ctx, attachment, needsRenewal);
+    reportStoreOutage(this.ctx, attachment, { needsRenewal, isAtRisk });
     if (round.pending > 0) round.signOfLife = planSignOfLife(this.ctx, session, attachment);
     this.#answerIfDone(trigger, round);
   }

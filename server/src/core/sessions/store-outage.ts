@@ -8,6 +8,12 @@ const EMPTY_PUSH = { kind: 'extended', id: 0, anchor: 0, groups: [], heartbeatIn
 /** A client with an unanswered request leaves a server that stays silent for 1.5 s after a heartbeat. */
 const SIGN_OF_LIFE_MS = 1_000;
 
+interface DueLeases {
+  readonly needsRenewal: boolean;
+  /** Whether one of them is in the last third of its TTL. */
+  readonly isAtRisk: boolean;
+}
+
 /**
  * Plans a sign of life for a client whose heartbeat waits for the store, so that the client does not take this server
  * for frozen. A client that only holds leases needs none, because it waits for as long as its leases allow.
@@ -27,13 +33,17 @@ export function planSignOfLife(ctx: CoreContext, session: Session, attachment: A
  *
  * A store that has answered meanwhile is only busy or slow, and moving would add the load of resuming every lease.
  */
-export function reportStoreOutage(ctx: CoreContext, attachment: Attachment, needsRenewal: boolean): void {
+export function reportStoreOutage(
+  ctx: CoreContext,
+  attachment: Attachment,
+  { needsRenewal, isAtRisk }: DueLeases,
+): void {
   const { capabilities, nodes } = ctx.ports.store;
   if (!capabilities.severalServers) return;
   const nowMs = ctx.nowMs();
   const dueSinceMs = attachment.renewalDueSinceMs ?? nowMs;
-  // The wait for a renewal starts again whenever the store has answered anything, unless calls on leases fail.
-  const slowAnswerAtMs = ctx.storeAvailable ? nodes?.slowAnswerAtMs : undefined;
+  // The wait for a renewal starts again whenever the store answers. Its own slow calls count only while leases are safe.
+  const slowAnswerAtMs = ctx.storeAvailable && !isAtRisk ? nodes?.slowAnswerAtMs : undefined;
   const answeredAtMs = Math.max(ctx.storeAnsweredAtMs, slowAnswerAtMs ?? Number.NEGATIVE_INFINITY);
   if (needsRenewal) attachment.renewalDueSinceMs = answeredAtMs >= dueSinceMs ? nowMs : dueSinceMs;
   else attachment.renewalDueSinceMs = undefined;

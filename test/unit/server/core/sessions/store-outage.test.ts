@@ -54,11 +54,11 @@ describe('core: a store outage', () => {
     }
   });
 
-  for (const [fault, isReported] of [
+  for (const [fault, isEarly] of [
     ['waits', false],
     ['fails', true],
   ] as const) {
-    it(`is ${isReported ? '' : 'not '}reported if an extension ${fault} while slow calls are answered`, async () => {
+    it(`is reported ${isEarly ? 'early' : 'late'} if an extension ${fault} while slow calls are answered`, async () => {
       const [rig] = CoreRig.several(2) as [CoreRig];
       const { client } = await holder(rig);
       const nodes = new ScriptedNodes([nodeReport()], 1);
@@ -66,7 +66,11 @@ describe('core: a store outage', () => {
       Object.defineProperty(rig.store, 'nodes', { value: nodes });
       if (fault === 'fails') rig.store.unavailable = true;
       else rig.store.answerDelayMs = () => TTL_MS;
-      expect((await heartbeat(rig, client, 4)) > 0).to.equal(isReported);
+      await heartbeat(rig, client, 3);
+      await rig.clock.advance(TTL_MS / 10);
+      client.heartbeat();
+      expect((await heartbeat(rig, client, 0)) > 0, 'with over a third of the TTL left').to.equal(isEarly);
+      expect(await heartbeat(rig, client, 1)).to.be.above(0);
     });
   }
 

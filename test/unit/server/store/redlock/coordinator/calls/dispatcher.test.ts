@@ -122,6 +122,20 @@ describe('the dispatcher', () => {
       expect(answers).to.deep.equal(Array(2_000).fill('unknown'));
     });
 
+    it('fails none of a steady stream while every node answers two seconds late', async () => {
+      const token = await rig.during(server.on.granted('a', grantee('h', { ttlMs: 30_000 })));
+      for (const node of server.nodes) node.replyMs = () => 2_000;
+      const answers: string[] = [];
+      for (let count = 0; count < 300; count += 1) {
+        server.coordinator.extend([{ ...extendEntry('a', 'h', token), ttlMs: 30_000 }], (_, each) =>
+          answers.push(each),
+        );
+        await rig.pass(30);
+      }
+      await rig.pass(5_000);
+      expect(answers.filter((answer) => answer === 'renewed').length).to.equal(300);
+    });
+
     it('keeps to the pace of the slower node when only a quorum is left', async () => {
       const token = await rig.during(server.on.granted('a', grantee('h', { ttlMs: 30_000 })));
       rig.redis(1).stop();
