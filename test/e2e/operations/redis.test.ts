@@ -93,6 +93,9 @@ describe('operating Redis nodes', () => {
     const server = await deployment.addServer();
     await using client = await connect(server.address);
     const { token } = await client.acquire('leader', { ttlMs: 60_000, waitMs: WITHIN_MS });
+    // A mask lasts no longer than the longest lease of its source, and a grant needs only a quorum.
+    const stored = async () => (await deployment.redis(1).client.get('holdfast:default:lock:leader')) ?? undefined;
+    await eventually(PATIENCE_MS, 'the lease on redis-1', stored);
     const leftover = `${'a'.repeat(32)}:${token - 60_000_000n}`;
     await deployment.redis(1).client.set('holdfast:default:lock:ended', leftover, 'PX', 60_000);
     await deployment.redis(3).restart({ empty: true });
