@@ -18,7 +18,7 @@ const replace: Definition = defineCommand({
   name: 'replace',
   description:
     'Replace a node with the Redis instance now at its configured address. ' +
-    'The new node votes once all current leases could have expired.',
+    'The new node votes after its quarantine.',
   argument: NODE,
   read: ({ argument: nodeId, server }) => ({ order: { kind: 'replace', nodeId } as const, ...server() }),
   run: async (options, io) => (await import('../admin/admin-command.js')).adminCommand(options, io),

@@ -4832,7 +4832,7 @@ export const AdminServiceService = {
   },
   /**
    * Replaces a cluster member with the node that this server has configured under the same name. The new node starts
-   * voting once all current leases have expired.
+   * voting after its quarantine.
    */
   replaceNode: {
     path: "/holdfast.v1.AdminService/ReplaceNode" as const,
@@ -4925,7 +4925,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   resetNode: handleUnaryCall<ResetNodeRequest, ResetNodeResponse>;
   /**
    * Replaces a cluster member with the node that this server has configured under the same name. The new node starts
-   * voting once all current leases have expired.
+   * voting after its quarantine.
    */
   replaceNode: handleUnaryCall<ReplaceNodeRequest, ReplaceNodeResponse>;
   /**
@@ -5158,7 +5158,7 @@ export interface AdminServiceClient extends Client {
   ): ClientUnaryCall;
   /**
    * Replaces a cluster member with the node that this server has configured under the same name. The new node starts
-   * voting once all current leases have expired.
+   * voting after its quarantine.
    */
   replaceNode(
     request: ReplaceNodeRequest,

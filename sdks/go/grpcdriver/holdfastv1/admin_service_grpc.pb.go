@@ -82,7 +82,7 @@ type AdminServiceClient interface {
 	// whose clock or data were wrong.
 	ResetNode(ctx context.Context, in *ResetNodeRequest, opts ...grpc.CallOption) (*ResetNodeResponse, error)
 	// Replaces a cluster member with the node that this server has configured under the same name. The new node starts
-	// voting once all current leases have expired.
+	// voting after its quarantine.
 	ReplaceNode(ctx context.Context, in *ReplaceNodeRequest, opts ...grpc.CallOption) (*ReplaceNodeResponse, error)
 	// Applies this server's settings to the cluster: window, clock drift, key template and node list. Nodes are added or
 	// removed two at a time, and each step waits for earlier leases to expire; `ListNodes` shows the progress. Servers
@@ -297,7 +297,7 @@ type AdminServiceServer interface {
 	// whose clock or data were wrong.
 	ResetNode(context.Context, *ResetNodeRequest) (*ResetNodeResponse, error)
 	// Replaces a cluster member with the node that this server has configured under the same name. The new node starts
-	// voting once all current leases have expired.
+	// voting after its quarantine.
 	ReplaceNode(context.Context, *ReplaceNodeRequest) (*ReplaceNodeResponse, error)
 	// Applies this server's settings to the cluster: window, clock drift, key template and node list. Nodes are added or
 	// removed two at a time, and each step waits for earlier leases to expire; `ListNodes` shows the progress. Servers
