@@ -91,7 +91,7 @@ export class PostgresBackend implements Backend {
       this.#disconnect(this.#primary);
     });
     for (const way of ['calls', 'answers'] as const)
-      run.events.set(`lag-${way}`, () => run.slowDown(LAG_SHARE * run.ttlMs, way));
+      run.events.set(`lag-${way}`, () => this.#slowDown(way));
     if (setup.hasStandby) this.#addFailovers();
     else {
       run.events.set('clock-back', () => this.#setClockBack(run.ttlMs));
@@ -108,6 +108,13 @@ export class PostgresBackend implements Backend {
     await this.run.sleep(RETRY_MS);
     servers.kill(1);
     await this.run.sleep(HEARTBEAT_MS + FAILOVER_MS + this.run.ttlMs);
+  }
+
+  #slowDown(way: 'calls' | 'answers'): void {
+    const { run } = this;
+    run.slowDown(LAG_SHARE * run.ttlMs, way);
+    // A call can time out until the path recovers. No other server can deliver a grant that has an advisory lock.
+    if (this.setup.isAdvisory) run.pauses.allow(run.disturbedMs - run.world.nowMs + run.ttlMs);
   }
 
   #setClockAhead(byMs: number): void {
