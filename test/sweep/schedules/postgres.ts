@@ -90,8 +90,7 @@ export class PostgresBackend implements Backend {
       run.allowOutage(RETRY_MS);
       this.#disconnect(this.#primary);
     });
-    for (const way of ['calls', 'answers'] as const)
-      run.events.set(`lag-${way}`, () => this.#slowDown(way));
+    for (const way of ['calls', 'answers'] as const) run.events.set(`lag-${way}`, () => this.#slowDown(way));
     if (setup.hasStandby) this.#addFailovers();
     else {
       run.events.set('clock-back', () => this.#setClockBack(run.ttlMs));
