@@ -23,6 +23,7 @@ const SOURCES = [join(ROOT, 'examples/java/Locks.java'), join(PROGRAMS, 'Call.ja
 const PATHS = Object.keys(JSON.parse(pageText('proto/openapi.json')).paths);
 const HTTP = ['--http-listen', '127.0.0.1:0'];
 const TOKEN = /^\d{16}$/;
+const TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/;
 
 interface JavaProgram {
   send(line: string): void;
@@ -31,8 +32,8 @@ interface JavaProgram {
 
 /** Parses JSON without the differences of form: Java writes empty lists, and no trailing zeros in a time. */
 const parse = (json: string): Record<string, string> =>
-  JSON.parse(json, (name, value) => {
-    if (name.endsWith('At')) return Date.parse(value);
+  JSON.parse(json, (_, value) => {
+    if (typeof value === 'string' && TIME.test(value)) return Date.parse(value);
     return Array.isArray(value) && value.length === 0 ? undefined : value;
   });
 
