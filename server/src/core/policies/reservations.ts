@@ -17,6 +17,8 @@ export const MAX_PHASE_MS = 30_000;
 interface Reservation {
   readonly sinceMs: number;
   readonly phaseTimer: Deadline<LeaseRequest>;
+  /** Changes only when `phaseTimer` fires, so that the resources are marked at every change. */
+  isReserved: boolean;
 }
 
 /** Returns whether resources are reserved `elapsedMs` after a request was first overtaken, and when that changes. */
@@ -142,7 +144,7 @@ export class Reservations {
     if (this.#reservations.has(request)) return;
     const phaseTimer = new Deadline<LeaseRequest>(request, () => this.#startNextPhase(request));
     const sinceMs = this.ctx.nowMs();
-    this.#reservations.set(request, { sinceMs, phaseTimer });
+    this.#reservations.set(request, { sinceMs, phaseTimer, isReserved: false });
     this.ctx.timers.set(phaseTimer, sinceMs + phaseAt(0).leftMs);
     // Its resources now follow its phases, which ends any reservation of a later request. Marking them makes the
     // scheduler serve their queues again, through `nextFor`, at the end of the event-loop turn.
@@ -151,8 +153,7 @@ export class Reservations {
 
   /** Whether the request's free resources are reserved now. */
   #isReserving(request: LeaseRequest): boolean {
-    const reservation = this.#reservations.get(request);
-    return reservation !== undefined && phaseAt(this.ctx.nowMs() - reservation.sinceMs).isReserved;
+    return this.#reservations.get(request)?.isReserved === true;
   }
 
   /**
@@ -163,7 +164,9 @@ export class Reservations {
     const reservation = this.#reservations.get(request);
     invariant(reservation !== undefined, 'L4', 'the timer of a reservation outlived it');
     const nowMs = this.ctx.nowMs();
-    this.ctx.timers.set(reservation.phaseTimer, nowMs + phaseAt(nowMs - reservation.sinceMs).leftMs);
+    const { isReserved, leftMs } = phaseAt(nowMs - reservation.sinceMs);
+    reservation.isReserved = isReserved;
+    this.ctx.timers.set(reservation.phaseTimer, nowMs + leftMs);
     for (const { resource } of request.places) {
       if (this.#isReserving(request)) this.#announcer.begin(resource);
       else this.#announcer.refresh(resource);
