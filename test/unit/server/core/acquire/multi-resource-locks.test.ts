@@ -251,6 +251,25 @@ describe('a multi-resource lease', () => {
     expect(has(two, waits)).to.equal(true);
   });
 
+  it('serves the waiters behind it when its reserved phase ends, also after a rounding (L1)', async () => {
+    // With this start, rounding makes the timer of the phase fire just before the end of the phase.
+    await rig.clock.advance(0.1);
+    one.acquire('b');
+    ask(two, ['a', 'b'], 600_000);
+    await settle();
+    const passing = three.acquire('a');
+    await settle();
+    three.release(passing);
+    await rig.clock.advance(300);
+    const behind = three.acquire('a', { waitMs: 1_000 });
+    await rig.clock.advance(199);
+    expect(has(three, behind)).to.equal(false);
+    await rig.clock.advance(1.5);
+    expect(rig.core.findMissingMarks()).to.deep.equal([]);
+    await rig.clock.advance(1);
+    expect(has(three, behind)).to.equal(true);
+  });
+
   it('reserves resources at most half of the time, in periods that double up to 30 s', () => {
     expect(phaseAt(0)).to.deep.equal({ isReserved: false, leftMs: 250 });
     expect(phaseAt(250)).to.deep.equal({ isReserved: true, leftMs: 250 });
