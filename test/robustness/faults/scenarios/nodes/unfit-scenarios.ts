@@ -188,13 +188,12 @@ const C15: ProcessScenario = {
   title: 'one node changes its password, one its ACL, and one certificate expires, while a lease is held',
   kind: 'played',
   control: {
-    without: 'specific messages for node refusals (the driver error is passed through)',
+    without: "keeping a failed command's arguments out of its fault",
     edits: [
       {
-        file: 'server/src/store/redlock/node/node-fault.ts',
-        original: '  return faultOfText(message);',
-        replacement:
-          "  const fault = faultOfText(message);\n  return { ...fault, message: fault.message + ': ' + JSON.stringify(error) };",
+        file: 'server/src/store/redlock/node/connection.ts',
+        original: 'fault: this.#faultOf(error) });',
+        replacement: "fault: { ...this.#faultOf(error), message: this.#faultOf(error).message + ': ' + args } });",
       },
     ],
     breaks: /^C15: a password in the log/,
