@@ -10,7 +10,7 @@ const A7: ProcessScenario = {
   title: 'a critical section throws or never ends, and a disposal cannot reach the server',
   kind: 'played',
   control: {
-    without: 'the release timeout',
+    without: 'the timeout of a release, and the limit on waiting for it in an outage',
     edits: [
       {
         file: 'client/src/session/releases.ts',
@@ -18,6 +18,11 @@ const A7: ProcessScenario = {
           'this.ctx.alarms.set(request.alarm, ended === undefined ? forgetAtMs : nowMs + Math.max(0, answerWithinMs));',
         replacement:
           'this.ctx.alarms.set(request.alarm, ended === undefined ? forgetAtMs : nowMs + 3_600_000 + answerWithinMs);',
+      },
+      {
+        file: 'client/src/locks/lease.ts',
+        original: 'this.#leases.releaseWaits.wait(this.release())',
+        replacement: 'this.release()',
       },
     ],
     breaks: /^A7: the disposal/,
