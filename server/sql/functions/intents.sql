@@ -1,5 +1,35 @@
 -- Idempotency records. Batches lock their keys in sorted order, so that they cannot deadlock. A finished record expires
--- after keep_ms.
+-- after the longest retention period of any server. keep_ms is the period of the calling server.
+
+-- Registers a server's retention period, once a minute, and returns the period that applies. Each registration is a new
+-- row. With a shared row, a commit that waits for a standby would block the calls of all servers.
+-- since: 24
+create or replace function holdfast.retention_ms(keep_ms double precision) returns double precision
+language plpgsql volatile as $function$
+begin
+  insert into holdfast.retentions (period_ms, seen_at) select keep_ms, clock_timestamp() where not exists (
+    select from holdfast.retentions r
+    where r.period_ms = keep_ms and clock_timestamp() - r.seen_at between interval '0' and interval '1 min'
+  ) on conflict do nothing;
+  return greatest(keep_ms, (select max(r.period_ms) from holdfast.retentions r));
+end
+$function$;
+
+-- Like retention_ms(), for transactions that must not wait for a standby. A server without --intents-keep passes
+-- is_default, and so keeps a longer period registered.
+-- since: 24
+create or replace function holdfast.renew_retention(keep_ms double precision, is_default boolean)
+returns double precision language sql volatile as $function$
+  select set_config('synchronous_commit', 'off', true);
+  select holdfast.retention_ms(greatest(keep_ms, (select max(r.period_ms) from holdfast.retentions r where is_default)))
+$function$;
+
+-- Records that had finished by this time have expired.
+-- since: 24
+create or replace function holdfast.retention_start(keep_ms double precision) returns timestamptz
+language sql volatile as $function$
+  select clock_timestamp() - greatest(keep_ms, max(r.period_ms)) * interval '1 ms' from holdfast.retentions r
+$function$;
 
 -- Converts a record to the columns that servers read.
 -- since: 10
@@ -65,6 +95,7 @@ declare
   known holdfast.intents;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  keep_ms := holdfast.retention_ms(keep_ms);
   for a in
     select * from unnest(namespaces, keys, fingerprints, lease_ids, tokens, identities, client_names, take_overs)
       with ordinality as a (namespace, key, fingerprint, lease_id, token, identity, client_name, take_over, entry)
@@ -116,6 +147,7 @@ declare
   known holdfast.intents;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  keep_ms := holdfast.retention_ms(keep_ms);
   for a in
     select * from unnest(namespaces, keys, lease_ids, tokens, identities, outcomes)
       with ordinality as a (namespace, key, lease_id, token, identity, outcome, entry)
@@ -163,6 +195,7 @@ declare
   known holdfast.intents;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  keep_ms := holdfast.retention_ms(keep_ms);
   known := holdfast.intent_for_update(in_namespace, at_key, keep_ms);
   if known.key is null then
     return;
@@ -205,6 +238,7 @@ declare
   known holdfast.intents;
 begin
   perform set_config('synchronous_commit', 'on', true);
+  keep_ms := holdfast.retention_ms(keep_ms);
   for a in
     select * from unnest(
       namespaces, keys, fingerprints, begun, lease_ids, tokens, identities, client_names, finished, outcomes
@@ -244,11 +278,12 @@ set enable_hashjoin = off
 set enable_mergejoin = off
 set jit = off
 as $function$
+  select holdfast.renew_retention(keep_ms, false);
   select a.entry::integer, 'found', r.*
   from unnest(namespaces, keys) with ordinality as a (namespace, key, entry)
   join holdfast.intents i on i.namespace = a.namespace and i.key = a.key
   cross join lateral holdfast.intent_row(i) r
-  where i.finished_at is null or i.finished_at > clock_timestamp() - keep_ms * interval '1 ms'
+  where i.finished_at is null or i.finished_at > (select holdfast.retention_start(keep_ms))
 $function$;
 
 -- Of an outcome, a listing has only the kind and a command's exit code, because results can be large.
@@ -266,6 +301,7 @@ set enable_hashjoin = off
 set enable_mergejoin = off
 set jit = off
 as $function$
+  select holdfast.renew_retention(keep_ms, false);
   select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
     r.finished_ms,
     json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
@@ -276,7 +312,7 @@ as $function$
   where (i.namespace, i.key) > (after_namespace, after_key)
     and (only_namespace = '' or i.namespace = only_namespace and i.key >= key_prefix)
     and starts_with(i.key, key_prefix)
-    and (i.finished_at is null or not unfinished and i.finished_at > clock_timestamp() - keep_ms * interval '1 ms')
+    and (i.finished_at is null or not unfinished and i.finished_at > (select holdfast.retention_start(keep_ms)))
   order by i.namespace, i.key limit most
 $function$;
 
@@ -289,10 +325,19 @@ set enable_hashjoin = off
 set enable_mergejoin = off
 set jit = off
 as $function$
+  select holdfast.renew_retention(keep_ms, false);
+  -- A period lapses an hour after the first renewal that it has missed. The hour does not count from its own last row,
+  -- or the first server to return from a long outage would decide alone.
+  delete from holdfast.retentions r where r.seen_at + interval '2 min' < (
+    select max(o.seen_at) from holdfast.retentions o where o.seen_at < clock_timestamp() - interval '1 hour');
   with deleted as (
     delete from holdfast.intents i using (
       select e.namespace, e.key from holdfast.intents e
-      where e.finished_at <= clock_timestamp() - keep_ms * interval '1 ms'
+      where e.finished_at <= (select holdfast.retention_start(keep_ms))
+        -- Servers up to 0.11.0 register only once they use the records, so they get a day after an upgrade.
+        and not exists (
+          select from holdfast.migrations m join holdfast.migrations earlier on earlier.applied_at < m.applied_at
+          where m.version = 24 and m.applied_at > statement_timestamp() - interval '1 day')
       order by e.finished_at limit most for update skip locked
     ) as e where i.namespace = e.namespace and i.key = e.key returning 1
   )

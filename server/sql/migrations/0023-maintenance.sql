@@ -1,5 +1,4 @@
 -- needs-server: 1
--- functions: d31bd302149e10f8
 -- Lets a pause follow a corrected clock. Takes no lock that waits for a dump.
 
 comment on table holdfast.leases is

@@ -26,7 +26,7 @@ export function programOptions(options: ServerOptions): ProgramOptions {
   }
   const environment = Object.entries(process.env).filter(([name]) => !name.startsWith('HOLDFAST_'));
   const resolved = resolveSettings(flags, Object.fromEntries(environment));
-  if (resolved.ok) return { kind: 'right', config: serverConfig(resolved.values) };
+  if (resolved.ok) return { kind: 'right', config: serverConfig(resolved.values, resolved.settings) };
   return { kind: 'wrong', message: inOptions(problemReport(resolved.problems)) };
 }
 

@@ -6,6 +6,7 @@ import { missingProtection } from './access-checks.js';
 import type { OptionValues } from './options.js';
 import type { PostgresSetting } from './postgres-values.js';
 import type { RedisNodeSetting } from './redis-values.js';
+import type { Settings } from './resolve.js';
 import { serviceSettings } from './service-settings.js';
 import { isLoopback, type ListenAddress } from './values.js';
 
@@ -118,6 +119,8 @@ export interface ServerConfig {
     /** A separate database for intents (idempotency records). Only the redlock store uses one. */
     readonly database: PostgresSetting | undefined;
     readonly keepMs: number;
+    /** Whether the operator has not set `keepMs`, so that a longer stored value stays in force. */
+    readonly isKeepDefault: boolean;
   };
   /** The settings of the lease logic. */
   readonly core: Omit<CoreSettings, 'serverId'>;
@@ -134,7 +137,8 @@ export interface ServerConfig {
 const MAX_MESSAGE_BYTES = 64 * 1_024;
 
 /** Builds the configuration from validated settings. Makes the data directory path absolute. */
-export function serverConfig(values: OptionValues): ServerConfig {
+export function serverConfig(values: OptionValues, settings?: Settings): ServerConfig {
+  const isKeepDefault = settings?.intentsKeep.source === 'default';
   return {
     listen: values.listen,
     insecure: values.insecure,
@@ -165,7 +169,7 @@ export function serverConfig(values: OptionValues): ServerConfig {
       maxStreamsPerConnection: values.maxStreamsPerConnection,
     },
     store: storeConfig(values),
-    intents: { database: values.intentsUrl, keepMs: values.intentsKeep },
+    intents: { database: values.intentsUrl, keepMs: values.intentsKeep, isKeepDefault },
     core: {
       limits: {
         minTtlMs: values.minTtl,

@@ -33,7 +33,7 @@ export async function run(args: readonly string[], environment: NodeJS.ProcessEn
     process.exitCode = EXIT.configuration;
     return;
   }
-  const config = serverConfig(resolved.values);
+  const config = serverConfig(resolved.values, resolved.settings);
   if (line.kind === 'serve') {
     // Imported lazily so that the other commands start quickly.
     const { serve } = await import('./commands/serve.js');

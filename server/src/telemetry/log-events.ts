@@ -199,6 +199,11 @@ export const LOG_EVENTS = {
     'cause',
   ),
   intents_up: event('info', 'the database of --intents-url answers again'),
+  intents_kept_longer: event(
+    'warn',
+    'records are kept for longer than --intents-keep: another or an earlier server set that period',
+    'keepMs',
+  ),
   intents_apart: event(
     'error',
     'record databases differ between servers on these Redis nodes: work may run twice; use the same --intents-url',

@@ -1,6 +1,9 @@
+import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
-import { newLeaseDatabase, openIntentsOn } from '#support/postgres/postgres-stores.js';
+import { addressOn, newLeaseDatabase, openIntentsOn } from '#support/postgres/postgres-stores.js';
+import { useReplicatedPair } from '#support/postgres/replicated-pair.js';
+import { TcpProxy } from '#support/tcp-proxy.js';
 import type { PostgresIntents } from '../../../server/src/store/postgres/intents/postgres-intents.js';
 import { describeIntentStore, type IntentsUnderTest, KEEP_MS } from '../contract/intent-store-contract.js';
 
@@ -41,5 +44,117 @@ describe('intents in a real PostgreSQL', () => {
         await database.client.query('delete from holdfast.intents');
       },
     };
+  });
+});
+
+const DAY_MS = 86_400_000;
+const PAYMENT = { namespace: 'default', key: 'payment', leaseId: 'l', token: 1n, identity: '' };
+const BEGINNING = { fingerprint: '', clientName: '', takeOver: false };
+
+describe('the retention period in PostgreSQL', () => {
+  const [SHORT, LONG] = [7 * DAY_MS, 90 * DAY_MS];
+  /** The calls of released servers, each with what it answers while the record is kept. */
+  const CALLS = {
+    "state from holdfast.begin_intents($1, '{default}', '{payment}', '{f}', '{m}', '{2}', '{i}', '{c}', '{f}')":
+      'finished',
+    "recorded from holdfast.finish_intents($1, '{default}', '{payment}', '{m}', '{2}', '{i}', array[''])": false,
+    "state from holdfast.settle_intent($1, 'default', 'payment', 'm', 2, '', '', '')": 'left',
+    "state from holdfast.import_intents($1, '{default}', '{payment}', '{f}', '{0}', '{m}', '{2}', '{i}', '{c}', '{0}', '{x}')":
+      'existing',
+    "state from holdfast.find_intents($1, '{default}', '{payment}')": 'found',
+    "state from holdfast.list_intents($1, '', '', false, '', '', 9)": 'found',
+    'holdfast.forget_intents($1, 9)': 0,
+  };
+  let database: TestDatabase;
+  const sql = (text: string) => database.client.query(text);
+  const call = async (text: string, keepMs: number): Promise<unknown> =>
+    (await database.client.query({ text: `select ${text}`, values: [keepMs], rowMode: 'array' })).rows[0]?.[0];
+  const purge = (keepMs: number) => call('holdfast.forget_intents($1, 9)', keepMs);
+  const pass = (time: string) => sql(`update holdfast.retentions set seen_at = seen_at - interval '${time}'`);
+
+  before(async () => {
+    database = await newLeaseDatabase(await sharedPostgres());
+  });
+  beforeEach(() =>
+    sql(`truncate holdfast.retentions, holdfast.intents;
+      insert into holdfast.intents
+        values ('default', 'payment', '', now(), 'l', 1, '', '', now() - interval '10 days', '{"kind":"done"}')`),
+  );
+  after(() => database.stop());
+
+  it('is the longest that any call has brought (S7)', async () => {
+    for (const first of Object.keys(CALLS)) {
+      await sql('delete from holdfast.retentions');
+      await call(first, LONG);
+      for (const [text, kept] of Object.entries(CALLS))
+        expect(await call(text, SHORT), `${text} after ${first}`).to.equal(kept);
+      expect((await sql('select from holdfast.retentions')).rowCount).to.equal(2);
+    }
+  });
+
+  it('falls once only a lower one has been in use for an hour, however long an outage has lasted', async () => {
+    await purge(LONG);
+    await pass('1 min');
+    await purge(SHORT);
+    await pass('3 days');
+    expect(await purge(SHORT)).to.equal(0);
+    await pass('55 min');
+    expect(await purge(SHORT)).to.equal(0);
+    await pass('6 min');
+    expect(await purge(SHORT)).to.equal(1);
+  });
+
+  for (const isKeepDefault of [true, false]) {
+    it(`is reported, and ${isKeepDefault ? 'kept by a server without' : 'lowered by a server with'} the flag`, async () => {
+      await purge(LONG);
+      await pass('3 days');
+      const logged: number[] = [];
+      const store = openIntentsOn(database, { keepMs: SHORT, isKeepDefault, onLongerKeep: (ms) => logged.push(ms) });
+      await store.find(PAYMENT).finally(() => store.close());
+      expect([store.keepMs, logged]).to.deep.equal([LONG, [LONG]]);
+      await pass('61 min');
+      expect(await purge(SHORT)).to.equal(isKeepDefault ? 0 : 1);
+    });
+  }
+
+  it('deletes nothing in the background for a day after an upgrade (S7)', async () => {
+    await sql(`update holdfast.migrations
+      set applied_at = now() - case when version < 24 then interval '1 year' else interval '23 hours' end`);
+    expect(await purge(SHORT)).to.equal(0);
+    await sql(`update holdfast.migrations set applied_at = applied_at - interval '1 hour'`);
+    expect(await purge(SHORT)).to.equal(1);
+  });
+});
+
+describe('intents in a PostgreSQL with a standby', () => {
+  const { pair, cleanups, sql, until, cutReplication } = useReplicatedPair();
+
+  function open(ports: readonly number[], onSplit = (_cause: string): unknown => undefined): PostgresIntents {
+    const hosts = ports.map((port) => ({ host: '127.0.0.1', port }));
+    const store = openIntentsOn(pair.database, { address: { ...addressOn(pair.database), hosts }, onSplit });
+    cleanups.push(() => store.close());
+    return store;
+  }
+
+  it('can be read while the registration of a retention period waits for the standby', async () => {
+    await cutReplication();
+    const begin = "select holdfast.begin_intents(3600000, '{n}', '{k}', '{f}', '{l}', '{1}', '{i}', '{c}', '{f}')";
+    void sql(pair.old, begin).catch(() => undefined);
+    await until(pair.old, "select from pg_stat_activity where wait_event = 'SyncRep'");
+    expect(await open([pair.old.port]).find(PAYMENT)).to.equal(undefined);
+  });
+
+  it('are not read on an old primary while the new one has yet to answer (S7)', async () => {
+    await pair.standby.promote();
+    await open([pair.standby.port]).begin(PAYMENT, BEGINNING);
+    const far = await TcpProxy.start(`127.0.0.1:${pair.standby.port}`);
+    cleanups.push(() => far.stop());
+    far.treat('down', { kind: 'hold' });
+    // A round of host checks waits for 1 s.
+    setTimeout(() => far.heal(), 2_000);
+    const splits: string[] = [];
+    const store = open([pair.old.port, Number(far.address.split(':')[1])], (cause) => splits.push(cause));
+    expect(await store.find(PAYMENT)).to.include({ leaseId: 'l' });
+    expect(splits.join()).to.include(`${pair.old.port} (superseded)`);
   });
 });

@@ -37,6 +37,7 @@ async function openEmbedded(
     const opened = await openDataDirectory({
       directory,
       defersFlush,
+      chosenKeepMs: config.intents.isKeepDefault ? undefined : config.intents.keepMs,
       clock,
       clockRateDrift,
       clockMarginMs,
@@ -45,7 +46,9 @@ async function openEmbedded(
       onNotice: (notice) => logDirectoryNotice(logger, directory, notice),
     });
     const { store, intentLog: log, onFailure: failed } = opened;
-    const intents = new EmbeddedIntents({ log, clock, keepMs: config.intents.keepMs, onFailure: failed });
+    const keepMs = Math.max(config.intents.keepMs, opened.storedKeepMs);
+    if (keepMs > config.intents.keepMs) logger.log('intents_kept_longer', { keepMs });
+    const intents = new EmbeddedIntents({ log, clock, keepMs, onFailure: failed });
     metrics.watchStore(() => store.fault());
     const parts: OpenedStore = { store, intents, readings: () => [], symptoms: () => faultSymptoms(store.fault()) };
     // After a crash with `--defer-flush`, the store grants nothing until the leases that it may have lost have expired.

@@ -18,7 +18,7 @@ export async function openIntents(
   { intents }: ServerConfig,
   logger: Pick<Logger, 'log'>,
 ): Promise<IntentStore | string> {
-  const { database, keepMs } = intents;
+  const { database, keepMs, isKeepDefault } = intents;
   if (database === undefined) {
     const why = 'intents not configured on this server, because Redis can lose acknowledged writes';
     return `${why}: start it with ${flagOf('intentsUrl')} and a PostgreSQL database`;
@@ -26,8 +26,11 @@ export async function openIntents(
   const { openPostgresIntents } = await import('../../store/postgres/intents/open-postgres-intents.js');
   return openPostgresIntents({
     ...intentsOptions(database, keepMs, CALL_DEADLINE_MS),
+    isKeepDefault,
+    onLongerKeep: (longerMs) => logger.log('intents_kept_longer', { keepMs: longerMs }),
+    onSplit: (cause) => logger.log('postgres_split_brain', { cause }),
     outages: { began: (cause) => logger.log('intents_down', { cause }), ended: () => logger.log('intents_up', {}) },
-  });
+  }).connect();
 }
 
 /** Reports an unusable `--intents-url` database. That prevents no grant, because leases do not need the database. */

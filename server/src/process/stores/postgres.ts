@@ -59,7 +59,12 @@ async function openPostgres(
   const { primaries } = store;
   return {
     store,
-    intents: openPostgresIntents({ ...options, keepMs: config.intents.keepMs, primaries }),
+    intents: openPostgresIntents({
+      ...options,
+      ...config.intents,
+      primaries,
+      onLongerKeep: (keepMs) => logger.log('intents_kept_longer', { keepMs }),
+    }).connect(),
     readings: () => [
       { metric: 'holdfast_postgres_split_brain', labels: {}, value: primaries.split ? 1 : 0 },
       { metric: 'holdfast_postgres_commit_losses_total', labels: {}, value: losses.count },

@@ -11,6 +11,8 @@ export interface OpenEmbeddedStoreOptions extends Omit<EmbeddedStoreOptions, 'lo
   /** Created with owner-only access if missing. Used by one process at a time. */
   readonly directory: string;
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>;
+  /** The retention period of intents, if the operator has set one. It replaces the stored period. */
+  readonly chosenKeepMs?: number | undefined;
   /** Receives data directory events that should be logged. */
   readonly onNotice?: (notice: StoreNotice) => void;
 }
@@ -25,6 +27,8 @@ export interface DataDirectory {
   readonly store: EmbeddedStore;
   /** Valid until the store is closed. */
   readonly intentLog: IntentLog;
+  /** The retention period of intents that an operator has set last, or 0. */
+  readonly storedKeepMs: number;
   /** Must be called when a write to `intentLog` fails. */
   readonly onFailure: (error: Error) => void;
 }
@@ -40,7 +44,7 @@ export async function openEmbeddedStore(options: OpenEmbeddedStoreOptions): Prom
 
 /** Like `openEmbeddedStore`, but also returns the log of intents (idempotency records). */
 export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Promise<DataDirectory> {
-  const { clock, onFailure, onNotice = () => undefined } = options;
+  const { clock, chosenKeepMs, onFailure, onNotice = () => undefined } = options;
   let leasesExpired: Promise<void> | undefined;
   // `onFailure` ends the process. If the directory is lost, the store closes at once, but `onFailure` and the end of
   // `close` wait until every lease has expired. Otherwise a restarted server, which has no record of those leases,
@@ -57,15 +61,17 @@ export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Prom
     leasesExpired = new Promise((resolve) => void clock.after(endsInMs, resolve));
     void Promise.all([store.close(), leasesExpired]).then(() => onFailure(error));
   };
-  const log = await DirectoryLog.open(options.directory, { clock, onNotice, onLost: fail });
+  const log = await DirectoryLog.open(options.directory, { clock, chosenKeepMs, onNotice, onLost: fail });
   let store: EmbeddedStore;
+  let storedKeepMs: number;
   try {
+    storedKeepMs = log.keepMs;
     store = new EmbeddedStore({ ...options, log, onFailure: fail, onClosed: async () => leasesExpired });
   } catch (error) {
     await log.close();
     throw error instanceof StoreRefusedError ? error : unusable(options.directory, error);
   }
-  return { store, intentLog: log.intents, onFailure: fail };
+  return { store, intentLog: log.intents, storedKeepMs, onFailure: fail };
 }
 
 /**

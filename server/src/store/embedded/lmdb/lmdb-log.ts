@@ -39,6 +39,8 @@ const LOST_TTL_KEY = Buffer.from('mlost');
 const TOKEN_KEY = Buffer.from('mtoken');
 /** Stores the file's identity, so that a copy can be detected. */
 const FILE_ID_KEY = Buffer.from('mhome');
+/** Stores the last `--intents-keep` that an operator has set, encoded like a token. Earlier releases ignore it. */
+const KEEP_KEY = Buffer.from('mkeep');
 const RESOURCE_PREFIX = 'r';
 /** Must sort before `r`: 0.1.0 reads every key from `r` onwards as a resource, and ignores earlier keys. */
 const SESSION_PREFIX = 'c';
@@ -124,6 +126,16 @@ export class LmdbLog implements CommitLog {
     if (!isKnown) await this.db.put(FILE_ID_KEY, Buffer.from(fileIdOf(this.file)));
     if (this.isNew) return 'empty';
     return isKnown || known === undefined ? 'settled' : 'copied';
+  }
+
+  /** The stored retention period of intents, or 0. */
+  get keepMs(): number {
+    const value = this.db.get(KEEP_KEY);
+    return value === undefined ? 0 : Number(this.#decoded('the retention period', value, decodeToken));
+  }
+
+  async storeKeepMs(keepMs: number): Promise<void> {
+    if (keepMs !== this.keepMs) await this.db.put(KEEP_KEY, encodeToken(BigInt(Math.ceil(keepMs))));
   }
 
   /** Whether the stats describe this log's file. */

@@ -33,6 +33,8 @@ export class DirectoryLostError extends Error {
 }
 
 export interface DirectoryLogOptions {
+  /** Replaces the stored retention period of intents. */
+  readonly chosenKeepMs?: number | undefined;
   readonly clock: Pick<Clock, 'after' | 'nowMs'>;
   readonly onNotice: (notice: DirectoryNotice) => void;
   /** Called when the directory is lost while nothing is being written; a batch rejects with the same error. */
@@ -82,6 +84,7 @@ export class DirectoryLog implements CommitLog {
       // `settle` records the file's identity, and reports whether the file is new (`empty`), a copy or the original.
       const found = await log.settle();
       if (found === 'copied' || (found === 'empty' && !isNew)) onNotice({ kind: found });
+      if (options.chosenKeepMs !== undefined) await log.storeKeepMs(options.chosenKeepMs);
       return new DirectoryLog(resolve(path), options, lock, log, fileSystem !== undefined);
     } catch (error) {
       await lock.release();
@@ -91,6 +94,10 @@ export class DirectoryLog implements CommitLog {
 
   contents(): LogContents {
     return this.log.contents();
+  }
+
+  get keepMs(): number {
+    return this.log.keepMs;
   }
 
   append(batch: LogBatch): Promise<void> {

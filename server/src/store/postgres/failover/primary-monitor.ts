@@ -117,6 +117,12 @@ export class PrimaryMonitor {
     this.#waiting.add(callback);
   }
 
+  /** Resolves when `startDelay` has ended, or this monitor is closed. */
+  async waitForAllHosts(): Promise<void> {
+    while (this.startDelay !== undefined && !this.#closed)
+      await new Promise<void>((resolve) => this.afterCheck(resolve));
+  }
+
   /** Rejects unless the connection leads to the newest primary, and drops the connection when that changes. */
   async admit(connection: Connection): Promise<void> {
     while (!this.isFresh) await new Promise<void>((resolve) => this.afterCheck(resolve));

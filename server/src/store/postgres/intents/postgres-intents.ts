@@ -37,8 +37,14 @@ const PLACE = `select system_identifier || '/' || (select oid from pg_database w
 export interface PostgresIntentsOptions {
   readonly address: PostgresAddress;
   readonly callDeadlineMs: number;
-  /** How long a finished intent is kept before it expires. */
+  /** This server's retention period for finished intents. The longest period of any server applies. */
   readonly keepMs: number;
+  /** Whether the operator has not chosen `keepMs`. The server then keeps a longer period in force. */
+  readonly isKeepDefault?: boolean;
+  /** Called when a period begins to apply that is longer than `keepMs`. */
+  readonly onLongerKeep?: (keepMs: number) => void;
+  /** Called when a second writable host appears, unless `primaries` is given. */
+  readonly onSplit?: (description: string) => void;
   /** The lease store's monitor of the current primary, if the leases are in the same database. */
   readonly primaries?: PrimaryMonitor;
   /** The lease store's counter of commits, if any, which reveals whether a failover has lost a commit. */
@@ -66,6 +72,7 @@ export class PostgresIntents implements IntentStore {
   readonly #listings = statementQueue({ isSerial: true, pump: () => this.#connected().pump() });
   readonly #settlements = statementQueue({ pump: () => this.#connected().pump() });
   readonly #keepMs: string;
+  #effectiveKeepMs: number;
   #dispatcher: Dispatcher | undefined;
   #ownPrimaries: PrimaryMonitor | undefined;
   #purge: Timer | undefined;
@@ -75,6 +82,7 @@ export class PostgresIntents implements IntentStore {
     const keepMs = String(options.keepMs);
     const pump = (): void => this.#connected().pump();
     this.#keepMs = keepMs;
+    this.#effectiveKeepMs = options.keepMs;
     this.#begin = new IntentQueue<Start, BeginResult>(
       {
         call: (starts) =>
@@ -133,7 +141,13 @@ export class PostgresIntents implements IntentStore {
   }
 
   get keepMs(): number {
-    return this.options.keepMs;
+    return this.#effectiveKeepMs;
+  }
+
+  /** Connects before the first use, so that the retention period of an idle server counts too. */
+  connect(): this {
+    this.#connected();
+    return this;
   }
 
   find(id: IntentId): Promise<Intent | undefined> {
@@ -193,7 +207,7 @@ export class PostgresIntents implements IntentStore {
   #connected(): Dispatcher {
     if (this.#dispatcher === undefined) {
       const { address, callDeadlineMs: deadlineMs, clock, random, commits, outages } = this.options;
-      const primaries = this.options.primaries ?? new PrimaryMonitor(this.options);
+      const primaries = this.options.primaries ?? new PrimaryMonitor(this.options, this.options.onSplit);
       if (primaries !== this.options.primaries) this.#ownPrimaries = primaries;
       let isDown = false;
       const down = ({ message }: Error): void => {
@@ -202,7 +216,10 @@ export class PostgresIntents implements IntentStore {
       };
       const verify = async (connection: Connection): Promise<ServerFacts> => {
         const facts = await this.options.verify(connection);
+        // An old primary lacks the latest records, so their work would run again.
+        await primaries.waitForAllHosts();
         await primaries.admit(connection);
+        await this.#renewRetention((call) => connection.ask(call));
         if (isDown) outages?.ended();
         isDown = false;
         return facts;
@@ -220,13 +237,23 @@ export class PostgresIntents implements IntentStore {
     return this.#dispatcher;
   }
 
+  async #renewRetention(ask: (call: SqlCall) => Promise<readonly Row[]>): Promise<void> {
+    const { keepMs, isKeepDefault = false, onLongerKeep } = this.options;
+    const [row] = await ask(callOf('renew_retention', [this.#keepMs, String(isKeepDefault)]));
+    const effectiveMs = Number(expected(row)[0]);
+    if (effectiveMs > keepMs && effectiveMs !== this.#effectiveKeepMs) onLongerKeep?.(effectiveMs);
+    this.#effectiveKeepMs = effectiveMs;
+  }
+
   #purgeAfter(ms: number): void {
     if (this.#closed) return;
     this.#purge = this.options.clock.after(ms, () => {
-      this.#ask(callOf('forget_intents', [this.#keepMs, String(PURGE_BATCH)])).then(
-        ([row]) => this.#purgeAfter(Number(row?.[0]) < PURGE_BATCH ? PURGE_INTERVAL_MS : BACKLOG_INTERVAL_MS),
-        () => this.#purgeAfter(PURGE_INTERVAL_MS),
-      );
+      this.#renewRetention((call) => this.#ask(call))
+        .then(() => this.#ask(callOf('forget_intents', [this.#keepMs, String(PURGE_BATCH)])))
+        .then(
+          ([row]) => this.#purgeAfter(Number(row?.[0]) < PURGE_BATCH ? PURGE_INTERVAL_MS : BACKLOG_INTERVAL_MS),
+          () => this.#purgeAfter(PURGE_INTERVAL_MS),
+        );
     });
   }
 }
