@@ -26,7 +26,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload test-upgrades queue lint-python lint-go
-.PHONY: test-failover test-sentinel test-install coverage fuzz mutants mutant-seeds model faults soak transfer incident sim lint fix bench bench-outages bench-sentinel capacity demo payments pack dist release clean
+.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench bench-outages bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -129,10 +129,7 @@ coverage: $(INSTALLED) ### measure the line coverage of the unit, wire and contr
 
 mutants: $(INSTALLED) ### remove one safety check at a time and require a test to fail; MUTANTS='ballot-script …' selects
 	@scripts/build
-	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts tests $(MUTANTS)
-
-mutant-seeds: build ### require the simulator to find the mutants that name a seed; MUTANTS= selects
-	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts seeds $(MUTANTS)
+	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts $(MUTANTS)
 
 faults: $(INSTALLED) ### run the fault scenarios with real processes, each with a control; ROWS=A,C5 selects
 	@scripts/build

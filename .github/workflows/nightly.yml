@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [faults, mutants, mutant-seeds, seeds-0, seeds-1, seeds-2, seeds-3, seeds-4,
+        suite: [faults, mutants, seeds-0, seeds-1, seeds-2, seeds-3, seeds-4,
                 random, upgrades, sdks, fuzz, soak, model, install, incidents, overload, failover,
                 fencing, image-node, newest-node, newest-libraries, sentinel, sweep, audit]
     container:

@@ -15,7 +15,7 @@ describe('Edits that quote the source', () => {
   });
 
   it('still apply in every fault scenario and control', () => {
-    const controls = SCENARIOS.flatMap((scenario) => (scenario.kind === 'waiting' ? [] : [scenario.control]));
+    const controls = SCENARIOS.map(({ control }) => control);
     const edits = [...controls, ...TRANSFER_CONTROLS].flatMap((control) => control.edits);
     const problems = [...edits, ...STALL_POINTS].flatMap((edit) => checkEdit(edit) ?? []);
     expect(problems, problems.join('\n')).to.deep.equal([]);

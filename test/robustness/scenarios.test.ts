@@ -17,7 +17,6 @@ describe('faults, with real processes', () => {
   for (const id of CHOSEN) {
     const scenario = findScenario(id);
     it(`${id}: ${scenario.title}${TIMED.includes(id) ? ' (timed)' : ''}`, async () => {
-      if (scenario.kind !== 'played') throw new RangeError(`${id} is not played`);
       const { violations, figure } = await play(scenario, join(FOLDER, id));
       expect(violations, figure).to.deep.equal([]);
     });

@@ -3,7 +3,7 @@ import { SENTINEL_SEEDS_FROM } from '#support/seed-ranges.js';
 import { reportOf } from './failure.js';
 import { runSeed } from './systems.js';
 
-/** `make sim FIRST_SEED=400000000 SEEDS=2000` runs more of them. The mutants `group-…` are their controls. */
+/** `make sim FIRST_SEED=400000000 SEEDS=2000` runs more of them. The mutant `group-pause` is their control. */
 const SEEDS = 20;
 
 describe('simulation: servers on a Redis with Sentinel', () => {

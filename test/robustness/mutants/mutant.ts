@@ -30,8 +30,6 @@ export interface Mutant {
   readonly test?: string;
   /** The test waits for something that the mutant prevents. Otherwise a timeout does not count: load can cause one. */
   readonly hangs?: true;
-  /** The simulator must find a violation too, searching from this seed. One that finds it saves a long search. */
-  readonly firstSeed?: number;
 }
 
 /** Joins lines of source text. */

@@ -2,10 +2,9 @@ import { join, relative } from 'node:path';
 import { ROOT } from '#support/project-root.js';
 import { type MochaRun, runMocha } from './mocha-run.js';
 import { checkMutant, type Edit, type Mutant, testFilesOf } from './mutant.js';
-import { runSimulator } from './simulator-run.js';
 import { twoAtATime } from './two-at-a-time.js';
 
-/** Whether a test or the simulator catches a mutant. */
+/** Whether a test catches a mutant. */
 export type Verdict =
   | { readonly kind: 'caught'; readonly by: string; readonly error: string }
   /** The mutant survived, or its edit or test is invalid. */
@@ -47,23 +46,6 @@ export function verdictOf({ edits, test, tests, hangs }: Mutant, run: MochaRun):
   const [other] = run.failed;
   if (other !== undefined) return failed(`${what} does not fail, but ${other.fullTitle}: ${other.error}`);
   return failed(`survived: ${what} passes`);
-}
-
-/** Applies a mutant and runs seeds until one fails. That seed must pass without the mutant. */
-export async function simulateMutant(mutant: Mutant): Promise<Verdict> {
-  const why = checkMutant(mutant);
-  if (why !== undefined) return failed(why);
-  const run = await runSimulator(mutant.edits, mutant.firstSeed ?? 1);
-  if (run.kind === 'broken') return failed(`the simulator did not finish: ${run.why}`);
-  if (!run.patched) return failed(`the simulator does not load ${filesOf(mutant.edits)}`);
-  if (run.search.kind === 'green') return failed(`survived: ${run.search.seeds} seeds pass`);
-  const { seed, system, violation } = run.search;
-  if (isInvalidEdit(violation)) return failed(`invalid edit: ${violation}`);
-  const plain = await runSimulator([], seed, 1);
-  if (plain.kind === 'broken') return failed(`the simulator did not finish: ${plain.why}`);
-  if (plain.search.kind === 'found') return failed(`seed ${seed} fails without mutants: ${plain.search.violation}`);
-  if (plain.search.seeds !== 1) return failed(`seed ${seed} was not run without mutants`);
-  return { kind: 'caught', by: `seed ${seed} (${system})`, error: violation.split('\n', 1).join('') };
 }
 
 /** Runs the mutants' tests on the unmodified source. Returns one line per problem. */

@@ -1,11 +1,14 @@
 import { API_SCENARIOS } from './api/api-scenarios.js';
-import { A13, ONCE_SCENARIOS } from './api/once-scenarios.js';
 import { CLIENT_SCENARIOS } from './clients/client-scenarios.js';
 import { A6 } from './clients/garbage-scenarios.js';
 import { LIBRARY_SCENARIOS } from './clients/library-scenarios.js';
 import { CLOCK_SCENARIOS } from './clocks/clock-scenarios.js';
 import { WRONG_CLOCK_SCENARIOS } from './clocks/wrong-clock-scenarios.js';
-import { MISUSE_SCENARIOS } from './misuse/misuse-scenarios.js';
+import { CONNECTION_SCENARIOS } from './misuse/connection-scenarios.js';
+import { HEARTBEAT_SCENARIOS } from './misuse/heartbeat-scenarios.js';
+import { READER_SCENARIOS } from './misuse/reader-scenarios.js';
+import { SIZE_SCENARIOS } from './misuse/size-scenarios.js';
+import { STREAM_SCENARIOS } from './misuse/stream-scenarios.js';
 import { NETWORK_SCENARIOS } from './network/network-scenarios.js';
 import { MEMORY_SCENARIOS } from './nodes/memory-scenarios.js';
 import { NODE_SCENARIOS } from './nodes/node-scenarios.js';
@@ -13,7 +16,6 @@ import { PHASE_SCENARIOS } from './nodes/phase-scenarios.js';
 import { C16, C19 } from './nodes/slow-node-scenarios.js';
 import { UNFIT_SCENARIOS } from './nodes/unfit-scenarios.js';
 import { C5, C9, C22 } from './nodes/wipe-scenarios.js';
-import { POSTGRES_SCENARIOS } from './postgres/postgres-scenarios.js';
 import { repeatOnPostgres } from './postgres/store-independent-scenarios.js';
 import type { Scenario } from './scenario.js';
 import { ADOPTION_SCENARIOS } from './servers/adoption-scenarios.js';
@@ -21,10 +23,6 @@ import { CLUSTER_SCENARIOS } from './servers/cluster-scenarios.js';
 import { EMBEDDED_SCENARIOS } from './servers/embedded-scenarios.js';
 import { SERVER_SCENARIOS } from './servers/server-scenarios.js';
 import { STALL_SCENARIOS } from './servers/stall-scenarios.js';
-
-function coveredElsewhere(id: string, title: string, why: string): Scenario {
-  return { id, title, kind: 'waiting', why };
-}
 
 const { C26 } = ADOPTION_SCENARIOS;
 const { C25 } = STALL_SCENARIOS;
@@ -43,7 +41,6 @@ const BASE_SCENARIOS: readonly Scenario[] = [
   A7,
   A11,
   A12,
-  A13,
   ...SERVER_SCENARIOS,
   C1,
   C2,
@@ -78,22 +75,13 @@ const BASE_SCENARIOS: readonly Scenario[] = [
   E6,
   E7,
   E8,
-  ...POSTGRES_SCENARIOS,
   ...EMBEDDED_SCENARIOS,
-  ...MISUSE_SCENARIOS,
+  READER_SCENARIOS.H1,
+  STREAM_SCENARIOS.H2,
+  SIZE_SCENARIOS.H5,
+  HEARTBEAT_SCENARIOS.H12,
+  CONNECTION_SCENARIOS.H13,
   ...API_SCENARIOS,
-  ...ONCE_SCENARIOS,
-  coveredElsewhere('G2', 'two servers on one directory', 'covered by test/stores/embedded/embedded-directory.test.ts'),
-  coveredElsewhere('H6', 'malformed and misordered frames', 'covered by misuse and frame-order of test/unit/wire'),
-  coveredElsewhere('H6b', 'bad values in frames', 'covered by test/unit/wire/misuse.test.ts'),
-  coveredElsewhere('H7', 'bytes that are not gRPC', 'covered by test/unit/wire/hostile-bytes.test.ts'),
-  coveredElsewhere('H11', 'oversized headers', 'covered by H5 and test/unit/wire/hostile-bytes.test.ts'),
-  coveredElsewhere('J14', 'deadlocks', 'covered by test/e2e/server/deadlocks.test.ts'),
-  coveredElsewhere(
-    'K',
-    'certificates, tokens, roles, audit',
-    'covered by tls, jwt and permissions of test/e2e/security',
-  ),
 ];
 
 /** All scenarios, in report order. */

@@ -1,6 +1,6 @@
 /**
  * `make faults`: runs the fault scenarios in sequence, each in its own process group. ROWS=A,C5 selects scenarios; a
- * letter selects its whole group, and `postgres` the variants on PostgreSQL.
+ * letter selects its whole group, and `postgres` the variants on PostgreSQL. CONTROLS=off omits the controls.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,10 +27,9 @@ function isChosen({ id }: Scenario): boolean {
 async function run(scenario: Scenario): Promise<ScenarioResult> {
   const folder = join(FOLDER, scenario.id);
   rmSync(folder, { recursive: true, force: true });
-  const limitMs = scenario.kind === 'waiting' ? LIMIT_MS : (scenario.limitMs ?? LIMIT_MS);
   const startMs = performance.now();
   let result: ScenarioResult | undefined;
-  await group.run(MAIN, [scenario.id, folder], limitMs, (message) => {
+  await group.run(MAIN, [scenario.id, folder], LIMIT_MS, (message) => {
     result = message;
   });
   const tookMs = Math.round(performance.now() - startMs);
@@ -45,21 +44,18 @@ function show({ id, title }: Scenario, result: ScenarioResult): void {
   }
   say(`${id}: ${title}\n  held  ${took}\n  ${result.figure}`);
   const { control } = result;
-  say(`  control: ${control.violations} violations without ${control.without}\n    ${control.first}`);
+  if (control) say(`  control: ${control.violations} violations without ${control.without}\n    ${control.first}`);
 }
 
 const chosen = SCENARIOS.filter(isChosen);
-const runnable = chosen.filter(({ kind }) => kind !== 'waiting');
 if (chosen.length === 0) say(`unknown scenario: ${selection}; choose from ${SCENARIOS.map(({ id }) => id).join(', ')}`);
 let broken = 0;
 let notRun = 0;
-for (const scenario of runnable) {
+for (const scenario of chosen) {
   const result = await run(scenario);
   show(scenario, result);
   if (result.kind === 'broken') broken += 1;
   if (result.kind === 'not_run') notRun += 1;
 }
-for (const scenario of chosen)
-  if (scenario.kind === 'waiting') say(`${scenario.id}: ${scenario.title}: ${scenario.why}`);
-say(`${runnable.length - broken - notRun} of ${runnable.length} scenarios held, ${notRun} could not be run here`);
+say(`${chosen.length - broken - notRun} of ${chosen.length} scenarios held, ${notRun} could not be run here`);
 process.exitCode = broken === 0 && chosen.length > 0 ? 0 : 1;

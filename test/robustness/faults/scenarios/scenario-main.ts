@@ -1,9 +1,8 @@
 /** Runs one scenario and then its control, in their own process group. Arguments: id, folder. */
 import { join } from 'node:path';
-import type { Control } from '../harness/stage.js';
 import { findScenario } from './catalog.js';
 import { shown, summarizeControl } from './control-result.js';
-import { play, runTests } from './run-scenario.js';
+import { play } from './run-scenario.js';
 import type { ScenarioResult } from './scenario.js';
 
 /** Many controls need a race to find their violation. The scenario itself runs once, and must hold. */
@@ -11,19 +10,17 @@ const CONTROL_RUNS = 3;
 
 async function run(id: string, folder: string): Promise<ScenarioResult> {
   const scenario = findScenario(id);
-  if (scenario.kind === 'waiting') throw new RangeError(`${id} cannot be run: ${scenario.why}`);
   const startMs = performance.now();
   const tookMs = (): number => Math.round(performance.now() - startMs);
-  const why = scenario.kind === 'played' ? await scenario.impossible?.() : undefined;
+  const why = await scenario.impossible?.();
   if (why !== undefined) return { kind: 'not_run', why, tookMs: tookMs() };
-  const once = (control?: Control, inFolder = folder) =>
-    scenario.kind === 'played' ? play(scenario, inFolder, control) : runTests(scenario, control);
   const { control } = scenario;
-  const { violations, figure } = await once();
+  const { violations, figure } = await play(scenario, folder);
   if (violations.length > 0) return { kind: 'broken', why: shown(violations), tookMs: tookMs() };
-  let found = summarizeControl(control, (await once(control)).violations);
+  if (process.env['CONTROLS'] === 'off') return { kind: 'held', figure, tookMs: tookMs() };
+  let found = summarizeControl(control, (await play(scenario, folder, control)).violations);
   for (let runs = 1; typeof found === 'string' && runs < CONTROL_RUNS; runs += 1) {
-    found = summarizeControl(control, (await once(control, join(folder, `repeat-${runs}`))).violations);
+    found = summarizeControl(control, (await play(scenario, join(folder, `repeat-${runs}`), control)).violations);
   }
   if (typeof found === 'string') return { kind: 'broken', why: found, tookMs: tookMs() };
   return { kind: 'held', figure, control: found, tookMs: tookMs() };

@@ -2,6 +2,7 @@ import type { Mutant } from '../mutant.js';
 import { ADMIN_MUTANTS } from './admin.js';
 import { CLIENT_MUTANTS } from './client.js';
 import { CORE_MUTANTS } from './core.js';
+import { DATABASE_FAULT_MUTANTS } from './database-faults.js';
 import { EMBEDDED_MUTANTS } from './embedded.js';
 import { GROUP_MUTANTS } from './group.js';
 import { HTTP_MUTANTS } from './http.js';
@@ -10,7 +11,6 @@ import { INTENTS_MUTANTS } from './intents.js';
 import { JOBS_MUTANTS } from './jobs.js';
 import { LOCK_HANDLES_MUTANTS } from './lock-handles.js';
 import { NODE_COPY_MUTANTS } from './node-copy.js';
-import { NODE_MODEL_MUTANTS } from './node-model.js';
 import { ONCE_MUTANTS } from './once.js';
 import { OVERLOAD_MUTANTS } from './overload.js';
 import { POSTGRES_MUTANTS } from './postgres.js';
@@ -31,8 +31,8 @@ export const MUTANTS: readonly Mutant[] = withSweepMutants([
   ...REDIS_SCRIPTS_MUTANTS,
   ...GROUP_MUTANTS,
   ...NODE_COPY_MUTANTS,
-  ...NODE_MODEL_MUTANTS,
   ...POSTGRES_MUTANTS,
+  ...DATABASE_FAULT_MUTANTS,
   ...ONCE_MUTANTS,
   ...INTENTS_MUTANTS,
   ...RPC_AND_CONFIG_MUTANTS,

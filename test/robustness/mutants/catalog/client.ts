@@ -14,7 +14,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'counts an extension from the heartbeat it is anchored at',
-    firstSeed: 59,
   },
   {
     id: 'client-goaway',
@@ -40,7 +39,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'counts from when the request was sent, however late the grant arrives',
-    firstSeed: 1,
   },
   {
     id: 'client-replaced-secrets',
@@ -65,7 +63,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is shortened by a wall clock that runs ahead, never lengthened by one that is set back',
-    firstSeed: 29,
   },
   {
     id: 'dead-on-arrival',
@@ -78,7 +75,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'releases a grant that arrives expired, and retries',
-    firstSeed: 29,
   },
   {
     id: 'ids-rise',
@@ -91,7 +87,6 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignores an anchor from an older stream',
-    firstSeed: 1,
   },
   {
     id: 'older-permit-holder',
@@ -110,6 +105,18 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     title: 'a watcher never sees an older holder after a newer one, even from a stale server',
     edits: [{ file: 'client/src/watching/name-watch-state.ts', original: 'if (!isNew) continue;', replacement: '' }],
     test: 'never returns to an older holder reported by another server (S2)',
+  },
+  {
+    id: 'client-connects-before-leaving',
+    title: 'a client opens the new connection before it closes the old one',
+    edits: [
+      {
+        file: 'client/src/session/link.ts',
+        original: '    this.ctx.alarms.clear(this.#retry);\n    this.#dial();\n  }',
+        replacement: "    this.drop('left at once');\n  }",
+      },
+    ],
+    test: 'H8: are recycled by --max-connection-age without affecting clients',
   },
   {
     id: 'client-interval-before-resumed',

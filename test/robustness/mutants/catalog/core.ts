@@ -1,4 +1,3 @@
-import { POSTGRES_SEEDS_FROM, SHARING_SEEDS_FROM } from '#support/seed-ranges.js';
 import { lines, type Mutant } from '../mutant.js';
 
 function takeover(id: string, title: string, original: string, replacement: string, test: string): Mutant {
@@ -45,7 +44,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is served as soon as the waiter ahead disconnects (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 19,
   },
   {
     id: 'mark-at-silence',
@@ -58,7 +56,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is served as soon as the waiter ahead falls silent (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 239,
   },
   {
     id: 'mark-dependents',
@@ -71,7 +68,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'lets a reader pass a multi-resource writer when another of its resources is taken (L1)',
-    firstSeed: SHARING_SEEDS_FROM + 179,
   },
   {
     id: 'nominees-behind-a-key',
@@ -144,7 +140,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'drain at all servers when a writer waits at one',
-    firstSeed: 1_032,
   },
   {
     id: 'service-order',
@@ -158,7 +153,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/order.test.ts'],
     test: 'serves waiters in order across servers once messages are prompt, on PostgreSQL (L2)',
-    firstSeed: 1,
   },
   {
     id: 'earlier-readers',
@@ -212,7 +206,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'measures an extension from its heartbeat, however late the store responds',
-    firstSeed: 31,
   },
   {
     id: 'anchor-sent',
@@ -237,7 +230,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'subtracts store latency from the validity',
-    firstSeed: 31,
   },
   {
     id: 'dead-session-waiter',
@@ -246,7 +238,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       { file: 'server/src/core/leases/lease-ends.ts', original: 'this.scheduler.cancelAll(all);', replacement: '' },
     ],
     test: 'keeps queue positions only for the grace period',
-    firstSeed: 70,
   },
   {
     id: 'deadline-in-both-layers',
@@ -274,7 +265,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not deliver a grant with too little validity left, and tries again',
-    firstSeed: 31,
   },
   {
     id: 'detached-waiters',
@@ -304,7 +294,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants a free resource with a validity anchored at a frame the client sent (S3)',
-    firstSeed: 1,
   },
   {
     id: 'held-set',
@@ -327,7 +316,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never extends a grant the client has not seen',
-    firstSeed: 48,
   },
   {
     id: 'no-freeing-at-detach',
@@ -346,7 +334,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'frees nothing when a stream ends, and lets the lease expire',
-    firstSeed: 1,
   },
   {
     id: 'no-freeing-at-grace',
@@ -359,7 +346,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'frees nothing when a stream ends, and lets the lease expire',
-    firstSeed: 158,
   },
   {
     id: 'no-freeing-at-lapse',
@@ -396,7 +382,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'releases a lease that was adopted elsewhere',
-    firstSeed: 1,
   },
   {
     id: 'several-granted-elsewhere',
@@ -415,7 +400,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'releases a lease granted elsewhere to a request still queued here',
-    firstSeed: 9,
   },
   {
     id: 'several-moved-holder',
@@ -428,7 +412,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'B4b: unblocks waiters at the previous server on release, before the old deadline (L1)',
-    firstSeed: 1,
   },
   {
     id: 'several-one-answer',
@@ -441,7 +424,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
-    firstSeed: POSTGRES_SEEDS_FROM + 31,
   },
   {
     id: 'several-outdated',
@@ -454,7 +436,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'keeps a lease granted elsewhere while still queued at the first server',
-    firstSeed: 139,
   },
   {
     id: 'several-one-keeper',
@@ -497,7 +478,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'fail the request that closes the cycle, naming every lease in it (L5)',
-    firstSeed: 18,
   },
   {
     id: 'deadlock-elsewhere',
@@ -510,7 +490,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'fail the newest request within a second, naming every lease and client (L5)',
-    firstSeed: 70,
   },
   {
     id: 'deadlock-held',
@@ -608,7 +587,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
-    firstSeed: 1,
   },
   {
     id: 'ids-unchecked',
@@ -661,7 +639,6 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in sessions',
-    firstSeed: 1,
   },
   {
     id: 'key-stays-released',

@@ -1,4 +1,3 @@
-import { DEFERRING_SEEDS_FROM, SHARING_SEEDS_FROM } from '#support/seed-ranges.js';
 import { type Edit, lines, type Mutant } from '../mutant.js';
 
 const DEFERRED_LOG = 'server/src/store/embedded/log/deferred-log.ts';
@@ -35,7 +34,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     ],
     tests: ['test/stores/contract/embedded.test.ts'],
     test: 'coexist with each other, but never with an exclusive claim (S1)',
-    firstSeed: SHARING_SEEDS_FROM,
   },
   {
     id: 'commit-before-answer',
@@ -53,7 +51,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'locks the resource immediately, but sends the grant only when it is durable',
-    firstSeed: 1,
   },
   {
     id: 'lapse-before-grant',
@@ -67,7 +64,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     ],
     test: 'blocks the resource for the longest TTL of any candidate, and no longer (L3)',
     hangs: true,
-    firstSeed: 27,
   },
   {
     id: 'token-floor',
@@ -80,7 +76,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants a higher token to a retrying candidate once all others have released (S2, S6)',
-    firstSeed: 56,
   },
   {
     id: 'directory-unlocked',
@@ -103,7 +98,7 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       original: 'paused ?? entryProblem(request)',
       replacement: 'entryProblem(request)',
     },
-    { test: 'ends all leases after a crash and pauses without the option (S1, S4)', firstSeed: DEFERRING_SEEDS_FROM },
+    { test: 'ends all leases after a crash and pauses without the option (S1, S4)' },
   ),
   deferring(
     'deferred-limits-first',
@@ -113,13 +108,13 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       original: 'while (this.#failure === undefined && !this.#isWithinLimits(0n)) await this.#flushLimits();',
       replacement: '',
     },
-    { test: 'flushes the limits before the first grant of each start (S1)', firstSeed: DEFERRING_SEEDS_FROM + 361 },
+    { test: 'flushes the limits before the first grant of each start (S1)' },
   ),
   deferring(
     'deferred-longer-ttl',
     'a longer TTL is flushed before it is granted',
     { file: DEFERRED_LOG, original: 'this.#longestTtlMs <= longestTtlMs && ', replacement: '' },
-    { test: 'flushes a longer TTL before it grants it (S1)', firstSeed: DEFERRING_SEEDS_FROM + 572 },
+    { test: 'flushes a longer TTL before it grants it (S1)' },
   ),
   deferring(
     'deferred-nominee-ttl',
@@ -135,20 +130,19 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     { file: DEFERRED_LOG, original: 'lastToken: limits.tokenCeiling,', replacement: 'lastToken: this.#lastToken,' },
     {
       test: 'continues above every token after a crash that sets the clock back (S2)',
-      firstSeed: DEFERRING_SEEDS_FROM,
     },
   ),
   deferring(
     'deferred-stale-leases',
     'no stored lease survives a crash',
     { file: DEFERRED_LOG, original: '{ ...this.#deletions,', replacement: '{ changes: [], sessions: [],' },
-    { test: 'ends all leases after a crash and pauses with the option (S1, S4)', firstSeed: DEFERRING_SEEDS_FROM },
+    { test: 'ends all leases after a crash and pauses with the option (S1, S4)' },
   ),
   deferring(
     'deferred-stop-in-pause',
     'a clean stop does not end a pause',
     { file: DEFERRED_LOG, original: 'if (this.#flushed === undefined) return;', replacement: '' },
-    { test: 'begins the pause again after a clean stop or a crash within it (S1)', firstSeed: DEFERRING_SEEDS_FROM },
+    { test: 'begins the pause again after a clean stop or a crash within it (S1)' },
   ),
   deferring(
     'deferred-format',

@@ -1,4 +1,3 @@
-import { SENTINEL_SEEDS_FROM } from '#support/seed-ranges.js';
 import type { Mutant } from '../mutant.js';
 
 const COORDINATOR = 'server/src/store/redlock/coordinator';
@@ -18,7 +17,6 @@ const FAILOVER_TESTS = ['test/unit/server/store/redlock/coordinator/group/failov
 export const GROUP_MUTANTS: readonly Mutant[] = [
   {
     id: 'group-majority',
-    firstSeed: SENTINEL_SEEDS_FROM + 22,
     title: 'a majority of the Sentinels confirms the primary',
     edits: [{ file: WATCH, original: '2 * ids.size > opinions.length', replacement: 'ids.size > 0' }],
     test: 'needs a majority of the listed Sentinels for one address and epoch',
@@ -52,7 +50,6 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'a confirmation ends',
     edits: [{ file: WATCH, original: 'opinionOf(replies, askedMs +', replacement: 'opinionOf(replies, 1e9 +' }],
     test: 'stop using a primary T after the last confirmation, and say what the Sentinels do',
-    firstSeed: SENTINEL_SEEDS_FROM + 22,
   },
   {
     id: 'group-confirmation-begins',
@@ -96,7 +93,6 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'group-forgotten',
-    firstSeed: SENTINEL_SEEDS_FROM + 17,
     title: 'a tag ends if its confirmations have a break',
     edits: [{ file: NODE, original: 'link.isTagChecked ? undefined : withinMs', replacement: 'undefined' }],
     test: 'pause on an old primary that is named in its old term again, and then all grant',
@@ -158,8 +154,15 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     test: 'grant under another key template only after the leases that were extended during the pause',
   },
   {
+    id: 'group-pause',
+    title: 'grants pause after a failover',
+    edits: [
+      { file: `${COORDINATOR}/settings.ts`, original: 'return overlapMs(settings) + ', replacement: 'return 1 || ' },
+    ],
+    tests: ['test/simulation/sentinel.test.ts'],
+  },
+  {
     id: 'group-longer-pause',
-    firstSeed: SENTINEL_SEEDS_FROM + 11,
     title: 'the pause outlasts the confirmations of the old primary',
     edits: [{ file: `${COORDINATOR}/settings.ts`, original: 'return overlapMs(settings) + ', replacement: 'return ' }],
     test: 'pause for T longer than the greatest TTL, and call that a failover',
@@ -169,7 +172,6 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     title: 'no lease is extended while the old primary may be in use',
     edits: [{ file: SYNC, original: 'sinceMs + overlapMs(settings) +', replacement: 'sinceMs +' }],
     test: KEEPS,
-    firstSeed: SENTINEL_SEEDS_FROM + 25,
   },
   {
     id: 'group-survivors-clock',

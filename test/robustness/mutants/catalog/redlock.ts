@@ -13,7 +13,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is deleted from a node that accepts after the decision',
-    firstSeed: 1,
   },
   {
     id: 'spare-earlier',
@@ -50,7 +49,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is deleted from a node whose accept never arrives',
-    firstSeed: 19,
   },
   {
     id: 'abort-every-name',
@@ -63,7 +61,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'leaves no key behind if one is held, even on a node that did not answer (S1)',
-    firstSeed: 8,
   },
   {
     id: 'adopt-until-confirmed',
@@ -112,7 +109,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing, because validity counts from the call (A3, S3)',
-    firstSeed: 185,
   },
   {
     id: 'deadline-hand-off',
@@ -161,7 +157,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignores a ballot that no clock explains (E6)',
-    firstSeed: 34,
   },
   {
     id: 'hand-off-old',
@@ -174,7 +169,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'frees the old value where it could not be swapped',
-    firstSeed: 46,
   },
   {
     id: 'lost-by-majority',
@@ -187,7 +181,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'does not report a lease as lost while unresponsive nodes may have it',
-    firstSeed: 93,
   },
   {
     id: 'majority-even',
@@ -200,7 +193,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is more than half',
-    firstSeed: 12,
   },
   {
     id: 'majority',
@@ -213,7 +205,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'needs a quorum of accepts: three of five, not two',
-    firstSeed: 1,
   },
   {
     id: 'older-secret-counted',
@@ -226,7 +217,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'deletes an older secret’s minority values, and does not count them',
-    firstSeed: 1,
   },
   {
     id: 'older-secret-in-part',
@@ -256,7 +246,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'suspects the server, not the nodes, when all nodes shift equally',
-    firstSeed: 13,
   },
   {
     id: 'quarantine-length',
@@ -269,7 +258,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'outlasts every accepted lease, including those of a departed server',
-    firstSeed: 155,
   },
   {
     id: 'quarantine-wait',
@@ -282,7 +270,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is quarantined after a wipe or restart, even with its data',
-    firstSeed: 1,
   },
   {
     id: 'quarantine-window',
@@ -295,7 +282,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'outlasts twice the window, however short the leases',
-    firstSeed: 45,
   },
   {
     id: 'release-unannounced',
@@ -308,7 +294,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reaches every node, including temporarily unavailable ones',
-    firstSeed: 68,
   },
   {
     id: 'repair-after-quorum',
@@ -322,7 +307,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'repairs nothing without a quorum, however many nodes lack the lease',
-    firstSeed: 37,
   },
   {
     id: 'repair-what-is-left',
@@ -335,7 +319,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never repairs beyond the lease’s expiry when a vote arrives late',
-    firstSeed: 215,
   },
   {
     id: 'store-outlasts',
@@ -348,7 +331,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'reports held while a quorum has another value, with a retry delay',
-    firstSeed: 38,
   },
   {
     id: 'suspect-vote',
@@ -361,7 +343,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'ignores and deletes the accept of a node that may not vote',
-    firstSeed: 60,
   },
   {
     id: 'token-twice',
@@ -377,7 +358,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'never repeat, whatever the request rate or time estimate',
-    firstSeed: 1,
   },
   {
     id: 'unknown-not-renewed',
@@ -390,7 +370,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'is renewed by a quorum, lost when no quorum can have it, and unknown otherwise',
-    firstSeed: 1,
   },
   {
     id: 'validity-after-quorum',
@@ -414,7 +393,6 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
       },
     ],
     test: 'grants nothing, because validity counts from the call (A3, S3)',
-    firstSeed: 29,
   },
   {
     id: 'vacancy-held',

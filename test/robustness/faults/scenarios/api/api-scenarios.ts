@@ -3,7 +3,7 @@ import { guard } from '../../harness/disabled-safeguards.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import type { ProcessScenario, Scenario } from '../scenario.js';
+import type { Scenario } from '../scenario.js';
 import { LASTING_TTL_MS, R } from '../steps.js';
 import { CROWD_SCENARIOS } from './crowd-scenarios.js';
 import { WAITER_SCENARIOS } from './waiter-scenarios.js';
@@ -36,10 +36,9 @@ async function expectWireRefusals(stage: Stage, address: string): Promise<void> 
   }
 }
 
-const J1: ProcessScenario = {
+const J1: Scenario = {
   id: 'J1',
   title: `TTLs of ${BAD_TTLS_MS.join(', ')} ms, through the client and in raw frames`,
-  kind: 'played',
   control: {
     without: 'TTL validation in the client and the server',
     edits: [
@@ -75,10 +74,9 @@ const J1: ProcessScenario = {
   },
 };
 
-const J18: ProcessScenario = {
+const J18: Scenario = {
   id: 'J18',
   title: 'an extension after the release',
-  kind: 'played',
   control: {
     without: 'the rejection of released leases by the client, the server and the quorum',
     edits: [

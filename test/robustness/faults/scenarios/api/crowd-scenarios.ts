@@ -5,7 +5,7 @@ import { acquire, type FrameKind, WireClient, type WireStream } from '#support/w
 import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { type Inspection, Inspector } from '../../soak/inspection.js';
-import { type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { type Scenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
 
 const WAITERS = 100_000;
@@ -220,10 +220,9 @@ async function manyNames(scene: Scene): Promise<string> {
   );
 }
 
-const J15: ProcessScenario = {
+const J15: Scenario = {
   id: 'J15',
   title: `${WAITERS} waiters on one lock, ${NAMES} names, and a flood of ${FLOOD} names`,
-  kind: 'played',
   control: {
     without: 'the per-session request limit',
     edits: [

@@ -4,7 +4,7 @@ import { CrowdProcess } from '../../harness/crowd-process.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { type ProcessScenario, seconds } from '../scenario.js';
+import { type Scenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
 
 const QUEUE = 1_000;
@@ -16,10 +16,9 @@ const AT_A_TIME = 125;
 const LEAVING = 0.43;
 const WAIT_MS = 120_000;
 
-const J12: ProcessScenario = {
+const J12: Scenario = {
   id: 'J12',
   title: `${QUEUE} waiters in ${LINES} processes on one resource, with random cancellations`,
-  kind: 'played',
   control: {
     without: 'FIFO order (the queue is a stack)',
     edits: [
@@ -41,7 +40,7 @@ const J12: ProcessScenario = {
   },
 };
 
-async function queueServed(stage: Stage, crowds: readonly CrowdProcess[]): ReturnType<ProcessScenario['play']> {
+async function queueServed(stage: Stage, crowds: readonly CrowdProcess[]): ReturnType<Scenario['play']> {
   const deployment = await stage.deployment({ ...ONE_SERVER, clients: 1 });
   const { address } = deployment.server();
   const holder = deployment.client(1);
@@ -81,10 +80,9 @@ const NOTIFIED = 8;
 /** Upper bound on the traffic of a call for one waiter, including background calls. */
 const A_CALL_BYTES = 10_000;
 
-const J16: ProcessScenario = {
+const J16: Scenario = {
   id: 'J16',
   title: `a resource with ${CROWD} waiters is released`,
-  kind: 'played',
   control: {
     without: 'grant calls for the head of the queue only, and sparse position updates',
     edits: [
@@ -117,7 +115,7 @@ const J16: ProcessScenario = {
   },
 };
 
-async function releasedToCrowd(stage: Stage, crowd: CrowdProcess): ReturnType<ProcessScenario['play']> {
+async function releasedToCrowd(stage: Stage, crowd: CrowdProcess): ReturnType<Scenario['play']> {
   const deployment = await stage.deployment({ ...ONE_SERVER, nodes: 5, clients: 1 });
   const { address } = deployment.server();
   const holder = deployment.client(1);

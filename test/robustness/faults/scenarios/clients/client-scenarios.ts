@@ -13,7 +13,7 @@ import {
 } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, STALE_WRITE, type Stage } from '../../harness/stage.js';
 import { NO_FENCE, NO_OWN_CLOCK } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, mustNotWrite, R, SMALL, sleepUntil, startHolderAndWaiter } from '../steps.js';
 
 /** Resolves when the next holder has written. */
@@ -52,11 +52,10 @@ async function holderGone(stage: Stage, end: (deployment: ProxiedDeployment) => 
   return { freeMs };
 }
 
-function endOfHolder(id: string, title: string, end: (holder: Participant) => Promise<void>): ProcessScenario {
+function endOfHolder(id: string, title: string, end: (holder: Participant) => Promise<void>): Scenario {
   return {
     id,
     title,
-    kind: 'played',
     control: NO_FENCE,
     play: async (stage) => {
       const { freeMs } = await holderGone(stage, (deployment) => end(deployment.client(1)));
@@ -68,10 +67,9 @@ function endOfHolder(id: string, title: string, end: (holder: Participant) => Pr
 
 const A1 = endOfHolder('A1', 'the holder is killed, with a write on its way', (holder) => holder.kill());
 
-const A2: ProcessScenario = {
+const A2: Scenario = {
   id: 'A2',
   title: 'the holder is paused beyond its lease, then resumes and writes',
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const { deployment, holder, waiter, granted } = await startHolderAndWaiter(stage);
@@ -91,10 +89,9 @@ const A2: ProcessScenario = {
   },
 };
 
-const A5: ProcessScenario = {
+const A5: Scenario = {
   id: 'A5',
   title: 'the event loop blocks for 1.5 TTL, then the holder writes without yielding',
-  kind: 'played',
   control: { without: 'assertHeld (only the signal is checked)', edits: [], breaks: STALE_WRITE, unfenced: true },
   play: async (stage) => {
     const { deployment, holder, waiter, granted } = await startHolderAndWaiter(stage, SMALL, MAX_TTL_MS);
@@ -107,10 +104,9 @@ const A5: ProcessScenario = {
   },
 };
 
-const A3: ProcessScenario = {
+const A3: Scenario = {
   id: 'A3',
   title: 'a grant arrives while its client is paused, and is read after expiry',
-  kind: 'played',
   control: {
     without: 'measuring validity from when the anchor was sent',
     edits: guard('client-grant-anchor'),
@@ -143,10 +139,9 @@ const A3: ProcessScenario = {
   },
 };
 
-const A4: ProcessScenario = {
+const A4: Scenario = {
   id: 'A4',
   title: 'the holder is paused for 0.9 and 1.1 TTL between its grant and its first write',
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
@@ -176,10 +171,9 @@ const A4: ProcessScenario = {
 
 const A8 = endOfHolder('A8', 'the holder exits in the middle of its work, without a word', (holder) => holder.leave());
 
-const A10: ProcessScenario = {
+const A10: Scenario = {
   id: 'A10',
   title: 'a release arrives after the next grant, after expiry, or twice',
-  kind: 'played',
   control: {
     without: 'the owner check of a release, on the nodes',
     edits: guard('release-owner-script'),

@@ -1,6 +1,6 @@
 import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
 import { NO_OWN_CLOCK } from '../controls.js';
-import { measured, type ProcessScenario } from '../scenario.js';
+import { measured, type Scenario } from '../scenario.js';
 import { MIN_LEASES_PER_CLIENT, R, SMALL, stopWorkloads } from '../steps.js';
 
 /** Forces stop-the-world collections, as on a saturated machine, so that one outlasts a short lease. */
@@ -11,10 +11,9 @@ const SHORT_TTL_MS = 200;
 /** Long enough that most collections happen while a lease is held. */
 const HOLD_MS = 60;
 
-export const A6: ProcessScenario = {
+export const A6: Scenario = {
   id: 'A6',
   title: `clients churn ${LIVE_MB} MB of heap each while holding ${SHORT_TTL_MS} ms leases`,
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, clientLaunch: { nodeArgs: HEAP } });

@@ -2,13 +2,12 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { ONE_SERVER } from '../../harness/plan.js';
 import { freeAgainMs, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
-import { type ProcessScenario, seconds } from '../scenario.js';
+import { type Scenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
 
-const A7: ProcessScenario = {
+const A7: Scenario = {
   id: 'A7',
   title: 'a critical section throws or never ends, and a disposal cannot reach the server',
-  kind: 'played',
   control: {
     without: 'the timeout of a release, and the limit on waiting for it in an outage',
     edits: [
@@ -62,10 +61,9 @@ const LAG_MS = 100;
 const LAG_MEMORY_MS = 20_000 + SLACK_MS;
 const OTHERS = 'waited for by the one who is killed';
 
-const A11: ProcessScenario = {
+const A11: Scenario = {
   id: 'A11',
   title: `a client with ${HOARD} leases, which waits for one more, is killed`,
-  kind: 'played',
   control: {
     without: 'removing disconnected waiters from the queues',
     edits: guard('dead-session-waiter'),

@@ -3,17 +3,16 @@ import { guard } from '../../harness/disabled-safeguards.js';
 import { MAX_TTL_MS, type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_FENCE } from '../controls.js';
-import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { clocks, heldByThree, LONG_TTL_MS, R, SMALL, sleepUntil, startHolderAndWaiter } from '../steps.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const MINUTE_MS = 60_000;
 
-const A12: ProcessScenario = {
+const A12: Scenario = {
   id: 'A12',
   title: 'the wall clock of a client is set back by an hour and by a day, and it is cut off; then it is set forward',
-  kind: 'played',
   control: {
     without: 'the monotonic clock',
     edits: [
@@ -43,10 +42,9 @@ const A12: ProcessScenario = {
   },
 };
 
-const E1: ProcessScenario = {
+const E1: Scenario = {
   id: 'E1',
   title: 'one of the three nodes of a lease jumps 60 s ahead; another server reaches all nodes',
-  kind: 'played',
   control: {
     without: 'node clock monitoring and the token window',
     edits: [...guard('clock-moved'), ...guard('window-script')],
@@ -64,10 +62,9 @@ const E1: ProcessScenario = {
   },
 };
 
-const C23: ProcessScenario = {
+const C23: Scenario = {
   id: 'C23',
   title: 'a node clock is 601 s ahead for 0.3 s',
-  kind: 'played',
   control: {
     without: 'node clock monitoring and the quarantine',
     edits: [...guard('clock-moved'), ...guard('quarantine-wait')],
@@ -93,10 +90,9 @@ async function contended(deployment: ProxiedDeployment) {
   return { holder, other, first };
 }
 
-const E2: ProcessScenario = {
+const E2: Scenario = {
   id: 'E2',
   title: 'three node clocks jump 60 s ahead: holders may overlap, as documented, but tokens stay ordered',
-  kind: 'played',
   control: NO_FENCE,
   play: async (stage) => {
     const clock = clocks(stage, 1, 2, 3);
@@ -116,10 +112,9 @@ const E2: ProcessScenario = {
   },
 };
 
-const E5: ProcessScenario = {
+const E5: Scenario = {
   id: 'E5',
   title: 'the wall clock of a server is set forward and back by a day, under a lease',
-  kind: 'played',
   control: {
     without: 'the monotonic clock of a server',
     edits: [
@@ -157,10 +152,9 @@ const E5: ProcessScenario = {
   },
 };
 
-const E6: ProcessScenario = {
+const E6: Scenario = {
   id: 'E6',
   title: 'a server starts with its wall clock an hour ahead',
-  kind: 'played',
   control: {
     without: 'token proposals based on node clocks, and the token window',
     edits: [

@@ -12,7 +12,7 @@ import {
 } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_SAFETY_MARGIN } from '../controls.js';
-import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { clocks, LONG_TTL_MS, R, SMALL } from '../steps.js';
 
 const HOUR_MS = 3_600_000;
@@ -26,10 +26,9 @@ function nextLine(server: ServerProcess, what: string, fits: (line: LogLine) => 
   return eventually(PATIENCE_MS, what, () => server.logs.slice(before).find(fits));
 }
 
-const E4: ProcessScenario = {
+const E4: Scenario = {
   id: 'E4',
   title: 'three node clocks run 0.5% fast and two 0.5% slow; the holder is cut off (at 5% holders may overlap)',
-  kind: 'played',
   control: {
     without: "the drift bound (clocks drift 5%), clock monitoring and the client's safety margin",
     edits: [
@@ -110,10 +109,9 @@ async function asked(deployment: ProxiedDeployment, withinMs: number): Promise<b
   });
 }
 
-const E7: ProcessScenario = {
+const E7: Scenario = {
   id: 'E7',
   title: 'a node accepted a token while an hour ahead: it refuses tokens for an hour, or until it is reset',
-  kind: 'played',
   control: {
     without: 'the highest time a node has seen',
     edits: guard('node-time-script'),
@@ -150,10 +148,9 @@ const E7: ProcessScenario = {
   },
 };
 
-const E8: ProcessScenario = {
+const E8: Scenario = {
   id: 'E8',
   title: 'the only node in two quorums is wiped, and clocks of the second go back by the limit, q − 2w',
-  kind: 'played',
   control: {
     without: 'the bound on backward clock steps (they exceed q)',
     edits: [],

@@ -1,7 +1,7 @@
 import { connect, type Socket } from 'node:net';
 import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
-import type { ProcessScenario } from '../scenario.js';
+import type { Scenario } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';
 
 const CAP = 2_000;
@@ -80,10 +80,9 @@ async function dialled({ id, stage, deployment, watch }: Misused): Promise<strin
   }
 }
 
-const H13: ProcessScenario = {
+const H13: Scenario = {
   id: 'H13',
   title: `${CONNECTIONS} connections, ${AT_ONCE} at a time, to a server limited to ${CAP}`,
-  kind: 'played',
   control: NO_CAP,
   play: misuse('H13', {
     // These connections ignore pings, so keepalive would close them and free capacity.

@@ -9,7 +9,7 @@ import {
   STEP_TIMEOUT_MS,
 } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { SMALL } from '../steps.js';
 import { servedWhile } from './served-while.js';
 
@@ -97,10 +97,9 @@ async function flood(stream: WireStream): Promise<void> {
   await answered(stream, 1 + FLOOD_MESSAGES * FLOOD_HEARTBEATS);
 }
 
-const H12: ProcessScenario = {
+const H12: Scenario = {
   id: 'H12',
   title: 'streams with no heartbeats, 1,000 per second, and as many as the server answers',
-  kind: 'played',
   control: {
     without: 'skipping silent waiters',
     edits: guard('detached-waiters'),

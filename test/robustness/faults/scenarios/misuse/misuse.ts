@@ -6,7 +6,7 @@ import { ONE_SERVER } from '../../harness/plan.js';
 import { ProcessMonitor } from '../../harness/process-monitor.js';
 import { type ProxiedDeployment, SLACK_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { R } from '../steps.js';
 import { servedWhile } from './served-while.js';
 
@@ -49,7 +49,7 @@ export interface Misused {
  * Misuses a server while a normal client holds one lease and acquires others. Checks from outside that the server and
  * the lease survive, all clients are served, and resources are freed afterwards.
  */
-export function misuse(id: string, how: Misuse): ProcessScenario['play'] {
+export function misuse(id: string, how: Misuse): Scenario['play'] {
   return async (stage) => {
     const { serverArgs = [] } = how;
     const deployment = await stage.deployment({ ...ONE_SERVER, clients: 1, maxTtlMs: HELD_TTL_MS, serverArgs });
@@ -67,7 +67,7 @@ export function misuse(id: string, how: Misuse): ProcessScenario['play'] {
   };
 }
 
-async function runMisuse(how: Misuse, misused: Misused): ReturnType<ProcessScenario['play']> {
+async function runMisuse(how: Misuse, misused: Misused): ReturnType<Scenario['play']> {
   const { maxGrowthMb, goneWithinMs = SLACK_MS } = how;
   const { id, stage, deployment, wire, watch } = misused;
   const { address } = deployment.server();

@@ -1,7 +1,7 @@
 import type { WireStream } from '#support/wire/wire-client.js';
 import { SLACK_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
-import { type ProcessScenario, seconds } from '../scenario.js';
+import { type Scenario, seconds } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';
 
 const FLOODS = 2;
@@ -65,10 +65,9 @@ function hasEnded({ end }: WireStream): boolean {
   return end?.code === 'RESOURCE_EXHAUSTED' && end.infos[0]?.reason === 'SLOW_READER';
 }
 
-const H1: ProcessScenario = {
+const H1: Scenario = {
   id: 'H1',
   title: `a client that stops reading: ${FLOODS} streams with ${FRAMES * MESSAGES} answers each, one with little unread`,
-  kind: 'played',
   control: NO_BOUNDS,
   play: misuse('H1', {
     serverArgs: ['--slow-reader', `${SLOW_READER_MS}ms`],

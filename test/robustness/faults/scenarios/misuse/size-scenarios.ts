@@ -3,7 +3,7 @@ import { status } from '@grpc/grpc-js';
 import { PATIENCE_MS, within } from '#support/deadline.js';
 import { endOf, framed, RawConnection } from '../../harness/raw-calls.js';
 import type { Control } from '../../harness/stage.js';
-import type { ProcessScenario } from '../scenario.js';
+import type { Scenario } from '../scenario.js';
 import { FOUND_OUT_BY_PING, type Misused, misuse } from './misuse.js';
 
 const MEGABYTE = 2 ** 20;
@@ -70,10 +70,9 @@ async function tooLong(misused: Misused): Promise<string> {
   }
 }
 
-const H5: ProcessScenario = {
+const H5: Scenario = {
   id: 'H5',
   title: `headers of 1 MB; ${LONG_MESSAGES} messages of ${LONG_MB} MB, and ${BOMBS} small ones that unpack to ${BOMB_MB} MB each, at once`,
-  kind: 'played',
   control: NO_LIMIT,
   play: misuse('H5', { ...FOUND_OUT_BY_PING, maxGrowthMb: MAX_GROWTH_MB, play: tooLong }),
 };

@@ -1,6 +1,6 @@
 import type { Control } from '../../harness/stage.js';
 import { cancelStreams } from '../../harness/unauthenticated-client.js';
-import { type ProcessScenario, seconds } from '../scenario.js';
+import { type Scenario, seconds } from '../scenario.js';
 import { type Misused, misuse } from './misuse.js';
 
 const STREAMS = 20_000;
@@ -36,10 +36,9 @@ async function runStreamStorm({ id, stage, deployment }: Misused): Promise<strin
   return `${count} messages reached the server in ${seconds(tookMs)}`;
 }
 
-const H2: ProcessScenario = {
+const H2: Scenario = {
   id: 'H2',
   title: `${OPENED} streams opened and cancelled at once`,
-  kind: 'played',
   control: NO_END,
   play: misuse('H2', { maxGrowthMb: MAX_GROWTH_MB, play: runStreamStorm }),
 };

@@ -3,7 +3,7 @@ import { nowUs } from '#support/history/events.js';
 import { NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Control } from '../../harness/stage.js';
 import { NO_DELETION } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const MAJORITY = [1, 2, 3];
@@ -39,10 +39,9 @@ const NOTHING_NOTICED: Control = {
   breaks: /^(I7|I11): half-open connections/,
 };
 
-export const D8: ProcessScenario = {
+export const D8: Scenario = {
   id: 'D8',
   title: 'open connections of a holder, a paused client and three nodes drop all traffic',
-  kind: 'played',
   control: NOTHING_NOTICED,
   play: async (stage) => {
     const deployment = await stage.deployment({
@@ -100,10 +99,9 @@ export const D8: ProcessScenario = {
 /** Cut points in a script reply: before it, after one byte, within its first line and after that line. */
 const CUT_AFTER = [0, 1, 3, 60];
 
-export const D9: ProcessScenario = {
+export const D9: Scenario = {
   id: 'D9',
   title: `connections to three nodes reset after ${CUT_AFTER.join(', ')} reply bytes; then two reset repeatedly`,
-  kind: 'played',
   control: NO_DELETION,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, maxTtlMs: LASTING_TTL_MS });

@@ -4,7 +4,7 @@ import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
 import { NO_SAFETY_MARGIN } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { MIN_LEASES_PER_CLIENT, R, SMALL, sleepUntil, stopWorkloads } from '../steps.js';
 
 /** Long enough that the node deadline is close to its maximum. */
@@ -68,10 +68,9 @@ async function lateAnswers(stage: Stage, deployment: ProxiedDeployment): Promise
   return lostMs;
 }
 
-export const D7: ProcessScenario = {
+export const D7: Scenario = {
   id: 'D7',
   title: 'messages on every link are delayed by up to two TTLs and reordered',
-  kind: 'played',
   control: {
     without: "measuring validity from the node call in store and server, and the client's safety margin",
     edits: [...guard('deadline-in-both-layers'), ...NO_SAFETY_MARGIN],

@@ -3,17 +3,16 @@ import { nowUs } from '#support/history/events.js';
 import type { Direction } from '#support/tcp-proxy.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const LONG_TTL_MS = 30_000;
 const DIRECTIONS: readonly Direction[] = ['up', 'down'];
 const MAJORITY = [1, 2, 3];
 
-export const D8B: ProcessScenario = {
+export const D8B: Scenario = {
   id: 'D8b',
   title: 'half-closed connections: to three nodes during an acquire, and to the holder',
-  kind: 'played',
   control: NO_DELETION,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, maxTtlMs: LONG_TTL_MS });
@@ -67,10 +66,9 @@ const SELDOM_TTL_MS = LONG_TTL_MS;
 const OFTEN_TTL_MS = 6_000;
 const PINGS = ['--keepalive-interval', '1s', '--keepalive-timeout', '1s'];
 
-export const D11: ProcessScenario = {
+export const D11: Scenario = {
   id: 'D11',
   title: `a proxy drops connections idle for ${FORGETS_MS / 1_000} s, then ${FORGETS_SOONER_MS / 1_000} s; 1 s pings`,
-  kind: 'played',
   control: {
     without: 'the server’s pings',
     edits: [
@@ -132,10 +130,9 @@ export const D11: ProcessScenario = {
 const FAILS_WITH = ['UnavailableError', 'WaitTimeoutError'];
 const BLIND = 'the second server sees no majority';
 
-export const D14: ProcessScenario = {
+export const D14: Scenario = {
   id: 'D14',
   title: 'clients connect to a server that reaches two of five nodes, then none; another reaches all',
-  kind: 'played',
   control: { ...NO_MAJORITY, breaks: /^I10 at .* when nothing could be certain/ },
   play: async (stage) => {
     const apart = (server: number): readonly number[] => (server === 2 ? MAJORITY : []);

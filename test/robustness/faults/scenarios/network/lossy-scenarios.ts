@@ -5,7 +5,7 @@ import type { Participant } from '../../harness/participant.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_OWN_CLOCK } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { R, SMALL, sleepUntil } from '../steps.js';
 
 const LOSSES = [5, 20, 50];
@@ -62,10 +62,9 @@ function addresses({ servers }: ProxiedDeployment): readonly string[] {
   return servers.map(({ address }) => address);
 }
 
-const D10: ProcessScenario = {
+const D10: Scenario = {
   id: 'D10',
   title: `${LOSSES.join(', ')} % of packets lost on every link of servers and clients; ${SLOW_BITS / 1_000} kbit/s for clients`,
-  kind: 'played',
   control: NO_OWN_CLOCK,
   impossible: () => NetworkNamespace.impossible(),
   play: async (stage) => {
@@ -82,7 +81,7 @@ const throughLoss = async (
   stage: Stage,
   servers: NetworkNamespace,
   clients: NetworkNamespace,
-): ReturnType<ProcessScenario['play']> => {
+): ReturnType<Scenario['play']> => {
   const { deployment, near } = await apart(stage, servers, clients);
   const [first, second] = [deployment.client(1), deployment.client(2)];
   const granted: number[] = [];

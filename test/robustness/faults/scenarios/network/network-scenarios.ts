@@ -3,7 +3,7 @@ import { guard } from '../../harness/disabled-safeguards.js';
 import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_DELETION, NO_MAJORITY, NO_OWN_CLOCK } from '../controls.js';
-import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { D13 } from '../servers/storm-scenarios.js';
 import { mustNotWrite, R, SMALL, sleepUntil, startHolderAndWaiter, underLoad } from '../steps.js';
 import { D8, D9 } from './broken-link-scenarios.js';
@@ -15,10 +15,9 @@ import { D1, D4 } from './partition-scenarios.js';
 const LONG_TTL_MS = 30_000;
 const DELAYED_TTL_MS = 5_000;
 
-const D2: ProcessScenario = {
+const D2: Scenario = {
   id: 'D2',
   title: 'two servers with different majorities, A, B, C and C, D, E, contend',
-  kind: 'played',
   control: NO_MAJORITY,
   play: async (stage) => {
     const apart = (server: number): readonly number[] => (server === 1 ? [4, 5] : [1, 2]);
@@ -29,10 +28,9 @@ const D2: ProcessScenario = {
   },
 };
 
-const D3: ProcessScenario = {
+const D3: Scenario = {
   id: 'D3',
   title: 'requests of a server arrive at three nodes, and the replies do not',
-  kind: 'played',
   control: NO_DELETION,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, clients: 1, maxTtlMs: LONG_TTL_MS });
@@ -51,10 +49,9 @@ const D3: ProcessScenario = {
   },
 };
 
-const D5: ProcessScenario = {
+const D5: Scenario = {
   id: 'D5',
   title: 'the holder is cut off from its servers, which reach their store',
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const { deployment, holder, waiter, granted } = await startHolderAndWaiter(stage);
@@ -70,10 +67,9 @@ const D5: ProcessScenario = {
   },
 };
 
-const D6: ProcessScenario = {
+const D6: Scenario = {
   id: 'D6',
   title: "the holder's messages are dropped while earlier extensions keep arriving",
-  kind: 'played',
   control: { without: 'the anchor of an extension', edits: guard('client-anchor'), breaks: OVERLAPPING_HOLDERS },
   play: async (stage) => {
     const { deployment, holder, waiter, granted } = await startHolderAndWaiter(

@@ -3,17 +3,16 @@ import type { Treatment } from '#support/tcp-proxy.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_MAJORITY } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { heldEverywhere, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const CUT = 'a server is cut off from three nodes';
 const FAILS_WITH = ['UnavailableError', 'WaitTimeoutError'];
 
-export const D1: ProcessScenario = {
+export const D1: Scenario = {
   id: 'D1',
   title:
     'a server is cut off from two nodes, then from three, under a lease that a client of the other server waits for',
-  kind: 'played',
   control: { ...NO_MAJORITY, breaks: /^I10 at .* when nothing could be certain/ },
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, clients: 3 });
@@ -65,10 +64,9 @@ async function waitForDelivery(deployment: ProxiedDeployment, nodes: readonly nu
   );
 }
 
-export const D4: ProcessScenario = {
+export const D4: Scenario = {
   id: 'D4',
   title: 'requests to three nodes arrive after the acquire was abandoned, before and after a disconnect',
-  kind: 'played',
   control: {
     without: 'the marker that rejects late requests of a failed acquire, and the token window',
     edits: [...guard('tombstone-script'), ...guard('window-script')],

@@ -10,7 +10,7 @@ import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { acquireEverywhere, heldByThree, LONG_TTL_MS, R, SMALL, votesWhenLeaseIsOver } from '../steps.js';
 
 /** Returns node 3's remaining quarantine as seen by a server, or NaN if there is none. */
@@ -19,10 +19,9 @@ async function leftS(deployment: ProxiedDeployment, server: number): Promise<num
   return Number(/^holdfast_node_quarantine_left_seconds\{node="redis-3"\} (\S+)$/m.exec(text)?.[1] ?? Number.NaN);
 }
 
-const C6: ProcessScenario = {
+const C6: Scenario = {
   id: 'C6',
   title: 'a node restarts empty as in C5, and the admin command does not shorten its quarantine',
-  kind: 'played',
   control: {
     without: 'the quarantine (the operator writes the membership record manually)',
     edits: [],
@@ -60,10 +59,9 @@ function snapshotDisk({ directory }: RedisServer): () => void {
   return () => truncateSync(file, size);
 }
 
-const C7: ProcessScenario = {
+const C7: Scenario = {
   id: 'C7',
   title: 'all nodes restart from disk, and one has undetectably lost its last writes',
-  kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS, redis: { directives: KEEPS_ALL } });
@@ -114,10 +112,9 @@ async function isWhole(deployment: ProxiedDeployment, value: string, token: stri
   return values.every((each) => each === value) && ballots.every((ballot) => BigInt(ballot ?? 0) >= BigInt(token));
 }
 
-const C10: ProcessScenario = {
+const C10: Scenario = {
   id: 'C10',
   title: 'a contended lock is deleted on two nodes, then with its ballot on two others',
-  kind: 'played',
   control: NO_REPAIR,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
@@ -156,10 +153,9 @@ const C10: ProcessScenario = {
 /** Maximum remaining quarantine at the second wipe. */
 const LEFT_S = 1.8;
 
-const C24: ProcessScenario = {
+const C24: Scenario = {
   id: 'C24',
   title: 'a node is wiped again near the end of a quarantine that two servers are timing',
-  kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
     const { deployment, faultAtUs, afterMs } = await heldByThree(stage, {}, async (before) => {

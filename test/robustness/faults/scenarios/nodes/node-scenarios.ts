@@ -2,7 +2,7 @@ import { nowUs } from '#support/history/events.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY, NO_QUARANTINE } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import {
   contendWithSplitVotes,
   granted,
@@ -15,10 +15,9 @@ import {
   underLoad,
 } from '../steps.js';
 
-const C1: ProcessScenario = {
+const C1: Scenario = {
   id: 'C1',
   title: 'one node killed, then a second one, while two servers contend',
-  kind: 'played',
   control: NO_MAJORITY,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
@@ -39,10 +38,9 @@ const C1: ProcessScenario = {
   },
 };
 
-const C2: ProcessScenario = {
+const C2: Scenario = {
   id: 'C2',
   title: 'three nodes of five killed; they come back empty',
-  kind: 'played',
   control: { ...NO_MAJORITY, breaks: /^I10 at .* when nothing could be certain/ },
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1 });
@@ -74,10 +72,9 @@ const REFUSED = 'refused';
 /** Resumed nodes process their backlog immediately. This is slack for machine load. */
 const CLEAN_WITHIN_MS = 3_000;
 
-const C3: ProcessScenario = {
+const C3: Scenario = {
   id: 'C3',
   title: 'two nodes are paused during a failed acquire and several leases, then process their backlog',
-  kind: 'played',
   control: {
     without: 'the deferred cleanup of failed acquires and released leases on stalled nodes',
     edits: [
@@ -126,10 +123,9 @@ const C3: ProcessScenario = {
   },
 };
 
-const C12: ProcessScenario = {
+const C12: Scenario = {
   id: 'C12',
   title: 'three nodes are given an eviction policy while they run',
-  kind: 'played',
   control: {
     without: 'the eviction policy check',
     edits: [
@@ -162,10 +158,9 @@ const C12: ProcessScenario = {
 
 const FLAP_MS = { run: 120_000, control: 60_000 } as const;
 
-const C20: ProcessScenario = {
+const C20: Scenario = {
   id: 'C20',
   title: 'five nodes each up for a second and down for a second, at random, for two minutes',
-  kind: 'played',
   control: NO_MAJORITY,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
@@ -200,10 +195,9 @@ const C20: ProcessScenario = {
 const KEYS = 250;
 const KEY_LOAD_US = 10_000;
 
-const C17: ProcessScenario = {
+const C17: Scenario = {
   id: 'C17',
   title: 'a node is loading its data for seconds',
-  kind: 'played',
   control: { ...NO_QUARANTINE, breaks: /^S1: it voted before its quarantine was over/ },
   play: async (stage) => {
     const slow = [

@@ -4,7 +4,7 @@ import type { Direction } from '#support/tcp-proxy.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { SMALL, underLoad } from '../steps.js';
 
 /**
@@ -88,10 +88,9 @@ async function votesLate(
   return tookMs;
 }
 
-const C4: ProcessScenario = {
+const C4: Scenario = {
   id: 'C4',
   title: 'nodes stall before voting or before replying, while two servers contend',
-  kind: 'played',
   control: {
     without: 'the vote deadline, the token window, and validity measured from the call at every layer',
     edits: [

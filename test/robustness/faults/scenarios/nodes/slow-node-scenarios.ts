@@ -8,7 +8,7 @@ import {
   STEP_TIMEOUT_MS,
 } from '../../harness/proxied-deployment.js';
 import type { Control, Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { heldEverywhere, LASTING_TTL_MS, R, SMALL } from '../steps.js';
 
 /** Within the node deadline, so that a server which waits for this node gets its reply. */
@@ -80,10 +80,9 @@ function sleeping(deployment: ProxiedDeployment, nodes: readonly number[]): Prom
   return Promise.all(nodes.map((node) => deployment.redis(node).client.call('DEBUG', 'SLEEP', String(SLEEP_S))));
 }
 
-export const C16: ProcessScenario = {
+export const C16: Scenario = {
   id: 'C16',
   title: `two nodes have ${FAR_MS} ms latency, then sleep, then one runs an endless script; then three sleep`,
-  kind: 'played',
   control: ALL_ANSWER,
   play: async (stage) => {
     const redis = { directives: [['enable-debug-command', 'yes']] };
@@ -149,10 +148,9 @@ const NO_NODE_DEADLINE: Control = {
   breaks: /^I5: answered only after/,
 };
 
-export const C19: ProcessScenario = {
+export const C19: Scenario = {
   id: 'C19',
   title: `CLIENT KILL on all nodes, ${KILLS} times; CLIENT PAUSE of two nodes, then of all; three with maxclients reached`,
-  kind: 'played',
   control: NO_NODE_DEADLINE,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, maxTtlMs: LASTING_TTL_MS });

@@ -9,7 +9,7 @@ import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_QUARANTINE } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import {
   granted,
   heldByThree,
@@ -32,10 +32,9 @@ async function expectRefusal(stage: Stage, deployment: ProxiedDeployment, words:
   );
 }
 
-const C11: ProcessScenario = {
+const C11: Scenario = {
   id: 'C11',
   title: 'all nodes reach maxmemory while one lease is extended and another released',
-  kind: 'played',
   control: {
     without: 'an extension that allocates no memory (the lease is rewritten instead)',
     edits: [
@@ -77,10 +76,9 @@ const C11: ProcessScenario = {
   },
 };
 
-const C13: ProcessScenario = {
+const C13: Scenario = {
   id: 'C13',
   title: 'three nodes refuse writes after a failed save, while a lease is held',
-  kind: 'played',
   control: {
     without: 'a majority that has confirmed an extension',
     edits: guard('unknown-not-renewed'),
@@ -119,12 +117,11 @@ const C13: ProcessScenario = {
 /** Start replication immediately instead of waiting for more replicas. */
 const COPIES_AT_ONCE = [['repl-diskless-sync-delay', '0']];
 
-const C14: ProcessScenario = {
+const C14: Scenario = {
   id: 'C14',
   title:
     'a node becomes a replica of an empty Redis, under a lease on it and two others, and then a primary again; ' +
     'another server reaches all nodes',
-  kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
     let outMs = 0;
@@ -183,10 +180,9 @@ const CAUSES = [
   'could not be connected to: certificate has expired',
 ];
 
-const C15: ProcessScenario = {
+const C15: Scenario = {
   id: 'C15',
   title: 'one node changes its password, one its ACL, and one certificate expires, while a lease is held',
-  kind: 'played',
   control: {
     without: "keeping a failed command's arguments out of its fault",
     edits: [
@@ -248,10 +244,9 @@ function isIn(cause: unknown, words: string): boolean {
   return typeof cause === 'string' && new RegExp(words).test(cause);
 }
 
-const C18: ProcessScenario = {
+const C18: Scenario = {
   id: 'C18',
   title: 'SCRIPT FLUSH on all nodes at once, under a lease',
-  kind: 'played',
   control: {
     without: 'the process identity check (missing scripts are treated as data loss)',
     edits: [

@@ -3,13 +3,12 @@ import { nowUs } from '#support/history/events.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { NO_QUARANTINE, NO_REPAIR } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { acquireEverywhere, heldByThree, isEverywhere, LONG_TTL_MS, R, SMALL } from '../steps.js';
 
-export const C5: ProcessScenario = {
+export const C5: Scenario = {
   id: 'C5',
   title: 'one of the three nodes of a lease restarts empty; another server reaches all nodes',
-  kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
     const { afterMs } = await heldByThree(stage, {}, (deployment) => deployment.redis(3).restart({ empty: true }));
@@ -17,10 +16,9 @@ export const C5: ProcessScenario = {
   },
 };
 
-export const C9: ProcessScenario = {
+export const C9: Scenario = {
   id: 'C9',
   title: 'FLUSHALL on one node, on two, then on three of five, under a lease that another server’s client waits for',
-  kind: 'played',
   control: NO_QUARANTINE,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
@@ -52,10 +50,9 @@ export const C9: ProcessScenario = {
   },
 };
 
-export const C22: ProcessScenario = {
+export const C22: Scenario = {
   id: 'C22',
   title: 'five empty restarts, one node after another with its quarantine between, under one lease',
-  kind: 'played',
   control: { ...NO_REPAIR, breaks: /^I11: the lease was lost at node/ },
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, servers: 1, clients: 1, maxTtlMs: LONG_TTL_MS });

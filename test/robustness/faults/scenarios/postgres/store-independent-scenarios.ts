@@ -2,7 +2,7 @@ import { sqlEdit } from '../../../mutants/mutant.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type Control, OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK_IN_SQL } from '../controls.js';
-import type { ProcessScenario, Scenario } from '../scenario.js';
+import type { Scenario } from '../scenario.js';
 
 /** The scenarios whose faults and checks do not depend on a quorum. */
 const STORE_INDEPENDENT: readonly string[] = [
@@ -31,10 +31,10 @@ const CONTROLS: Readonly<Record<string, Control>> = {
 };
 
 /** Returns a PostgreSQL variant of each store-independent scenario, with an id such as `A1-postgres`. */
-export function repeatOnPostgres(scenarios: readonly Scenario[]): readonly ProcessScenario[] {
+export function repeatOnPostgres(scenarios: readonly Scenario[]): readonly Scenario[] {
   return STORE_INDEPENDENT.map((id) => {
     const scenario = scenarios.find((each) => each.id === id);
-    if (scenario?.kind !== 'played') throw new RangeError(`${id} is not a scenario with its own processes`);
+    if (scenario === undefined) throw new RangeError(`unknown scenario: ${id}`);
     return { ...scenario, id: `${id}-postgres`, store: 'postgres', control: CONTROLS[id] ?? scenario.control };
   });
 }

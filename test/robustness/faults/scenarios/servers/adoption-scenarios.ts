@@ -1,7 +1,7 @@
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, SMALL } from '../steps.js';
 
 /** Nodes that receive the first server's requests late. */
@@ -137,10 +137,9 @@ async function raceAcquireWithRetry(stage: Stage, deployment: ProxiedDeployment)
   pass(deployment, 1, [1]);
 }
 
-const C26: ProcessScenario = {
+const C26: Scenario = {
   id: 'C26',
   title: 'two servers adopt one lease concurrently, or one late; a partial acquire races with its retry',
-  kind: 'played',
   control: {
     without: 'the owner check of an adoption, on the nodes',
     edits: [

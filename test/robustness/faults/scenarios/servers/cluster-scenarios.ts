@@ -13,7 +13,7 @@ import {
   WINDOW_MS,
 } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { clocks, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const SET_BACK_MS = 120_000;
@@ -67,10 +67,9 @@ async function untilForgotten(stage: Stage, deployment: ProxiedDeployment): Prom
   return notifiedMs;
 }
 
-const E3: ProcessScenario = {
+const E3: Scenario = {
   id: 'E3',
   title: 'three node clocks go back 120 s during a contended lease; an operator removes an overlong lock',
-  kind: 'played',
   control: {
     without: 'the refusal to forget a lock that may be in use',
     edits: [
@@ -144,11 +143,10 @@ function conflictingSettings(
 
 const SAYS_WHY = / the cluster has .*: (start this server with the same settings|add them), or run/;
 
-const B9: ProcessScenario = {
+const B9: Scenario = {
   id: 'B9',
   title:
     'servers with other nodes, another window, drift or key template join; then one with other addresses and limits',
-  kind: 'played',
   control: {
     without: 'the configuration mismatch check',
     edits: [

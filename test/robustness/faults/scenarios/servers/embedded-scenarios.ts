@@ -8,7 +8,7 @@ import { CrowdProcess } from '../../harness/crowd-process.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { R, sleepUntil, stopWorkloads } from '../steps.js';
 
 /** Longer than a loaded machine takes for a restart. */
@@ -82,10 +82,9 @@ async function killRepeatedly(stage: Stage, crowd: CrowdProcess) {
   return { gathered, longestMs, last };
 }
 
-const G1: ProcessScenario = {
+const G1: Scenario = {
   id: 'G1',
   title: `a server with the embedded store is killed ${KILLS} times under load, and then its disk refuses a write`,
-  kind: 'played',
   control: {
     without: 'the disk sync before a grant is acknowledged',
     edits: guard('commit-before-answer'),

@@ -2,7 +2,7 @@ import { CrowdProcess } from '../../harness/crowd-process.js';
 import { MemoryCgroup } from '../../harness/memory-cgroup.js';
 import { STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Control, Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { R, SMALL } from '../steps.js';
 
 const MEMORY_LIMIT_MB = 256;
@@ -27,10 +27,9 @@ const NO_LIMIT: Control = {
   breaks: /^L4: the server ended/,
 };
 
-export const B8: ProcessScenario = {
+export const B8: Scenario = {
   id: 'B8',
   title: `${FLOODERS * FLOOD_EACH} requests at once for one resource, at a server in ${MEMORY_LIMIT_MB} MB`,
-  kind: 'played',
   control: NO_LIMIT,
   play: async (stage) => {
     const cgroup = MemoryCgroup.make(MEMORY_LIMIT_MB * 2 ** 20);
@@ -49,7 +48,7 @@ const flood = async (
   stage: Stage,
   crowd: CrowdProcess,
   cgroup: MemoryCgroup | undefined,
-): ReturnType<ProcessScenario['play']> => {
+): ReturnType<Scenario['play']> => {
   const serverLaunch =
     cgroup === undefined ? { nodeArgs: [`--max-old-space-size=${HEAP_MB}`] } : { inside: cgroup.command };
   const deployment = await stage.deployment({

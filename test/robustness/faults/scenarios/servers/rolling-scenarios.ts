@@ -3,16 +3,15 @@ import { nowUs } from '#support/history/events.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { SLACK_MS, STEP_TIMEOUT_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, MIN_LEASES_PER_CLIENT, R, SMALL, stopWorkloads } from '../steps.js';
 
 /** How long a server waits for its clients to leave. */
 const DRAIN_MS = 3_000;
 
-const B5: ProcessScenario = {
+const B5: Scenario = {
   id: 'B5',
   title: 'a server with a holder and a waiter is drained; then the other, which has a paused client',
-  kind: 'played',
   control: {
     without: 'the drain notice to clients',
     edits: [
@@ -71,10 +70,9 @@ const B5: ProcessScenario = {
 const NAMES = ['a', 'b', 'c', 'd'];
 const HOLD_MS = 50;
 
-const B7: ProcessScenario = {
+const B7: Scenario = {
   id: 'B7',
   title: 'three servers are replaced one after another, under load',
-  kind: 'played',
   control: {
     without: 'the owner check of a release, by servers that free what is held when its stream ends',
     edits: [...guard('no-freeing-at-detach'), ...guard('release-owner-script')],

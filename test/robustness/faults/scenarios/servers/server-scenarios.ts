@@ -5,7 +5,7 @@ import { guard } from '../../harness/disabled-safeguards.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { type Control, OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK, NO_OWN_CLOCK, NO_QUARANTINE } from '../controls.js';
-import { measured, type ProcessScenario, type Scenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { isEverywhere, LONG_TTL_MS, mustNotWrite, R, SMALL, sleepUntil } from '../steps.js';
 import { CLUSTER_SCENARIOS } from './cluster-scenarios.js';
 import { B8 } from './flood-scenarios.js';
@@ -18,10 +18,9 @@ const FREES_AT_OWN_DEADLINE: Control = {
   breaks: OVERLAPPING_HOLDERS,
 };
 
-const B1: ProcessScenario = {
+const B1: Scenario = {
   id: 'B1',
   title: "the server with the holder's stream and the queue is killed",
-  kind: 'played',
   control: NO_HOLDER_CHECK,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: LONG_TTL_MS });
@@ -55,10 +54,9 @@ const B1: ProcessScenario = {
   },
 };
 
-const B2: ProcessScenario = {
+const B2: Scenario = {
   id: 'B2',
   title: "the holder's server is paused beyond the lease, then resumes",
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
@@ -78,10 +76,9 @@ const B2: ProcessScenario = {
   },
 };
 
-const B4B: ProcessScenario = {
+const B4B: Scenario = {
   id: 'B4b',
   title: 'the holder moves; its first server still has waiters when its own deadline for the lease passes',
-  kind: 'played',
   control: FREES_AT_OWN_DEADLINE,
   play: async (stage) => {
     const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS });
@@ -111,10 +108,9 @@ const B4B: ProcessScenario = {
   },
 };
 
-const B4: ProcessScenario = {
+const B4: Scenario = {
   id: 'B4',
   title: "the holder's server is paused for 0.5, 1 and 2 TTL while a client waits at the other",
-  kind: 'played',
   control: NO_OWN_CLOCK,
   play: async (stage) => {
     const deployment = await stage.deployment(SMALL);
@@ -142,10 +138,9 @@ const B4: ProcessScenario = {
   },
 };
 
-const B6: ProcessScenario = {
+const B6: Scenario = {
   id: 'B6',
   title: 'both servers are killed while they time the quarantine of a node, and started again',
-  kind: 'played',
   control: { ...NO_QUARANTINE, breaks: /^S1: it votes while the lease/ },
   play: async (stage) => {
     // A quarantine longer than a server takes to start.

@@ -6,7 +6,7 @@ import type { Edit } from '../../../mutants/mutant.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS, type Stage } from '../../harness/stage.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { LASTING_TTL_MS, SMALL, sleepUntil, underLoad } from '../steps.js';
 
 const STALLS = 20;
@@ -20,10 +20,9 @@ function since(server: ServerProcess, before: number): readonly LogLine[] {
   return server.logs.slice(before);
 }
 
-const C25: ProcessScenario = {
+const C25: Scenario = {
   id: 'C25',
   title: `a server stalls for 150 ms, ${STALLS} times, with node replies in its buffers`,
-  kind: 'played',
   control: {
     without: 'the allowance for replies that are read late',
     edits: [
@@ -114,10 +113,9 @@ async function overtaken(stage: Stage, deployment: ProxiedDeployment, name: stri
   await late.release(name);
 }
 
-const B3: ProcessScenario = {
+const B3: Scenario = {
   id: 'B3',
   title: 'the server stalls between the store’s grant and its response: for 0.5 TTL, and until another client holds',
-  kind: 'played',
   control: {
     without: "the server's remaining-validity check, and the client's measuring from its anchor",
     edits: [

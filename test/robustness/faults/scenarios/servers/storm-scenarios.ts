@@ -2,7 +2,7 @@ import { CrowdProcess } from '../../harness/crowd-process.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
 import { NO_HOLDER_CHECK } from '../controls.js';
-import { measured, type ProcessScenario, seconds } from '../scenario.js';
+import { measured, type Scenario, seconds } from '../scenario.js';
 import { R, SMALL } from '../steps.js';
 
 /** As many as two cores can run alongside the servers and nodes. */
@@ -28,10 +28,9 @@ function maxAttempts(withinMs: number): number {
   return attempts;
 }
 
-export const D13: ProcessScenario = {
+export const D13: Scenario = {
   id: 'D13',
   title: `the server of ${CLIENTS} clients is killed, each of which holds a lease, and comes back`,
-  kind: 'played',
   control: NO_HOLDER_CHECK,
   play: async (stage) => {
     const crowd = await CrowdProcess.start();
@@ -43,7 +42,7 @@ export const D13: ProcessScenario = {
   },
 };
 
-const storm = async (stage: Stage, crowd: CrowdProcess, clients: number): ReturnType<ProcessScenario['play']> => {
+const storm = async (stage: Stage, crowd: CrowdProcess, clients: number): ReturnType<Scenario['play']> => {
   const deployment = await stage.deployment({ ...SMALL, nodes: 3, maxTtlMs: LONG_TTL_MS });
   const [holder, rival] = [deployment.client(1), deployment.client(2)];
   const clientProxy = deployment.clientProxy();
