@@ -1,11 +1,13 @@
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
-import { chownSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { randomBytes } from 'node:crypto';
+import { chownSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { freePort } from '../free-port.js';
+import { ROOT } from '../project-root.js';
 import { postgresPrograms } from './provide-postgres.js';
 
 const run = promisify(execFile);
@@ -55,7 +57,7 @@ export class PostgresServer {
   /** Starts PostgreSQL, installing it if needed and possible. */
   static async start(options: PostgresOptions = {}): Promise<PostgresServer> {
     const server = await PostgresServer.#prepare(options);
-    await server.#program('initdb', '-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync');
+    await server.#createCluster();
     await server.start();
     return server;
   }
@@ -169,6 +171,25 @@ export class PostgresServer {
     const data = join(this.directory, 'data');
     spawnSync(join(postgresPrograms(), 'pg_ctl'), ['stop', '-W', '-m', 'immediate', '-D', data], this.#identity());
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  /** Copies the result of the checkout's first `initdb`, which is much cheaper than running it again. */
+  async #createCluster(): Promise<void> {
+    const data = join(this.directory, 'data');
+    const { ino, mtimeMs } = statSync(join(postgresPrograms(), 'postgres'));
+    const template = join(ROOT, `build/initdb/${process.getuid?.()}-${ino}-${mtimeMs}`);
+    if (existsSync(template)) {
+      await run('cp', ['-a', template, data]);
+      // Servers tell clusters apart by the system identifier at the start of this file. The reset corrects the checksum.
+      writeFileSync(join(data, 'global/pg_control'), randomBytes(6), { flag: 'r+' });
+      return this.#program('pg_resetwal', '--force');
+    }
+    await this.#program('initdb', '-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync');
+    const partial = `${template}.${this.port}`;
+    await mkdir(partial, { recursive: true });
+    await run('cp', ['-aT', data, partial]);
+    // Another process may have been faster.
+    await rename(partial, template).catch(() => rm(partial, { recursive: true }));
   }
 
   async #program(name: string, ...args: readonly string[]): Promise<void> {
