@@ -31,8 +31,8 @@ try {
         `three Sentinels watch them; fail over with: redis-cli -p ${first?.port} sentinel failover main\n`,
       );
     }
-    // A temporary server declares the cluster, so that the real one can grant immediately.
-    await (await deployment.addServer({ args: ['--listen', '127.0.0.1:0', '--metrics-listen', 'off'] })).stop();
+    // A temporary server declares the cluster, so that the real one can grant immediately. Its metrics show when.
+    await (await deployment.addServer({ args: ['--listen', '127.0.0.1:0', '--metrics-listen', '127.0.0.1:0'] })).stop();
   }
 } catch (error) {
   process.stderr.write(`${(error as Error).message}\n`);

@@ -2,8 +2,10 @@ import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
+import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { eventually, within } from '#support/deadline.js';
+import { Child } from '#support/child.js';
+import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
 
 const RUN_MS = 120_000;
@@ -95,4 +97,22 @@ describe('the demo', function () {
     expect(demo.pids).to.have.length(5);
     await allGone(demo.pids);
   });
+});
+
+describe('make run', () => {
+  for (const store of ['redlock', 'sentinel', 'postgres']) {
+    it(`grants a lock on ${store} without waiting for a quarantine`, async () => {
+      const program = ['--import', 'tsx', '--conditions', '@holdfast/source', 'demo/run-server.ts', store];
+      const server = new Child([process.execPath, ...program, '--listen', '127.0.0.1:0', '--metrics-listen', 'off']);
+      try {
+        await using client = await connect(
+          await server.until('its address', () => /ready at (\S+)\n/.exec(server.output)?.[1]),
+        );
+        await using lease = await client.acquire('first', { waitMs: 20_000 });
+        expect(lease.token > 0n).to.equal(true);
+      } finally {
+        await server.stop(PATIENCE_MS);
+      }
+    });
+  }
 });
