@@ -16,7 +16,8 @@ STORE ?= embedded
 HOLDFAST_HTTP_LISTEN ?= 127.0.0.1:7422
 MUTANTS ?=
 VARIANTS ?=
-SUITES := stores simulation sweep e2e console robustness packaging sdks
+GROUPS := stores simulation sweep e2e console robustness packaging sdks sentinel
+QUEUED := $(patsubst test-%,%,$(filter $(GROUPS:%=test-%),$(MAKECMDGOALS)))
 TEST_TOOLS := redis-server postgres pgbouncer pgpool promtool openssl curl ps strace gcc
 
 # Where scripts/tools/install-tools puts programs.
@@ -81,7 +82,7 @@ docs: build ## write the reference of the TypeScript API to build/api
 tools:
 	@scripts/tools/install-tools $(TEST_TOOLS)
 
-##@ Tests that must pass before a merge
+##@ Tests
 
 test: $(if $(TESTS),,tools) $(INSTALLED) ## run the unit and wire tests, the store contract and a few seeds; TESTS= selects any files
 	@echo 'compiling'; scripts/build || { echo '0 passed, 1 failed'; exit 1; }
@@ -95,13 +96,13 @@ test-simulation: queue ## run the simulator and the fuzzers with fixed seeds
 test-sweep: queue ## search schedules and SQL races for two holders; SWEEP=nightly searches further
 test-e2e: queue ## run servers, clients, commands, examples and upgrades as real processes
 test-console: queue ## drive the web console in Chromium
-test-robustness: queue ## run a selection of the fault scenarios and incidents
+test-robustness: queue ## run short loads with faults, and a selection of the incidents
 test-packaging: queue ## pack the npm packages, and use them outside the checkout
 test-sdks: queue ## test the Python and Go SDKs, also against real servers; installs their toolchains
 
-# The suites of one make command share a queue, which keeps the cores busy.
+# The groups of one make command share a queue, which keeps the cores busy.
 queue: tools build
-	@exec scripts/test $(patsubst test-%,%,$(filter $(SUITES:%=test-%),$(MAKECMDGOALS)))
+	@exec scripts/test $(QUEUED)
 
 ##@ Slow tests and exercises
 
@@ -112,26 +113,27 @@ test-overload: tools $(INSTALLED) ### send rushes of CALLERS=3000 callers to eac
 test-failover: tools $(INSTALLED) ### fail PostgreSQL over, also under a real Patroni, and check the history; installs Patroni
 	@scripts/checks/test-failover
 
-test-sentinel: tools build ### run all tests of Redis with Sentinel, with killed primaries and splits
-	@scripts/test sentinel
+test-sentinel: queue ### run all tests of Redis with Sentinel, with killed primaries and splits
 
 test-upgrades: tools build ### run every test that uses a release, with all releases
-	@ALL_RELEASES=1 scripts/test upgrades
+	@ALL_RELEASES=1 scripts/test upgrades sdk-upgrades
 
 test-install: tools $(INSTALLED) ### install everything that make dist builds outside the checkout, and take a lock with it; needs root
 	@BASE_IMAGE=stand-in scripts/packaging/dist
-	@cd test && BUILT=1 exec ../$(BIN)/mocha 'packaging/install/*.test.ts'
+	@cd test && BUILT=1 exec ../$(BIN)/mocha '$(or $(TESTS),packaging/install/*.test.ts)'
 
 coverage: $(INSTALLED) ### measure the line coverage of the unit, wire and contract tests, or of TESTS=; see build/coverage
 	@scripts/build
 	@$(BIN)/c8 --all --include '{client,server,testing}/src/**/*.ts' --reporter text-summary --reporter lcov \
 	  --reports-dir build/coverage $(MAKE) --no-print-directory test TESTS='$(or $(TESTS),unit/**/*.test.ts stores/**/*.test.ts)'
 
+# A few of the named tests use an earlier release.
+mutants: export ALL_RELEASES := $(if $(MUTANTS),$(ALL_RELEASES),1)
 mutants: $(INSTALLED) ### remove one safety check at a time and require a test to fail; MUTANTS='ballot-script …' selects
-	@scripts/build
+	@scripts/build && scripts/releases/build-releases
 	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts $(MUTANTS)
 
-faults: $(INSTALLED) ### run the fault scenarios with real processes, each with a control; ROWS=A,C5 selects
+faults: $(INSTALLED) ### run the fault scenarios with real processes, each with a control unless CONTROLS=off; ROWS=A,C5 selects
 	@scripts/build
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source robustness/faults/scenarios/main.ts
 

@@ -8,31 +8,21 @@ permissions:
   contents: read
 
 jobs:
-  checks:
+  merge:
     uses: ./.github/workflows/ci.yml
 
-  upgrades:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 180
-    container:
-      image: node:20-bookworm
-      options: --init --privileged
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Cache the builds of releases
-        uses: actions/cache@v5
-        with:
-          path: ~/.cache/holdfast/releases
-          key: releases-all-${{ hashFiles('scripts/releases/releases.txt') }}
-          restore-keys: releases-all-
-      - run: .ci/nightly upgrades
+  nightly:
+    uses: ./.github/workflows/list.yml
+    with:
+      list: nightly
+
+  release:
+    uses: ./.github/workflows/list.yml
+    with:
+      list: release
 
   build:
-    needs: [checks, upgrades]
+    needs: [merge, nightly, release]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:

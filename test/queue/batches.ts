@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { filesOf, type Part } from './suites.js';
+import type { Part } from './groups.js';
 
 /** Short files share a process up to this total, because starting one takes a few seconds. */
 const BATCH_SECONDS = 60;
@@ -14,15 +14,26 @@ export interface Batch {
   expectedSeconds: number;
 }
 
-const isUnitTest = (file: string): boolean => file.startsWith('unit/');
-const secondsOf = (file: string): number => DURATIONS[file] ?? (isUnitTest(file) ? 0.5 : 30);
+const UNIT_TEST_SECONDS = 0.5;
+const UNRECORDED_SECONDS = 30;
+
+const isUnitTest = (file: string): boolean => /^(unit|queue)\//.test(file);
+
+/** Names a duration. A selection of a file's tests, and a run with other settings, each have their own. */
+export function durationKey({ titles, env = {} }: Part, file: string): string {
+  return [file, ...Object.entries(env).map((entry) => entry.join('=')), ...(titles ? [titles] : [])].join(' ');
+}
+
+export function recordedSeconds(part: Part, file: string): number | undefined {
+  return DURATIONS[durationKey(part, file)] ?? (isUnitTest(file) ? UNIT_TEST_SECONDS : undefined);
+}
 
 /** Divides the files into batches by their recorded durations, and returns the longest batch first. */
 export function planBatches(parts: readonly Part[]): readonly Batch[] {
   const batches: Batch[] = [];
   for (const part of parts) {
-    for (const file of filesOf(part)) {
-      const seconds = secondsOf(file);
+    for (const file of part.files) {
+      const seconds = recordedSeconds(part, file) ?? UNRECORDED_SECONDS;
       const batch = batches.find(
         (each) => each.part === part && (part.staysTogether || each.expectedSeconds + seconds <= BATCH_SECONDS),
       );
@@ -39,8 +50,8 @@ export function planBatches(parts: readonly Part[]): readonly Batch[] {
 /** Stores the seconds that files took, for later plans. The many short unit tests are left out. */
 export function recordDurations(measured: Readonly<Record<string, number>>): void {
   const entries = Object.entries({ ...DURATIONS, ...measured })
-    .filter(([file, seconds]) => existsSync(file) && (seconds > 3 || !isUnitTest(file)))
-    .map(([file, seconds]) => [file, Math.ceil(seconds)])
+    .filter(([key, seconds]) => existsSync(key.replace(/ .*/, '')) && (seconds > 3 || !isUnitTest(key)))
+    .map(([key, seconds]) => [key, Math.ceil(seconds)])
     .sort();
   writeFileSync(DURATIONS_FILE, `${JSON.stringify(Object.fromEntries(entries), undefined, 2)}\n`);
 }

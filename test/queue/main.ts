@@ -1,13 +1,13 @@
-// Runs suites in several Mocha processes at a time. Tests with `(timed)` in their title check a time, so they run
+// Runs tests in several Mocha processes at a time. Tests with `(timed)` in their title check a time, so they run
 // afterwards, alone. Prints each result as it arrives, then the failures, then one line: `N passed, N failed`.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Batch, planBatches, recordDurations } from './batches.js';
-import { type Prerequisite, SUITES } from './suites.js';
+import { type Batch, durationKey, planBatches, recordDurations } from './batches.js';
+import { GROUPS, mentions, type Part, type Prerequisite } from './groups.js';
+import { SUITES } from './lists.js';
 
 const JOBS = Number(process.env['JOBS']);
 /** Many tests mostly wait, so processes are added up to the maximum while this much of a core is idle. */
@@ -16,6 +16,7 @@ const MIN_PROCESSES = JOBS || availableParallelism();
 const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
 const SAMPLE_MS = 3_000;
 const WITH_SDKS = '../scripts/tools/with-sdks';
+const TIMED = /\(timed\)/;
 const SUMMARY = /^(\d+) passed, (\d+) failed$/;
 const DURATION = /^DURATION (\S+) (\S+)$/;
 
@@ -32,17 +33,18 @@ interface Run {
 const runs: Run[] = [];
 const durations: Record<string, number> = {};
 
-async function execute(name: string, [program = '', ...args]: readonly string[], env: object = {}): Promise<void> {
-  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...env } });
+async function execute(name: string, [program = '', ...args]: readonly string[], part?: Part): Promise<void> {
+  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...part?.env } });
   const run: Run = { name, child, lines: [], passed: 0, failed: 0, hasEnded: false };
   const label = `[${runs.push(run)}]`;
   console.log(`${label} == ${name}`);
   const take = (line: string): void => {
     const [summary, duration] = [SUMMARY.exec(line), DURATION.exec(line)];
     if (summary) [run.passed, run.failed] = [Number(summary[1]), Number(summary[2])];
-    // A file's timed tests come later, and do not count for the plan.
-    else if (duration) durations[String(duration[1])] ??= Number(duration[2]);
-    else if (line !== '') {
+    else if (duration && part) {
+      const key = durationKey(part, String(duration[1]));
+      durations[key] = (durations[key] ?? 0) + Number(duration[2]);
+    } else if (line !== '') {
       run.lines.push(line);
       console.log(`${label} ${line}`);
     }
@@ -54,11 +56,13 @@ async function execute(name: string, [program = '', ...args]: readonly string[],
   run.hasEnded = true;
 }
 
-function runMocha({ part, files }: Batch, ...flags: readonly string[]): Promise<void> {
-  // A batch may have only timed tests, or only tests for releases that are not selected.
-  const mocha = ['../node_modules/.bin/mocha', ...files, '--no-fail-zero', ...flags];
+function runMocha({ part, files }: Batch, kind: 'timed' | 'untimed'): Promise<void> {
+  const grep = `^(?${kind === 'timed' ? '=' : '!'}.*${TIMED.source}).*(?:${part.titles?.source ?? ''})`;
+  const mocha = ['../node_modules/.bin/mocha', ...files, '--grep', grep];
+  // A batch may have only timed tests, or only tests for releases that are not selected. But titles must match.
+  if (part.titles === undefined || kind === 'timed') mocha.push('--no-fail-zero');
   const name = files.length > 3 ? `${files[0]} and ${files.length - 1} more` : files.join(' ');
-  return execute(name, part.needs === 'sdks' ? [WITH_SDKS, ...mocha] : mocha, part.env);
+  return execute(name, part.needs === 'sdks' ? [WITH_SDKS, ...mocha] : mocha, part);
 }
 
 /** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
@@ -91,7 +95,7 @@ async function runQueue(batches: readonly Batch[]): Promise<void> {
     const next = [...waiting].find(({ part }) => part.needs === undefined || ready.has(part.needs));
     if (next !== undefined && running.size < (hasIdleCore ? MAX_PROCESSES : MIN_PROCESSES)) {
       waiting.delete(next);
-      track(runMocha(next, '--fgrep', '(timed)', '--invert'));
+      track(runMocha(next, 'untimed'));
       hasIdleCore = false;
     } else {
       hasIdleCore = (await Promise.race([measureIdleCores(), Promise.race(running).then(() => 0)])) >= IDLE_CORES;
@@ -120,16 +124,17 @@ function interrupt(): never {
 }
 
 const parts = process.argv.slice(2).flatMap((name) => {
-  if (SUITES[name] !== undefined) return SUITES[name];
-  console.error(`unknown suite: ${name}; choose from ${Object.keys(SUITES).join(', ')}`);
+  const found = SUITES[name]?.tests ?? GROUPS[name as keyof typeof GROUPS];
+  if (found !== undefined) return found;
+  console.error(`unknown group: ${name}; choose from ${Object.keys(GROUPS).join(', ')}`);
   return process.exit(2);
 });
 process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
 const batches = planBatches(parts);
 await runQueue(batches);
 for (const batch of batches) {
-  const files = batch.files.filter((file) => readFileSync(file, 'utf8').includes('(timed)'));
-  if (files.length > 0) await runMocha({ ...batch, files }, '--fgrep', '(timed)');
+  const files = batch.files.filter((file) => mentions(file, TIMED));
+  if (files.length > 0) await runMocha({ ...batch, files }, 'timed');
 }
 if (process.env['RECORD']) recordDurations(durations);
 report();

@@ -5,8 +5,9 @@ import { runSeed } from './systems.js';
 process.once('SIGTERM', () => process.exit(1));
 
 const [first = 0, end = 0, step = 1] = process.argv.slice(2).map(Number);
+const limitSeconds = 60 * Number(process.env['SEED_MINUTES'] || Number.POSITIVE_INFINITY);
 
-for (let seed = first; seed < end; seed += step) {
+for (let seed = first; seed < end && process.uptime() < limitSeconds; seed += step) {
   const { injected: _, story: __, trace: ___, ...summary } = await runSeed(seed);
   process.send?.(summary);
 }

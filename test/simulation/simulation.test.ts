@@ -5,6 +5,8 @@ import { runRange, type Summary } from './range.js';
 import { runSeed, systemOf } from './systems.js';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 60);
+/** Ends the range early. */
+const MINUTES = process.env['SEED_MINUTES'];
 const REPLAY = process.env['SEED'];
 
 /** The minimum activity for a seed to be meaningful. */
@@ -32,7 +34,7 @@ describe('simulation: real servers, stores and clients under injected faults', (
     return;
   }
 
-  it(`keeps every guarantee over ${SEEDS} seeds from ${FIRST_SEED}`, async () => {
+  it(`keeps every guarantee over ${MINUTES ? `${MINUTES} minutes of` : SEEDS} seeds from ${FIRST_SEED}`, async () => {
     let [seeds, grants, underFaults, excused, writes, faults, cycles, deadlocks] = [0, 0, 0, 0, 0, 0, 0, 0];
     try {
       await runRange(FIRST_SEED, SEEDS, (summary) => {
@@ -53,11 +55,11 @@ describe('simulation: real servers, stores and clients under injected faults', (
       const { seed } = error.summary;
       throw new Error(await reportOf(await runSeed(seed), (play) => runSeed(seed, play)));
     }
-    expect(seeds).to.equal(SEEDS);
+    expect(seeds).to.be.within(MINUTES ? 1 : SEEDS, SEEDS);
     expect(writes).to.be.greaterThan(grants / 2);
-    const floor = SEEDS >= MIN_SEEDS_FOR_TOTALS ? LEAST_SHARE_UNDER_FAULTS * LEAST_GRANTS * seeds : 0;
+    const floor = seeds >= MIN_SEEDS_FOR_TOTALS ? LEAST_SHARE_UNDER_FAULTS * LEAST_GRANTS * seeds : 0;
     expect(underFaults, 'grants under faults').to.be.at.least(floor);
-    if (SEEDS >= MIN_SEEDS_FOR_TOTALS) expect(deadlocks).to.be.greaterThan(seeds);
+    if (seeds >= MIN_SEEDS_FOR_TOTALS) expect(deadlocks).to.be.greaterThan(seeds);
     const counts = `${seeds} seeds, ${grants} grants checked (${underFaults} under faults), ${writes} writes, ${faults} faults`;
     process.stdout.write(`    ${counts}, ${excused} overlaps after clock faults or evictions\n`);
     process.stdout.write(`    ${cycles} wait cycles formed, ${deadlocks} requests refused as deadlocks\n`);

@@ -1,7 +1,6 @@
 import { basename } from 'node:path';
 import { expect } from 'chai';
-import { ROOT } from '#support/project-root.js';
-import { filesBelow, type SourceFile, sourceFile, sourceFiles } from './source-tree.js';
+import { type SourceFile, sourceFile, sourceFiles } from './source-tree.js';
 
 function badName({ path }: { readonly path: string }): readonly string[] {
   const name = basename(path).replace(/(\.test|\.d)?\.tsx?$/, '');
@@ -18,14 +17,6 @@ describe('files', () => {
     for (const path of ['a/leaseTable.ts', 'a/Lease.ts', 'a/lease_table.ts', 'a/utils.ts', 'a/helper.test.ts']) {
       expect(badName({ path }), path).to.have.length(1);
     }
-  });
-
-  it('that contain tests are in a suite directory', () => {
-    const stray = filesBelow(ROOT).filter(
-      (path) =>
-        path.endsWith('.test.ts') && !/^test\/(e2e|packaging|robustness|simulation|stores|sweep|unit)\//.test(path),
-    );
-    expect(stray).to.deep.equal([]);
   });
 
   it('contain no lint or type-check suppression', () => {

@@ -1,0 +1,44 @@
+import { expect } from 'chai';
+import { recordedSeconds } from './batches.js';
+import { mentions } from './groups.js';
+import { isInput, repositoryFiles } from './inputs.js';
+import { LISTS, MERGE_BUDGET_SECONDS, SUITES, type Suite, wholeFiles } from './lists.js';
+
+const partsOf = (suites: readonly Suite[]) => suites.flatMap(({ tests = [] }) => tests);
+
+describe('the lists of suites', () => {
+  const all = repositoryFiles().flatMap((path) => (path.endsWith('.test.ts') ? path.replace(/^test\//, '') : []));
+
+  it('run every test of every file', () => {
+    expect(wholeFiles(partsOf(Object.values(SUITES)))).to.include.members(all);
+  });
+
+  it('run every test that names a release', () => {
+    const suites = Object.values(SUITES).filter(({ command }) => command.includes('ALL_RELEASES=1'));
+    expect(wholeFiles(partsOf(suites))).to.include.members(
+      all.filter((file) => mentions(file, /\b(it|describe)With\(/)),
+    );
+  });
+
+  it('keep the merge list within its budget', () => {
+    let total = 0;
+    for (const part of partsOf(Object.values(LISTS.merge))) {
+      for (const file of part.files) {
+        total += recordedSeconds(part, file) ?? expect.fail(`duration missing: run ${file} in its suite with RECORD=1`);
+      }
+    }
+    expect(total, 'recorded seconds').to.be.at.most(MERGE_BUDGET_SECONDS);
+  });
+
+  it('keep a pass only while the files of its suite are unchanged', () => {
+    const read = [
+      'server/src/main.ts',
+      'test/support/child.ts',
+      'test/simulation/range.ts',
+      'test/simulation/simulation.test.ts',
+    ];
+    const others = ['README.md', 'test/simulation/order.test.ts', 'test/e2e/console/browser.ts'];
+    expect([...read, ...others].filter((path) => isInput(SUITES.seeds, path))).to.deep.equal(read);
+    expect(others.filter((path) => isInput(SUITES.mutants, path))).to.deep.equal(others);
+  });
+});
