@@ -54,6 +54,78 @@ create or replace function holdfast.longest_stored_ms() returns double precision
   where expires_at > now
 $function$;
 
+-- The next four functions are steps of heartbeat(), which has locked the row of holdfast.state.
+
+-- Records a promotion whose pause may end early, and deletes that record if a server reports anything else. s is the
+-- state before the heartbeat. Returns whether the server's report of a replaced database still needs a pause.
+-- since: 24
+create or replace function holdfast.track_promotion(
+  s holdfast.state, current_identity text, server_id text, known_identity text, replaced boolean, stepped boolean
+) returns boolean language plpgsql volatile as $function$
+declare
+  p holdfast.promotion;
+begin
+  if s.identity <> current_identity then
+    delete from holdfast.promotion;
+    -- A pause that is already running has another cause, which no server can confirm away.
+    if holdfast.is_promotion(s.identity, current_identity) and s.resumes_at < clock_timestamp() then
+      insert into holdfast.promotion (old_identity, noticed_at, witnesses)
+        values (s.identity, clock_timestamp(), array(select r.id from holdfast.servers r));
+    end if;
+  end if;
+  select * into p from holdfast.promotion where old_identity = known_identity and server_id = any (witnesses);
+  if stepped or (replaced and not found) then
+    delete from holdfast.promotion;
+  elsif server_id = any (p.confirmed) then
+    -- This heartbeat was overtaken by the server's confirmation.
+    return false;
+  end if;
+  return replaced;
+end
+$function$;
+
+-- since: 24
+create or replace function holdfast.register_server(
+  server_id text, server_scope text, server_longest_ms double precision
+) returns void language plpgsql volatile as $function$
+begin
+  insert into holdfast.servers (id, longest_ms, scope, seen_at)
+    values (server_id, server_longest_ms, server_scope, clock_timestamp())
+    on conflict (id) do update
+      set longest_ms = excluded.longest_ms, scope = excluded.scope, seen_at = excluded.seen_at;
+end
+$function$;
+
+-- A server that was silent for 5 minutes has stopped: see database-heartbeat.ts.
+-- since: 24
+create or replace function holdfast.forget_silent_servers() returns void language plpgsql volatile as $function$
+begin
+  delete from holdfast.servers r where r.scope is not null and r.seen_at < holdfast.checked_time() - interval '5 min';
+  -- Counters outlast the registration: a server that was only cut off would miss them at the next failover.
+  delete from holdfast.commits c where c.server in (
+    select o.server from holdfast.commits o group by 1
+      having max(o.written_at) < holdfast.checked_time() - interval '1 day'
+    except select r.id from holdfast.servers r);
+end
+$function$;
+
+-- Returns the ceiling that the registered servers need, or the present one while a longer lease is stored.
+-- since: 24
+create or replace function holdfast.needed_ceiling_ms(ceiling_ms double precision) returns double precision
+language plpgsql volatile as $function$
+declare
+  needed_ms double precision;
+begin
+  select max(r.longest_ms) into needed_ms from holdfast.servers r;
+  if needed_ms < ceiling_ms then
+    if holdfast.longest_stored_ms() <= needed_ms then
+      return needed_ms;
+    end if;
+  end if;
+  return ceiling_ms;
+end
+$function$;
+
 -- Every server calls this once a second. It pauses grants if the database may have lost leases, registers the server
 -- and maintains the ceiling. seen, known_identity and known_ceiling_ms come from the server's previous heartbeat.
 -- since: 11
@@ -66,10 +138,8 @@ create or replace function holdfast.heartbeat(
 ) language plpgsql volatile as $function$
 declare
   s holdfast.state;
-  p holdfast.promotion;
   replaced boolean;
   renewed_at timestamptz;
-  needed_ms double precision;
   urgent boolean;
 begin
   -- A lower setting would round the clock, the pause and the ceiling in the result.
@@ -90,25 +160,8 @@ begin
     perform set_config('synchronous_commit', case when urgent then 'on' else 'off' end, true);
     insert into holdfast.state (identity) values ('partial copy') on conflict do nothing;
     select * into s from holdfast.state for update;
-    if s.identity <> current_identity then
-      delete from holdfast.promotion;
-      -- A pause that is already running has another cause, which no server can confirm away.
-      if holdfast.is_promotion(s.identity, current_identity) and s.resumes_at < clock_timestamp() then
-        insert into holdfast.promotion (old_identity, noticed_at, witnesses)
-          values (s.identity, clock_timestamp(), array(select r.id from holdfast.servers r));
-      end if;
-    end if;
-    select * into p from holdfast.promotion where old_identity = known_identity and server_id = any (witnesses);
-    if stepped or (replaced and not found) then
-      delete from holdfast.promotion;
-    elsif server_id = any (p.confirmed) then
-      -- This heartbeat was overtaken by the server's confirmation.
-      replaced := false;
-    end if;
-    insert into holdfast.servers (id, longest_ms, scope, seen_at)
-      values (server_id, server_longest_ms, server_scope, clock_timestamp())
-      on conflict (id) do update
-        set longest_ms = excluded.longest_ms, scope = excluded.scope, seen_at = excluded.seen_at;
+    replaced := holdfast.track_promotion(s, current_identity, server_id, known_identity, replaced, stepped);
+    perform holdfast.register_server(server_id, server_scope, server_longest_ms);
     s.longest_ms := greatest(s.longest_ms, server_longest_ms);
 
     if replaced or s.identity <> current_identity then
@@ -117,20 +170,9 @@ begin
     elsif stepped then
       s.resumes_at := greatest(s.resumes_at, clock_timestamp() + s.longest_ms * interval '1 ms');
     elsif s.resumes_at < holdfast.checked_time() and extract(epoch from statement_timestamp()) * 1000 <= latest_ms then
-      -- Outside a pause the rows are complete, and a server that was silent for this long has stopped: see
-      -- database-heartbeat.ts.
-      delete from holdfast.servers r where r.scope is not null and r.seen_at < holdfast.checked_time() - interval '5 min';
-      -- Counters outlast the registration: a server that was only cut off would miss them at the next failover.
-      delete from holdfast.commits c where c.server in (
-        select o.server from holdfast.commits o group by 1
-          having max(o.written_at) < holdfast.checked_time() - interval '1 day'
-        except select r.id from holdfast.servers r);
-      select max(r.longest_ms) into needed_ms from holdfast.servers r;
-      if needed_ms < s.longest_ms then
-        if holdfast.longest_stored_ms() <= needed_ms then
-          s.longest_ms := needed_ms;
-        end if;
-      end if;
+      -- Outside a pause the rows are complete.
+      perform holdfast.forget_silent_servers();
+      s.longest_ms := holdfast.needed_ceiling_ms(s.longest_ms);
     end if;
     s.resumes_at := least(s.resumes_at, holdfast.latest_pause_end(s.longest_ms));
     -- Writes the row even if nothing changed, so that no snapshot without this server can lower the ceiling.

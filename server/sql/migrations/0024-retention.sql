@@ -1,5 +1,5 @@
 -- needs-server: 1
--- functions: 19c8c81642fe66fb
+-- functions: 1f97ed9bedab4c88
 -- Keeps idempotency records for the longest retention period of any server. Takes no lock that waits for a dump.
 
 create table if not exists holdfast.retentions (
