@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import '../support/plain-names.mjs';
 import type { Acquire, Lease } from './schedules/client.js';
-import type { Run as SweepRun } from './schedules/run.js';
+import type { Pipe, Run as SweepRun } from './schedules/run.js';
 import type { Engines } from './schedules/scenarios.js';
 
 // These modules run faster if they are loaded after plain-names.mjs.
@@ -18,7 +18,12 @@ const TTL_MS = 30_000;
 const LAG_MS = 2_000;
 
 /** Takes leases of several ages, and then keeps acquiring over a slow path. Returns the leases that must last. */
-async function work(run: SweepRun, clients: readonly Acquire[], waitMs: number): Promise<readonly Lease[]> {
+async function work(
+  run: SweepRun,
+  clients: readonly Acquire[],
+  waitMs: number,
+  slow: 'calls' | 'answers',
+): Promise<readonly Lease[]> {
   const leases: Lease[] = [];
   let turn = 0;
   const take = async (acquire: Acquire, isShared: boolean, keeps: boolean): Promise<void> => {
@@ -31,7 +36,7 @@ async function work(run: SweepRun, clients: readonly Acquire[], waitMs: number):
     await run.sleep(TTL_MS / 11);
   }
   assert.equal(leases.length, 5 * clients.length);
-  run.slowDown(LAG_MS, 'calls');
+  run.slowDown(LAG_MS, slow);
   const repeat = async (acquire: Acquire, loop: number): Promise<void> => {
     while (run.lagMs > 0) {
       await run.sleep(100 * loop);
@@ -43,7 +48,39 @@ async function work(run: SweepRun, clients: readonly Acquire[], waitMs: number):
   return leases;
 }
 
-describe('sessions that keep acquiring lose no lease while every server has a slow path to the store', () => {
+/** A run in which only the answers to the first server can be slow. */
+class OneSlowServer extends Run {
+  override newPipe(options: Parameters<SweepRun['newPipe']>[0] = {}): Pipe {
+    return super.newPipe({ ...options, lags: options.lags === true && options.to?.name.endsWith('1') === true });
+  }
+}
+
+/** Holds leases of several ages while one server is slow. Returns them, and how long a further acquire then takes. */
+async function holdBesideSlowServer(
+  run: SweepRun,
+  clients: readonly Acquire[],
+  ttlMs: number,
+): Promise<{ readonly leases: readonly (Lease | undefined)[]; readonly acquireMs: number }> {
+  const leases: (Lease | undefined)[] = [];
+  for (const [index, acquire] of clients.entries()) {
+    leases.push(await acquire({ names: [`held-${index}`], ttlMs }, TTL_MS));
+    await run.sleep(ttlMs / 11);
+  }
+  run.slowDown(LAG_MS, 'answers');
+  const untilMs = run.world.nowMs + 1.5 * TTL_MS;
+  const keepAcquiring = async (acquire: Acquire, index: number): Promise<void> => {
+    while (run.world.nowMs < untilMs) {
+      await (await acquire({ names: [`busy-${index}`] }, TTL_MS))?.release();
+      await run.sleep(500);
+    }
+  };
+  await Promise.all(clients.map(keepAcquiring));
+  const sinceMs = run.world.nowMs;
+  await Promise.all(clients.map((acquire, index) => acquire({ names: [`free-${index}`] }, 3_000)));
+  return { leases, acquireMs: run.world.nowMs - sinceMs };
+}
+
+describe('sessions lose no lease on a slow path to the store', () => {
   const { open } = Connection;
   let engines: Engines;
 
@@ -56,6 +93,29 @@ describe('sessions that keep acquiring lose no lease while every server has a sl
     await engines.lua.stop();
   });
 
+  /** Plays with two servers, and one client for each list of their numbers. `use` returns the leases that must last. */
+  async function play(
+    run: SweepRun,
+    store: keyof typeof STORES,
+    addresses: readonly string[],
+    use: (clients: readonly Acquire[]) => Promise<readonly (Lease | undefined)[]>,
+  ): Promise<void> {
+    const backend = STORES[store](run, engines);
+    await playOut(run, backend, async (servers) => {
+      await backend.prepare(servers);
+      for (const number of [1, 2]) servers.at(number);
+      await servers.ready();
+      const clients = addresses.map((numbers, index) => {
+        const targets = [...numbers].map((number) => () => servers.at(+number));
+        return sessionClient(run, new Route(run, 'ABCDE'.charAt(index), targets));
+      });
+      const leases = await use(clients);
+      const lost = leases.filter((lease) => lease === undefined || lease.remainingMs() <= 0);
+      if (lost.length > 0) run.fail(`${lost.length} of ${leases.length} leases were lost`);
+    });
+    assert.equal(run.violation, undefined);
+  }
+
   // Redis grants nothing meanwhile, so its load comes from requests that give up.
   for (const [store, waitMs] of [
     ['postgres-defaults', TTL_MS],
@@ -65,22 +125,30 @@ describe('sessions that keep acquiring lose no lease while every server has a sl
       ['12', '21'],
       ['1', '2'],
     ]) {
-      it(`on ${store}, with the addresses ${addresses.join(' and ')}`, async () => {
+      it(`if every server is slow, on ${store}, with the addresses ${addresses.join(' and ')}`, async () => {
         const run = new Run(new Map(), TTL_MS);
-        const backend = STORES[store](run, engines);
-        await playOut(run, backend, async (servers) => {
-          await backend.prepare(servers);
-          for (const number of [1, 2]) servers.at(number);
-          await servers.ready();
-          const clients = addresses.map((numbers, index) => {
-            const targets = [...numbers].map((number) => () => servers.at(+number));
-            return sessionClient(run, new Route(run, 'AB'.charAt(index), targets));
-          });
-          const leases = await work(run, clients, waitMs);
-          const lost = leases.filter((lease) => lease.remainingMs() <= 0);
-          if (lost.length > 0) run.fail(`${lost.length} of ${leases.length} leases were lost`);
+        await play(run, store, addresses, (clients) => work(run, clients, waitMs, 'calls'));
+      });
+    }
+
+    it(`if they can reach only a slow server beside a healthy one, on ${store}`, async () => {
+      const run = new OneSlowServer(new Map(), TTL_MS);
+      await play(run, store, Array(5).fill('1'), async (clients) => {
+        const idle: (Lease | undefined)[] = [];
+        for (const [index, acquire] of clients.slice(2).entries())
+          idle.push(await acquire({ names: [`idle-${index}`] }, waitMs));
+        return [...idle, ...(await work(run, clients.slice(0, 2), waitMs, 'answers'))];
+      });
+    });
+
+    for (const ttlMs of [6_000, TTL_MS]) {
+      it(`and leave a slow server for an idle one, on ${store}, with a TTL of ${ttlMs} ms`, async () => {
+        const run = new OneSlowServer(new Map(), TTL_MS);
+        await play(run, store, Array(5).fill('12'), async (clients) => {
+          const { leases, acquireMs } = await holdBesideSlowServer(run, clients, ttlMs);
+          if (acquireMs >= LAG_MS) run.fail(`an acquire still took ${acquireMs} ms`);
+          return leases;
         });
-        assert.equal(run.violation, undefined);
       });
     }
   }

@@ -15,6 +15,7 @@ import { type ResourceKey, resourceParts, type SessionId, slotOf } from './names
 import { PeerChannel } from './peers/peer-channel.js';
 import type { AcquireOutcome, Clock, CorePorts, Telemetry } from './ports/index.js';
 import { StoreBatcher } from './storage/store-batcher.js';
+import { StoreSpeed } from './storage/store-speed.js';
 import { TimerQueue } from './structures/timer-queue.js';
 
 /**
@@ -36,6 +37,7 @@ export class CoreContext {
   readonly waitProblems: WaitProblems;
   readonly history: LeaseHistory;
   readonly admission: Admission;
+  readonly storeSpeed: StoreSpeed;
   /** Whether the server is shutting down, and refuses new sessions and requests. */
   draining = false;
   /** The number of leases held for longer than `longHeldMs`. */
@@ -60,6 +62,7 @@ export class CoreContext {
       ports.clock,
       ports.store.broadcast && ((texts) => ports.store.broadcast?.(texts)),
     );
+    this.storeSpeed = new StoreSpeed(ports, this.peers);
     this.quotas = ports.quotas ?? new Quotas();
     this.recent = new RecentProblems(ports.clock);
     this.waitProblems = new WaitProblems(ports, this.recent);

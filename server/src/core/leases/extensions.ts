@@ -7,7 +7,7 @@ import { type Anchor, anchoredValidity } from '../model/validity.js';
 import type { ExtendAnswer, Timer } from '../ports/index.js';
 import { repeatMoveAnnouncement } from '../sessions/move-announcements.js';
 import type { Resumption } from '../sessions/resumption.js';
-import { planSignOfLife, reportStoreOutage } from '../sessions/store-outage.js';
+import { adviseFasterServer, planSignOfLife, reportStoreOutage } from '../sessions/store-outage.js';
 import type { LeaseEnds } from './lease-ends.js';
 
 /** The `Heartbeat` or `Extend` frame that triggered an extension. */
@@ -21,6 +21,7 @@ interface Trigger {
 
 /** The store's answers so far for the leases that one heartbeat extends. */
 interface Round {
+  readonly sinceMs: number;
   pending: number;
   renewed: number;
   /** The ids of the renewed requests, by their new validity in milliseconds. */
@@ -65,7 +66,7 @@ export class Extensions {
     repeatMoveAnnouncement(this.ctx, session, attachment);
     this.resumption.retryUnadopted(session);
     const trigger = { session, attachment, anchor: attachment.anchor, frameId: frame.id };
-    const round: Round = { pending: 0, renewed: 0, byDuration: new Map() };
+    const round: Round = { sinceMs: this.ctx.nowMs(), pending: 0, renewed: 0, byDuration: new Map() };
     if (verdict === 'agrees' && attachment.listAwaitedFor === undefined) {
       const nextHeartbeatMs = this.ctx.nowMs() + session.heartbeatIntervalMs(this.ctx.settings);
       for (const request of session.renewals.due(nextHeartbeatMs)) {
@@ -79,7 +80,7 @@ export class Extensions {
         if (!request.extending) this.#extendDue(request, trigger, round);
       }
     }
-    reportStoreOutage(this.ctx, attachment, { needsRenewal, isAtRisk });
+    reportStoreOutage(this.ctx, session, attachment, { needsRenewal, isAtRisk });
     if (round.pending > 0) round.signOfLife = planSignOfLife(this.ctx, session, attachment);
     this.#answerIfDone(trigger, round);
   }
@@ -192,11 +193,13 @@ export class Extensions {
   }
 
   /** Sends one `Extended` frame per heartbeat, once the store has answered for every lease. */
-  #answerIfDone(trigger: Trigger, { pending, renewed, byDuration, signOfLife }: Round): void {
+  #answerIfDone(trigger: Trigger, { sinceMs, pending, renewed, byDuration, signOfLife }: Round): void {
     if (pending > 0) return;
     signOfLife?.cancel();
     const groups = Array.from(byDuration, ([durationMs, requestIds]) => ({ durationMs, requestIds }));
     this.#answer(trigger, renewed, groups);
+    const { session, attachment } = trigger;
+    if (session.attachment === attachment) adviseFasterServer(this.ctx, session, attachment, renewed, sinceMs);
   }
 
   #answer({ session, attachment, anchor, frameId }: Trigger, renewed: number, groups: ExtendedFrame['groups']): void {

@@ -7,6 +7,8 @@ import type { StoreNodes, Timer } from '../ports/index.js';
 const EMPTY_PUSH = { kind: 'extended', id: 0, anchor: 0, groups: [], heartbeatIntervalMs: 0 } as const;
 /** A client with an unanswered request leaves a server that stays silent for 1.5 s after a heartbeat. */
 const SIGN_OF_LIFE_MS = 1_000;
+/** A session that is still here after advice to move may have no other server. */
+const REPEAT_ADVICE_MS = 60_000;
 
 interface DueLeases {
   readonly needsRenewal: boolean;
@@ -16,11 +18,13 @@ interface DueLeases {
 
 /**
  * Plans a sign of life for a client whose heartbeat waits for the store, so that the client does not take this server
- * for frozen. A client that only holds leases needs none, because it waits for as long as its leases allow.
+ * for frozen. A client that only holds leases needs none, because it waits for as long as its leases allow. If
+ * another server is faster, this one stays silent, so that a client with several addresses leaves.
  */
 export function planSignOfLife(ctx: CoreContext, session: Session, attachment: Attachment): Timer {
+  const sinceMs = ctx.nowMs();
   return ctx.clock.after(SIGN_OF_LIFE_MS, () => {
-    if (session.attachment !== attachment) return;
+    if (session.attachment !== attachment || ctx.storeSpeed.hasFasterPeer(sinceMs)) return;
     if (session.requests.values().some(({ state }) => state !== 'held')) attachment.port.send(EMPTY_PUSH);
   });
 }
@@ -35,6 +39,7 @@ export function planSignOfLife(ctx: CoreContext, session: Session, attachment: A
  */
 export function reportStoreOutage(
   ctx: CoreContext,
+  session: Session,
   attachment: Attachment,
   { needsRenewal, isAtRisk }: DueLeases,
 ): void {
@@ -42,18 +47,44 @@ export function reportStoreOutage(
   if (!capabilities.severalServers) return;
   const nowMs = ctx.nowMs();
   const dueSinceMs = attachment.renewalDueSinceMs ?? nowMs;
-  // The wait for a renewal starts again whenever the store answers. Its own slow calls count only while leases are safe.
-  const slowAnswerAtMs = ctx.storeAvailable && !isAtRisk ? nodes?.slowAnswerAtMs : undefined;
+  // The wait for a renewal starts again whenever the store answers. Its own slow calls count only while leases are safe,
+  // and no other server is faster.
+  const isWorthWaiting = ctx.storeAvailable && !isAtRisk && !ctx.storeSpeed.hasFasterPeer(dueSinceMs);
+  const slowAnswerAtMs = isWorthWaiting ? nodes?.slowAnswerAtMs : undefined;
   const answeredAtMs = Math.max(ctx.storeAnsweredAtMs, slowAnswerAtMs ?? Number.NEGATIVE_INFINITY);
   if (needsRenewal) attachment.renewalDueSinceMs = answeredAtMs >= dueSinceMs ? nowMs : dueSinceMs;
   else attachment.renewalDueSinceMs = undefined;
   const isOverdue = nowMs - (attachment.renewalDueSinceMs ?? nowMs) > attachment.sentIntervalMs / 2;
   // Busy nodes miss a deadline now and then.
   const isSilent = nowMs - ctx.storeAnsweredAtMs > attachment.sentIntervalMs / 4;
-  // Without `resumeAfterRestart`, as for advisory locks, leases cannot move, and had better wait for a slow store.
-  if ((isOverdue && capabilities.resumeAfterRestart) || (isSilent && isUnreachable(nodes))) {
-    attachment.port.send({ ...EMPTY_PUSH, storeUnavailable: true });
-  }
+  if (isOverdue || (isSilent && isUnreachable(nodes))) adviseMove(ctx, session, attachment);
+}
+
+/**
+ * Runs when the store has extended `renewed` leases for a heartbeat, and advises a move if another server is faster. A
+ * client with one address returns to this server, so every lease must have time for a slow resume.
+ */
+export function adviseFasterServer(
+  ctx: CoreContext,
+  session: Session,
+  attachment: Attachment,
+  renewed: number,
+  sinceMs: number,
+): void {
+  if (!ctx.storeSpeed.hasFasterPeer(sinceMs) || ctx.nowMs() - session.advisedAtMs < REPEAT_ADVICE_MS) return;
+  const tookMs = ctx.nowMs() - sinceMs;
+  const hasTime = renewed === session.renewals.size && tookMs < attachment.sentIntervalMs;
+  if (tookMs > SIGN_OF_LIFE_MS && hasTime) adviseMove(ctx, session, attachment);
+}
+
+/** Advises a move, unless it would end the session's leases: advisory locks belong to this server's connection. */
+function adviseMove(ctx: CoreContext, session: Session, attachment: Attachment): void {
+  const isPinned =
+    !ctx.ports.store.capabilities.resumeAfterRestart &&
+    session.requests.values().some(({ state }) => state === 'held' || state === 'adopting' || state === 'unadopted');
+  if (isPinned) return;
+  session.advisedAtMs = ctx.nowMs();
+  attachment.port.send({ ...EMPTY_PUSH, storeUnavailable: true });
 }
 
 /**

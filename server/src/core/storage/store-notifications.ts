@@ -26,6 +26,10 @@ export class StoreNotifications implements StoreListener {
     this.ctx.peers.receive(text);
   }
 
+  answeredFast(): void {
+    if (!this.ctx.draining) this.ctx.storeSpeed.reportFastCall();
+  }
+
   lost(key: ResourceKey, token: bigint): void {
     const resource = this.ctx.resources.at(key);
     const holder = resource?.holderAt(key, token);

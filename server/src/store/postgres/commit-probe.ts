@@ -11,6 +11,8 @@ const OBSTRUCTED_PROBES = 3;
 /** The database is too slow if this many probes in a row each take longer than `SLOW_MS`. */
 const SLOW_PROBES = 3;
 export const SLOW_MS = 500;
+/** Well below `SLOW_MS`, so that of two similar servers, one cannot count as fast and the other as slow. */
+const FAST_MS = 250;
 /**
  * Writes this server's row 0 of `holdfast.commits`, which no other call uses. Only a write makes a commit wait. Setting
  * `synchronous_commit` makes a `CommitCounter` count the call, so that even an idle server notices a lagging standby.
@@ -44,6 +46,8 @@ export interface CommitProbeOptions {
  * clients, because a balancer sends none to a server that is not ready.
  */
 export class CommitProbe {
+  /** Called after each fast commit that has met no obstacle. */
+  onFast: (() => void) | undefined;
   readonly #call: SqlCall;
   #isStalled = false;
   #waitsFor: string | undefined;
@@ -103,6 +107,7 @@ export class CommitProbe {
       this.#recordObstacle(row?.[0] ?? undefined);
       this.#isStalled = false;
       this.#waitsFor = undefined;
+      if (this.#tookMs < FAST_MS && this.#obstacle === undefined) this.onFast?.();
     } catch (error) {
       // The pool reports a lost connection.
       if (!hasWaited && this.database.isConnected)

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js';
 import { nodeReport, ScriptedNodes } from '#support/scripted-nodes.js';
+import { StoreSpeed } from '../../../../../server/src/core/storage/store-speed.js';
 
 const TTL_MS = 6_000;
 
@@ -84,6 +85,18 @@ describe('core: a store outage', () => {
     expect(await heartbeat(rig, client, 1)).to.equal(1);
   });
 
+  it('is reported only to sessions without leases, if leases cannot move', async () => {
+    const [rig] = CoreRig.several(2) as [CoreRig];
+    Object.defineProperty(rig.store, 'capabilities', {
+      value: { ...rig.store.capabilities, resumeAfterRestart: false },
+    });
+    const { client } = await holder(rig);
+    Object.defineProperty(rig.store, 'nodes', { value: new ScriptedNodes([nodeReport({ state: 'unavailable' })], 1) });
+    rig.store.unavailable = true;
+    expect(await heartbeat(rig, client, 5)).to.equal(0);
+    expect(await heartbeat(rig, await rig.client('bob'), 1)).to.equal(1);
+  });
+
   it('is logged once if extensions succeed while grants are paused', async () => {
     const [rig] = CoreRig.several(2) as [CoreRig];
     const { client } = await holder(rig);
@@ -143,5 +156,67 @@ describe('core: a store outage', () => {
     const denials = waits.map((id) => client.answer('denied', id));
     expect(denials[0]).to.include({ storeProblem: nodes.doubt });
     expect(denials[1]).to.include({ reason: 'wait_expired' }).and.not.to.have.property('storeProblem');
+  });
+});
+
+describe('core: a server with a slow store', () => {
+  function slowDown(rig: CoreRig, delayMs: number): void {
+    const nodes = new ScriptedNodes([nodeReport()], 1);
+    Object.defineProperty(nodes, 'slowAnswerAtMs', { get: () => rig.clock.nowMs() - 1 });
+    Object.defineProperty(rig.store, 'nodes', { value: nodes });
+    rig.store.answerDelayMs = () => delayMs;
+  }
+
+  /** Holds a lease and waits for another. `beat` waits until an extension is due, and asks for it. */
+  async function start(delayMs: number) {
+    const [rig, peer] = CoreRig.several(2) as [CoreRig, CoreRig];
+    const client = await rig.client('ada');
+    client.acquire('r', { ttlMs: 30_000 });
+    client.acquire('r', { ttlMs: 30_000, waitMs: 60_000 });
+    await rig.clock.settle();
+    slowDown(rig, delayMs);
+    const speed = new StoreSpeed(peer, peer.core.peers);
+    const beat = async (reports: 'before' | 'during'): Promise<void> => {
+      await rig.clock.advance(10_900);
+      if (reports === 'before') speed.reportFastCall();
+      await rig.clock.advance(100);
+      client.heartbeat();
+      await rig.clock.advance(100);
+      if (reports === 'during') speed.reportFastCall();
+      await rig.clock.advance(3_000);
+    };
+    const pushes = () =>
+      client
+        .all('extended')
+        .filter(({ id }) => id === 0)
+        .map(({ storeUnavailable }) => (storeUnavailable ? 'move' : 'alive'));
+    return { peer, client, beat, pushes };
+  }
+
+  it('withholds its sign of life beside a fast one, and advises a move once after an extension', async () => {
+    const { beat, pushes } = await start(2_000);
+    await beat('during');
+    await beat('during');
+    expect(pushes()).to.deep.equal(['move']);
+  });
+
+  it('advises a move beside a fast one as soon as an extension is overdue', async () => {
+    const { client, beat, pushes } = await start(4_000);
+    await beat('during');
+    client.heartbeat();
+    expect(pushes()).to.deep.equal(['move']);
+  });
+
+  it('ignores a report that may predate a slowdown of all servers', async () => {
+    const { beat, pushes } = await start(2_000);
+    await beat('before');
+    expect(pushes()).to.deep.equal(['alive']);
+  });
+
+  it('gets no report from a server that has slow calls too', async () => {
+    const { peer, beat, pushes } = await start(2_000);
+    slowDown(peer, 0);
+    await beat('during');
+    expect(pushes()).to.deep.equal(['alive']);
   });
 });
