@@ -18,8 +18,10 @@ comment on column holdfast.servers.scope is 'Null for servers up to 0.2.0, whose
 
 -- after the functions
 
+-- The printed script also runs on later schemas, whose servers have registered themselves.
 insert into holdfast.servers (id, longest_ms, seen_at)
-  select 'legacy ' || longest_ms, longest_ms, '-infinity' from holdfast.state where longest_ms > 0
+  select 'legacy ' || longest_ms, longest_ms, '-infinity' from holdfast.state
+  where longest_ms > 0 and not exists (select from holdfast.migrations where version >= 11)
   on conflict do nothing;
 
 insert into holdfast.state (identity) values (holdfast.identity()) on conflict do nothing;

@@ -1,11 +1,12 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, TestDatabase } from '#support/postgres/postgres-server.js';
-import { newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
+import { addressOn, defaults, newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { acquireEntry, adoptEntry, claims, grantee, hashOf, resource, TTL_MS } from '#support/stores/store-entries.js';
 import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { Clock } from '../../../server/src/core/ports/index.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
+import { diagnoseDatabase } from '../../../server/src/store/postgres/diagnosis.js';
 import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 
@@ -201,6 +202,23 @@ describe('PostgreSQL data-loss detection', () => {
       });
     }
 
+    // PostgreSQL does not promise to run the subquery of `inTime` before the function.
+    for (const plan of ['custom', 'generic']) {
+      it(`${kind} is lengthened only after the limit has been set, with a ${plan} plan (S1)`, async () => {
+        const { client, name } = database;
+        const { rows } = await client.query(`select pg_get_functiondef('holdfast.latest_start'::regproc) as text`);
+        await client.query(`alter database ${name} set plan_cache_mode = force_${plan}_plan;
+          create or replace function holdfast.latest_start() returns timestamptz language sql stable
+            return to_timestamp(current_setting('holdfast.latest_start_ms')::float8 / 1000)`);
+        try {
+          const keep = await hold(await open());
+          expect(await keep(), 'a call fails if it reads no limit').to.deep.equal(['renewed', 'adopted']);
+        } finally {
+          await client.query(`alter database ${name} reset plan_cache_mode; ${rows[0].text}`);
+        }
+      });
+    }
+
     it(`${kind} is neither lengthened nor lost by a call after its deadline (S1, S6)`, async () => {
       const { shift, on } = await openWithoutHeartbeats();
       const keep = await hold(on);
@@ -294,6 +312,20 @@ describe('PostgreSQL data-loss detection', () => {
     await open({ maxTtlMs: MAX_TTL_MS });
     await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
     expectPause(await here.acquire('b', grantee('x')));
+  });
+
+  it('warns while tokens are ahead of the clock, also after their rows were purged', async () => {
+    const findings = async () =>
+      JSON.stringify(await diagnoseDatabase({ ...defaults(database.url), address: addressOn(database) }));
+    await (await open()).granted('a', grantee('1'));
+    expect(await findings()).not.to.include('ahead of the clock');
+    for (const change of [
+      'update holdfast.leases set token = token + 3600e6',
+      'insert into holdfast.floors select namespace, token from holdfast.leases; delete from holdfast.leases',
+    ]) {
+      await database.client.query(change);
+      expect(await findings()).to.match(/tokens are 3[56]\d\d s ahead of the clock/);
+    }
   });
 
   it('is not triggered by the cleanup of an idle row, and tokens keep increasing (S2)', async () => {

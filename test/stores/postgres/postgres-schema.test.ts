@@ -5,7 +5,9 @@ import { itWith, RELEASES, V0_10 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
+import { diagnoseDatabase } from '../../../server/src/store/postgres/diagnosis.js';
 import { checkCanGrant } from '../../../server/src/store/postgres/dry-run.js';
+import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
 import {
   applyMigrations,
   migrationText,
@@ -68,6 +70,7 @@ describe('the PostgreSQL store schema', () => {
   const install = async ({ program }: { readonly program: string }) =>
     sql((await runServer({ program, args: ['migrate', '--print'] })).stdout);
   const options = () => ({ ...defaults(database.url), address: addressOn(database) });
+  const asOwner = () => ({ ...options(), migrates: true });
   const record = (version: number, needsServer: number) =>
     database.client.query(
       `insert into holdfast.migrations (version, needs_server) values (${version}, ${needsServer})`,
@@ -156,6 +159,37 @@ describe('the PostgreSQL store schema', () => {
     await sql(migrationText(await missingMigrations(options())));
     await dump.end();
     expect(await missingMigrations(options())).to.deep.equal([]);
+  });
+
+  for (const release of RELEASES.filter(({ schema }) => schema >= 22)) {
+    it(`of ${release.version} is checked and migrated beside pg_dump's locks, with advice for a skipped view`, async () => {
+      await install(release);
+      // Schema 23 brings the view, and can be applied again.
+      await sql(`delete from holdfast.migrations where version > 22; ${MIGRATIONS[0]?.afterFunctions}`);
+      const tables = await sql(`select 'holdfast.' || tablename as name from pg_tables where schemaname = 'holdfast'`);
+      const dump = await database.server.client(database.name);
+      await dump.query(`begin; lock table holdfast.locks, ${tables.map(({ name }) => name)} in access share mode`);
+      const findings = async () => JSON.stringify(await diagnoseDatabase(asOwner()));
+      await checkCanGrant(asOwner());
+      expect(await findings()).to.include('view not updated');
+      const args = ['migrate', '--postgres-url', database.url, '--postgres-without-fsync'];
+      const { code, stderr } = await runServer({ args }).finally(() => dump.end());
+      expect(code, stderr).to.equal(0);
+      expect(await findings()).to.include('view not updated');
+      await sql(/view not updated.*run "(.*)"/.exec(stderr)?.[1] ?? expect.fail(stderr));
+      expect(await findings()).not.to.include('view not updated');
+    });
+  }
+
+  it('gets the registration of a legacy server from the printed SQL only before version 11', async () => {
+    await applyMigrations(options());
+    await sql(`update holdfast.state set longest_ms = 5000; ${migrationText()}`);
+    expect(await sql('select id from holdfast.servers')).to.deep.equal([]);
+    await sql(`delete from holdfast.migrations where version > 10; ${migrationText()}`);
+    expect(await sql('select id from holdfast.servers')).to.deep.equal([{ id: 'legacy 5000' }]);
+    const symptoms = await diagnoseDatabase({ ...options(), commits: new CommitCounter('a') });
+    await sql(symptoms.find(({ finding }) => finding.includes('0.2.0'))?.remedy.split(': ')[1] ?? '');
+    expect(await sql('select id from holdfast.servers')).to.deep.equal([]);
   });
 
   it('preserves leases, token order and role privileges when migrated (S1, S2)', async () => {

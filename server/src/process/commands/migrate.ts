@@ -49,7 +49,7 @@ export async function migrateCommand(
       stdout.write(migrationText(await missingMigrations(options)));
       return EXIT.stopped;
     }
-    const applied = await applyMigrations(options);
+    const applied = await applyMigrations(options, (text) => stderr.write(`holdfast-server: warning: ${text}\n`));
     const steps = applied.length === 0 ? 'was up to date' : `is at version ${applied.at(-1)} now`;
     stdout.write(`the schema holdfast of ${options.shown} ${steps}\n`);
     return EXIT.stopped;

@@ -5,6 +5,7 @@ import { connectionError } from './connection/connection-error.js';
 import { isPooled } from './connection/pooler-probe.js';
 import { type DryRunResult, dryRun } from './dry-run.js';
 import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
+import { OUTDATED_VIEW } from './schema/outdated-view.js';
 import { findVacuumBlocker } from './vacuum-blocker.js';
 
 const SUBJECT = 'postgres';
@@ -19,6 +20,11 @@ const READ_SETTINGS = `select current_setting('full_page_writes'), current_setti
   (select setting from pg_settings where name = 'idle_session_timeout'),
   (select rolsuper from pg_roles where rolname = current_user),
   (select count(*) from pg_stat_replication), (select count(*) from pg_stat_activity), current_setting('max_connections')`;
+/** Returns by how many seconds the greatest token is ahead of the clock, if by more than one. Tokens count µs. */
+const TOKEN_LEAD = `select ceil(seconds) from (
+    select greatest((select max(token) from holdfast.leases), (select max(token) from holdfast.floors)) / 1e6
+      - extract(epoch from clock_timestamp())
+  ) lead(seconds) where seconds > 1`;
 const PING = { text: 'select 1', values: [] };
 /** Warning threshold for the round-trip time, which every grant and extension pays. */
 const SLOW_MS = 100;
@@ -48,6 +54,8 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
       ...sequenceSymptoms(result),
       ...failoverSymptoms(result, options),
       ...longPauseSymptoms(result, options),
+      ...(result.isViewOutdated ? [{ severity: 'warning', subject: SUBJECT, ...OUTDATED_VIEW } as const] : []),
+      ...(result.hasSchema ? await findTokenLead(connection) : []),
       ...(await checkSettings(connection, options)),
       ...(await findVacuumBlocker(connection, SUBJECT)),
     ]);
@@ -63,6 +71,21 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
 
 function sequenceSymptoms({ sequenceLag }: DryRunResult): readonly Symptom[] {
   return sequenceLag ? [{ severity: 'error', subject: SUBJECT, ...sequenceLag, preventsGrants: true }] : [];
+}
+
+async function findTokenLead(connection: Connection): Promise<readonly Symptom[]> {
+  const rows = await connection.ask({ text: TOKEN_LEAD, values: [] });
+  return rows.map(([seconds]) => ({
+    severity: 'warning',
+    subject: SUBJECT,
+    finding: `fencing tokens are ${seconds} s ahead of the clock, so a restore or an asynchronous failover can lower one`,
+    remedy: 'check the clock; until it has caught up, promote only a standby that has every commit',
+  }));
+}
+
+/** The statement that unregisters stopped servers, and keeps the usual TTL ceiling. */
+function lowerCeiling(maxTtlMs: number): string {
+  return `select holdfast.lower_ceiling('${Math.ceil(maxTtlMs / 1_000)} s')`;
 }
 
 function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreOptions, 'events'>): readonly Symptom[] {
@@ -100,7 +123,10 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
   }
   if (options.commits !== undefined && (lacksWalFunctions || hasLegacyServers)) {
     const cause = lacksWalFunctions ? 'without the WAL functions' : 'while a server of 0.2.0 or older is registered';
-    add('warning', `${LOSSLESS} has no effect ${cause}`, 'see "A short pause" in docs/operations/postgres-failover.md');
+    const remedy = lacksWalFunctions
+      ? 'see "A short pause" in docs/operations/postgres-failover.md'
+      : `if no such server runs, remove its registration: ${lowerCeiling(options.maxTtlMs)}`;
+    add('warning', `${LOSSLESS} has no effect ${cause}`, remedy);
   }
   return symptoms;
 }
@@ -125,12 +151,11 @@ function longPauseSymptoms(
   // A silent server is registered in the database, but has sent no heartbeat for 30 s. A strict one lacks `TRUSTED`.
   const silent = servers.filter(({ isSilent }) => isSilent).map(({ id }) => id);
   const strict = servers.filter((server) => trustsFailover && !server.trustsFailover && !server.isSilent);
-  const lowerCeiling = `select holdfast.lower_ceiling('${Math.ceil(maxTtlMs / 1_000)} s')`;
   return [
     ...warn(
       silent,
       `a failover would pause grants for over ${Math.floor(ceilingMs / 1_000)} s, because silent servers are still registered`,
-      `if they have stopped for good, run this before a switchover: ${lowerCeiling}`,
+      `if they have stopped for good, run this before a switchover: ${lowerCeiling(maxTtlMs)}`,
     ),
     ...warn(
       strict.map(({ id }) => id),

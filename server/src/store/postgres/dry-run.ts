@@ -10,6 +10,7 @@ import type { OpenPostgresStoreOptions } from './open-postgres-store.js';
 import { onConnection } from './schema/manual-migration.js';
 import { BEGIN, LOCK_SCHEMA, migrationError, missingSteps } from './schema/migrate.js';
 import { MIGRATIONS, missingPrivileges, sqlOf } from './schema/migrations.js';
+import { IS_VIEW_OUTDATED } from './schema/outdated-view.js';
 import type { Row } from './sql-call.js';
 
 /** Raises an error that lists the privileges that the current role lacks on Holdfast's tables and functions. */
@@ -45,7 +46,8 @@ const writeAndRead = (
       ) order by id), '[]') from holdfast.servers where scope is not null),
     to_json(array(
       select unnest(witnesses || array(select id from holdfast.servers)) from holdfast.promotion where not ended
-      except select unnest(confirmed) from holdfast.promotion order by 1))
+      except select unnest(confirmed) from holdfast.promotion order by 1)),
+    ${IS_VIEW_OUTDATED}
   from holdfast.heartbeat('rehearsal', ${pg.escapeLiteral(scope)}, 0, 0, '0/0', false, '', 0) h;`;
 
 type Options = Omit<OpenPostgresStoreOptions, 'events'>;
@@ -67,6 +69,8 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
   readonly ceilingMs: number;
   /** The longest lease of the servers that are running. */
   readonly runningLongestMs: number;
+  readonly hasSchema: boolean;
+  readonly isViewOutdated: boolean;
   readonly lacksWalFunctions: boolean;
   /** Servers up to 0.2.0 stay registered after they have stopped. */
   readonly hasLegacyServers: boolean;
@@ -111,11 +115,8 @@ export async function dryRun<Result>(
     const hasSchema = steps.length < MIGRATIONS.length;
     if (hasSchema) await primaries.admit(connection);
     const migration = steps.length === 0 ? '' : LOCK_SCHEMA + sqlOf(steps);
-    const [leftMs, ceilingMs, lacksWal, otherScopes, legacy, runningMs, servers, unconfirmed] = await writeAndUndo(
-      connection,
-      migration,
-      options.scope,
-    );
+    const [leftMs, ceilingMs, lacksWal, otherScopes, legacy, runningMs, servers, unconfirmed, oldView] =
+      await writeAndUndo(connection, migration, options.scope);
     const numbersNames = hasSchema && options.scope === 'advisory/registry';
     return use(connection, {
       ...facts,
@@ -124,6 +125,8 @@ export async function dryRun<Result>(
       pauseLeftMs: Math.max(0, Number(leftMs)),
       ceilingMs: Number(ceilingMs),
       runningLongestMs: Number(runningMs),
+      hasSchema,
+      isViewOutdated: oldView === 't',
       lacksWalFunctions: lacksWal === 't',
       hasLegacyServers: legacy === 't' || legacy === 'f',
       hasRunningLegacyServers: legacy === 't',

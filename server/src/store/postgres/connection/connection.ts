@@ -10,6 +10,14 @@ import { RawQuery } from './raw-query.js';
 /** SQLSTATE prefixes of a server that is going away, is no longer the primary, or has lost part of the schema. */
 const ENDS_CONNECTION = /^(08|57P|25006|3F000|42P01|42883)/;
 
+/** SQLSTATEs that say nothing about a commit: plain notices, and a migration's warning of a skipped view. */
+const HARMLESS_NOTICE = /^(00|01H01)/;
+/**
+ * The functions of PostgreSQL that warn of wraparound. Their SQLSTATE is also that of a commit that has missed its
+ * standby, and their text may be translated.
+ */
+const WARNS_OF_WRAPAROUND = /^GetNew(Transaction|MultiXact)Id$/;
+
 export interface ConnectionOptions {
   readonly address: PostgresAddress;
   readonly host: PostgresHost;
@@ -52,9 +60,8 @@ export class Connection {
     client.on('error', (error) => this.#end(connectionError(error)));
     client.on('end', () => this.#end(new ConnectionError('the connection was closed', undefined)));
     client.on('notification', ({ payload }) => this.onNotification?.(payload ?? ''));
-    client.on('notice', ({ code, message }) => {
-      // SQLSTATE class 00 is a plain notice. Any other class counts as a warning.
-      if (code?.startsWith('00') !== true) this.#warning = message ?? 'a warning';
+    client.on('notice', ({ code = '', routine = '', message }) => {
+      if (!HARMLESS_NOTICE.test(code) && !WARNS_OF_WRAPAROUND.test(routine)) this.#warning = message ?? 'a warning';
     });
   }
 

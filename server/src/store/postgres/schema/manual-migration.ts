@@ -4,6 +4,7 @@ import { checkRequirements } from '../connection/requirements.js';
 import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
 import { BEGIN, LOCK_SCHEMA, migrate, missingSteps } from './migrate.js';
 import { MIGRATIONS, type Migration, sqlOf } from './migrations.js';
+import { isViewOutdated, OUTDATED_VIEW } from './outdated-view.js';
 
 type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'clock' | 'random' | 'withoutFsync'>;
 
@@ -17,8 +18,12 @@ export function missingMigrations(options: Options): Promise<readonly Migration[
 }
 
 /** Returns the versions that were applied. */
-export function applyMigrations(options: Options): Promise<readonly number[]> {
-  return onConnection(options, (connection) => migrate(connection));
+export function applyMigrations(options: Options, warn?: (text: string) => void): Promise<readonly number[]> {
+  return onConnection(options, async (connection) => {
+    const applied = await migrate(connection);
+    if (await isViewOutdated(connection)) warn?.(`${OUTDATED_VIEW.finding}; ${OUTDATED_VIEW.remedy}`);
+    return applied;
+  });
 }
 
 /** Runs `work` on a temporary connection to the primary, without reconnecting. */

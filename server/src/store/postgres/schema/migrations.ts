@@ -53,7 +53,7 @@ end
 $do$;`;
 
 /** The functions that only operators call. */
-const OPERATOR_FUNCTIONS = ['accept_restore', 'lower_ceiling'];
+const OPERATOR_FUNCTIONS = ['accept_restore', 'lower_ceiling', 'update_view'];
 const SERVER_OBJECTS = plainArray(objectsAt(SCHEMA_VERSION).filter((name) => !OPERATOR_FUNCTIONS.includes(name)));
 
 /** A query for the privileges that a server needs and a role lacks. `role` is an SQL expression for its name. */
