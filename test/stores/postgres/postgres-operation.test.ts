@@ -1,16 +1,21 @@
+import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { chownSync, statSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { PostgresServer, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
+import { postgresPrograms } from '#support/postgres/provide-postgres.js';
 import { SmallDisk } from '#support/small-disk.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { AcquireAnswer } from '../../../server/src/core/ports/index.js';
 import { openPostgresStore } from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
+import { onConnection } from '../../../server/src/store/postgres/schema/manual-migration.js';
 
 const LONG = { ttlMs: 20_000 };
 /** One crash is enough to lose a commit acknowledged before it was flushed. `make faults` runs more. */
@@ -326,3 +331,36 @@ describe('PostgreSQL outages', () => {
 function unexpected(): void {
   throw new Error('nothing answers');
 }
+
+describe('a PostgreSQL near the wraparound of its transaction ids', () => {
+  let server: PostgresServer;
+  after(() => server.stop());
+
+  it('grants despite its warnings, while any other warning leaves a commit in doubt', async () => {
+    server = await PostgresServer.start({ settings: ['wal_level=logical'] });
+    const database = await newLeaseDatabase(server);
+    // The slot keeps vacuum from ending the warnings.
+    await database.client.query(`select pg_create_logical_replication_slot('unused', 'pgoutput')`);
+    await server.halt('fast');
+    // Each file of pg_xact has the states of 2^20 transactions. This one begins 17 million before the wraparound.
+    const cwd = join(server.directory, 'data');
+    const { uid, gid } = statSync(cwd);
+    writeFileSync(join(cwd, 'pg_xact/07F0'), Buffer.alloc(2 ** 18));
+    chownSync(join(cwd, 'pg_xact/07F0'), uid, gid);
+    execFileSync(join(postgresPrograms(), 'pg_resetwal'), ['-x', '0x7F000000', '.'], { cwd, uid, gid });
+    await server.start();
+    await database.reconnect();
+
+    const options = { ...defaults(database.url), address: addressOn(database) };
+    const ask = (text: string) => onConnection(options, (connection) => connection.ask({ text, values: [] }));
+    await ask('select pg_current_xact_id()');
+    const warned = once(database.client, 'notice');
+    await database.client.query('select pg_current_xact_id()');
+    expect((await warned)[0].message).to.include('must be vacuumed');
+    const other = `do $$ begin raise warning 'other'; perform pg_current_xact_id(); end $$`;
+    expect(await ask(other).catch(String)).to.include('in doubt: other');
+    const store = await openStoreOn(database);
+    await new StoreOperations(() => store).granted('a', grantee('h')).finally(() => store.close());
+    await database.client.end();
+  });
+});

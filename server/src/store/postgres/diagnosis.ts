@@ -74,7 +74,8 @@ function sequenceSymptoms({ sequenceLag }: DryRunResult): readonly Symptom[] {
 }
 
 async function findTokenLead(connection: Connection): Promise<readonly Symptom[]> {
-  const rows = await connection.ask({ text: TOKEN_LEAD, values: [] });
+  // The scan of a large table can exceed a `statement_timeout`, which has a finding of its own.
+  const rows = await connection.ask({ text: TOKEN_LEAD, values: [] }).catch(() => []);
   return rows.map(([seconds]) => ({
     severity: 'warning',
     subject: SUBJECT,

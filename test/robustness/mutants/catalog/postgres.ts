@@ -340,6 +340,77 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
   ...SILENT_SERVER_MUTANTS,
   ...FUNCTION_MUTANTS,
   {
+    id: 'postgres-retention',
+    title: 'the longest retention period of any server applies',
+    edits: [sqlEdit('keep_ms := holdfast.retention_ms(keep_ms);', '')],
+    test: 'is the longest that any call has brought (S7)',
+  },
+  {
+    id: 'postgres-retention-default',
+    title: 'a server without the flag keeps a longer period',
+    edits: [sqlEdit('where is_default', 'where false')],
+    tests: ['test/stores/postgres/postgres-intents.test.ts'],
+    test: 'kept by a server without the flag',
+  },
+  {
+    id: 'postgres-retention-upgrade',
+    title: 'the purge waits for a day after the upgrade',
+    edits: [sqlEdit('m.version = 24', 'false')],
+    test: 'deletes nothing in the background for a day after an upgrade (S7)',
+  },
+  {
+    id: 'postgres-records-hosts',
+    title: 'records are used only after every host was checked',
+    edits: [
+      { file: `${STORE}/intents/postgres-intents.ts`, original: 'await primaries.waitForAllHosts();', replacement: '' },
+    ],
+    test: 'are not read on an old primary while the new one has yet to answer (S7)',
+  },
+  {
+    id: 'postgres-pinned-session',
+    title: 'a session with advisory leases is not advised to move',
+    edits: [{ file: `${CORE}/sessions/store-outage.ts`, original: 'if (isPinned) return;', replacement: '' }],
+    test: 'is reported only to sessions without leases, if leases cannot move',
+  },
+  {
+    id: 'postgres-fast-report',
+    title: 'an idle server reports its fast commits',
+    edits: [{ file: `${STORE}/commit-probe.ts`, original: 'this.onFast?.()', replacement: 'void 0' }],
+    tests: ['test/sweep/slow-store.test.ts'],
+    test: 'on postgres-defaults, with a TTL of 30000 ms',
+  },
+  {
+    id: 'postgres-stale-report',
+    title: 'a report from before a wait causes no move',
+    edits: [{ file: `${CORE}/storage/store-speed.ts`, original: '> waitingSinceMs', replacement: '> 0' }],
+    test: 'ignores a report that may predate a slowdown of all servers',
+  },
+  {
+    id: 'postgres-wraparound',
+    title: 'a warning of wraparound fails no call',
+    edits: [
+      {
+        file: `${STORE}/connection/connection.ts`,
+        original: ' && !WARNS_OF_WRAPAROUND.test(routine)',
+        replacement: '',
+      },
+    ],
+    test: 'grants despite its warnings, while any other warning leaves a commit in doubt',
+  },
+  {
+    id: 'postgres-legacy-script',
+    title: 'the printed script registers no legacy server on a later schema',
+    edits: [sqlEdit('version >= 11', 'false')],
+    test: 'gets the registration of a legacy server from the printed SQL only before version 11',
+  },
+  {
+    id: 'postgres-limit-first',
+    title: 'the limit of an extension is set before its function runs',
+    edits: [{ file: `${STORE}/operations/operation.ts`, original: '(select set_config(', replacement: '(set_config(' }],
+    tests: DATA_LOSS,
+    test: 'with a generic plan (S1)',
+  },
+  {
     id: 'pause-delivery',
     title: 'the core tells the store which adoptions would deliver a grant',
     edits: [
