@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { type CommandRun, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
@@ -52,6 +53,14 @@ describe('holdfast once', () => {
     const late = await holdfast('intents', 'settle', 'report', '--not-done');
     expect(late.code).to.equal(78);
     expect(late.stderr).to.include('it has ended already: done');
+  });
+
+  it('settles a key that a client has stored as a hash', async () => {
+    await using client = await connect(server.address);
+    const key = 'k'.repeat(300);
+    await client.once(key, {}, () => Promise.reject(new Error('crash'))).catch(() => undefined);
+    expect(await holdfast('intents', 'settle', key, '--done', '7')).to.include({ code: 0 });
+    expect(await client.once(key, {}, () => 8)).to.deep.equal({ result: 7, replayed: true });
   });
 
   it('refuses to settle a run in progress', async () => {

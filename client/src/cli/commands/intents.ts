@@ -1,4 +1,5 @@
 import { compactJson } from '../../once/exact-json.js';
+import { storedKey } from '../../once/key.js';
 import { type Definition, defineCommand } from '../args/definition.js';
 import { readName } from '../args/names.js';
 import { UsageError } from '../args/usage-error.js';
@@ -16,7 +17,8 @@ const settle: Definition = defineCommand({
     if ((done === undefined) !== notDone) {
       throw new UsageError('outcome required: pass either --done RESULT or --not-done');
     }
-    return { key: readName('the key', argument), result: done === undefined ? undefined : jsonText(done), ...server() };
+    const key = readName('the key', argument && storedKey(argument));
+    return { key, result: done === undefined ? undefined : jsonText(done), ...server() };
   },
   run: async (options, io) => (await import('../intents/intents-command.js')).settleCommand(options, io),
 });
