@@ -10,7 +10,7 @@ import type { OnceOptions } from '../once/options.js';
 import type { Database } from '../sql/database.js';
 import { managedTransaction } from '../sql/transaction.js';
 import { decodeResponse, encodeResponse, encodeResponseBeforeCommit, type UnaryMethod } from './messages.js';
-import { comparable, defaultsOf } from './requests.js';
+import { defaultsOf, fingerprintOf } from './requests.js';
 import { serve, type UnaryCall, type UnaryHandler, type UnaryOptions } from './unary.js';
 
 /** The options of `idempotentUnary`. Those that it does not use itself are passed to `once`. */
@@ -62,10 +62,10 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
       throw Object.assign(new Error(details), { code: status.INVALID_ARGUMENT, details });
     }
     if (key !== undefined) keyed.add(call);
-    const identify = (body: unknown = comparable(call.request)): object => ({
+    const identify = (body: unknown = fingerprintOf(call.request)): object => ({
       fingerprint: requestMembers({ headers: {}, url: method.path }, { body }),
       [FINGERPRINT_DEFAULTS]: (name: string) =>
-        options.fingerprint ? [] : defaultsOf(method, name.replace(/^body\./, '')),
+        options.fingerprint ? [] : defaultsOf(method, name.replace(/^body\./, ''), call.request),
     });
     const request = { request: call, key, headers: call.metadata.getMap(), signal, identify };
     let returned: Response | undefined;

@@ -28,7 +28,7 @@ export function idempotentFastify<Request extends HttpRequest, Scope = Attempt>(
 ): <Reply extends FastifyReplyLike>(request: Request, reply: Reply) => Promise<Reply> {
   const route = new IdempotentRoute(client, options, handler, parsedContent);
   return async (request, reply) => {
-    const { headers, status, json, raw } = await route.answer(request, request);
+    const { headers, status, json, raw } = await route.answer(request, request, () => reply.statusCode);
     reply.statusCode = status;
     for (const [name, value] of Object.entries(headers)) reply.header(name, value);
     reply.send(raw ?? json);

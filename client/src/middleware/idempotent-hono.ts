@@ -19,6 +19,9 @@ export interface HonoContextLike {
     text(): Promise<string>;
     arrayBuffer?(): Promise<ArrayBuffer>;
   };
+  /** Whether `res` has been set. Reading it before would create a response. */
+  readonly finalized?: boolean;
+  readonly res?: { readonly status: number };
   newResponse?(body: unknown, status: unknown, headers: unknown): Response;
 }
 
@@ -39,7 +42,8 @@ export function idempotentHono<Context extends HonoContextLike, Scope = Attempt>
     const { req } = context;
     const { pathname, search } = new URL(req.url);
     const http = { headers: req.header(), method: req.method, url: pathname + search };
-    const { headers, status, json, raw } = await route.answer(http, context);
+    const statusNow = (): number => (context.finalized && context.res?.status) || 200;
+    const { headers, status, json, raw } = await route.answer(http, context, statusNow);
     const body = raw ?? JSON.stringify(json) ?? null;
     return context.newResponse?.(body, status, headers) ?? new Response(body, { status, headers });
   };

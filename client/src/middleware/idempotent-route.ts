@@ -11,6 +11,7 @@ import {
   mistakeOf,
   type OutgoingResponse,
   responseOf,
+  SentRefusal,
   unknownPropertyOf,
 } from './http-answer.js';
 import { checkCallbacks, IdempotentCalls, type KeyOptions, type Runner } from './idempotent-calls.js';
@@ -69,8 +70,11 @@ export class IdempotentRoute<Request, Scope> {
     });
   }
 
-  /** Runs the handler once per caller and key. Rejects with the handler's own errors. */
-  async answer(http: HttpRequest, request: Request): Promise<OutgoingResponse> {
+  /**
+   * Runs the handler once per caller and key. Rejects with the handler's own errors. `statusNow` reads the status of the
+   * framework's response, which the handler may be able to reach.
+   */
+  async answer(http: HttpRequest, request: Request, statusNow: () => number): Promise<OutgoingResponse> {
     const header = http.headers['idempotency-key'];
     const key = header === undefined ? undefined : (readIdempotencyKey(String(header)) ?? '');
     if (!this.#calls.accepts(key)) return this.#refuse(header === undefined ? KEY_MISSING : KEY_MALFORMED, request);
@@ -79,7 +83,10 @@ export class IdempotentRoute<Request, Scope> {
       const keyed = { request, key, headers: http.headers, identify };
       let returned: HttpAnswer | undefined;
       const { result, replayed } = await this.#calls.run(keyed, async (scope) => {
+        const statusBefore = statusNow();
         returned = await this.handler(request, scope);
+        // No result would be replayed as a success, and an error would let a retry repeat the work.
+        if (statusNow() >= 400 && statusNow() !== statusBefore) returned ??= new SentRefusal(statusNow());
         return returned;
       });
       const mistake = mistakeOf(result);

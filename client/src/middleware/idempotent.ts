@@ -32,7 +32,7 @@ export function idempotent<Request extends HttpRequest, Scope = Attempt>(
   const route = new IdempotentRoute(client, options, handler, parsedContent);
   return async (request, response, next) => {
     try {
-      const { headers, status, json, raw } = await route.answer(request, request);
+      const { headers, status, json, raw } = await route.answer(request, request, () => response.statusCode);
       response.statusCode = status;
       for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
       if (json !== undefined && response.json !== undefined) response.json(json);

@@ -1,5 +1,8 @@
 import { randomId } from '../runtime/system-random.js';
 
+/** Matches the source of a class with private fields, native or transpiled. */
+export const PRIVATE_FIELDS = /\bthis\.#|_classPrivateField|__private(?:Add|Get)/;
+
 /** The type of a value after a JSON round trip. A `Date` becomes a string. Read a `bigint` with `String()`. */
 export type AsJson<T> = unknown extends T
   ? T
@@ -19,6 +22,7 @@ export function toJson(value: unknown): { readonly json: string | undefined; rea
   const json = JSON.stringify(value, function (this: Record<string, unknown>, name, member: unknown) {
     // `member` is the result of `toJSON`, which a `Buffer` has.
     if (typeof member === 'object' && ArrayBuffer.isView(this[name])) warnOfBytes();
+    if (typeof member === 'object' && member !== null && !isHollow(member)) warnOfPrivateFields(member);
     if (typeof member !== 'bigint') return refuseLoss(name, member);
     mark ??= randomId();
     return `${mark}${member}`;
@@ -35,6 +39,22 @@ function warnOfBytes(): void {
   const text =
     'bytes in a result: once records JSON, so every caller gets a plain object instead. Return them as base64';
   process.emitWarning(text, { code: 'HOLDFAST_RESULT_BYTES' });
+}
+
+const checkedPrototypes = new WeakSet<object>();
+
+/** Warns once for each class. */
+function warnOfPrivateFields(value: object): void {
+  for (
+    let type = Object.getPrototypeOf(value);
+    type && !checkedPrototypes.has(type);
+    type = Object.getPrototypeOf(type)
+  ) {
+    checkedPrototypes.add(type);
+    if (!PRIVATE_FIELDS.test(String(type.constructor))) continue;
+    const text = `private fields in a result: once records JSON, which omits those of ${type.constructor.name}`;
+    process.emitWarning(`${text}. Give that class a toJSON()`, { code: 'HOLDFAST_RESULT_PRIVATE' });
+  }
 }
 
 /** A JSON replacer that throws for a value that JSON cannot represent. */

@@ -1,9 +1,6 @@
 import { hash } from 'node:crypto';
 import { isAnyArrayBuffer, isTypedArray } from 'node:util/types';
-import { refuseLoss } from './as-json.js';
-
-/** Matches the source of a class with private fields, native or transpiled. */
-const PRIVATE_FIELDS = /\bthis\.#|_classPrivateField|__private(?:Add|Get)/;
+import { PRIVATE_FIELDS, refuseLoss } from './as-json.js';
 
 /** A serialized scalar, an array of bytes, any other array, or an object with sorted properties. */
 export type JsonNode = string | Buffer | JsonNode[] | Map<string, JsonNode>;

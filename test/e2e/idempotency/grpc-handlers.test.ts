@@ -360,4 +360,14 @@ describe('a gRPC handler', () => {
       expect(stderr).to.include('HOLDFAST_RESULT_BYTES');
     }
   });
+
+  it('warns once of a class whose private fields a result loses', async () => {
+    const program = `const client = await (await import('@holdfast/client')).connect('${server.address}');
+      class Money { #cents = 5; currency = 'EUR'; get cents() { return this.#cents; } }
+      class Id { #id = 7; kind = 'id'; toJSON() { return this.#id; } }
+      await client.once('private', {}, () => [new Money(), new Money(), new Id()]);
+      await client.close();`;
+    const { stderr } = await new Child([process.execPath, '--input-type=module', '-e', program]).result();
+    expect(stderr.match(/(?<=HOLDFAST_RESULT_PRIVATE.*those of )\w+/g)).to.deep.equal(['Money']);
+  });
 });

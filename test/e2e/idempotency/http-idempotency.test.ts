@@ -8,6 +8,7 @@ import express from 'express';
 import fastify, { type FastifyRequest } from 'fastify';
 import { type Context, Hono } from 'hono';
 import pg from 'pg';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { readIdempotencyKey } from '../../../client/src/middleware/idempotent-route.js';
@@ -47,6 +48,12 @@ describe('Idempotency-Key in a web application', () => {
       });
     });
     app.post('/payments', express.json(), payment);
+    const decline = idempotent(client, options, (request: express.Request) => {
+      payments += 1;
+      request.res?.status(402).json({ error: 'declined' });
+      return undefined as never;
+    });
+    app.post('/declined', express.json(), decline);
     app.post('/unread', payment);
     app.use((error: Error, _: express.Request, response: express.Response, _next: express.NextFunction) => {
       response.status(500).send(error.message);
@@ -87,6 +94,26 @@ describe('Idempotency-Key in a web application', () => {
     expect(again).to.deep.include({ status: 201, body: first.body });
     expect(again.headers.get('Location')).to.equal(first.headers.get('Location'));
     expect([first, again].map(({ headers }) => headers.get('Idempotent-Replayed'))).to.deep.equal([null, 'true']);
+  });
+
+  it('neither repeats a handler that sent a refusal itself, nor replays a success', async () => {
+    const before = payments;
+    expect((await post('declined', 5, {}, '/declined')).status).to.equal(402);
+    const retry = await eventually(PATIENCE_MS, 'the record', async () => {
+      const response = await post('declined', 5, {}, '/declined');
+      return response.status === 409 ? undefined : response;
+    });
+    expect([retry.status, retry.body.title, payments]).to.deep.equal([500, 'The answer was not kept', before + 1]);
+  });
+
+  it('does the same for a handler that sets the response of Hono', async () => {
+    const decline = idempotentHono(client, { caller: () => 'shop' }, (context: Context) => {
+      context.res = context.json({ error: 'declined' }, 402);
+      return undefined as never;
+    });
+    const app = new Hono().post('/', decline);
+    const send = () => app.request('/', { method: 'POST', headers: { 'Idempotency-Key': 'declined' } });
+    expect([(await send()).status, (await send()).status]).to.deep.equal([402, 500]);
   });
 
   it('refuses a missing or invalid key with 400', async () => {

@@ -1,0 +1,43 @@
+import { expect } from 'chai';
+import type { UnaryMethod } from '../../../../client/src/grpc/messages.js';
+import { defaultsOf, fingerprintOf } from '../../../../client/src/grpc/requests.js';
+import { Fingerprint } from '../../../../client/src/once/fingerprint.js';
+
+type Choice = 'approve' | 'reject' | undefined;
+
+/** As in protobuf-es 1, the JSON has the chosen member, but the message has no property of that name. */
+function inJson(choice: Choice): object {
+  const fields = { findJsonName: (name: string) => ['approve', 'reject'].includes(name) };
+  return { constructor: { fields }, toJSON: () => ({ id: '', ...(choice && { [choice]: {} }) }) };
+}
+
+/** As in google-protobuf, `toObject` has every scalar member, whichever is chosen. */
+function inGetter(choice: Choice): object {
+  return Object.create({
+    constructor: { DecisionCase: { DECISION_NOT_SET: 0, APPROVE: 1, REJECT: 2 } },
+    getJsPbMessageId: () => undefined,
+    getDecisionCase: () => [undefined, 'approve', 'reject'].indexOf(choice),
+    toArray: () => [],
+    toObject: () => ({ approve: '', reject: '' }),
+  });
+}
+
+for (const [library, message] of Object.entries({ 'protobuf-es 1': inJson, 'google-protobuf': inGetter })) {
+  describe(`a request with a oneof in the form of ${library}`, () => {
+    const method = { requestSerialize: () => Buffer.alloc(0), requestDeserialize: () => message(undefined) };
+    const of = (choice: Choice): Fingerprint =>
+      new Fingerprint(fingerprintOf(message(choice)), undefined, (field) =>
+        defaultsOf(method as unknown as UnaryMethod<unknown>, field, message(choice)),
+      );
+
+    it('matches only a retry with the same choice', () => {
+      const retries = (['approve', 'reject', undefined] as const).map((each) => of(each).matches(of('approve').text));
+      expect(retries).to.deep.equal([true, false, false]);
+    });
+
+    it('matches a record of 0.11.0, also with a field that only another version of the service knows', () => {
+      const { toJSON, toObject = toJSON } = Object(message('approve'));
+      expect(of('approve').matches(new Fingerprint({ ...toObject(), note: '' }).text)).to.equal(true);
+    });
+  });
+}
