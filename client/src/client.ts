@@ -45,6 +45,7 @@ import { once } from './once/once.js';
 import type { OnceAnswer, OnceOptions } from './once/options.js';
 import { ReleaseBatcher } from './once/release-batcher.js';
 import type { ServerRecords } from './once/server-records.js';
+import { Withdrawals } from './once/withdrawals.js';
 import { whenAborted } from './runtime/abort-watch.js';
 import { withCallerStack } from './runtime/caller-stack.js';
 import { endingOnClose } from './runtime/interruptible.js';
@@ -175,6 +176,7 @@ export class Client implements AsyncDisposable {
   readonly #options: SessionOptions;
   readonly #listeners = new Listeners<Parameters<StateListener>>();
   readonly #releases: ReleaseBatcher;
+  readonly #withdrawals: Withdrawals;
   readonly #jobs = new JobStates();
   readonly #warn: SessionPorts['warn'];
   /** One listener per running watch, called when the connection may have changed, or with the error that ends it. */
@@ -193,6 +195,7 @@ export class Client implements AsyncDisposable {
     this.#random = ports.random;
     this.#warn = ports.warn;
     this.#releases = new ReleaseBatcher(ports.clock);
+    this.#withdrawals = new Withdrawals(ports.clock);
     this.serverRecords = records;
     this.#options = options;
     const notifyWatches = (error?: HoldfastError): void => {
@@ -519,6 +522,7 @@ export class Client implements AsyncDisposable {
       namespace: this.#options.namespace || 'default',
       clientName: this.name,
       jobs: this.#jobs,
+      withdrawals: this.#withdrawals,
     };
   }
 
@@ -626,6 +630,7 @@ export class Client implements AsyncDisposable {
       namespace: namespace === '' ? 'default' : namespace,
       clock: this.#clock,
       releases: this.#releases,
+      withdrawals: this.#withdrawals,
       refusal: () => this.#refusalOfOnce(options?.under),
       isClosed: () => this.state === 'closed',
       gracePeriodMs: (ttlMs: number) => abortMarginMs(ttlMs, marginMs),
@@ -649,7 +654,9 @@ export class Client implements AsyncDisposable {
     for (const moved of this.#watches) moved(new ClientClosedError());
     const closed = this.#session.close(finishWithinMs);
     this.#closing.abort(new ClientClosedError());
-    await closed;
+    // Work in the grace period can still abandon an attempt.
+    if (finishWithinMs > 0) await closed;
+    await Promise.all([closed, this.#withdrawals.close(this.#options.closeTimeoutMs)]);
   }
 
   /** Closes the client, or waits for a graceful close that is under way. */

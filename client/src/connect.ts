@@ -115,7 +115,11 @@ export async function connectFromEnv(options?: ConnectOptions): Promise<Client> 
 
 /** The clock, randomness and transport of a client, which tests can replace. @internal */
 export interface ConnectionPorts extends Omit<SessionPorts, 'readFailure'> {
-  readonly transport: Transport & { readonly connection: ReturnType<Connected>; readonly getTicks: GetTicks };
+  readonly transport: Transport & {
+    readonly connection: ReturnType<Connected>;
+    readonly getTicks: GetTicks;
+    readonly callElsewhere?: GrpcTransport['callElsewhere'];
+  };
 }
 
 /** Validates the options and connects a client over the given ports. @internal */
@@ -130,7 +134,9 @@ export async function connectThrough(
   const ports = portsFor();
   const { clock, transport } = ports;
   const connected = (): ReturnType<Connected> => transport.connection;
-  const records = new ServerRecords(new IntentCalls(connected, clock), clock, sessionOptions.clientName);
+  const call = transport.callElsewhere?.bind(transport);
+  const elsewhere = call && new IntentCalls(() => ({ call }), clock);
+  const records = new ServerRecords(new IntentCalls(connected, clock), clock, sessionOptions.clientName, elsewhere);
   const getTicks: GetTicks = (request, timeoutMs) => transport.getTicks(request, timeoutMs);
   const allPorts = { ...ports, readFailure, unobservedLoss: warnOfLoss, warn };
   const client = inOwnContext(() => new Client(allPorts, sessionOptions, records, connected, getTicks));

@@ -257,7 +257,10 @@ export class ResultMissingError extends HoldfastError {
   }
 }
 
-/** `NOTHING_DONE`: throw this inside `once` if the work had no effect, so that a retry runs it again. */
+/**
+ * `NOTHING_DONE`: throw this inside `once` if the work had no effect, so that a retry runs it again. The unknown outcome
+ * of an earlier attempt stays unknown.
+ */
 export class NothingDoneError extends HoldfastError {
   constructor(message: string, details?: ErrorDetails) {
     super('NOTHING_DONE', message, true, details);

@@ -18,7 +18,7 @@ const IS_NIGHTLY = process.env['SWEEP'] === 'nightly';
 const SEED = Number(process.env['SEED'] || (IS_NIGHTLY ? Math.floor(Date.now() / 86_400_000) : 1));
 const SAMPLES = IS_NIGHTLY ? { scenarios: 5, schedules: 40 } : { scenarios: 2, schedules: 12 };
 
-describe('schedules keep each lease, order the tokens and serve each waiter (S1, S2, S3, L1)', function () {
+describe('schedules keep each lease, order the tokens, serve each waiter and pay once (S1, S2, S3, S7, L1)', function () {
   this.timeout(30 * 60_000);
   const [{ open }, { stackTraceLimit }] = [Connection, Error];
   let engines: Engines;

@@ -2,6 +2,7 @@ import type { Limits } from '@holdfast/protocol';
 import type { Holder } from '../locks/holders.js';
 import type { Lease } from '../locks/lease.js';
 import type { ServerRecords } from '../once/server-records.js';
+import type { Withdrawals } from '../once/withdrawals.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import type { Clock, Random } from '../session/ports.js';
 import type { AcquireSpec } from '../session/request-state.js';
@@ -49,6 +50,7 @@ export interface JobHost {
   readonly namespace: string;
   readonly clientName: string;
   readonly jobs: JobStates;
+  readonly withdrawals: Withdrawals;
 }
 
 /** Resolves after `delayMs`, or as soon as one of the signals aborts. @internal */

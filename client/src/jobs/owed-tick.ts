@@ -11,7 +11,7 @@ import {
 import type { Lease } from '../locks/lease.js';
 import { leaseName } from '../once/once.js';
 import { outcomeWait } from '../once/outcome-wait.js';
-import type { IntentAttempt, IntentKey } from '../once/records.js';
+import type { IntentAttempt, IntentKey, IntentRecord } from '../once/records.js';
 import { encodeFailure } from '../once/result.js';
 import { whenAborted } from '../runtime/abort-watch.js';
 import { type JobHost, pause, type Terms } from './host.js';
@@ -33,7 +33,7 @@ const RECORD_CHECK_MS = 5_000;
 /** A call that was shorter than this, and met no obstacle, simply came too late. */
 const MIN_OUTAGE_MS = 1_000;
 
-/** Thrown by `holdfast tick` if its command could not start. The tick gets no record, and stays owed. @internal */
+/** Thrown by `holdfast tick` if its command could not start. The tick gets no outcome, and stays owed. @internal */
 export class NotStartedError extends Error {}
 
 /** Refuses a window in which a finished tick's record could expire, because that tick would run again. @internal */
@@ -56,8 +56,10 @@ export class OwedTick<T> {
   /** Ends the waits when the call is cancelled, the client is closing or a call for a newer tick takes its place. */
   readonly #waiting = new AbortController();
   readonly #tick: Tick;
-  /** The attempts of this call that may have begun the record, but did not call the function. */
-  readonly #unstarted = new Set<string>();
+  /** The attempts of this call that were withdrawn, by id. A tick can be owed for longer than a withdrawal lasts. */
+  readonly #withdrawn = new Map<string, IntentAttempt>();
+  /** Whether the current attempt has created the record. */
+  #mayDelete = false;
   #hasAskedForTickLock = false;
   /** The last failure that the call has waited out. */
   #obstacle: HoldfastError | undefined;
@@ -209,23 +211,42 @@ export class OwedTick<T> {
 
   async #attempt(lease: Lease, keyLease: Lease): Promise<TickOutcome<T> | undefined> {
     const id: IntentAttempt = { ...this.#key, attemptId: keyLease.id, token: keyLease.token };
-    const records = this.host.records();
     if (this.#leftMs() <= 0) return undefined;
-    const begin = (takeOver: boolean): ReturnType<typeof records.begin> =>
-      records.begin(id, { fingerprint: '', clientName: this.host.clientName, takeOver });
-    this.#unstarted.add(id.attemptId);
-    let record = await begin(this.#mayRetry());
-    if (record.state === 'unknown' && this.#unstarted.has(record.attemptId)) record = await begin(true);
+    let record = await this.#beginOrWithdraw(id);
+    // A record that is taken over must stay: it is the only trace of a run that may have had an effect.
+    this.#mayDelete = record.state === 'new';
+    if (record.state === 'unknown' && this.#mayRetry()) record = await this.#begin(id, true);
     if (record.state === 'done' || record.state === 'failed') return this.#skip('claimed');
     if (record.state === 'unknown') throw this.#unknown(NO_OUTCOME, record.begunAt);
     if (record.state === 'in_progress') throw new InProgressError(`a later attempt at ${id.key} has taken over`);
     if (this.#leftMs() <= 0 || !lease.isLive) {
-      // Deletes the record, because nothing was done.
-      await records.fail(id, undefined);
+      if (this.#mayDelete && !(await this.#withdraw(id))) await this.host.records().fail(id, undefined);
       return undefined;
     }
-    this.#unstarted.clear();
     return await this.#runAndRecord(lease, keyLease, id);
+  }
+
+  /** Begins without a takeover, after deleting a record that this call has left behind. */
+  async #beginOrWithdraw(id: IntentAttempt): Promise<IntentRecord> {
+    try {
+      const record = await this.#begin(id, false);
+      const abandoned = this.#withdrawn.get(record.attemptId);
+      if (abandoned === undefined) return record;
+      await this.host.records().fail(abandoned, undefined);
+      return await this.#begin(id, false);
+    } catch (error) {
+      void this.#withdraw(id);
+      throw error;
+    }
+  }
+
+  #begin(id: IntentAttempt, takeOver: boolean): Promise<IntentRecord> {
+    return this.host.records().begin(id, { fingerprint: '', clientName: this.host.clientName, takeOver });
+  }
+
+  #withdraw(id: IntentAttempt): Promise<boolean> {
+    this.#withdrawn.set(id.attemptId, id);
+    return this.host.withdrawals.add(this.host.records(), id);
   }
 
   /** Calls the function, which can outlast both its lease and this call. */
@@ -250,7 +271,7 @@ export class OwedTick<T> {
       result = await host.runUnder(lease, (held) => this.#call(held));
     } catch (error) {
       if (error instanceof NotStartedError) {
-        await records.fail(id, undefined).catch(() => false);
+        if (this.#mayDelete) await records.fail(id, undefined).catch(() => false);
         throw error;
       }
       const message = error instanceof Error ? error.message : String(error);

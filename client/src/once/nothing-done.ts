@@ -1,6 +1,6 @@
 /**
  * Work inside `Client.once` throws `NothingDoneError` to say that it had no effect, and `once` then deletes the record
- * of its idempotency key. The same error from a nested `once` says nothing about the outer work, which may be partly
+ * that it has created. The same error from a nested `once` says nothing about the outer work, which may be partly
  * done. This file lets the outer call tell the two cases apart.
  */
 import { NothingDoneError } from '../errors.js';

@@ -6,6 +6,7 @@ import {
   FinalError,
   HoldfastError,
   InProgressError,
+  KeyReusedError,
   LeaseLostError,
   NothingDoneError,
   OutcomeUnknownError,
@@ -27,6 +28,7 @@ import { outcomeWait } from './outcome-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentRecords, IntentResult } from './records.js';
 import type { ReleaseBatcher } from './release-batcher.js';
 import { encodeFailure, encodeResult, type ResultFormat, resultFormatOf } from './result.js';
+import type { Withdrawals } from './withdrawals.js';
 
 /** The parts of a client that `once` needs. */
 export interface OnceHost {
@@ -42,6 +44,7 @@ export interface OnceHost {
   readonly namespace: string;
   readonly clock: Clock;
   readonly releases: ReleaseBatcher;
+  readonly withdrawals: Withdrawals;
   /** How long the holder of a lost lease may take to stop. */
   readonly gracePeriodMs: (ttlMs: number) => number;
   /** Returns the error with which a client that is closing or has failed would refuse the key's lease. */
@@ -95,6 +98,8 @@ class OnceCall<Result> {
   readonly #wait: OutageWait;
   /** Whether the work or `ifUnknown` has been called. Until then, the call can start over. */
   #hasStarted = false;
+  /** Whether no earlier attempt can have had an effect. Otherwise the record is the only trace of that attempt. */
+  #mayDelete = false;
 
   constructor(
     private readonly host: OnceHost,
@@ -172,11 +177,7 @@ class OnceCall<Result> {
     const attempt = new Attempt(this.givenKey, lease, id, this.#records, this.#format, this.#isTransactional);
     const { ifUnknown } = this.options;
     // Begin without a takeover first: the answer to a takeover does not tell whether an earlier attempt had begun.
-    // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
-    let record = await this.#wait.retry(
-      () => this.#begin(id, false),
-      (error) => lease.isLive && isOutage(error),
-    );
+    let record = await this.#beginOrWithdraw(lease, id);
     // `new`: this attempt's record. `unknown`: an earlier attempt's, unfinished. `in_progress`: a later attempt's.
     const isFirstAttempt = record.state === 'new';
     if (record.state === 'unknown' && (this.#isRepeatable || typeof ifUnknown === 'function')) {
@@ -197,11 +198,40 @@ class OnceCall<Result> {
       lease.assertHeld();
     } catch (error) {
       // A record that was taken over must stay: it is the only trace of work that may have been done.
-      if (isFirstAttempt) await this.#records.fail(id, undefined).catch(() => undefined);
+      if (isFirstAttempt && !(await this.host.withdrawals.add(this.#records, id)))
+        await this.#records.fail(id, undefined).catch(() => undefined);
       throw error;
     }
     this.#hasStarted = true;
+    this.#mayDelete = isFirstAttempt || (this.#isTransactional && record.transactional === true);
     return this.#work(attempt, id);
+  }
+
+  /** Begins without a takeover. If that fails, the record may exist all the same, so the attempt is withdrawn. */
+  async #beginOrWithdraw(lease: Lease, id: IntentAttempt): Promise<IntentRecord> {
+    const { withdrawals } = this.host;
+    const begin = async (): Promise<IntentRecord> => {
+      const record = await this.#begin(id, false);
+      // A retry must not depend on whether it comes before the withdrawal of this client's earlier attempt.
+      const abandoned = record.state === 'unknown' ? withdrawals.find(record.attemptId) : undefined;
+      if (abandoned === undefined) return record;
+      await this.#records.fail(abandoned, undefined);
+      return await this.#begin(id, false);
+    };
+    const withdraw = (): void => void withdrawals.add(this.#records, id);
+    // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
+    const beginning = this.#wait.retry(begin, (error) => lease.isLive && isOutage(error));
+    const lost = afterLoss(lease, this.host.clock, 0);
+    try {
+      return await Promise.race([beginning, lost.promise]);
+    } catch (error) {
+      if (!(error instanceof KeyReusedError)) withdraw();
+      // The call starts over without waiting for this `begin`, which can still write the record.
+      if (error instanceof LeaseLostError) beginning.then(withdraw, withdraw);
+      throw error;
+    } finally {
+      lost.cancel();
+    }
   }
 
   #throwIfCancelled(): void {
@@ -266,9 +296,9 @@ class OnceCall<Result> {
       const isRecorded = await fail(encodeFailure(this.#key, error, this.#records.maxResultBytes));
       if (!isRecorded) return this.#replayWinner();
     } else if (error instanceof NothingDoneError) {
-      // The work had no effect, so its record is deleted, unless the error is only about a nested `once`.
+      // The error says nothing about earlier attempts, nor about this work if it comes from a nested `once`.
       if (this.#isFromNestedCall(error)) throw this.#nestedFailure(error);
-      await fail().catch(() => undefined);
+      if (this.#mayDelete) await fail().catch(() => undefined);
     }
     throw error;
   }

@@ -46,6 +46,13 @@ export interface IntentRecords {
    * `complete` does.
    */
   fail(attempt: IntentAttempt, failure: IntentFailure | undefined, wait?: OutageWait): Promise<boolean>;
+
+  /**
+   * Makes one try to delete the attempt's unfinished record. Absent if the store must not be called in the background.
+   *
+   * @internal
+   */
+  readonly withdraw?: ((attempt: IntentAttempt) => Promise<unknown>) | undefined;
 }
 
 /** A record store in the database that the work changes. By default, unfinished work runs again. */

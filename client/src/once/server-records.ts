@@ -22,6 +22,10 @@ const MAX_FAILURE_BYTES = 56 * 1_024;
 const CALL_TIMEOUT_MS = 5_000;
 /** How long transient failures are retried at least. */
 export const RETRY_FOR_MS = 20_000;
+/** The calls that fail within this time go to another server together, which limits the rate of new connections. */
+const GATHER_MS = 50;
+
+type RecordCall<Answer> = (calls: IntentCalls, deadline: number) => Promise<Answer>;
 
 /** The result of `settle`. An intent is the server's record of one idempotency key. */
 export interface Settled {
@@ -31,14 +35,17 @@ export interface Settled {
   readonly before: ServerIntent | undefined;
 }
 
-/** Stores idempotency records on the server that the client is connected to. */
+/** Stores idempotency records through the session's server, or through another if that one fails. */
 export class ServerRecords implements IntentRecords {
   readonly maxResultBytes = MAX_RESULT_BYTES;
+  #gathering: Promise<void> | undefined;
 
   constructor(
     private readonly calls: IntentCalls,
     private readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>,
     private readonly clientName = '',
+    /** Makes calls on a connection of their own. */
+    private readonly elsewhere?: IntentCalls,
   ) {}
 
   async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
@@ -54,24 +61,24 @@ export class ServerRecords implements IntentRecords {
 
   /** Reads a record as the server reports it, and how long the server keeps records. */
   lookUp(key: IntentKey, wait?: OutageWait): Promise<Lookup> {
-    return this.#withRetries(() => this.read(key), wait);
+    return this.#withRetries((calls) => calls.get(key), wait);
   }
 
   /** Like `lookUp`, without retries. */
   read(key: IntentKey): Promise<Lookup> {
-    return this.calls.get(key);
+    return this.#try((calls) => calls.get(key));
   }
 
   async begin(attempt: IntentAttempt, { fingerprint, clientName, takeOver }: BeginOptions): Promise<IntentRecord> {
     const beginning = { fingerprint, clientName, takeOver };
-    const begun = await this.#withRetries(() => this.calls.begin(serverAttempt(attempt), beginning));
+    const begun = await this.#withRetries((calls) => calls.begin(serverAttempt(attempt), beginning));
     if (begun === undefined) throw new HoldfastError('SERVER', 'invalid response: the server returned no record', true);
     return record(begun);
   }
 
   complete(attempt: IntentAttempt, result: IntentResult, wait?: OutageWait): Promise<boolean> {
     const kept = 'missing' in result ? { missing: result.missing.slice(0, MAX_MISSING_CHARACTERS) } : result;
-    return this.#withRetries(() => this.calls.complete(serverAttempt(attempt), kept), wait);
+    return this.#writeOutcome((calls) => calls.complete(serverAttempt(attempt), kept), wait);
   }
 
   fail(attempt: IntentAttempt, failure: IntentFailure | undefined, wait?: OutageWait): Promise<boolean> {
@@ -82,12 +89,16 @@ export class ServerRecords implements IntentRecords {
     };
     if (kept?.json !== failure?.json)
       warnUnrecorded(attempt.key, 'error data', `it exceeds ${MAX_FAILURE_BYTES} bytes`);
-    return this.#withRetries(() => this.calls.fail(serverAttempt(attempt), kept), wait);
+    return this.#writeOutcome((calls) => calls.fail(serverAttempt(attempt), kept), wait);
+  }
+
+  withdraw(attempt: IntentAttempt): Promise<boolean> {
+    return this.#try((calls) => calls.fail(serverAttempt(attempt), undefined), { outlivesSession: true });
   }
 
   /** Records an operator's decision on an unknown outcome. No result means that the work was not done. */
   settle(attempt: IntentAttempt, clientName: string, result: IntentResult | undefined): Promise<Settled> {
-    return this.#withRetries((deadline) => this.calls.settle(serverAttempt(attempt), clientName, result, deadline));
+    return this.#withRetries((calls, deadline) => calls.settle(serverAttempt(attempt), clientName, result, deadline));
   }
 
   /** Lists records page by page, without their results. */
@@ -99,7 +110,7 @@ export class ServerRecords implements IntentRecords {
   }): AsyncGenerator<readonly ServerIntent[], void, undefined> {
     let pageToken = '';
     do {
-      const page = await this.#withRetries((deadline) => this.calls.list({ ...query, pageToken }, deadline));
+      const page = await this.#withRetries((calls, deadline) => calls.list({ ...query, pageToken }, deadline));
       yield page.intents;
       pageToken = page.nextPageToken;
     } while (pageToken !== '');
@@ -114,7 +125,7 @@ export class ServerRecords implements IntentRecords {
   ): Promise<readonly ServerIntent[]> {
     const query = { namespace, keyPrefix, unfinished: false, pageSize };
     for (let pageToken = Buffer.from(`${namespace}\0${afterKey}`).toString('base64url'); ; ) {
-      const page = await this.#withRetries((deadline) => this.calls.list({ ...query, pageToken }, deadline));
+      const page = await this.#withRetries((calls, deadline) => calls.list({ ...query, pageToken }, deadline));
       if (page.intents.length > 0 || page.nextPageToken === '') return page.intents;
       pageToken = page.nextPageToken;
     }
@@ -122,11 +133,44 @@ export class ServerRecords implements IntentRecords {
 
   /** Retries transient failures such as a server restart or a failover. All calls are idempotent. */
   #withRetries<Answer>(
-    call: (deadline: number) => Promise<Answer>,
+    call: RecordCall<Answer>,
     wait = new OutageWait(this.clock, 0),
+    mayPass = isTransient,
   ): Promise<Answer> {
-    return wait.retry(() => call(this.clock.wallMs() + CALL_TIMEOUT_MS), isTransient, RETRY_FOR_MS);
+    return wait.retry(() => this.#try(call), mayPass, RETRY_FOR_MS);
   }
+
+  /** Also waits for a refusal to pass, because a key whose outcome is not written needs an operator. */
+  #writeOutcome(call: RecordCall<boolean>, wait: OutageWait | undefined): Promise<boolean> {
+    let refusedMs: number | undefined;
+    return this.#withRetries(call, wait, (error) => {
+      if (isTransient(error)) return true;
+      refusedMs ??= this.clock.nowMs();
+      return isPassingRefusal(error) && this.clock.nowMs() - refusedMs < RETRY_FOR_MS;
+    });
+  }
+
+  /** Asks the session's server, and then another. Rejects with the error of the session's server if both fail. */
+  async #try<Answer>(call: RecordCall<Answer>, { outlivesSession = false } = {}): Promise<Answer> {
+    const ask = (calls: IntentCalls): Promise<Answer> => call(calls, this.clock.wallMs() + CALL_TIMEOUT_MS);
+    try {
+      return await ask(this.calls);
+    } catch (error) {
+      // A session without a connection is closed, or is already looking for another server.
+      if (this.elsewhere === undefined || !(this.calls.isConnected || outlivesSession)) throw error;
+      if (!(error instanceof UnavailableError || isPassingRefusal(error))) throw error;
+      this.#gathering ??= new OutageWait(this.clock, 0).pause(GATHER_MS).then(() => {
+        this.#gathering = undefined;
+      });
+      await this.#gathering;
+      return await ask(this.elsewhere).catch(() => Promise.reject(error));
+    }
+  }
+}
+
+/** Whether an error is a refused token, as during its rotation, or comes from a proxy and so has no reason. */
+function isPassingRefusal(error: unknown): boolean {
+  return error instanceof HoldfastError && (error.reason === undefined || error.reason === 'UNAUTHENTICATED');
 }
 
 function isTransient(error: unknown): boolean {

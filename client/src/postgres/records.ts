@@ -10,7 +10,7 @@ import type {
   IntentResult,
   TransactionalRecords,
 } from '../once/records.js';
-import { callVerified, type Database, installSchema, run } from '../sql/database.js';
+import { callVerified, type Database, installSchema, isPgPool, run } from '../sql/database.js';
 import { adapterError, isOutage, recordsError } from '../sql/sql-error.js';
 import { jsonLiteral, raising, textLiteral } from '../sql/sql-text.js';
 import { managedTransaction, markTransaction } from '../sql/transaction.js';
@@ -51,6 +51,8 @@ export function postgresRecords(database: Database, options: PostgresRecordsOpti
  */
 export class PostgresRecords implements TransactionalRecords {
   readonly maxResultBytes = MAX_RESULT_BYTES;
+  /** An ORM's adapter has none, because its statement could join or outlast a transaction of the application. */
+  readonly withdraw: ((attempt: IntentAttempt) => Promise<unknown>) | undefined;
   private readonly statements: RecordStatements;
   /** The attempts whose record was written in a transaction of the application. */
   readonly #enclosing = new WeakMap<IntentAttempt, OpenTransaction>();
@@ -63,6 +65,7 @@ export class PostgresRecords implements TransactionalRecords {
     }
     this.keepMs = keepMs;
     this.statements = RecordStatements.of(database);
+    this.withdraw = isPgPool(database) ? (attempt) => this.fail(attempt, undefined) : undefined;
   }
 
   async find({ key, namespace }: IntentKey): Promise<IntentRecord | undefined> {
@@ -198,8 +201,9 @@ function recordOf(row: Row, own?: IntentAttempt): IntentRecord {
       result: missing === undefined ? { json: result ?? undefined } : { missing },
     };
   }
-  if (attemptId === own?.attemptId) return { ...common, state: 'new' };
   // Only purely transactional attempts give an unfinished row an expiry.
+  const transactional = Boolean(row.expires_at);
+  if (attemptId === own?.attemptId) return { ...common, state: 'new', transactional };
   const isEarlier = own !== undefined && BigInt(token) < own.token;
-  return { ...common, state: isEarlier ? 'unknown' : 'in_progress', transactional: Boolean(row.expires_at) };
+  return { ...common, state: isEarlier ? 'unknown' : 'in_progress', transactional };
 }

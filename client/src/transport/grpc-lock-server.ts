@@ -1,4 +1,4 @@
-import type { CallOptions, ClientUnaryCall, Metadata, ServiceError } from '@grpc/grpc-js';
+import { type CallOptions, type ClientUnaryCall, credentials, type Metadata, type ServiceError } from '@grpc/grpc-js';
 import {
   AcquireRequest,
   type AcquireResponse,
@@ -6,6 +6,7 @@ import {
   type ExtendResponse,
   type GetTicksRequest,
   type GetTicksResponse,
+  IdempotencyServiceClient,
   LockServiceClient,
   ReleaseRequest,
   type ReleaseResponse,
@@ -27,6 +28,7 @@ import type {
 import { ConnectionCredentials } from './access.js';
 import { AddressRotation } from './address-rotation.js';
 import type { Destination } from './admin-client.js';
+import type { ServerCall } from './server-connection.js';
 
 type Begin<Response> = (
   client: LockServiceClient,
@@ -43,7 +45,7 @@ export class GrpcLockServer implements LockServer {
   readonly #addresses: AddressRotation;
 
   constructor(
-    private readonly destination: Destination,
+    readonly destination: Destination,
     private readonly clock: Pick<Runtime, 'wallMs'>,
   ) {
     this.#addresses = new AddressRotation(destination.target);
@@ -89,6 +91,22 @@ export class GrpcLockServer implements LockServer {
         done(error, ticks as GetTicksResponse),
       ),
     );
+  }
+
+  /** Calls `IdempotencyService`. */
+  callRecords<Response>(timeoutMs: number, begin: ServerCall<Response>): Promise<Response> {
+    return this.#call({ signal: undefined, timeoutMs }, (client, metadata, options, done) => {
+      // With a given channel, grpc-js ignores the address and the credentials.
+      const records = new IdempotencyServiceClient('', credentials.createInsecure(), {
+        channelOverride: client.getChannel(),
+      });
+      const call = begin(records, metadata, options, (error, response) => {
+        // A batch succeeds even if all its calls fail, so every batch moves on to the host's next address.
+        this.#addresses.leave(call.getPeer());
+        done(error, response);
+      }) as ClientUnaryCall;
+      return call;
+    });
   }
 
   async #call<Response>({ signal, timeoutMs }: CallLimits, begin: Begin<Response>): Promise<Response> {

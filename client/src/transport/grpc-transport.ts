@@ -5,7 +5,7 @@ import type { Access } from './access.js';
 import { AddressRotation } from './address-rotation.js';
 import { GrpcLockServer } from './grpc-lock-server.js';
 import { GrpcStream } from './grpc-stream.js';
-import { notConnected, type ServerConnection } from './server-connection.js';
+import { notConnected, type ServerCall, type ServerConnection } from './server-connection.js';
 
 /** Opens session streams over gRPC. */
 export class GrpcTransport implements Transport {
@@ -14,6 +14,7 @@ export class GrpcTransport implements Transport {
   readonly #targets: readonly AddressRotation[];
   /** The targets for calls on a connection of their own, in the order of their next use. */
   readonly #others: GrpcLockServer[];
+  #latestIndex = 0;
 
   constructor(
     targets: readonly string[],
@@ -35,6 +36,7 @@ export class GrpcTransport implements Transport {
   open(targetIndex: number, handler: StreamHandler): Stream {
     const stream = new GrpcStream(this.#targets[targetIndex] as AddressRotation, this.access, handler);
     this.#streams = [...this.#streams.filter(({ connection }) => connection !== undefined), stream];
+    this.#latestIndex = targetIndex;
     return stream;
   }
 
@@ -51,11 +53,26 @@ export class GrpcTransport implements Transport {
       return await connection.getTicks(this.clock.wallMs() + timeoutMs, request);
     } catch (error) {
       if (!(error instanceof HoldfastError && error.code === 'REFUSED')) throw error;
-      const other = this.#others.shift() as GrpcLockServer;
-      this.#others.push(other);
-      return await other.getTicks(request, timeoutMs).catch((failure: unknown) => {
-        throw failure instanceof InvalidArgumentError ? failure : error;
-      });
+      return await this.#nextOther()
+        .getTicks(request, timeoutMs)
+        .catch((failure: unknown) => {
+          throw failure instanceof InvalidArgumentError ? failure : error;
+        });
     }
+  }
+
+  /** Calls the records on a new connection: at another target than the session's, or without a session at its last. */
+  callElsewhere<Response>(deadline: number, begin: ServerCall<Response>): Promise<Response> {
+    const own = this.connection?.target;
+    const last = this.targetName(this.#latestIndex);
+    const other = this.#nextOther((target) => (own === undefined ? target === last : target !== own));
+    return other.callRecords(deadline - this.clock.wallMs(), begin);
+  }
+
+  /** Falls back on any target, because a single one may lead to several servers. */
+  #nextOther(isPreferred: (target: string) => boolean = () => true): GrpcLockServer {
+    const index = this.#others.findIndex(({ destination }) => isPreferred(destination.target));
+    this.#others.push(...this.#others.splice(Math.max(0, index), 1));
+    return this.#others.at(-1) as GrpcLockServer;
   }
 }

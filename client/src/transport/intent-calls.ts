@@ -10,7 +10,7 @@ import {
 } from '@holdfast/protocol';
 import type { Clock } from '../session/ports.js';
 import { IntentBatches } from './intent-batches.js';
-import { type Connected, notConnected, type ServerCall } from './server-connection.js';
+import { notConnected, type ServerCall, type ServerConnection } from './server-connection.js';
 
 /** An intent: the server's record for one idempotency key, with its latest attempt and that attempt's outcome. */
 export interface ServerIntent {
@@ -58,7 +58,7 @@ export class IntentCalls {
   readonly #batches: IntentBatches;
 
   constructor(
-    private readonly connected: Connected,
+    private readonly connected: () => Pick<ServerConnection, 'call'> | undefined,
     clock: Pick<Clock, 'wallMs' | 'atTurnEnd'>,
   ) {
     this.#batches = new IntentBatches(clock, (request, deadline) =>
@@ -66,6 +66,10 @@ export class IntentCalls {
         client.batch(request, metadata, options, done),
       ),
     );
+  }
+
+  get isConnected(): boolean {
+    return this.connected() !== undefined;
   }
 
   async begin(

@@ -33,7 +33,7 @@ export class ServerConnection {
   #locks: LockServiceClient | undefined;
 
   constructor(
-    private readonly target: string,
+    readonly target: string,
     private readonly channel: ReturnType<Client['getChannel']>,
     private readonly auth: ConnectionCredentials,
   ) {

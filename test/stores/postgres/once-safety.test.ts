@@ -362,6 +362,34 @@ describe('once in a real application', () => {
     }
   });
 
+  it('deletes a record that it took over only if every attempt was transactional (S7)', async () => {
+    const nothing = () => Promise.reject(new NothingDoneError('closed'));
+    await errorOf(leased(key, crash));
+    await errorOf(leased(key, nothing));
+    expect(await isStored()).to.equal(false);
+    await errorOf(external(crash));
+    await errorOf(external(nothing));
+    await errorOf(leased(key, nothing));
+    expect(await isStored()).to.equal(true);
+  });
+
+  it('withdraws an attempt that gave up on its begin, but not through an adapter', async () => {
+    const { client, pool } = ledger;
+    for (const database of [pool, (text: string) => pool.query(text)]) {
+      const [records, own] = [postgresRecords(database), randomUUID()];
+      const begin = records.begin.bind(records);
+      records.begin = async (...args) => {
+        records.begin = begin;
+        await begin(...args);
+        throw new UnavailableError('no reply');
+      };
+      const call = () => client.once(own, { records, ifUnknown: 'fail', waitMs: 0 }, () => 1);
+      expect(await errorOf(call())).to.be.instanceOf(UnavailableError);
+      if (database === pool) expect(await call()).to.include({ replayed: false });
+      else expect(await errorOf(call())).to.be.instanceOf(OutcomeUnknownError);
+    }
+  });
+
   it('applies a NothingDoneError only to its own key', async () => {
     const error = new NothingDoneError('no mail server');
     const send = () => Promise.reject(error);

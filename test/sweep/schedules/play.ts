@@ -1,7 +1,9 @@
 import { Route } from './client.js';
+import { onceClient } from './once-client.js';
 import { Oracle } from './oracle.js';
+import { Payment } from './payment.js';
 import { RETRY_MS, Run, type Schedule } from './run.js';
-import { type Engines, KINDS, PLANS, type Scenario, STORES, TRAITS } from './scenarios.js';
+import { type Engines, KINDS, PAYMENTS, PLANS, type Scenario, STORES, TRAITS } from './scenarios.js';
 import { type Backend, LOW_TTL_MS, revoke, type Server, Servers } from './servers.js';
 import { sessionClient } from './session-client.js';
 import { unaryClient } from './unary-client.js';
@@ -71,6 +73,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     endLosses(run.ttlMs);
   });
   if (servers.at(last).store.nodes) run.events.set('forget', () => servers.at(last).store.nodes?.forget(NAME, false));
+  const payment = new Payment(run);
   let working = scenario.clients.length;
   const clients = scenario.clients.map(async (client, index) => {
     const [api, addresses = '', plan, trait] = client.split('/');
@@ -78,9 +81,19 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     const at = (number: number): Server => servers.at(Math.min(number, last));
     const targets = addresses === 'balancer' ? [() => at(1 + (calls++ % 2))] : [...addresses].map((n) => () => at(+n));
     const route = new Route(run, 'ABC'.charAt(index), targets);
+    const takeTurn = async (): Promise<void> => {
+      await run.sleep(10 + 10 * index);
+      run.isArmed = true;
+    };
+    if (api === 'once') {
+      const payer = await onceClient(run, route);
+      await takeTurn();
+      for (const work of PAYMENTS[plan as keyof typeof PAYMENTS]) await payment.call(payer, work, trait === 'lookup');
+      if (--working === 0) await payment.checkRecord(payer);
+      return;
+    }
     const acquire = (api === 'session' ? sessionClient : unaryClient)(run, route);
-    await run.sleep(10 + 10 * index);
-    run.isArmed = true;
+    await takeTurn();
     // Readers would not wait for each other, so the second client is a writer.
     const kind = {
       ...KINDS[scenario.kind],

@@ -11,11 +11,16 @@ import type { SqlEngine, SqlResult, Transaction } from '#support/postgres/virtua
 import type { SimProcess } from '#support/sim-process.js';
 import { keyParts, type ResourceKey } from '../../../server/src/core/names.js';
 import type { LeaseStore } from '../../../server/src/core/ports/index.js';
+import type { IntentStore } from '../../../server/src/idempotency/intent-store.js';
 import { openAdvisoryStore } from '../../../server/src/store/postgres/advisory/open-advisory-store.js';
 import type { PostgresAddress } from '../../../server/src/store/postgres/connection/address.js';
 import { Connection, type ConnectionOptions } from '../../../server/src/store/postgres/connection/connection.js';
 import { ConnectionError } from '../../../server/src/store/postgres/connection/connection-error.js';
-import { openPostgresStore } from '../../../server/src/store/postgres/open-postgres-store.js';
+import { openPostgresIntents } from '../../../server/src/store/postgres/intents/open-postgres-intents.js';
+import {
+  type OpenPostgresStoreOptions,
+  openPostgresStore,
+} from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { SqlCall } from '../../../server/src/store/postgres/sql-call.js';
 import { Memo } from './memo.js';
 import type { Reliance } from './oracle.js';
@@ -159,13 +164,21 @@ export class PostgresBackend implements Backend {
     if (timeline === 0) clock.stepWall(this.#first.clock.wallMs() + offsetMs - clock.wallMs());
   }
 
-  open(server: Host): LeaseStore {
-    const { id: serverId, clock, random, maxTtlMs } = server;
+  #optionsOf({ id: serverId, clock, random, maxTtlMs }: Host): OpenPostgresStoreOptions {
     const hosts = (this.setup.hasStandby ? ['db1', 'db2'] : ['db1']).map((host) => ({ host, port: 5432 }));
     const address = { hosts } as unknown as PostgresAddress;
     const timing = { clock, sinceBootMs: () => this.run.world.nowMs, callDeadlineMs: this.#deadlineMs, maxTtlMs };
-    const options = { ...defaults(''), ...timing, serverId, random, address };
-    this.#servers.set(clock, server);
+    return { ...defaults(''), ...timing, serverId, random, address };
+  }
+
+  openRecords(server: Host, keepMs: number, leases: LeaseStore): IntentStore {
+    const { primaries } = leases as ReturnType<typeof openPostgresStore>;
+    return openPostgresIntents({ ...this.#optionsOf(server), keepMs, primaries });
+  }
+
+  open(server: Host): LeaseStore {
+    const options = this.#optionsOf(server);
+    this.#servers.set(server.clock, server);
     if (!this.setup.isAdvisory) return openPostgresStore(options);
     return openAdvisoryStore({ ...options, scope: 'advisory/hashtext', lockKeys: 'hashtext' });
   }

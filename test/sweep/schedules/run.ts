@@ -61,6 +61,8 @@ export class Run {
   disturbedMs = 0;
   /** How long each message on a slow path takes. */
   lagMs = 0;
+  /** The turns of the real event loop after each step. Each of a client's nested public calls rejects in the next. */
+  turnsPerStep = 0;
   #lagsOnly: 'calls' | 'answers' | undefined;
   #outagesMs = 0;
   readonly #happened = new Set<string>();
@@ -226,6 +228,7 @@ export class Run {
       this.world.step(Infinity, never);
       if (this.world.blocking !== undefined) await this.world.blocking;
       await new Promise(afterPromises);
+      for (let turn = 0; turn < this.turnsPerStep; turn += 1) await new Promise(setImmediate);
       check();
     }
   }

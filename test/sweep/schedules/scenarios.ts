@@ -2,6 +2,7 @@ import type { SqlEngine } from '#support/postgres/virtual/sql-engine.js';
 import type { Kind } from './client.js';
 import { embedded } from './embedded.js';
 import type { LuaEngine } from './lua-engine.js';
+import type { Work } from './payment.js';
 import { PostgresBackend } from './postgres.js';
 import { RedisBackend } from './redis.js';
 import type { Run } from './run.js';
@@ -68,12 +69,23 @@ export const TRAITS = {
   'short-reader': { isShared: true, ttlMs: LOW_TTL_MS },
 } satisfies Record<string, Partial<Kind>>;
 
+/** The work of each call that a client of `once` makes. With the trait `lookup`, the calls have `ifUnknown`. */
+export const PAYMENTS = {
+  pay: ['succeed'],
+  decline: ['decline'],
+  again: ['nothing', 'succeed'],
+  late: ['late', 'nothing', 'succeed'],
+} satisfies Record<string, readonly Work[]>;
+
+type Addresses = '1' | '2' | '12' | '21' | 'balancer';
 type Trait = '' | `/${keyof typeof TRAITS}`;
 
 /** A client, its servers, its plan and its trait. The address `balancer` leads to servers 1 and 2 in turn. */
-export type Client = `${'session' | 'unary'}/${'1' | '2' | '12' | '21' | 'balancer'}/${keyof typeof PLANS}${Trait}`;
+export type Client =
+  | `${'session' | 'unary'}/${Addresses}/${keyof typeof PLANS}${Trait}`
+  | `once/${Addresses}/${keyof typeof PAYMENTS}${'' | '/lookup'}`;
 
-/** Clients that want one lock. They start in this order, each while the one before holds the lock. */
+/** Clients that want one lock or key. They start in this order, each while the one before holds the lock. */
 export interface Scenario {
   readonly store: keyof typeof STORES;
   readonly kind: keyof typeof KINDS;

@@ -9,7 +9,11 @@ import { LeaseDirectory } from '../../../server/src/handlers/admin/lease-directo
 import { Replicas } from '../../../server/src/handlers/admin/replicas.js';
 import { Revoker } from '../../../server/src/handlers/admin/revoker.js';
 import { Authorizer } from '../../../server/src/handlers/authorizer.js';
+import { AttemptLeases } from '../../../server/src/handlers/intents/attempt-leases.js';
+import type { IntentParts } from '../../../server/src/handlers/intents/intent-handlers.js';
 import { type LockHandlers, lockHandlers } from '../../../server/src/handlers/locks/lock-handlers.js';
+import type { IntentStore } from '../../../server/src/idempotency/intent-store.js';
+import { wireStatus } from '../../../server/src/rpc/failure-status.js';
 import type { Keeper } from './oracle.js';
 import { ignore, type Run } from './run.js';
 
@@ -17,6 +21,7 @@ import { ignore, type Run } from './run.js';
 export const LOW_TTL_MS = 1_000;
 /** Long enough for a server to leave the rate limits of its first polls behind. */
 const START_MS = 150;
+const KEEP_MS = 86_400_000;
 
 /** A server process as its store sees it. */
 export interface Host {
@@ -31,6 +36,7 @@ export interface Host {
 /** The store of one run. It adds its own events to the run. */
 export interface Backend extends Keeper {
   open(host: Host): LeaseStore;
+  openRecords?(host: Host, keepMs: number, leases: LeaseStore): IntentStore;
   /** Prepares the store, before the servers start. */
   prepare?(servers: Servers): Promise<void>;
 }
@@ -39,6 +45,8 @@ export interface Server extends Host {
   readonly store: LeaseStore;
   readonly core: ServerCore;
   readonly locks: LockHandlers;
+  /** Opens the idempotency records at the first call, so that other scenarios have none of their points. */
+  records(): IntentParts;
 }
 
 /** Randomness without jitter, so that the timers of different schedules fire at equal times. */
@@ -76,7 +84,18 @@ export class Servers {
     };
     const core = new ServerCore(settings, { store, clock, random, telemetry: new RecordedTelemetry() });
     const locks = lockHandlers({ core, clock, authorizer: new Authorizer(ignore), maxStreamsPerConnection: 100 });
-    const server = { ...host, store, core, locks };
+    let parts: IntentParts | undefined;
+    const records = (): IntentParts =>
+      (parts ??= {
+        store: this.backend.openRecords?.(host, KEEP_MS, store) ?? 'this store keeps no records',
+        leases: new AttemptLeases(core, store.inspection),
+        authorizer: new Authorizer(ignore),
+        recent: core.recent,
+        count: ignore,
+        auditCommand: ignore,
+        toStatus: wireStatus,
+      });
+    const server = { ...host, store, core, locks, records };
     this.#running.set(number, server);
     return server;
   }

@@ -12,7 +12,7 @@ import { ANSWER_FAULTS, breaks, type Fault, ignore, REQUEST_FAULTS, type Run } f
 import { isAlive, type Server, SteadyRandom } from './servers.js';
 
 const BROKEN: StreamEnd = { statusCode: 14, message: 'connection lost', failure: undefined };
-const TIMEOUTS = { attemptTimeoutMs: 1_000, maxBackoffMs: 200, answerTimeoutMs: 1_000, closeTimeoutMs: 2_000 };
+export const TIMEOUTS = { attemptTimeoutMs: 1_000, maxBackoffMs: 200, answerTimeoutMs: 1_000, closeTimeoutMs: 2_000 };
 const SPEC = { ttlMs: undefined, maxHoldMs: undefined, holdLeastMs: undefined, manualExtension: false, under: [] };
 
 /** Starts the real client's session. Each message of its streams is a point. */
@@ -45,7 +45,7 @@ export function sessionClient(run: Run, route: Route): Acquire {
   };
 }
 
-function openStream(run: Run, route: Route, server: Server, client: StreamHandler): Stream {
+export function openStream(run: Run, route: Route, server: Server, client: StreamHandler): Stream {
   const [up, down] = [run.newPipe({ to: server.clock }), run.newPipe()];
   const outbox: ServerFrame[] = [];
   let [isClientOpen, isServerOpen, isBroken] = [true, true, false];

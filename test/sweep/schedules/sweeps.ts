@@ -44,6 +44,10 @@ const MIXED: readonly Cast[] = [
   ['unary/balancer/stale/short', 'session/2/early'],
 ];
 const LATECOMERS: Cast = ['unary/balancer/brief', 'session/2/later', 'session/1/later'];
+const PAYERS: readonly Cast[] = [['once/1/again'], ['once/1/decline']];
+const RIVAL_PAYERS: Cast = ['once/12/late/lookup', 'once/21/pay'];
+const WITH_RECORDS: readonly Store[] = ['embedded', 'postgres'];
+const ON_RECORD = /record|intents|works/;
 
 function each(stores: readonly Store[], kinds: readonly KindName[], casts: readonly Cast[]): readonly Scenario[] {
   const all = stores.flatMap((store) => kinds.flatMap((kind) => casts.map((clients) => ({ store, kind, clients }))));
@@ -144,10 +148,41 @@ export const SWEEPS: readonly Sweep[] = [
     near(1, /restart/),
     near(1, /bg-late|bg-stuck/),
   ),
+  sweep('once: one fault, with work that takes effect late', each(WITH_RECORDS, ['lock'], [['once/1/late/lookup']]), {
+    among: /reset|stray/,
+    at: ON_RECORD,
+  }),
+  sweep('once: a refusal or a restart', each(WITH_RECORDS, ['lock'], PAYERS), {
+    among: /refuse|restart/,
+    at: ON_RECORD,
+  }),
+  sweep(
+    'once: a refusal, and a Begin without an answer',
+    each(WITH_RECORDS, ['lock'], [['once/1/pay']]),
+    { among: /refuse-token|records-down/, at: /A > .* begin/ },
+    near(4, FAULT),
+  ),
+  sweep(
+    'once: a lease that ends during Begin',
+    each(['embedded'], ['lock'], [['once/1/pay']]),
+    { among: /pause-/, at: /begin/ },
+    near(1, FAULT),
+  ),
+  sweep('once: one server without its records', each(['postgres'], ['lock'], [['once/12/pay']]), {
+    among: /lone-fault/,
+    at: /A > .* record|works/,
+  }),
 ];
 
 /** What is added every night. */
 export const NIGHTLY_SWEEPS: readonly Sweep[] = [
+  sweep('once: rivals', each(WITH_RECORDS, ['lock'], [RIVAL_PAYERS]), /reset|hold|stray|refuse|restart|away|pause-/),
+  sweep(
+    'once: an event and a fault',
+    each(WITH_RECORDS, ['lock'], [['once/1/pay'], ['once/1/late/lookup']]),
+    { among: /refuse-token|restart|away|pause-|reboot/, at: ON_RECORD },
+    near(2, FAULT),
+  ),
   sweep('mixed clients and a stray request', each(BASIC, ['lock'], MIXED), /stray/),
   sweep('a late poll of a Redis node', each(['redis'], ['lock'], [['session/1/long']]), /bg-/),
   sweep('a lasting condition on Redis', each(['redis'], ['lock'], [['session/12/long']]), /lag|pause-1/),

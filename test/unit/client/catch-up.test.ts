@@ -6,6 +6,7 @@ import { InProcessServer } from '@holdfast/server/in-process';
 import { expect } from 'chai';
 import { pageText } from '#support/markdown-blocks.js';
 import { UnavailableError } from '../../../client/src/errors.js';
+import { NotStartedError } from '../../../client/src/jobs/owed-tick.js';
 import { parseTickKey, tickKey } from '../../../client/src/jobs/tick-key.js';
 import { Network } from '../../../testing/src/network.js';
 import { VirtualClock } from '../../../testing/src/virtual-clock.js';
@@ -69,6 +70,18 @@ describe('a job', () => {
   }
 
   describe('with catchUp', () => {
+    it('keeps the unknown outcome of a run whose retry does not start', async () => {
+      const { client } = await replica();
+      const at = ago(5 * MINUTE);
+      const crash = client.once(tickKey('job', at.getTime()), {}, () => Promise.reject(new Error('crash')));
+      await passing(1_000, crash.catch(String));
+      await passing(
+        1_000,
+        tick(client, { at, catchUp: RETRY }, () => Promise.reject(new NotStartedError())),
+      );
+      expect(await passing(1_000, tick(client, { at }))).to.equal('OUTCOME_UNKNOWN');
+    });
+
     it('runs a finished tick only once, long after its tick lock has ended', async () => {
       const [ada, ben] = [await replica(), await replica()];
       const at = ago(5 * MINUTE);

@@ -64,8 +64,16 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
   {
     id: 'owed-tick-unknown',
     title: 'a run with an unknown outcome is repeated only with retry',
-    edits: [{ file: OWED, original: 'begin(this.#mayRetry())', replacement: 'begin(true)' }],
+    edits: [{ file: OWED, original: ' && this.#mayRetry()) record', replacement: ') record' }],
     test: 'tells a loop once of a run that lost its lease, and then waits for the next tick',
+  },
+  {
+    id: 'owed-tick-takeover-kept',
+    title: 'a retry that does not start keeps an unknown outcome',
+    edits: [
+      { file: OWED, original: "this.#mayDelete = record.state === 'new'", replacement: 'this.#mayDelete = true' },
+    ],
+    test: 'keeps the unknown outcome of a run whose retry does not start',
   },
   {
     id: 'partition-until-return',

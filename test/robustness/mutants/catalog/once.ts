@@ -27,7 +27,7 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     title: 'completed work is not repeated',
     edits: [
       ...REOPENS_FINISHED,
-      { file: ONCE, original: 'this.#begin(id, false)', replacement: 'this.#begin(id, true)' },
+      { file: ONCE, original: '= await this.#begin(id, false)', replacement: '= await this.#begin(id, true)' },
     ],
     test: 'J5: runs one of 100 concurrent calls; the others wait for its result or fail fast (S7)',
   },
@@ -177,6 +177,70 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     title: 'a call starts over only before its work',
     edits: [{ file: ONCE, original: '!this.#hasStarted && ', replacement: '' }],
     test: 'does not start over after an outage inside the work',
+  },
+  {
+    id: 'once-takeover-kept',
+    title: 'NothingDoneError keeps an earlier unknown outcome',
+    edits: [{ file: ONCE, original: 'if (this.#mayDelete) ', replacement: '' }],
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'once: one fault, with work that takes effect late',
+  },
+  {
+    id: 'once-external-kept',
+    title: 'transactional work keeps the record of external work',
+    edits: [{ file: ONCE, original: ' && record.transactional === true', replacement: '' }],
+    test: 'deletes a record that it took over only if every attempt was transactional (S7)',
+  },
+  {
+    id: 'once-withdrawal',
+    title: 'an attempt that gives up on Begin is withdrawn',
+    edits: [{ file: ONCE, original: 'void withdrawals.add(this.#records, id)', replacement: 'void 0' }],
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'once: a refusal, and a Begin without an answer',
+  },
+  {
+    id: 'once-withdrawal-adapter',
+    title: 'no withdrawal goes through an adapter',
+    edits: [{ file: RECORDS, original: 'isPgPool(database) ?', replacement: 'true ?' }],
+    test: 'withdraws an attempt that gave up on its begin, but not through an adapter',
+  },
+  {
+    id: 'once-refused-outcome',
+    title: 'an outcome is written after a passing refusal',
+    edits: [
+      {
+        file: 'client/src/once/server-records.ts',
+        original: 'return isPassingRefusal(error) &&',
+        replacement: 'return false &&',
+      },
+    ],
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'once: a refusal or a restart',
+  },
+  {
+    id: 'once-other-server',
+    title: 'a failed call on records goes to another server',
+    edits: [
+      { file: 'client/src/once/server-records.ts', original: 'ask(this.elsewhere)', replacement: 'ask(this.calls)' },
+    ],
+    tests: ['test/sweep/schedules.test.ts'],
+    test: 'once: one server without its records',
+  },
+  {
+    id: 'once-sent-refusal',
+    title: 'a refusal that a handler sent is not replayed as a success',
+    edits: [
+      { file: 'client/src/middleware/idempotent-route.ts', original: 'statusNow() >= 400', replacement: 'false' },
+    ],
+    test: 'neither repeats a handler that sent a refusal itself, nor replays a success',
+  },
+  {
+    id: 'once-oneof',
+    title: 'another choice of a oneof is another request',
+    edits: [
+      { file: 'client/src/grpc/requests.ts', original: 'if (isSent || Object', replacement: 'if (false && Object' },
+    ],
+    test: 'matches only a retry with the same choice',
   },
   {
     id: 'once-early-commit',

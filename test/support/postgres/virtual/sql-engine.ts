@@ -43,7 +43,7 @@ const ADVISORY_LOCKS = `create unlogged table holdfast.advisory (key bigint, ses
 /** A server does not search a newer schema for missing parts, which would take most of a run's time. */
 const NEWER_SCHEMA = 'insert into holdfast.migrations (version, needs_server) values (9999, 1)';
 const TABLES = `select relname, relpersistence = 'p' from pg_class where relnamespace = 'holdfast'::regnamespace
-  and relkind = 'r' and relname not in ('migrations', 'intents', 'lock_keys') order by 1`;
+  and relkind = 'r' and relname not in ('migrations', 'lock_keys') order by 1`;
 const SETTINGS = `set virtual.ms = 0; set virtual.timeline = 1; set synchronous_commit = off; set jit = off;
   set plan_cache_mode = force_generic_plan`;
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as pg.CustomTypesConfig;

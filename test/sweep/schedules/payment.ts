@@ -1,0 +1,76 @@
+import type { Client } from '../../../client/src/client.js';
+import { FinalError, HoldfastError, NothingDoneError } from '../../../client/src/errors.js';
+import type { Attempt } from '../../../client/src/once/attempt.js';
+import type { Verdict } from '../../../client/src/once/options.js';
+import type { Run } from './run.js';
+
+/** `decline` is a final error. `late` times out, and takes effect only after a lookup has missed it. */
+export type Work = 'succeed' | 'decline' | 'nothing' | 'late';
+
+const KEY = 'payment';
+const WORK_MS = 50;
+/** Covers a lease that a fault has left behind, and the last withdrawal of an attempt. */
+const RECOVERY_MS = 8_000;
+const TIMED_OUT = new Error('the bank did not answer');
+
+/** The work of one idempotency key. Checks that it never runs twice (S7), and that its key needs no operator. */
+export class Payment {
+  #effect: 'none' | 'possible' | 'booked' = 'none';
+  #running = 0;
+  /** The latest attempt that has called its work or `ifUnknown`. */
+  #latest: Attempt | undefined;
+  /** The latest attempt that has an outcome to record. */
+  #finished: Attempt | undefined;
+
+  constructor(private readonly run: Run) {}
+
+  /** Calls `once`, and returns `ran`, `replayed` or the code of the error. */
+  async call(client: Client, work: Work, looksUp: boolean): Promise<string> {
+    let isAllowed = false;
+    const ifUnknown = (attempt: Attempt): Verdict<string> => {
+      this.#latest = attempt;
+      if (this.#effect === 'booked') return { done: true, result: 'receipt' };
+      if (this.#effect === 'possible') this.#effect = 'booked';
+      isAllowed = true;
+      return { done: false };
+    };
+    try {
+      const { replayed } = await client.once(KEY, looksUp ? { ifUnknown } : {}, (attempt) => {
+        if (!isAllowed && (this.#effect !== 'none' || this.#running > 0)) this.run.fail(`paid twice: ${client.name}`);
+        return this.#work(client.name, work, attempt);
+      });
+      return replayed ? 'replayed' : 'ran';
+    } catch (error) {
+      if (error === TIMED_OUT) return 'ran';
+      if (error instanceof FinalError) return error.replayed ? 'replayed' : 'ran';
+      if (error instanceof HoldfastError && error.code !== 'INVALID_ARGUMENT') return error.code;
+      throw error;
+    }
+  }
+
+  async #work(who: string, work: Work, attempt: Attempt): Promise<string> {
+    this.#latest = attempt;
+    this.#running += 1;
+    this.run.choose(`${who} works: ${work}`);
+    await this.run.sleep(WORK_MS);
+    this.#running -= 1;
+    if (work === 'nothing') throw new NothingDoneError('the bank is closed');
+    this.#effect = work === 'succeed' ? 'booked' : 'possible';
+    if (work === 'late') throw TIMED_OUT;
+    if (attempt === this.#latest) this.#finished = attempt;
+    if (work === 'decline') throw new FinalError('declined');
+    return 'receipt';
+  }
+
+  /** Retries after the faults have ended. */
+  async checkRecord(client: Client): Promise<void> {
+    const { run } = this;
+    run.isArmed = false;
+    await run.sleep(Math.max(0, run.disturbedMs - run.world.nowMs) + RECOVERY_MS);
+    const [latest, finished] = [this.#latest, this.#finished];
+    const answer = await this.call(client, 'succeed', false);
+    if (latest === undefined) {
+      if (answer !== 'ran') run.fail(`key stranded: its work never began, and a retry got ${answer}`);
+    } else if (latest === finished && answer !== 'replayed') run.fail(`outcome not recorded: a retry got ${answer}`);
+  }
+}
