@@ -124,15 +124,15 @@ type owedTick struct {
 	records records
 	// waiting ends with the caller's context, at Shutdown, and when a call for a newer tick takes this one's place.
 	waiting context.Context
-	// unstarted has the leases of attempts that may have begun the record, but did not call the function.
-	unstarted                       map[string]bool
+	// withdrawn has the leases of this call's withdrawn attempts. A tick can be owed for longer than a withdrawal lasts.
+	withdrawn                       map[string]*Lease
 	hasAskedForTickLock, hasStarted bool
 	// wasInterrupted is set if the latest run gets no outcome.
 	wasInterrupted, isBehindOwnRun bool
 }
 
 func (t *tickCall) owed(tick Tick) *owedTick {
-	o := &owedTick{tickCall: *t, unstarted: map[string]bool{}}
+	o := &owedTick{tickCall: *t, withdrawn: map[string]*Lease{}}
 	if o.tick = tick; tick.Every > 0 {
 		o.next = tick.At.Add(tick.Every)
 	}
@@ -275,10 +275,29 @@ func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
 	return o.attempt(uncancelled{ctx}, lease, keyLease)
 }
 
+// beginOrWithdraw begins without a takeover, after deleting a record that this call has left behind.
+func (o *owedTick) beginOrWithdraw(ctx context.Context, keyLease *Lease) (record, error) {
+	known, err := o.records.begin(ctx, keyLease, false)
+	if abandoned := o.withdrawn[known.LeaseID]; abandoned != nil {
+		if _, err = o.records.fail(ctx, abandoned, nil); err == nil {
+			known, err = o.records.begin(ctx, keyLease, false)
+		}
+	}
+	if err != nil {
+		o.withdraw(ctx, keyLease)
+	}
+	return known, err
+}
+
+func (o *owedTick) withdraw(ctx context.Context, keyLease *Lease) {
+	o.withdrawn[keyLease.id] = keyLease
+	o.records.withdraw(ctx, keyLease)
+}
+
 func (o *owedTick) attempt(ctx context.Context, lease, keyLease *Lease) (TickOutcome, error) {
-	o.unstarted[keyLease.id] = true
-	known, err := o.records.begin(ctx, keyLease, o.mayRetry())
-	if err == nil && known.State == stateUnknown && o.unstarted[known.LeaseID] {
+	known, err := o.beginOrWithdraw(ctx, keyLease)
+	hasCreated := known.State == stateNew
+	if err == nil && known.State == stateUnknown && o.mayRetry() {
 		known, err = o.records.begin(ctx, keyLease, true)
 	}
 	switch {
@@ -291,11 +310,13 @@ func (o *owedTick) attempt(ctx context.Context, lease, keyLease *Lease) (TickOut
 	case known.State != stateNew:
 		return "", newError(ErrInProgress, "a later attempt at %s has taken over", o.records.key)
 	case o.left() == 0 || lease.Err() != nil:
-		// This deletes the record, because nothing was done.
-		_, err := o.records.fail(ctx, keyLease, nil)
-		return "", err
+		// A record that was taken over must stay: it is the only trace of a run that may have had an effect.
+		if hasCreated {
+			o.withdraw(ctx, keyLease)
+		}
+		return "", nil
 	}
-	o.unstarted, o.hasStarted = map[string]bool{}, true
+	o.hasStarted = true
 	return "", o.runAndRecord(ctx, lease, keyLease)
 }
 

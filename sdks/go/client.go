@@ -57,10 +57,11 @@ type Client struct {
 	namespace string
 	transport *unary.Transport
 	// session takes the locks if the client has a driver.
-	session  driver.Locker
-	keeper   *keeper
-	accepted acceptedTerms
-	jobs     jobStates
+	session     driver.Locker
+	keeper      *keeper
+	accepted    acceptedTerms
+	jobs        jobStates
+	withdrawals withdrawals
 	lifetime
 }
 

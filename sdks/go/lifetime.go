@@ -54,6 +54,7 @@ func (c *Client) Close() {
 	c.keeper.endAll()
 	timer := time.AfterFunc(releaseWait, c.abandon)
 	defer timer.Stop()
+	c.finishWithdrawals()
 	c.unreleased.Wait()
 	c.transport.Close()
 	c.abandon()

@@ -19,7 +19,8 @@ var (
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrResultMissing means that the work is done, but its result was not kept or does not fit the result's type.
 	ErrResultMissing = errors.New("result missing")
-	// ErrNothingDone is for the work to return or wrap if it had no effect. The next attempt then runs.
+	// ErrNothingDone is for the work to return or wrap if it had no effect. The next attempt then runs, unless the
+	// outcome of an earlier one is unknown.
 	ErrNothingDone = errors.New("nothing done")
 )
 
@@ -142,6 +143,8 @@ type onceCall[T any] struct {
 	records
 	intent Intent[T]
 	work   func(*Lease) (T, error)
+	// hasCreated is set if this attempt has created the record. Otherwise that is the only trace of an earlier attempt.
+	hasCreated bool
 }
 
 // attempt does the work unless the record forbids it.
@@ -149,6 +152,7 @@ func (o onceCall[T]) attempt(caller context.Context, lease *Lease) (none Answer[
 	ctx := uncancelled{caller}
 	// known is the key's record at the server. stateNew means that this attempt may do the work.
 	known, err := o.beginOrWithdraw(caller, lease)
+	o.hasCreated = known.State == stateNew
 	if err == nil && known.State == stateUnknown && o.intent.IfUnknown != nil {
 		result, isDone, lookupErr := o.intent.IfUnknown(lease)
 		if lookupErr != nil {
@@ -190,11 +194,7 @@ func (o onceCall[T]) beginOrWithdraw(caller context.Context, lease *Lease) (reco
 		}
 	}
 	if err != nil && !errors.Is(err, ErrKeyReused) {
-		ctx, cancel := context.WithTimeout(uncancelled{caller}, releaseWait)
-		defer cancel()
-		// fail with nil deletes the record. If the record stays, the next attempt finds an unknown outcome, which is
-		// safe.
-		o.fail(ctx, lease, nil)
+		o.withdraw(uncancelled{caller}, lease)
 	}
 	return known, err
 }
@@ -211,7 +211,7 @@ func (o onceCall[T]) handleFailure(ctx context.Context, lease *Lease, failure er
 		}
 	case errors.As(failure, &nestedNothingDone{}):
 		return none, newError(ErrOutcomeUnknown, "a nested Once failed, so %s may be partly done (%v)", o.key, failure)
-	case errors.Is(failure, ErrNothingDone):
+	case errors.Is(failure, ErrNothingDone) && o.hasCreated:
 		// If the record stays, the next attempt finds an unknown outcome, which is safe.
 		o.fail(ctx, lease, nil)
 	}

@@ -176,8 +176,7 @@ func (r records) fail(ctx context.Context, lease *Lease, final *FinalError) (boo
 // inside JSON would exceed the server's limit on a request.
 func (r records) write(ctx context.Context, method string, lease *Lease, outcome unary.Protobuf) (bool, error) {
 	// The request has the attempt (1) and the outcome (2). The response has the boolean recorded (1).
-	attempt := unary.Protobuf{}.WithBytes(1, []byte(r.client.namespace)).WithBytes(2, []byte(r.key))
-	request := unary.Protobuf{}.WithBytes(1, attempt.WithBytes(3, []byte(lease.id)).WithNumber(4, lease.token))
+	request := r.requestFor(lease)
 	if outcome != nil {
 		request = request.WithBytes(2, outcome)
 	}
@@ -187,9 +186,18 @@ func (r records) write(ctx context.Context, method string, lease *Lease, outcome
 	return string(unary.FieldsOf(response)[1]) == "\x01", err
 }
 
+// requestFor returns a request that has only the attempt under this lease.
+func (r records) requestFor(lease *Lease) unary.Protobuf {
+	attempt := unary.Protobuf{}.WithBytes(1, []byte(r.client.namespace)).WithBytes(2, []byte(r.key))
+	return unary.Protobuf{}.WithBytes(1, attempt.WithBytes(3, []byte(lease.id)).WithNumber(4, lease.token))
+}
+
 func (r records) call(ctx context.Context, method string, request, response any) error {
 	c := unary.Call{Service: "IdempotencyService", Method: method, Response: response}
 	c.Request = func() any { return request }
+	if r.writer != nil {
+		c.TokenWait = recordRetries
+	}
 	return publicError(r.client.transport.Repeat(ctx, c, r.retryLimit))
 }
 

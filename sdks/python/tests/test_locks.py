@@ -404,6 +404,40 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await self.client.campaign("b", lead, max_hold=2), "resigned")
         self.assertEqual(asyncio.current_task().cancelling(), 0)
 
+    async def test_a_cancelled_leader_stops_although_its_cleanup_raises(self):
+        async def work(term):
+            try:
+                task.cancel()
+                await asyncio.Event().wait()
+            finally:
+                cleanup(term)
+
+        async def lead(term):
+            async with asyncio.TaskGroup() as group:
+                group.create_task(work(term))
+
+        def lose(term):
+            cleanup.side_effect = AssertionError("the leader has rejoined")
+            with clocks(wall=3600):
+                term.check()
+
+        for failure in (OSError, lose):
+            cleanup = mock.Mock(side_effect=failure)
+            task = asyncio.create_task(self.client.campaign("b", lead, on_error=self.fail))
+            with self.assertRaises((ExceptionGroup, asyncio.CancelledError)):
+                await task
+            cleanup.assert_called_once()
+
+    def test_an_interrupted_leader_stops_although_its_cleanup_raises(self):
+        def lead(_):
+            try:
+                raise KeyboardInterrupt
+            finally:
+                raise OSError
+
+        with holdfast.Client(SERVER) as client:
+            self.assertRaises(OSError, client.campaign, "b", lead, on_error=self.fail)
+
     async def assert_lost_in_a_task_group(self, job):
         with self.assertRaises(ExceptionGroup) as raised:
             async with asyncio.TaskGroup() as group:

@@ -2,6 +2,7 @@ import asyncio
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from unittest import mock
 
@@ -35,6 +36,11 @@ class Once(unittest.TestCase):
     def test_the_first_answer_equals_its_replay(self):
         self.assertEqual(self.once(lambda _: {1: (2,)}).result, {"1": [2]})
         self.assertEqual(self.once().result, {"1": [2]})
+
+    def test_a_replay_has_strings_for_decimals_uuids_and_dates(self):
+        result = [Decimal("12.50"), uuid.UUID(self.key), date(2026, 1, 2), datetime(2026, 1, 2, 3, tzinfo=UTC)]
+        self.assertIs(self.once(lambda _: result).result, result)
+        self.assertEqual(self.once().result, ["12.50", self.key, "2026-01-02", "2026-01-02T03:00:00+00:00"])
 
     def test_numbers_keep_their_digits(self):
         stored = "[1234567890123456789, 0.1, 1.50, 1e22, 0.12345678901234567891, 1e400]"
@@ -137,7 +143,7 @@ class Once(unittest.TestCase):
         self.assertEqual((raised.exception.data, raised.exception.replayed), ({"code": 51}, True))
 
     def test_work_whose_result_cannot_be_kept_is_still_done(self):
-        for result in (Decimal(1), "x" * 70_000, float("inf")):
+        for result in ({1}, "x" * 70_000, float("inf")):
             self.key += "+"
             self.assertEqual(self.once(mock.Mock(return_value=result)).result, result)
             self.assertRaises(holdfast.ResultMissingError, self.once)
@@ -158,7 +164,7 @@ class Once(unittest.TestCase):
         self.assertRaises(holdfast.KeyReusedError, self.once, fingerprint=request(6, 4))
 
     def test_mistakes_are_refused_before_anything_is_recorded(self):
-        for fingerprint in (object(), {1: 2}, [float("nan")], {"a": {1}}, type("MultiDict", (dict,), {})()):
+        for fingerprint in (Decimal(1), object(), {1: 2}, [float("nan")], {"a": {1}}, type("MultiDict", (dict,), {})()):
             self.assertRaisesRegex(TypeError, "invalid fingerprint", self.once, fingerprint=fingerprint)
         for work in (lambda: 1, asyncio.sleep, "paid"):
             self.assertRaisesRegex(TypeError, "invalid work", self.once, work)

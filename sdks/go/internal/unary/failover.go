@@ -11,6 +11,8 @@ import (
 // An address that has refused batches gets one again after this time, because its proxy may have been reconfigured.
 const batchRetry = time.Minute
 
+const tokenPause = 250 * time.Millisecond
+
 // Server is one address, which may be that of a load balancer.
 type Server struct {
 	index int32
@@ -84,12 +86,20 @@ func (t *Transport) Repeat(ctx context.Context, c Call, retryFor func() time.Dur
 	}
 	c.timeout = CallTimeout
 	retry, started := t.NewRetry(), time.Now()
+	var refused time.Time
 	for ctx.Err() == nil {
 		err := t.sendShort(ctx, retry.Begin(), c)
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() == nil {
+		isRefused := err.Reason == "UNAUTHENTICATED"
+		if isRefused && refused.IsZero() {
+			refused = time.Now()
+		}
+		if isRefused && time.Since(refused) < shorter(c.TokenWait, retryFor()) {
+			retry.Server = t.avoid(retry.route)
+			sleep(ctx, tokenPause)
+		} else if ctx.Err() == nil {
 			if err := retry.Pause(ctx, err, time.Since(started) < retryFor()); err != nil {
 				return err
 			}

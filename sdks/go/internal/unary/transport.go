@@ -96,7 +96,9 @@ type Call struct {
 	// Request is called just before the call is sent. Requests and responses are JSON, unless their type is Protobuf.
 	Request  func() any
 	Response any
-	timeout  time.Duration
+	// TokenWait is how long Repeat goes on after a refused token, which may be in the middle of its rotation.
+	TokenWait time.Duration
+	timeout   time.Duration
 	// serverTimeout, if set, makes the server end the call well before the client gives up.
 	serverTimeout time.Duration
 	isUpkeep      bool

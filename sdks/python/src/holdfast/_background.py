@@ -16,6 +16,8 @@ from ._lease import RELEASE_WAIT, LeaseState
 from ._loop import Cancelled, Loop, Task, wait
 from ._servers import Servers
 from ._transport import Transport
+from ._withdrawals import Withdrawals
+from .v1.idempotency_service_pb2 import FailRequest
 
 T = TypeVar("T")
 
@@ -39,6 +41,7 @@ class Background:
         self._loop = Loop()
         self._transport = Transport(self._loop, servers)
         self._keeper = Keeper(self._loop, self._transport)
+        self._withdrawals = Withdrawals(self._transport)
         # Each lease keeps its client alive until it is released.
         self._leases: dict[LeaseState, tuple[Acquisition, object]] = {}
         # Resolves when `close` is called, so before the grace period.
@@ -77,6 +80,9 @@ class Background:
         task = self._loop.spawn(run(), is_awaited=not is_endless)
         self._check_open()
         return task
+
+    def withdraw(self, request: FailRequest) -> None:
+        self._loop.call_soon(partial(self._withdrawals.add, request))
 
     def close(self, grace: float) -> None:
         """Ends the waits, and after `grace` all leases."""
@@ -131,6 +137,7 @@ class Background:
     async def _drain(self) -> None:
         since = Stopwatch()
         calls = [task.outcome for task in self._loop.tasks if task.is_awaited]
+        calls.append(self._loop.spawn(self._withdrawals.send(is_closing=True)).outcome)
         for future in [*calls, *(state.released for state in self._leases)]:
             if since.elapsed < RELEASE_WAIT:
                 await wait(future, RELEASE_WAIT - since.elapsed)

@@ -20,7 +20,7 @@ from ._clock import Duration, Stopwatch, milliseconds
 from ._encoding import storable_message
 from ._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, OutcomeUnknownError, UnavailableError
 from ._future import Future
-from ._lease import BaseLease, RecordedRun
+from ._lease import BaseLease, LeaseState, RecordedRun
 from ._lock import BaseLock, _current_task
 from ._loop import warn
 from ._once import FINISHED, MAX_MESSAGE_BYTES, STOPPED_EARLY
@@ -74,6 +74,7 @@ class JobHost:
     lock: Callable[..., BaseLock[Any]]
     # Starts a call, which outlasts a cancellation of its caller.
     send: Callable[..., Future[Any]]
+    withdraw: Callable[[pb.IntentAttempt, LeaseState], None]
     wait: Callable[[Future[Any], float], Awaitable[object]]
     hold: Callable[[Any, Callable[[Any], Awaitable[Any]]], Awaitable[Any]]
     # The one call that may request the locks and run the work, by process and job.
@@ -164,8 +165,8 @@ class OwedTick:
         self._key = tick_key(call.job.name, schedule.at_ms)
         # Resolves when a call for a newer tick takes this one's place.
         self._superseded: Future[None] = Future()
-        # The leases of attempts that may have begun the record, but did not call the work.
-        self._unstarted: set[str] = set()
+        # This call's withdrawn attempts, by lease id. A tick can be owed for longer than a withdrawal lasts.
+        self._withdrawn: dict[str, pb.IntentAttempt] = {}
         self._needs_tick_lock = True
         self._has_started = False
         self._is_behind_own_run = False
@@ -327,18 +328,20 @@ class OwedTick:
             request = pb.BeginRequest(attempt=attempt, client_name=host.name, take_over=take_over)
             return (await self._call.result_of(send(request))).intent
 
-        self._unstarted.add(key_lease.id)
-        record = None
+        record, is_takeover = None, False
         try:
-            record = await begin(self._may_retry)
-            if record.state == pb.Intent.STATE_UNKNOWN and record.lease_id in self._unstarted:
-                record = await begin(True)
+            first = await begin(False)
+            if abandoned := self._withdrawn.get(first.lease_id):
+                await self._call.result_of(send(pb.FailRequest(attempt=abandoned)))
+                first = await begin(False)
+            is_takeover = first.state == pb.Intent.STATE_UNKNOWN and self._may_retry
+            record = await begin(True) if is_takeover else first
             self._has_started = record.state == pb.Intent.STATE_NEW and self._left > 0 and lease.remaining > 0
         finally:
-            if not self._has_started and (record is None or record.state == pb.Intent.STATE_NEW):
-                # Deletes this attempt's record, because nothing was done.
-                with contextlib.suppress(HoldfastError):
-                    send(pb.FailRequest(attempt=attempt))
+            # A record that was taken over must stay: it is the only trace of a run that may have had an effect.
+            if not self._has_started and not is_takeover and (record is None or record.state == pb.Intent.STATE_NEW):
+                self._withdrawn[key_lease.id] = attempt
+                host.withdraw(attempt, state)
         if record.state in FINISHED:
             return self._skip("claimed")
         if record.state == pb.Intent.STATE_UNKNOWN:
@@ -353,7 +356,6 @@ class OwedTick:
     async def _run_and_record(
         self, lease: BaseLease, attempt: pb.IntentAttempt, send: Callable[[Any], Future[Any]]
     ) -> Tick[Any]:
-        self._unstarted.clear()
         state, run = lease._state, RecordedRun()
         try:
             try:

@@ -32,7 +32,7 @@ from ._partition_work import outlast, run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
 from ._rejoining import Rejoining, pauses
 from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
-from ._scheduler import ErrorHandler, Scheduler, reporting_failure
+from ._scheduler import ErrorHandler, Scheduler, _is_main_thread, reporting_failure
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
 from ._stopping import StoppableAcquisition, cancelled_by
 from ._tick_times import TickTimes
@@ -40,7 +40,7 @@ from ._transport import Transport
 from ._watch import AsyncWatch, Feed, Watch
 from ._watch_state import NameHolder, NameState
 from .v1 import lock_service_pb2 as pb
-from .v1.idempotency_service_pb2 import CompleteRequest, FailRequest
+from .v1.idempotency_service_pb2 import CompleteRequest, FailRequest, IntentAttempt
 
 T = TypeVar("T")
 B = TypeVar("B", bound=BaseLock[Any])
@@ -233,9 +233,10 @@ class BaseClient(Generic[B]):
         The calls under a key's lease and its release go one after another, even if nobody awaits them any more.
         """
         since, background, after = Stopwatch(), self._background(), lease and lease.last_call
+        is_outcome = isinstance(request, CompleteRequest | FailRequest)
 
         def persist() -> bool:
-            if lease and isinstance(request, CompleteRequest | FailRequest):
+            if lease and is_outcome:
                 limit = OUTCOME_RETRIES if lease.remaining() > 0 else retry_for
                 return since.elapsed < limit and not background._is_closed
             return since.elapsed < retry_for
@@ -243,12 +244,24 @@ class BaseClient(Generic[B]):
         async def call(transport: Transport) -> Any:
             if after:
                 await wait_for(after)
-            return await transport.call(lambda: request, persist=persist)
+            return await transport.call(lambda: request, persist=persist, token_wait=retry_for if is_outcome else 0)
 
         outcome = background.submit(call).outcome
         if lease:
             lease.last_call = outcome
         return outcome
+
+    def _withdraw(self, attempt: IntentAttempt, lease: LeaseState) -> None:
+        """Deletes the record of an attempt before its lease is released, and repeats that in the background.
+
+        The attempt must not have called its work or sent a takeover, and must never be used again.
+        """
+        request = FailRequest(attempt=attempt)
+        with contextlib.suppress(HoldfastError):
+            # A `Begin` outlasts the cancellation of its caller.
+            if begin := lease.last_call:
+                begin.add_done_callback(functools.partial(self._background().withdraw, request))
+            self._call(request, lease)
 
     def _get_holders(self, name: str) -> Future[pb.GetHoldersResponse]:
         refuse_while_finalizing()
@@ -282,7 +295,7 @@ class BaseClient(Generic[B]):
         return self._tick_times.setdefault((os.getpid(), *times), TickTimes(*times))
 
     def _job_host(self) -> JobHost:
-        closing, hooks = self._background().closing, (self._wait_for, self._hold)
+        closing, hooks = self._background().closing, (self._withdraw, self._wait_for, self._hold)
         return JobHost(self._namespace, self.name, closing, self.lock, self._call, *hooks, self._job_runners)
 
     def _scheduler(self, name: str, work: object, *options: Any) -> Scheduler:
@@ -398,6 +411,9 @@ class Client(BaseClient[Lock]):
                     rejoining.begin_term()
                     return refuse_deferred(lead(lease))
             except Exception as error:
+                # The cleanup of `lead` has raised this error in place of a signal handler's.
+                if isinstance(error.__context__, KeyboardInterrupt | SystemExit) and _is_main_thread():
+                    raise
                 for pause in pauses(rejoining.delay_after(lease, error), closing := self._background().closing, stop):
                     closing.block(pause)
         return None
@@ -543,7 +559,7 @@ class Client(BaseClient[Lock]):
             return refuse_deferred(function(attempt))
 
         _check_blocking(work)
-        host = Host(self._namespace, self.name, self._call, result_of, invoke)
+        host = Host(self._namespace, self.name, self._call, self._withdraw, result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:
@@ -626,18 +642,31 @@ class AsyncClient(BaseClient[AsyncLock]):
         task = asyncio.current_task()
         assert task is not None
         earlier_cancels, rejoining = task.cancelling(), Rejoining(on_error)
+        # Before 3.13, a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
+        # With `on_error` the count must be right, so each term then gets a task of its own.
+        is_isolated = sys.version_info < (3, 13) and on_error is not None
+        may_be_stale = sys.version_info < (3, 13) and not is_isolated
+        lease: AsyncLease | None
+
+        async def term() -> T | None:
+            nonlocal lease
+            async with lock as lease, cancelled_by(stop):
+                rejoining.begin_term()
+                return await lead(lease)
+            return None
+
         while not (stop and stop.is_set()):
-            lease = None
+            lease, own_task = None, asyncio.create_task(term()) if is_isolated else None
             try:
-                async with lock as lease, cancelled_by(stop):
-                    rejoining.begin_term()
-                    return await lead(lease)
+                return await (own_task or term())
             except Exception as error:
-                # Before 3.13, a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
-                may_be_stale = sys.version_info < (3, 13) and isinstance(error, ExceptionGroup)
-                is_cancelled = task.cancelling() > earlier_cancels and not may_be_stale
+                # The cleanup of `lead` has raised this error in place of a cancellation.
+                if task.cancelling() > earlier_cancels and not may_be_stale:
+                    raise
+                # `lead` can also cancel the task in which it runs.
+                is_cancelled = bool(own_task and own_task.cancelling()) and not isinstance(error, ExceptionGroup)
                 delay = rejoining.delay_after(lease, error, is_cancelled=is_cancelled)
-                while sys.version_info < (3, 13) and task.cancelling() > earlier_cancels:
+                while task.cancelling() > earlier_cancels:
                     task.uncancel()
                 for pause in pauses(delay, closing := self._background().closing, stop):
                     await await_done(closing, pause)
@@ -791,7 +820,7 @@ class AsyncClient(BaseClient[AsyncLock]):
                 result = await result
             return refuse_deferred(result)
 
-        host = Host(self._namespace, self.name, self._call, _result_of, invoke)
+        host = Host(self._namespace, self.name, self._call, self._withdraw, _result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:

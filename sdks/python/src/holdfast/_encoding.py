@@ -5,8 +5,11 @@ import hashlib
 import json
 import math
 import re
+from collections.abc import Callable
+from datetime import date, time
 from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 MAX_NAME_BYTES = 256
 MAX_FINGERPRINT_BYTES = 2048
@@ -54,9 +57,16 @@ def fingerprints_match(one: str, other: str, ignored: list[str]) -> bool:
         return False
 
 
-def to_json(value: Any, max_bytes: int) -> str:
-    """Raises if the value is not JSON or is too large."""
-    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+def to_json(value: Any, max_bytes: int, on_converted: Callable[[object], None] = lambda _: None) -> str:
+    """Converts decimals, UUIDs, dates and times to strings. Raises if anything else is not JSON, or if too large."""
+
+    def convert(member: object) -> str:
+        if not isinstance(member, Decimal | UUID | date | time):
+            raise TypeError(f"Object of type {type(member).__name__} is not JSON serializable")
+        on_converted(member)
+        return member.isoformat() if isinstance(member, date | time) else str(member)
+
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=convert)
     text = SURROGATE.sub(lambda match: f"\\u{ord(match[0]):04x}", _join_surrogates(text))
     if (size := len(text.encode())) > max_bytes:
         raise ValueError(f"it has {size} bytes of JSON; at most {max_bytes} are kept")

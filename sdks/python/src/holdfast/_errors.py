@@ -60,7 +60,7 @@ class ResultMissingError(HoldfastError):
 
 
 class NothingDoneError(HoldfastError):
-    """Raise this from the work of `once` if it had no effect. The next attempt then runs."""
+    """Raise this from the work of `once` if it had no effect. The key is then as it was before this attempt."""
 
     # When this error last left a call of `once`. An enclosing `once` then knows that its own work did not raise it.
     _left_once_at = float("-inf")

@@ -48,7 +48,10 @@ class Attempt(Generic[L]):
 
 @dataclass(frozen=True)
 class Answer:
-    """The result after a JSON round trip, so that it equals every replay, and whether an earlier attempt made it."""
+    """The result after a JSON round trip, so that it equals every replay, and whether an earlier attempt made it.
+
+    A result with a `Decimal`, a `UUID` or a date reaches its first caller unchanged, and replays have strings instead.
+    """
 
     result: Any
     replayed: bool
@@ -75,6 +78,7 @@ class Host:
     # Starts a call, which outlasts a cancellation of its caller. The calls under one lease go in order.
     # Takes the request, the lease or `None`, and optionally `retry_for` in seconds.
     send: Callable[..., Future[Any]]
+    withdraw: Callable[[pb.IntentAttempt, LeaseState], None]
     result_of: Callable[[Future[Any]], Awaitable[Any]]
     invoke: Callable[[Callable[[Any], Any], Any], Awaitable[Any]]
 
@@ -124,6 +128,7 @@ class OnceCall:
         self._lease = lease._state
         # `STATE_NEW` means that this attempt may do the work.
         record = await self._begin_or_withdraw(lease)
+        has_created = record.state == pb.Intent.STATE_NEW
         if record.state == pb.Intent.STATE_UNKNOWN and self._if_unknown != "fail":
             verdict = await self._invoke(self._if_unknown, attempt) if callable(self._if_unknown) else NotDone()
             if not isinstance(verdict, Done | NotDone):
@@ -142,7 +147,7 @@ class OnceCall:
             )
         if record.state != pb.Intent.STATE_NEW:
             raise InProgressError(f"in progress: a later attempt at {self.key} has taken over")
-        return await self._run(attempt)
+        return await self._run(attempt, has_created=has_created)
 
     async def _begin_or_withdraw(self, lease: BaseLease) -> pb.Intent:
         """Records that this attempt has begun, and deletes that record again if the work will not be called.
@@ -157,10 +162,7 @@ class OnceCall:
         except KeyReusedError:
             raise
         except BaseException:
-            # A `FailRequest` without a failure deletes the record. If the record stays, the next attempt finds an
-            # unknown outcome, which is safe.
-            with contextlib.suppress(HoldfastError):
-                self._send(pb.FailRequest(attempt=self._id))
+            self._host.withdraw(self._id, lease._state)
             raise
 
     async def _report_reuse(self) -> None:
@@ -185,7 +187,7 @@ class OnceCall:
             )
         return result
 
-    async def _run(self, attempt: Attempt[BaseLease]) -> Answer:
+    async def _run(self, attempt: Attempt[BaseLease], *, has_created: bool) -> Answer:
         started = monotonic()
         try:
             result = await self._invoke(self._work, attempt)
@@ -206,8 +208,10 @@ class OnceCall:
             # The error came out of a nested `once`, and so proves nothing about the rest of this work.
             if error._left_once_at >= started:
                 raise OutcomeUnknownError(f"nested once failed: {self.key} may be partly done ({error})") from error
-            with contextlib.suppress(HoldfastError):
-                await self._call(pb.FailRequest(attempt=self._id))
+            # A record that was taken over must stay: it is the only trace of work that may have been done.
+            if has_created:
+                with contextlib.suppress(HoldfastError):
+                    await self._call(pb.FailRequest(attempt=self._id))
             raise
         return await self._complete(result, replayed=False)
 
@@ -221,8 +225,9 @@ class OnceCall:
 
     async def _complete(self, result: Any, *, replayed: bool) -> Answer:
         try:
-            encoded = pb.IntentResult(json=to_json(result, MAX_RESULT_BYTES))
-            result = from_json(encoded.json)
+            converted: list[object] = []
+            encoded = pb.IntentResult(json=to_json(result, MAX_RESULT_BYTES, converted.append))
+            result = result if converted else from_json(encoded.json)
         except Exception as error:
             # The work is done even if its result cannot be kept.
             encoded = pb.IntentResult(missing=storable_message(str(error) or repr(error), MAX_MISSING_BYTES))

@@ -19,6 +19,7 @@ from .v1 import lock_service_pb2 as pb
 
 CALL_TIMEOUT = 3.0
 RETURN_INTERVAL = 5.0
+TOKEN_PAUSE = 0.25
 SHORT_CALLS = 32
 # Over HTTP, each call takes a socket and a thread.
 WAITING_HTTP_CALLS = 512
@@ -54,12 +55,15 @@ class Transport:
         timeout: Callable[[], float] = lambda: CALL_TIMEOUT,
         headers: dict[str, str] | None = None,
         is_waiting: bool = False,
+        token_wait: float = 0,
     ) -> Any:
         """Repeats a call after transient failures: until every server has had a try, then while `persist()` is true.
 
         `request` is called just before each try. A call that `is_waiting` must have a ticket of `waiting_calls`.
+        A refused token, which may be in the middle of its rotation, is tried again for `token_wait` seconds.
         """
         failures = 0
+        refused: Stopwatch | None = None
         while True:
             # A failure while the call is still queued has no route, and so blames no server.
             route = -1
@@ -83,6 +87,12 @@ class Transport:
                 self.note_failure(route, error)
                 pause = backoff(failures, timeout() / 4)
                 await sleep(max(pause, min(error.retry_after, timeout())) if error.reason == "LIMIT_REACHED" else pause)
+            except HoldfastError as error:
+                refused = refused or Stopwatch()
+                if error.reason != "UNAUTHENTICATED" or refused.elapsed >= token_wait or not persist():
+                    raise
+                self.avoid(route)
+                await sleep(TOKEN_PAUSE)
 
     async def send(
         self,

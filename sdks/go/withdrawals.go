@@ -1,0 +1,95 @@
+package holdfast
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"holdfast/internal/unary"
+)
+
+const (
+	maxWithdrawals    = 10_000
+	withdrawalRetries = 5 * time.Minute
+	withdrawalPause   = 500 * time.Millisecond
+	// This exceeds the deadline of a Begin, which can still write the record after an early withdrawal has found none.
+	beginEndsWithin = 6 * time.Second
+)
+
+// withdrawals is a client's queue of abandoned attempts, whose records would report an unknown outcome for work that
+// never began.
+type withdrawals struct {
+	sync.Mutex
+	pending   []*withdrawal
+	isRunning bool
+}
+
+type withdrawal struct {
+	request                unary.Protobuf
+	added                  time.Time
+	isAcknowledged, isDone bool
+}
+
+// withdraw deletes the record of an attempt, and repeats that in the background. The attempt must not have called its
+// work or sent a takeover, and must never be used again.
+func (r records) withdraw(ctx context.Context, lease *Lease) {
+	queue := &r.client.withdrawals
+	queue.Lock()
+	if len(queue.pending) < maxWithdrawals {
+		queue.pending = append(queue.pending, &withdrawal{request: r.requestFor(lease), added: time.Now()})
+	}
+	if !queue.isRunning {
+		queue.isRunning = true
+		go r.client.repeatWithdrawals()
+	}
+	queue.Unlock()
+	// The next holder of the key's lease should find no record.
+	ctx, cancel := context.WithTimeout(ctx, releaseWait)
+	defer cancel()
+	r.fail(ctx, lease, nil)
+}
+
+func (c *Client) repeatWithdrawals() {
+	for sleep(c.closing, withdrawalPause); c.closing.Err() == nil; sleep(c.closing, withdrawalPause) {
+		pending := c.withdrawals.prune()
+		if len(pending) == 0 {
+			return
+		}
+		for _, w := range pending {
+			isLast := time.Since(w.added) >= beginEndsWithin
+			if (isLast || !w.isAcknowledged) && !c.tryWithdrawal(c.closing, w) {
+				break
+			}
+			w.isAcknowledged, w.isDone = true, isLast
+		}
+	}
+}
+
+// prune returns the withdrawals that remain. If there are none, the next one starts a new goroutine.
+func (q *withdrawals) prune() (kept []*withdrawal) {
+	q.Lock()
+	defer q.Unlock()
+	for _, w := range q.pending {
+		if !w.isDone && time.Since(w.added) < withdrawalRetries {
+			kept = append(kept, w)
+		}
+	}
+	q.pending, q.isRunning = kept, len(kept) > 0
+	return kept
+}
+
+// finishWithdrawals makes a last try for each pending withdrawal, until one fails.
+func (c *Client) finishWithdrawals() {
+	c.withdrawals.Lock()
+	pending := c.withdrawals.pending
+	c.withdrawals.Unlock()
+	for _, w := range pending {
+		if !c.tryWithdrawal(c.closed, w) {
+			return
+		}
+	}
+}
+
+func (c *Client) tryWithdrawal(ctx context.Context, w *withdrawal) bool {
+	return records{client: c}.call(ctx, "Fail", w.request, &unary.Protobuf{}) == nil
+}
