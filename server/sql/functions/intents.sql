@@ -6,10 +6,12 @@
 -- since: 24
 create or replace function holdfast.retention_ms(keep_ms double precision) returns double precision
 language plpgsql volatile as $function$
+declare
+  now constant timestamptz := clock_timestamp();
 begin
-  insert into holdfast.retentions (period_ms, seen_at) select keep_ms, clock_timestamp() where not exists (
+  insert into holdfast.retentions (period_ms, seen_at) select keep_ms, now where not exists (
     select from holdfast.retentions r
-    where r.period_ms = keep_ms and clock_timestamp() - r.seen_at between interval '0' and interval '1 min'
+    where r.period_ms = keep_ms and now - r.seen_at between interval '0' and interval '1 min'
   ) on conflict do nothing;
   return greatest(keep_ms, (select max(r.period_ms) from holdfast.retentions r));
 end
@@ -319,17 +321,20 @@ $function$;
 -- Deletes expired records, the oldest first. Returns their number.
 -- since: 10
 create or replace function holdfast.forget_intents(keep_ms double precision, most integer)
-returns integer language sql volatile
+returns integer language plpgsql volatile
 set enable_seqscan = off
 set enable_hashjoin = off
 set enable_mergejoin = off
 set jit = off
 as $function$
-  select holdfast.renew_retention(keep_ms, false);
+declare
+  forgotten integer;
+begin
+  perform holdfast.renew_retention(keep_ms, false);
   -- A period lapses an hour after the first renewal that it has missed. The hour does not count from its own last row,
   -- or the first server to return from a long outage would decide alone.
   delete from holdfast.retentions r where r.seen_at + interval '2 min' < (
-    select max(o.seen_at) from holdfast.retentions o where o.seen_at < clock_timestamp() - interval '1 hour');
+    select max(o.seen_at) from holdfast.retentions o where o.seen_at < statement_timestamp() - interval '1 hour');
   with deleted as (
     delete from holdfast.intents i using (
       select e.namespace, e.key from holdfast.intents e
@@ -341,5 +346,7 @@ as $function$
       order by e.finished_at limit most for update skip locked
     ) as e where i.namespace = e.namespace and i.key = e.key returning 1
   )
-  select count(*)::integer from deleted
+  select count(*) into forgotten from deleted;
+  return forgotten;
+end
 $function$;

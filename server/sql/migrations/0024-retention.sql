@@ -1,5 +1,5 @@
 -- needs-server: 1
--- functions: 26496804cf0c4409
+-- functions: 875a48a9f9d37923
 -- Keeps idempotency records for the longest retention period of any server. Takes no lock that waits for a dump.
 
 create table if not exists holdfast.retentions (
