@@ -117,6 +117,8 @@ describe('SDK examples in the documents', () => {
     if ((language !== 'python' && language !== 'go') || words.includes('scheduler')) continue;
     // python-recipes.test.ts serves these.
     if (words.includes('django') || words.includes('fastapi')) continue;
+    // packaging/install/redis-py.test.ts has this library.
+    if (words.includes('redis-py')) continue;
     it(`${page}:${line}`, async () => {
       const program = (words.includes('client') ? WITH_CLIENT[language](text, words) : text)
         .replace('localhost:7420', words.includes('secured') ? secured.address : server.address)
