@@ -27,7 +27,7 @@ public final class Locks {
   /** What became of a tick on this replica. */
   public enum Tick { RAN, CLAIMED, OVERLAP, LATE }
 
-  /** The lock was lost before the work ended, so another holder may have run at the same time. */
+  /** The lock was lost or revoked before the work ended. After a loss, another holder may have run too. */
   public static final class LostException extends Exception {
     private static final long serialVersionUID = 1;
 
@@ -117,7 +117,9 @@ public final class Locks {
     private long token;
     private Moment sent;
     private long validMs;
-    private boolean isLost;
+    /** The work was told to stop, after a loss or a revocation. */
+    private boolean isStopped;
+    private volatile boolean isLost;
     private volatile boolean isFinished;
     /** The key holds another lease, from a late copy of its Acquire. A release would end that lease. */
     private volatile boolean isSuperseded;
@@ -158,7 +160,8 @@ public final class Locks {
     }
 
     void run(Work work) throws Exception {
-      if (leftMs() <= 0) throw new LostException(names.get(0), null);
+      isLost = leftMs() <= 0;
+      if (isLost) throw new LostException(names.get(0), null);
       // Two threads, so that an extension that hangs cannot delay the interrupt.
       repeat(() -> Math.max(leftMs() / 3, RETRY_MS), this::renew);
       repeat(() -> 20, this::interruptIfExpired);
@@ -190,6 +193,7 @@ public final class Locks {
         isSuperseded |= extension.getToken() != null && Long.parseLong(extension.getToken()) != token;
         if (isSuperseded) lose();
         else setValidity(now, extension.getValidMs());
+        if (Boolean.TRUE.equals(extension.getRevokeRequested())) stopWork();
       } catch (ApiException error) {
         if (hasReason(error, "LEASE_LOST")) lose();
       }
@@ -209,16 +213,21 @@ public final class Locks {
     }
 
     private synchronized void lose() {
-      if (isFinished || isLost) return;
-      isLost = true;
+      if (!isFinished) isLost = true;
+      stopWork();
+    }
+
+    private synchronized void stopWork() {
+      if (isFinished || isStopped) return;
+      isStopped = true;
       worker.interrupt();
     }
 
-    /** Ends the extensions. After a loss, clears the interrupt, which would otherwise hit the thread's next task. */
+    /** Ends the extensions. Clears its own interrupt, which would otherwise hit the thread's next task. */
     private synchronized void finish(Exception failure) throws LostException {
       interruptIfExpired();
       isFinished = true;
-      if (!isLost) return;
+      if (!isStopped) return;
       Thread.interrupted();
       throw new LostException(names.get(0), failure);
     }
@@ -228,14 +237,18 @@ public final class Locks {
     public void close() {
       synchronized (this) { isFinished = true; }
       if (isSuperseded) return;
+      // Without this field, the servers would count a loss as a release.
+      var request = new ReleaseRequest().names(names).key(key).lost(isLost ? Boolean.TRUE : null);
       // The generated client sends nothing on an interrupted thread.
       boolean wasInterrupted = false;
       for (int attempt = 1; attempt <= 3; attempt++) {
         wasInterrupted |= Thread.interrupted();
         try {
-          api.release(new ReleaseRequest().names(names).key(key));
+          api.release(request);
           break;
         } catch (ApiException error) {
+          // Servers before 0.11.0 refuse the field.
+          if (error.getCode() == 400) request.lost(null);
           if (attempt == 3) System.getLogger("holdfast").log(WARNING, "lock not released: " + names, error);
         }
       }

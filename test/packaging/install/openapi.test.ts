@@ -161,6 +161,32 @@ describe(`the Java client of ${PAGE}`, function () {
       expect([...called]).to.have.members(PATHS);
     });
 
+    for (const [title, extension, reports] of [
+      ['reports a loss in its release, and omits that for a server that refuses the field', {}, [true, undefined]],
+      ['stops the work at a request for revocation', { validMs: '3600000', revokeRequested: true }, [undefined]],
+    ] as const) {
+      it(`has an example that ${title}`, async () => {
+        const releases: unknown[] = [];
+        answer = async (path, request) => {
+          if (path.endsWith('/Acquire')) return Response.json({ token: '1', validMs: '15000' });
+          if (path.endsWith('/Extend')) return Response.json(extension);
+          releases.push(JSON.parse(request).lost);
+          return Response.json({}, { status: request.includes('"lost"') ? 400 : 200 });
+        };
+        const holder = start(
+          'Holder',
+          `http://127.0.0.1:${(relay.address() as AddressInfo).port}`,
+          15_000,
+          'lock',
+          'a',
+          0,
+        );
+        expect(await holder.nextLine()).to.equal('1');
+        expect(await holder.nextLine()).to.equal('LostException');
+        expect(releases).to.deep.equal(reports);
+      }).timeout(PATIENCE_MS);
+    }
+
     it('reads the new fields and enum values of a later server', async () => {
       answer = async () => Response.json({ intent: { key: 'a', state: 'STATE_LATER', later: true } });
       expect(await call('Get', '{}')).to.deep.equal({ intent: { key: 'a', state: 'unknown_default_open_api' } });
