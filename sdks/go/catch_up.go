@@ -335,7 +335,7 @@ func (o *owedTick) runAndRecord(ctx context.Context, lease, keyLease *Lease) err
 	isCancelled := lease.Context().Err() != nil || o.scheduling != nil && o.scheduling.Err() != nil
 	// From here on, a loss of the job's lock must not disturb the recording.
 	lease.end(ErrReleased)
-	isRevoked, isCapped := lease.ending()
+	isRevoked, isCapped := lease.endCause()
 	switch {
 	case loss != nil:
 		if o.wasInterrupted = true; isCapped {

@@ -18,6 +18,17 @@ const releaseWait = 5 * time.Second
 // a slow answer counts as a failure too.
 const outageWait = releasePatience * 3 / 4
 
+// Servers do not announce a maximum hold, so the client infers it from these shares of a validity.
+const (
+	// Below this share of the full validity, a maximum hold has shortened an extension. A job uses this early sign,
+	// because its lease may be lost before the next extension.
+	cappedPercent = 75
+	// Below this share, the end is so near that a quick retry of an extension gains nothing.
+	endingPercent = 50
+	// A validity with an allowance for what the server has deducted from the TTL for clock error.
+	withMarginsPercent = 110
+)
+
 var errLostByClose = &Error{How: LossClosed, kind: ErrLost, message: "lease lost: client closed", cause: ErrClosed}
 
 // Lease is a held lock. It is extended in the background until it is released or lost, and is safe for concurrent use.
@@ -181,7 +192,7 @@ func (l *Lease) expiryLocked() *Error {
 	switch {
 	case l.isRevoked:
 		return lost(LossRevoked, "%s was revoked by an operator", l.names())
-	case l.maxHold > 0 && (l.isEndingLocked() || l.maxHold < l.validity/10*11):
+	case l.maxHold > 0 && l.isEndingLocked(), l.coversMaxHold(l.validity):
 		return lost(LossDeadline, "%s reached its maximum hold", l.names())
 	case l.isEndingLocked():
 		return lost(LossDeadline, "%s reached the server's maximum hold, or was revoked", l.names())
@@ -199,13 +210,24 @@ func (l *Lease) isEnding() bool {
 	return l.isEndingLocked()
 }
 
-func (l *Lease) isEndingLocked() bool { return l.isRevoked || l.validity < l.fullValidity/2 }
+func (l *Lease) isEndingLocked() bool {
+	return l.isRevoked || l.validity < percentOf(l.fullValidity, endingPercent)
+}
 
-// ending reports whether the lease was revoked, or else has a validity that a maximum hold has shortened.
-func (l *Lease) ending() (isRevoked, isCapped bool) {
+// coversMaxHold reports whether one validity spans the whole maximum hold, so that no extension could add to it.
+func (l *Lease) coversMaxHold(validity time.Duration) bool {
+	return 0 < l.maxHold && l.maxHold < percentOf(validity, withMarginsPercent)
+}
+
+func percentOf(whole time.Duration, percent int) time.Duration {
+	return whole / 100 * time.Duration(percent)
+}
+
+// endCause reports whether the lease was revoked, or else has a validity that a maximum hold has shortened.
+func (l *Lease) endCause() (isRevoked, isCapped bool) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	isCapped = l.validity < l.fullValidity/4*3 || 0 < l.maxHold && l.maxHold < l.fullValidity/10*11
+	isCapped = l.validity < percentOf(l.fullValidity, cappedPercent) || l.coversMaxHold(l.fullValidity)
 	return l.isRevoked, isCapped && !l.isRevoked
 }
 

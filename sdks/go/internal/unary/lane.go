@@ -160,7 +160,8 @@ func (l *Lane) nextFlightLocked() *flight {
 			}
 		}
 	}
-	if f.open = len(f.to); len(f.entries) > 1 && f.load < batchLoad {
+	f.open = len(f.to)
+	if len(f.entries) > 1 && f.load < batchLoad {
 		f.load = batchLoad
 	}
 	return f
@@ -189,25 +190,12 @@ func (l *Lane) fly(f *flight, loadTime time.Duration) {
 func (l *Lane) onEnd(f *flight, from route, sent instant, results []result, err *Error) bool {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if f.open--; f.open == 0 && f.isOverdue {
+	f.open--
+	if f.open == 0 && f.isOverdue {
 		l.overdue--
 	}
-	wasNeeded := f.isNeeded()
-	if err == nil {
-		took := l.transport.Now().Since(sent)
-		if wasNeeded {
-			l.AnswerTime = took
-		}
-		if took <= f.patience {
-			l.overlaps.notePromptAnswer()
-		}
-	}
 	if len(f.entries) > 1 && refusesBatches(err) {
-		for _, e := range f.entries {
-			if e.refusedBatches++; e.refusedBatches >= maxRefusedBatches {
-				from.pauseBatches()
-			}
-		}
+		f.countRefusedBatch(from)
 		l.settleLocked(f, 0)
 		return false
 	}
@@ -215,7 +203,41 @@ func (l *Lane) onEnd(f *flight, from route, sent instant, results []result, err 
 	if f.isSettled && err != nil && err.Kind == ErrUnavailable {
 		return false
 	}
-	var failure *Error
+	if err == nil {
+		l.recordAnswerTimeLocked(f, l.transport.Now().Since(sent))
+	}
+	wasNeeded := f.isNeeded()
+	failure := l.applyResultsLocked(f, from, sent, results, err)
+	l.chooseServerLocked(f, from, wasNeeded, failure)
+	if failure == nil || f.open == 0 {
+		l.settleLocked(f, f.patience/4)
+	}
+	return failure == nil
+}
+
+// countRefusedBatch changes to single calls at a server that keeps refusing batches.
+func (f *flight) countRefusedBatch(from route) {
+	for _, e := range f.entries {
+		e.refusedBatches++
+		if e.refusedBatches >= maxRefusedBatches {
+			from.pauseBatches()
+		}
+	}
+}
+
+// recordAnswerTimeLocked must run before the answer is applied, to tell whether another answer has overtaken it.
+func (l *Lane) recordAnswerTimeLocked(f *flight, took time.Duration) {
+	if f.isNeeded() {
+		l.AnswerTime = took
+	}
+	if took <= f.patience {
+		l.overlaps.notePromptAnswer()
+	}
+}
+
+// applyResultsLocked gives each entry its result, or else the call's error. It returns the error of the last entry that
+// stays unfinished.
+func (l *Lane) applyResultsLocked(f *flight, from route, sent instant, results []result, err *Error) (failure *Error) {
 	for i, e := range f.entries {
 		r := result{err: err}
 		if err == nil {
@@ -230,23 +252,23 @@ func (l *Lane) onEnd(f *flight, from route, sent instant, results []result, err 
 			failure = r.err
 		}
 	}
-	if f.isSettled {
+	return failure
+}
+
+// chooseServerLocked decides from the end of one call where later calls go.
+func (l *Lane) chooseServerLocked(f *flight, from route, wasNeeded bool, failure *Error) {
+	switch {
+	case f.isSettled:
 		if wasNeeded && failure == nil {
 			// This server is slow, but the next has not answered at all.
 			l.transport.preferred.Store(from.index)
 		}
-		return failure == nil
-	}
-	// Later calls avoid the first server if the second has answered before it, and any server that is unavailable.
-	if failure == nil && from != f.to[0] {
+	case failure == nil && from != f.to[0]:
+		// The second server has answered before the first.
 		l.transport.avoid(f.to[0])
-	} else if failure != nil && failure.Kind == ErrUnavailable && failure.Reason != "LIMIT_REACHED" {
+	case failure != nil && failure.Kind == ErrUnavailable && failure.Reason != "LIMIT_REACHED":
 		l.transport.avoid(from)
 	}
-	if failure == nil || f.open == 0 {
-		l.settleLocked(f, f.patience/4)
-	}
-	return failure == nil
 }
 
 // apply passes a result to the entry's owner, and reports whether the entry is finished.
@@ -280,7 +302,8 @@ func (l *Lane) onOverdue(f *flight, cancel context.CancelFunc) {
 		return
 	}
 	f.isOverdue = true
-	if l.overdue++; l.overdue > maxOverdue {
+	l.overdue++
+	if l.overdue > maxOverdue {
 		cancel()
 	}
 	if f.isNeeded() {
@@ -306,7 +329,9 @@ func (l *Lane) settleLocked(f *flight, maxPause time.Duration) {
 	for _, e := range f.entries {
 		if !e.isFinished {
 			// Only overdue tries in a row count.
-			if e.overdueTries++; !f.isOverdue {
+			if f.isOverdue {
+				e.overdueTries++
+			} else {
 				e.overdueTries = 0
 			}
 			unfinished = append(unfinished, e)
