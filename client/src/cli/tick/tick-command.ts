@@ -44,6 +44,11 @@ const clock = new SystemClock();
 /** A tick, and the times at which the next two are due. */
 type Ticks = readonly [atMs: number, nextMs: number, afterNextMs: number];
 
+/** How the command has ended. `code` is the exit code of this process. `error`: it could not be run or supervised. */
+type RunResult =
+  | { readonly kind: 'ended' | 'notStarted'; readonly code: number }
+  | { readonly kind: 'error'; readonly error: unknown };
+
 /** Runs `holdfast tick`: handles the latest tick of a job as a replica with `catchUp` does. Returns the exit code. */
 export async function tickCommand(options: TickCommandOptions, { environment, logger }: Io): Promise<number> {
   const { catchUp, times, toleranceMs } = options;
@@ -75,8 +80,10 @@ function isEarly(atMs: number, nextMs: number): boolean {
 /** Runs the command for one tick, at most once, or else waits for that tick's record. */
 class TickCall {
   readonly interruption: Interruption;
-  /** The exit code of this process, from the start of its command. */
-  #ran: Promise<number> | undefined;
+  /** From then on, signals go to the command instead of ending this call. */
+  #hasStarted = false;
+  /** Resolves when the command's processes are gone, and never rejects. */
+  #result: Promise<RunResult> | undefined;
 
   constructor(
     private readonly client: Client,
@@ -85,7 +92,7 @@ class TickCall {
     private readonly signals: SignalTrap,
     private readonly logger: Logger,
   ) {
-    this.interruption = new Interruption(signals, () => this.#ran !== undefined);
+    this.interruption = new Interruption(signals, () => this.#hasStarted);
   }
 
   async run(startMs: number, untilMs: number): Promise<number> {
@@ -95,14 +102,19 @@ class TickCall {
       this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${REMEDY}`);
     }
     const terms = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal: this.interruption.abort.signal };
-    const outcome = await this.client
-      .runTick(name, atMs, nextMs, terms, (lease) => this.#work(lease, atMs))
-      .catch(async (error: unknown) => {
-        // After a loss, the library does not wait until the command's processes are gone.
-        if (!(await this.#ran)) throw error;
-      });
-    if (outcome?.ran !== false) return (await this.#ran) ?? EXIT.defect.code;
-    return this.#report(atMs, outcome.reason, await this.#awaitRecord(atMs));
+    const [tick] = await Promise.allSettled([
+      this.client.runTick(name, atMs, nextMs, terms, (lease) => this.#work(lease, atMs)),
+    ]);
+    if (tick.status === 'fulfilled' && !tick.value.ran) {
+      return this.#report(atMs, tick.value.reason, await this.#awaitRecord(atMs));
+    }
+    // After a loss, the library does not wait until the command's processes are gone.
+    const result = await this.#result;
+    if (result?.kind === 'error') throw result.error;
+    // The exit code of a failed command says more than the library's error.
+    const hasFailed = result !== undefined && result.code !== 0;
+    if (tick.status === 'rejected' && !hasFailed) throw tick.reason;
+    return result?.code ?? EXIT.defect.code;
   }
 
   /** Returns the tick to handle, and its successor. After an early start, that is the next unless the latest is owed. */
@@ -145,29 +157,32 @@ class TickCall {
 
   /** The job's function. Its error is recorded as a failure, unless the call was cancelled or nothing was started. */
   async #work(lease: Lease, atMs: number): Promise<void> {
-    const { options, signals } = this;
     // A signal may have arrived together with the grant.
     this.interruption.abort.signal.throwIfAborted();
-    if (atMs <= options.catchUp.since.getTime())
+    if (atMs <= this.options.catchUp.since.getTime())
       this.#log('unrecorded', atMs, 'gets no record: it is not after --since');
+    this.#hasStarted = true;
+    this.#result = this.#runCommand(lease, atMs).catch((error: unknown) => ({ kind: 'error', error }));
+    const result = await this.#result;
+    if (result.kind === 'error') throw isUnstarted(result.error) ? new NotStartedError() : result.error;
+    if (result.kind === 'notStarted') throw new NotStartedError();
+    if (result.code !== 0) throw new Error(`the command exited with ${result.code}`);
+  }
+
+  async #runCommand(lease: Lease, atMs: number): Promise<RunResult> {
+    const { logger, options, signals } = this;
     const { onTerminating } = signals;
     const environment = { ...this.environment, HOLDFAST_TICK: new Date(atMs).toISOString() };
-    const running = new HeldCommand(lease, options, signals, this.logger).run(environment);
-    this.#ran = running.then((end) => {
-      signals.onTerminating = onTerminating;
-      const code = end.kind === 'lost' ? EXIT.leaseLost.code : exitCodeOf(end);
-      const isComplete = end.kind === 'exited' && code !== KILLED_STEP && signals.first === undefined;
-      if (isComplete || end.kind === 'notStarted') return code;
-      // A cancelled call leaves the outcome unknown, and does not repeat the run itself.
-      this.interruption.abort.abort();
-      this.#reportUnknown(atMs, 'was stopped');
-      return code || EXIT.outcomeUnknown.code;
-    });
-    const code = await this.#ran.catch((error: unknown) => {
-      throw isUnstarted(error) ? new NotStartedError() : error;
-    });
-    if ((await running).kind === 'notStarted') throw new NotStartedError();
-    if (code !== 0) throw new Error(`the command exited with ${code}`);
+    const end = await new HeldCommand(lease, options, signals, logger).run(environment);
+    signals.onTerminating = onTerminating;
+    const code = end.kind === 'lost' ? EXIT.leaseLost.code : exitCodeOf(end);
+    if (end.kind === 'notStarted') return { kind: 'notStarted', code };
+    const isComplete = end.kind === 'exited' && code !== KILLED_STEP && signals.first === undefined;
+    if (isComplete) return { kind: 'ended', code };
+    // A cancelled call leaves the outcome unknown, and does not repeat the run itself.
+    this.interruption.abort.abort();
+    this.#reportUnknown(atMs, 'was stopped');
+    return { kind: 'ended', code: code || EXIT.outcomeUnknown.code };
   }
 
   /** Waits for the end of a run elsewhere, which can outlast the tick's window. */

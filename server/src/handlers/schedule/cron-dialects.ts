@@ -30,35 +30,79 @@ export function joinFields(fields: readonly string[]): string {
   return (mayRepeatSunday ? fields.with(WEEKDAY, listWeekdays(weekdays).join()) : fields).join(' ');
 }
 
+type Fields = readonly string[];
+
+/** A part of an expression that another scheduler reads differently. */
+interface Ambiguity {
+  readonly reason: string;
+  /** Spells this server's meaning of that part. */
+  readonly clarify: (fields: Fields) => Fields;
+  /** Spells the other scheduler's meaning, if this server's syntax can. */
+  readonly translate: (fields: Fields) => Fields | undefined;
+}
+
 /** Explains how other schedulers read a valid expression differently, and how to spell each meaning. */
-export function explainExpression(fields: readonly string[]): string | undefined {
-  const [day = '', , weekdays = ''] = fields.slice(DAY);
-  const reasons: string[] = [];
-  let ours = fields.map((field) => field.replaceAll('?', '*'));
-  let theirs: readonly string[] | undefined;
-  if (day === '?' && weekdays.match(WEEKDAY_DIGIT)) {
-    reasons.push('the weekday 1 is Monday here, but Sunday in Quartz and AWS');
-    theirs = fromQuartz(ours);
-    ours = ours.with(WEEKDAY, nameWeekdays(weekdays.includes('#') ? weekdays : listWeekdays(weekdays).join(), 0));
-  } else if (stepsOntoSunday(weekdays)) {
-    reasons.push('a step from a weekday goes on to Sunday here, but ends on Saturday in robfig/cron');
-    theirs = ours.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-6'));
-    ours = ours.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-7'));
-  }
-  if ([day, weekdays].every((field) => !/^[*?]$/.test(field)) && [day, weekdays].some((field) => /^[*?]/.test(field))) {
-    reasons.push('a day needs to match only one of the two day fields here, but both in a crontab');
-    const hasEveryDay = [day, weekdays].includes('*/1');
-    theirs = hasEveryDay ? ours.map((field) => (field === '*/1' ? '*' : field)) : undefined;
-    ours = ours.with(DAY, day.replace(/[*?]/, '1-31')).with(WEEKDAY, (ours.at(WEEKDAY) ?? '').replace('*', '0-7'));
-  }
-  if (fields.with(DAY, '').with(WEEKDAY, '').join().includes('?')) {
-    const isAws = fields[5] === '*' && (fields[2] === '?') !== (fields[4] === '?');
-    reasons.push(isAws ? 'the first field is the second here, but the minute in AWS' : 'a ? means every value here');
-    theirs = isAws ? fromQuartz(ours.slice(0, 5)) : undefined;
-  }
-  if (reasons.length === 0) return undefined;
+export function explainExpression(fields: Fields): string | undefined {
+  const found = [
+    findQuartzWeekdays(fields) ?? findOpenStep(fields),
+    findTwoDayFields(fields),
+    findQuestionMark(fields),
+  ].filter((each) => each !== undefined);
+  const last = found.at(-1);
+  if (last === undefined) return undefined;
+  // Each ambiguity concerns another scheduler. So the two suggestions differ only in the last one.
+  const plain: Fields = fields.map((field) => field.replaceAll('?', '*'));
+  const common = found.slice(0, -1).reduce((result, { clarify }) => clarify(result), plain);
+  const [ours, theirs] = [last.clarify(common), last.translate(common)];
+  const reasons = found.map(({ reason }) => reason).join(', and ');
   const other = theirs === undefined ? '' : `, or "${theirs.join(' ')}" for the other meaning`;
-  return `In "${fields.join(' ')}", ${reasons.join(', and ')}. Write "${ours.join(' ')}" to keep these ticks${other}.`;
+  return `In "${fields.join(' ')}", ${reasons}. Write "${ours.join(' ')}" to keep these ticks${other}.`;
+}
+
+function findQuartzWeekdays(written: Fields): Ambiguity | undefined {
+  const [day, , weekdays = ''] = written.slice(DAY);
+  if (day !== '?' || !weekdays.match(WEEKDAY_DIGIT)) return undefined;
+  const numbers = weekdays.includes('#') ? weekdays : listWeekdays(weekdays).join();
+  return {
+    reason: 'the weekday 1 is Monday here, but Sunday in Quartz and AWS',
+    clarify: (fields) => fields.with(WEEKDAY, nameWeekdays(numbers, 0)),
+    translate: fromQuartz,
+  };
+}
+
+function findOpenStep(written: Fields): Ambiguity | undefined {
+  const weekdays = written.at(WEEKDAY) ?? '';
+  if (!stepsOntoSunday(weekdays)) return undefined;
+  return {
+    reason: 'a step from a weekday goes on to Sunday here, but ends on Saturday in robfig/cron',
+    clarify: (fields) => fields.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-7')),
+    translate: (fields) => fields.with(WEEKDAY, weekdays.replace(OPEN_STEP, '$&-6')),
+  };
+}
+
+/** A crontab takes any day field that starts with a wildcard for unrestricted, even if a step follows. */
+function findTwoDayFields(written: Fields): Ambiguity | undefined {
+  const [day = '', , weekdays = ''] = written.slice(DAY);
+  const both = [day, weekdays];
+  if (both.some((field) => /^[*?]$/.test(field)) || !both.some((field) => /^[*?]/.test(field))) return undefined;
+  return {
+    reason: 'a day needs to match only one of the two day fields here, but both in a crontab',
+    clarify: (fields) =>
+      fields.with(DAY, day.replace(/[*?]/, '1-31')).with(WEEKDAY, (fields.at(WEEKDAY) ?? '').replace('*', '0-7')),
+    translate: (fields) => (both.includes('*/1') ? fields.map((field) => (field === '*/1' ? '*' : field)) : undefined),
+  };
+}
+
+/** Finds a `?` outside the day fields. The six fields of AWS start with the minute and end with the year. */
+function findQuestionMark(written: Fields): Ambiguity | undefined {
+  if (!written.with(DAY, '').with(WEEKDAY, '').join().includes('?')) return undefined;
+  const [, , awsDay, , awsWeekdays, awsYear] = written;
+  const isAws = awsYear === '*' && (awsDay === '?') !== (awsWeekdays === '?');
+  return {
+    reason: isAws ? 'the first field is the second here, but the minute in AWS' : 'a ? means every value here',
+    clarify: (fields) => fields,
+    translate: (fields) => (isAws ? fromQuartz(fields.slice(0, -1)) : undefined),
+  };
 }
 
 /** Explains a zone that is given as an abbreviation, which can stand for several. */
