@@ -55,7 +55,8 @@ interface Written {
 
 /**
  * One attempt to copy all locks to a quarantined Redis node. Each write replaces whole locks and is safe by itself, so
- * the attempt may stop, and the node may get its vote, between any two. docs/internals/redlock.md has the argument.
+ * the attempt may stop, and the node may get its vote, between any two. The comments in `run` quote the claims of the
+ * safety argument in docs/internals/redlock-copy.md.
  */
 export class NodeCopy {
   readonly #known = new Set<string>();
@@ -83,13 +84,17 @@ export class NodeCopy {
     for await (const { keys = [] } of this.#pages(target, { step: 'scan', oldestUs: Number.MAX_SAFE_INTEGER })) {
       await this.#noteOwn(keys);
     }
+    // The locks of another cluster can match the key template, and must not be overwritten.
     for (const node of [target, ...sources]) await this.#survey(node);
     onStarted();
+    // "Tokens rise": the target gets every later ballot, and its window refuses the earlier tokens.
     const oldestUs = this.#earliestUs - (3 * windowMs + BALLOT_MARGIN_MS) * 1_000;
+    // "No lease is missed": each is on a source. The scan of the target finds its ended leases, which must not return.
     for (const node of [target, ...sources]) {
       for await (const page of this.#pages(node, { step: 'scan', oldestUs })) await this.#copyPage(page);
     }
     await this.#recheck();
+    // "No lease returns after a successor": the floor tells the next copy which ballots of the target are complete.
     await this.#write({ floorUs: nowUs - windowMs * 1_000 });
   }
 

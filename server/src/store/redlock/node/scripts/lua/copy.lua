@@ -1,4 +1,11 @@
 -- One step of copying the locks to a quarantined node. copy-steps.ts describes the input and the result, both JSON.
+-- docs/internals/redlock-copy.md has the safety argument, whose claims the comments below quote.
+--
+-- Inherited names:
+--   script-texts.ts  every *_KEY, TAG_END, LOCK_PATTERN, WINDOW_US, BALLOT_PX
+--   lib/prelude      clock, clockText, now, membership, latestExpiry, status, BALLOT, RETIRED, call, pcall, sub, find, format
+--   lib/lock-values  LAST_VALUE_BYTE, metadataKey
+--   lib/readers      READER_INDEX, LINE_BYTES, isShared, ensureIndex, and from lib/masks isMask and masksOf
 --#include lib/lock-values
 --#include lib/readers
 local expectedMembership, input = ARGV[1], cjson.decode(ARGV[2])
@@ -7,11 +14,16 @@ local tag = string.match(membership, ' (.+)$')
 local TURN_US, OWN_VALUES_PX, PAGE_KEYS = 2e6, 4000, 5000
 -- A read ends after the lock that exhausts its budget. A lock is copied in one piece, so its size has a limit too.
 local LEASES_PER_READ, MAX_READERS = 1000, 5000
-local VALUE = string.rep('%x', 32) .. ':%d+'
+-- Half the lifetime of a ballot, so that none above a copy's floor has expired while that floor counts.
+local FLOOR_VALID_US = BALLOT_PX * 1000 / 2
+local HASH_DIGITS = 32
+local VALUE = string.rep('%x', HASH_DIGITS) .. ':%d+'
 local EXCLUSIVE, READER = '^' .. VALUE .. '$', '(' .. VALUE .. ') (%d+)\n'
 
 local function digits(number) return format('%.0f', number) end
 local function unlessEmpty(list) return list[1] and list end
+local function tokenOf(lease) return tonumber(sub(lease.value, HASH_DIGITS + #':' + 1)) end
+-- Reads what the copies to the node's current tag have stored.
 local function state(field) return call('HGET', COPY_KEY, 'tag') == tag and call('HGET', COPY_KEY, field) end
 local function ballotOf(key) return tonumber(call('GET', key .. BALLOT)) or 0 end
 
@@ -55,6 +67,7 @@ function steps.survey()
   return { cursor = cursor }
 end
 
+-- Lists every taken lock ("No lease is missed"), and every ballot that the window does not replace ("Tokens rise").
 function steps.scan()
   local cursor, found = unpack(call('SCAN', input.cursor, 'MATCH', LOCK_PATTERN .. '*', 'COUNT', PAGE_KEYS))
   local keys, retired = {}, {}
@@ -74,10 +87,11 @@ end
 -- window, until their ballots may expire.
 local function ballotFloor()
   local floor, founded = tonumber(state('floor')), string.match(call('GET', RECORD_KEY) or '', '^%d+ ')
-  local isValid = floor and string.match(state('quarantine'), '^%d+ ') == founded and now < floor + BALLOT_PX * 500
+  local isValid = floor and string.match(state('quarantine'), '^%d+ ') == founded and now < floor + FLOOR_VALID_US
   return digits(math.min(isValid and floor or now, now - WINDOW_US))
 end
 
+-- Returns the leases and masks of a lock, and the cost of reading them.
 local function leasesOf(key)
   local text, leases = lockText(key), {}
   -- No lease outlasts the expiry bound. A key that does is stuck, which must not spread.
@@ -102,6 +116,7 @@ local function leasesOf(key)
   return leases, math.ceil(#(text or '') / LINE_BYTES)
 end
 
+-- The ballot and its floor show whether this node may have seen a lease end ("No lease returns after a successor").
 function steps.read()
   local locks, floor, budget = {}, ballotFloor(), LEASES_PER_READ
   for i, key in ipairs(input.keys) do
@@ -131,6 +146,7 @@ function steps.note()
   return result
 end
 
+-- Checks all locks before the first is written ("Stalls and restarts only fail the copy").
 local function refusalOf(locks)
   local budget = 2 * MAX_READERS
   for _, lock in ipairs(locks) do
@@ -146,7 +162,7 @@ end
 
 -- A release that has overtaken the copy has left a ballot just above its token. So can the next reader of a read lock.
 local function maskIfReleased(lease, ballot)
-  if lease and not lease.isShared and not isMask(lease.value) and ballot == tonumber(sub(lease.value, 34)) + 1 then
+  if lease and not lease.isShared and not isMask(lease.value) and ballot == tokenOf(lease) + 1 then
     lease.value, lease.metadata = masksOf(lease.value)[1], nil
   end
 end
@@ -170,6 +186,7 @@ local function writeLock(key, leases)
   return px, maskPx
 end
 
+-- Blocks each name as long as any source does ("No lease is missed"), and never lowers a ballot ("Tokens rise").
 function steps.write()
   local locks = input.locks or {}
   local refusal = currentCopier() ~= input.copier and 'turn' or refusalOf(locks)
@@ -186,11 +203,13 @@ function steps.write()
   for _, retired in ipairs(input.retired or {}) do call('SET', retired.key, '1', 'NX', 'PX', digits(retired.leftMs)) end
   if masksUntil > clock then call('HSET', COPY_KEY, 'masks', digits(masksUntil)) end
   if input.floorUs then call('HSET', COPY_KEY, 'floor', digits(input.floorUs)) end
+  -- The included file reads "accepted" and "longestPx".
   local accepted = longestPx > 0
   --#include lib/record-expiry
   if input.floorUs then call('UNLINK', OWN_VALUES_KEY) else noteOwn(locks) end
   return {}
 end
 
+-- The stamp proves that a source has the record in which the target has no vote, and that no node has restarted.
 local hasStamp = membership == expectedMembership and sub(membership, -#TAG_END) == TAG_END
 return { status(), cjson.encode(hasStamp and steps[input.step]() or { refusal = 'stamp' }) }
