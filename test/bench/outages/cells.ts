@@ -28,6 +28,7 @@ const BUILDS = [
 
 const POSTGRES: DeploymentConfig = { store: 'postgres', postgres: DURABLE };
 const SERVER_EVENTS = { deploy: events.deploy, 'killed server': events.killServer };
+const SLOW_EVENTS = { 'slow store': events.slowNetwork, 'one slow server': events.slowServer };
 
 export const CELLS: readonly Cell[] = [
   cells('Embedded', { store: 'embedded' }, { ...SERVER_EVENTS, 'slow store': events.slowDisk }),
@@ -39,19 +40,21 @@ export const CELLS: readonly Cell[] = [
   cells('PostgreSQL', POSTGRES, {
     ...SERVER_EVENTS,
     restart: events.restartPostgres,
-    'slow store': events.slowNetwork,
+    'standby restart': events.restartStandby,
+    ...SLOW_EVENTS,
     'planned failover': events.failOverPostgres,
   }),
+  cells(
+    'PostgreSQL, advisory',
+    { ...POSTGRES, args: ['--postgres-scope', 'advisory'] },
+    { 'standby restart': events.restartStandby, ...SLOW_EVENTS },
+  ),
   cells(
     'PostgreSQL, lossless',
     { ...POSTGRES, args: ['--postgres-lossless-failover'] },
     { 'planned failover': events.failOverPostgres },
   ),
-  cells(
-    'Redis',
-    { store: 'redis' },
-    { ...SERVER_EVENTS, 'rolling restart': events.restartRedis, 'slow store': events.slowNetwork },
-  ),
+  cells('Redis', { store: 'redis' }, { ...SERVER_EVENTS, 'rolling restart': events.restartRedis, ...SLOW_EVENTS }),
   cells(
     'Sentinel',
     { store: 'redis', group: {} },
@@ -73,10 +76,11 @@ function cells(store: string, config: DeploymentConfig, named: Readonly<Record<s
       version: build.version,
       measure: async (testbed) => {
         const deployment = await testbed.startStore(config);
+        const direct = prepare === events.slowServer && { urls: deployment.urls };
         const event = await prepare(deployment, build.program);
         const { program } = prepare === events.deploy ? build.predecessor : build;
         await deployment.addServer({ program });
-        if (config.store !== 'embedded') await deployment.addServer({ program });
+        if (config.store !== 'embedded') await deployment.addServer({ program, ...direct });
         const first = await startClient(testbed, build.connect, deployment.addresses);
         const second = await startClient(testbed, build.connect, [...deployment.addresses].reverse());
         return measureOutage(first, second, event);

@@ -6,6 +6,7 @@ import { startSynchronousStandby } from '../systems/stores.js';
 
 const RESTARTS_APART_MS = 10_000;
 export const DOWN_MS = 1_000;
+const STANDBY_DOWN_MS = 10_000;
 const SLOW_CALL_MS = 2_000;
 const SLOW_FOR_MS = 60_000;
 
@@ -36,6 +37,15 @@ export const restartPostgres: Event = async (deployment) => async () => {
   await deployment.postgres.halt('fast');
   await elapsed(DOWN_MS);
   await deployment.postgres.start();
+};
+
+export const restartStandby: Event = async (deployment) => {
+  const standby = deployment.own(await startSynchronousStandby(deployment.postgres));
+  return async () => {
+    await standby.halt('fast');
+    await elapsed(STANDBY_DOWN_MS);
+    await standby.start();
+  };
 };
 
 export const restartRedis: Event = async (deployment) => () =>
@@ -72,6 +82,9 @@ export const slowNetwork: Event = async (deployment) => {
     for (const relay of relays) relay.heal();
   };
 };
+
+/** A cell connects its second server past the relays of this event. */
+export const slowServer: Event = (deployment, program) => slowNetwork(deployment, program);
 
 async function relaysToStore(deployment: Deployment): Promise<readonly TcpProxy[]> {
   if (deployment.config.group) return deployment.redises.map((redis) => deployment.group.relaysOf(redis).servers);

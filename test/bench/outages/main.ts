@@ -11,7 +11,8 @@ import { markdownTable } from '../report/tables.js';
 import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
 import { CELLS, type Cell } from './cells.js';
-import { LEASE_KINDS, type Outage } from './load.js';
+import { COLUMNS, cellText, regressions } from './columns.js';
+import type { Outage } from './load.js';
 
 /** A cell mostly waits, so several can share the machine if they do not start together. */
 const AT_A_TIME = 3;
@@ -21,32 +22,39 @@ type Result = Outage & { readonly machine: string; readonly load: number };
 
 const nameOf = ({ row, version }: Cell): string => `${row}, ${version}`;
 
-function figures({ gapMs, leases }: Outage): readonly string[] {
-  const shares = LEASE_KINDS.map((kind) => leases[kind]).map((count) =>
-    count === undefined ? '–' : String(Math.floor((100 * count.kept) / count.all)),
-  );
-  return [(gapMs / 1_000).toFixed(1), ...shares];
+const ROWS = [...new Set(CELLS.map(({ row }) => row))];
+
+function readResults(): Record<string, Result> {
+  return existsSync(OUTAGES_FILE) ? JSON.parse(readFileSync(OUTAGES_FILE, 'utf8')) : {};
+}
+
+function regressionsText(saved: Readonly<Record<string, Result>>): string {
+  const { version } = PREVIOUS_RELEASE;
+  const compared = ROWS.flatMap((row) => {
+    const [current, previous] = [saved[`${row}, current`], saved[`${row}, ${version}`]];
+    return current && previous ? [regressions(current, previous).map((text) => `- ${row}. ${text}`)] : [];
+  });
+  const list = compared.flat().join('\n');
+  return `Clearly worse than ${version}, in ${compared.length} compared rows:${list ? `\n\n${list}` : ' nothing.'}`;
 }
 
 function publish(name: string, result: Result): void {
-  const saved: Record<string, Result> = existsSync(OUTAGES_FILE) ? JSON.parse(readFileSync(OUTAGES_FILE, 'utf8')) : {};
+  const saved = readResults();
   saved[name] = result;
   const entries = CELLS.map(nameOf).flatMap((key) => (saved[key] ? [`  "${key}": ${JSON.stringify(saved[key])}`] : []));
   writeFileSync(OUTAGES_FILE, `{\n${entries.join(',\n')}\n}\n`);
 
-  const head = ['No grant, s', 'Uncontended kept, %', 'Contended kept, %', 'Readers kept, %'];
-  const lines = [...new Set(CELLS.map(({ row }) => row))].map((row) => {
+  const lines = ROWS.map((row) => {
     const [current, previous] = [saved[`${row}, current`], saved[`${row}, ${PREVIOUS_RELEASE.version}`]];
-    const text = (_: string, column: number): string =>
-      `${current ? figures(current)[column] : '–'}${previous ? ` (${figures(previous)[column]})` : ''}`;
-    return [row, ...head.map(text)];
+    return [row, ...COLUMNS.map((column) => cellText(column, current, previous))];
   });
-  const all = Object.values(saved);
+  const all = Object.values(readResults());
   const origin =
     `The figures in parentheses are those of ${PREVIOUS_RELEASE.version}. Measured with ` +
     `${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
     `${Math.max(...all.map(({ load }) => load))}.`;
-  const section = `${markdownTable(['', ...head], lines)}\n\n${wrapped(origin)}`;
+  const table = markdownTable(['', ...COLUMNS.map(({ title }) => title)], lines);
+  const section = [table, wrapped(origin), regressionsText(saved)].join('\n\n');
   writeFileSync(DOCUMENT, withSection(readFileSync(DOCUMENT, 'utf8'), 'outages', section, 'make bench-outages'));
 }
 
@@ -69,4 +77,5 @@ await times(AT_A_TIME, async (lane) => {
     await testbed.stop();
   }
 });
+process.stdout.write(`${regressionsText(readResults())}\n`);
 process.exit();
