@@ -206,7 +206,8 @@ export class Chooser {
     if (first.expiry === COPY_STEPS.read) return { step: 'read', keys: locks };
     if (first.expiry === COPY_STEPS.note) return { step: 'note', copier, keys: locks };
     const floor = first.more % 2 === 0 && { floorUs: nowUs(context) - 10_000_000 };
-    return { step: 'write', copier, locks: entries.map((entry) => this.#copiedLock(entry, server)), ...floor };
+    const copied = entries.map((entry) => this.#copiedLock(entry, server));
+    return { step: 'write', copier, locks: copied, isRecheck: first.more % 3 === 1, ...floor };
   }
 
   /** Returns a lock that is free, or has a holder or two readers. Most values are masked. */

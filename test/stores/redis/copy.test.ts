@@ -75,6 +75,18 @@ describe('copying the locks to a real Redis node', () => {
     expect(await on.extend('größe "*"', 'reader', reader)).to.equal('renewed');
   });
 
+  it('drops the expiry bound of a wrong clock, and passes the whole lease on as the next source (S1)', async () => {
+    const bound = 'holdfast\0test\0until';
+    await node(3).set(bound, (Date.now() + 12 * TTL_MS) * 1_000);
+    await rejoin(() => node(3).del('holdfast\0test\0seat'));
+    expect(Number(await node(3).get(bound)) / 1_000).to.be.below(Date.now() + 1.1 * TTL_MS);
+    const expiresAtMs = await node(1).pexpiretime(lockKey('r'));
+    await node(2).del(lockKey('r'));
+    await node(1).flushall();
+    await eventually(PATIENCE_MS, 'the next copy', async () => (await node(1).get(lockKey('r'))) ?? undefined);
+    expect(await node(1).pexpiretime(lockKey('r'))).to.be.at.least(expiresAtMs);
+  });
+
   it('deletes the node’s ended leases, but no data of other programs', async () => {
     await node(3).mset(
       lockKey('ended'),

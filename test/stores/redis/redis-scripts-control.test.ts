@@ -8,6 +8,7 @@ import {
   nodeTag,
   tagOf,
 } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
+import type { CopyStep } from '../../../server/src/store/redlock/coordinator/nodes/copy-steps.js';
 import type {
   ControlCommand,
   ControlOutcome,
@@ -67,17 +68,48 @@ describe('the control scripts of a Redis node', () => {
   });
 
   /** Writes a copy of the lock `a`. Takes the turn each time, because a slow machine could lose it. */
-  async function writeCopy(...values: readonly string[]): Promise<ControlOutcome> {
+  async function write(data: Partial<Extract<CopyStep, { step: 'write' }>>): Promise<ControlOutcome> {
     const { stamp } = (await poll('one')).status;
-    const locks = [
-      { key: 'a', ballot: 0, leases: values.map((value) => ({ value, leftMs: 60_000, isShared: false })) },
-    ];
     const [, outcome] = await Promise.all([
       outcomeOf({ kind: 'copy', stamp, input: { step: 'begin', copier: 's1', quarantine: '100 2 c', maxTtlMs: 1 } }),
-      outcomeOf({ kind: 'copy', stamp, input: { step: 'write', copier: 's1', locks } }),
+      outcomeOf({ kind: 'copy', stamp, input: { step: 'write', copier: 's1', ...data } }),
     ]);
     return outcome;
   }
+
+  const lockOf = (values: readonly string[], isShared = false, leftMs = 60_000, key = 'a') => [
+    { key, ballot: 0, leases: values.map((value) => ({ value, leftMs, isShared })) },
+  ];
+  const writeCopy = (...values: readonly string[]) => write({ locks: lockOf(values) });
+
+  it('add no reader in a recheck, unless an exclusive mask stood for it', async () => {
+    const [first, resumed, departed] = [`${'a'.repeat(32)}:7`, `${'b'.repeat(32)}:7`, `${'c'.repeat(32)}:8`];
+    const recheck = async (...readers: string[]) => {
+      await write({ locks: lockOf(readers, true), isRecheck: true });
+      return (await redis.client.get('a'))?.match(/\w+:\d+/g);
+    };
+    await write({ locks: lockOf([first], true) });
+    for (const value of [`ffffffff${'a'.repeat(24)}:07`, resumed])
+      expect(await recheck(value, departed)).to.deep.equal([value]);
+    expect(await recheck(departed)).to.equal(undefined);
+    expect(await recheck(first)).to.equal(undefined);
+    await writeCopy(`${'f'.repeat(32)}:09`);
+    expect(await recheck(first, departed)).to.deep.equal([first, departed]);
+  });
+
+  it('lower the expiry bound only when a copy is complete, to the longest lease or mask of its tag', async () => {
+    const boundMs = async () => Number(await redis.client.get(bookkeeping('until'))) / 1_000 - Date.now();
+    await write({ locks: lockOf([`${'a'.repeat(32)}:7`], false, 7_200_000) });
+    const { stamp } = (await done({ kind: 'retag', tag: nodeTag('two', facts) })).status;
+    await write({ locks: lockOf([`${'f'.repeat(32)}:09`], false, 600_000, 'b') });
+    await writeCopy(`${'a'.repeat(32)}:7`);
+    expect(await boundMs()).to.be.above(7_200_000);
+    await write({ floorUs: 1 });
+    expect(await boundMs()).to.be.within(540_000, 640_000);
+    const asSource = await outcomeOf({ kind: 'copy', stamp, input: { step: 'read', keys: ['b'] } });
+    const leftMs = await redis.client.pttl('b');
+    expect(asSource).to.have.nested.property('locks[0].leases[0].leftMs').at.least(leftMs);
+  });
 
   it('keep a lease that another cluster has granted during a copy', async () => {
     const [ours, theirs] = [`${'a'.repeat(32)}:7`, `${'b'.repeat(32)}:9`];

@@ -1,3 +1,4 @@
+import { tokenOf } from '../../../server/src/store/redlock/coordinator/copy/masks.js';
 import { tagOf } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type {
   CopiedLease,
@@ -5,7 +6,7 @@ import type {
   CopyStep,
   TargetLock,
 } from '../../../server/src/store/redlock/coordinator/nodes/copy-steps.js';
-import { RETIRED_PREFIX, raiseExpiryBound } from './model-operations.js';
+import { RETIRED_PREFIX, raiseExpiryBound, SPARE } from './model-operations.js';
 import { isMask, isShared, maskOf, sharersIn, storeReaders } from './model-readers.js';
 import {
   BALLOT_PREFIX,
@@ -32,6 +33,7 @@ interface CopyState {
   readonly renewedUs?: number;
   readonly floorUs?: number;
   readonly masksUntilUs?: number;
+  readonly expiryUs?: number;
 }
 
 export function copyStateOf(ctx: ScriptContext): CopyState {
@@ -127,20 +129,35 @@ function leasesOf(ctx: ScriptContext, key: string): readonly CopiedLease[] {
     }));
 }
 
-function write(ctx: ScriptContext, { floorUs, locks = [], retired = [] }: Step<'write'>): Result {
+function write(ctx: ScriptContext, { floorUs, isRecheck, locks = [], retired = [] }: Step<'write'>): Result {
   for (const { ballot, key } of locks) {
     if (ballot > nowUs(ctx) + ctx.settings.windowMs * 1_000) return { refusal: 'ballot' };
     if (leasesOf(ctx, key).some(({ value }) => !ownValues(ctx).includes(value))) return { refusal: 'neighbour' };
   }
   for (const { key, leftMs } of retired) if (!ctx.keys.has(key)) ctx.keys.set(key, '1', leftMs);
-  const leases = locks.flatMap((lock) => writeLock(ctx, lock));
+  const leases = locks.flatMap((lock) => writeLock(ctx, isRecheck ? withoutDepartedReaders(ctx, lock) : lock));
   if (floorUs === undefined) noteOwn(ctx, leases);
   else ctx.keys.delete(BOOKKEEPING.ownValues);
   const maskEnds = leases.flatMap(({ leftMs, value }) => (isMask(value) ? ctx.clockUs + leftMs * 1_000 : []));
   const masksUntilUs = Math.max(copyStateOf(ctx).masksUntilUs ?? 0, ...maskEnds);
   renewTurn(ctx, { masksUntilUs, ...(floorUs !== undefined && { floorUs }) });
-  if (leases.length > 0) raiseExpiryBound(ctx, Math.max(...leases.map(({ leftMs }) => leftMs)));
+  updateExpiryBound(ctx, Math.max(0, ...leases.map(({ leftMs }) => leftMs)), floorUs !== undefined);
   return {};
+}
+
+function updateExpiryBound(ctx: ScriptContext, longestMs: number, isComplete: boolean): void {
+  if (longestMs > 0) raiseExpiryBound(ctx, longestMs);
+  const expiryUs = Math.max(copyStateOf(ctx).expiryUs ?? 0, nowUs(ctx) + Math.floor(longestMs * 1_000 * SPARE));
+  renewTurn(ctx, { expiryUs });
+  if (isComplete && expiryUs < Number(ctx.keys.get(BOOKKEEPING.latestExpiry)))
+    ctx.keys.set(BOOKKEEPING.latestExpiry, String(expiryUs));
+}
+
+function withoutDepartedReaders(ctx: ScriptContext, lock: TargetLock): TargetLock {
+  const stored = leasesOf(ctx, lock.key);
+  const remains = (lease: CopiedLease): boolean =>
+    !lease.isShared || stored.some((each) => !each.isShared || tokenOf(each) === tokenOf(lease));
+  return { ...lock, leases: lock.leases.filter(remains) };
 }
 
 /** Returns what was written, which is a mask if a release has overtaken the copy. */

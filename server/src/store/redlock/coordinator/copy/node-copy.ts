@@ -164,7 +164,7 @@ export class NodeCopy {
       const found = lists.map((list) => list[index] as SourceLock);
       return this.#nextWrite(key, found, isRecheck ? this.#unchecked.get(key) : undefined) ?? [];
     });
-    if (locks.length > 0 || this.#isRenewalDue()) await this.#write({ locks });
+    if (locks.length > 0 || this.#isRenewalDue()) await this.#write({ locks, isRecheck });
   }
 
   /** Returns what to write for one lock, unless the target has that already, and notes whether to check it again. */

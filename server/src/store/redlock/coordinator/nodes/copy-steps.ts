@@ -44,6 +44,8 @@ export type CopyStep =
       readonly step: 'write';
       readonly copier: string;
       readonly locks?: readonly TargetLock[];
+      /** The attempt has written these locks before, so the write adds no reader. */
+      readonly isRecheck?: boolean;
       readonly retired?: readonly RetiredKey[];
       readonly floorUs?: number;
     };

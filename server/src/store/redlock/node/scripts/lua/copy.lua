@@ -167,6 +167,20 @@ local function maskIfReleased(lease, ballot)
   end
 end
 
+-- Leaves out the readers that this node no longer has: their release may have arrived since the sources were read.
+-- Tokens identify them, because a resume or a mask changes the value. An exclusive mask may stand for any reader.
+local function withoutDepartedReaders(lock)
+  local isStored, remaining = {}, {}
+  for _, lease in ipairs((leasesOf(lock.key))) do
+    if not lease.isShared then return lock.leases end
+    isStored[tokenOf(lease)] = true
+  end
+  for _, lease in ipairs(lock.leases) do
+    if not lease.isShared or isStored[tokenOf(lease)] then remaining[#remaining + 1] = lease end
+  end
+  return remaining
+end
+
 -- Replaces a lock with one command, so that an error cannot leave it free. Returns its expiry, and that of its masks.
 local function writeLock(key, leases)
   local lines, px, maskPx = { '~\n' }, 0, 0
@@ -186,6 +200,16 @@ local function writeLock(key, leases)
   return px, maskPx
 end
 
+-- A complete copy has replaced every lock, so what the copies to this tag have written bounds all expiries. A higher
+-- bound may come from a wrong clock. Until then it still protects the older locks from "forget".
+local function updateExpiryBound(longestPx, isComplete)
+  local accepted = longestPx > 0
+  --#include lib/record-expiry
+  local written = math.max(tonumber(state('expiry')) or 0, now + math.floor(longestPx * 1000 * EXPIRY_SPARE))
+  call('HSET', COPY_KEY, 'expiry', digits(written))
+  if isComplete and written < latestExpiry then call('SET', LATEST_EXPIRY_KEY, digits(written)) end
+end
+
 -- Blocks each name as long as any source does ("No lease is missed"), and never lowers a ballot ("Tokens rise").
 function steps.write()
   local locks = input.locks or {}
@@ -195,6 +219,7 @@ function steps.write()
   local longestPx, masksUntil = 0, tonumber(state('masks')) or 0
   for _, lock in ipairs(locks) do
     local ballot = ballotOf(lock.key)
+    if input.isRecheck then lock.leases = withoutDepartedReaders(lock) end
     maskIfReleased(lock.leases[1], ballot)
     if lock.ballot > ballot then call('SET', lock.key .. BALLOT, digits(lock.ballot), 'PX', BALLOT_PX) end
     local px, maskPx = writeLock(lock.key, lock.leases)
@@ -203,9 +228,7 @@ function steps.write()
   for _, retired in ipairs(input.retired or {}) do call('SET', retired.key, '1', 'NX', 'PX', digits(retired.leftMs)) end
   if masksUntil > clock then call('HSET', COPY_KEY, 'masks', digits(masksUntil)) end
   if input.floorUs then call('HSET', COPY_KEY, 'floor', digits(input.floorUs)) end
-  -- The included file reads "accepted" and "longestPx".
-  local accepted = longestPx > 0
-  --#include lib/record-expiry
+  updateExpiryBound(longestPx, input.floorUs ~= nil)
   if input.floorUs then call('UNLINK', OWN_VALUES_KEY) else noteOwn(locks) end
   return {}
 end
