@@ -36,8 +36,8 @@ export class TrackedLeases {
     return lease;
   }
 
-  metadataOf(hash: Hash): string | undefined {
-    return this.#byHash.get(hash)?.metadata;
+  get(hash: Hash): TrackedLease | undefined {
+    return this.#byHash.get(hash);
   }
 
   /** Records that a lease was released or lost. */

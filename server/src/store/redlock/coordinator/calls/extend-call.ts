@@ -42,6 +42,8 @@ export interface ExtensionPorts {
   readonly voters: Voters;
   readonly actions: Actions;
   readonly answered: (outcome: ExtensionOutcome) => void;
+  /** As in `QuorumCall`. */
+  readonly onGap: (missed: number) => void;
   /** Called for each node that stores the lease's newest value. */
   readonly confirmed?: (node: number) => void;
   /** Called when a multi-resource lease was renewed, but a node refused because it lacks some of the keys. */
@@ -98,6 +100,10 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
     if (vote.kind !== 'lost' || outcome !== 'succeeded') return;
     if (vote.isRetired) this.#deleteRetired(node);
     else this.#complete();
+  }
+
+  protected override onGap(missed: number): void {
+    this.ports.onGap(missed);
   }
 
   protected onQuorum(): boolean {

@@ -19,6 +19,8 @@ export interface HandOffPorts {
   readonly answered: (answer: HandOffAnswer) => void;
   /** Falls back to an ordinary acquire with a token greater than `above`. */
   readonly acquireInstead: (above: NodeToken) => void;
+  /** As in `QuorumCall`. */
+  readonly onGap: (missed: number) => void;
 }
 
 /**
@@ -88,6 +90,10 @@ export class HandOffCall extends QuorumCall<'hand_off'> {
     }
     this.#releaseOld(node);
     if (outcome === 'failed' && sent) this.#abortNew(node);
+  }
+
+  protected override onGap(missed: number): void {
+    this.ports.onGap(missed);
   }
 
   protected onQuorum(): boolean {

@@ -47,6 +47,7 @@ export abstract class QuorumCall<V extends BatchOperation> {
   #state: 'open' | 'succeeded' | 'failed' = 'open';
   #absences: readonly string[] = NONE;
   #voterSet: VoterSet | undefined;
+  #missed = 0;
   /** Whether a node had another membership record than this server, in which case a retry may succeed. */
   protected outdated = false;
 
@@ -79,6 +80,7 @@ export abstract class QuorumCall<V extends BatchOperation> {
 
   /** Records a vote. `nodeNowUs` is the node's time of voting. `late`: the round has stopped waiting for votes. */
   vote(node: number, vote: BatchOperations[V]['vote'], nodeNowUs: number, late: boolean): void {
+    if (!this.isAccept(vote)) this.#miss(node);
     if (this.#state !== 'open') {
       this.onLateVote(node, vote, nodeNowUs, this.#state);
       return;
@@ -99,6 +101,7 @@ export abstract class QuorumCall<V extends BatchOperation> {
       this.#absences = [...this.#absences, `${this.voters.nodeName(node)} ${absence.message}`];
     }
     if (absence === STAMP_MISMATCH) this.outdated = true;
+    this.#miss(node);
     this.onMissingVote(node, sent, this.#state);
     this.#settle();
   }
@@ -122,6 +125,9 @@ export abstract class QuorumCall<V extends BatchOperation> {
     // Subclasses override this to clean up.
   }
 
+  /** Called with a bit mask of the nodes that have not accepted a successful call, and again if more follow. */
+  protected onGap?(missed: number): void;
+
   /** Called when a quorum has accepted. Returns false if that was too late, which fails the call. */
   protected abstract onQuorum(): boolean;
   /** Called when a quorum is no longer possible. Returns false to wait for the remaining votes. */
@@ -132,12 +138,18 @@ export abstract class QuorumCall<V extends BatchOperation> {
     return this.#absences;
   }
 
+  #miss(node: number): void {
+    this.#missed |= 1 << node;
+    if (this.#state === 'succeeded') this.onGap?.(this.#missed);
+  }
+
   #settle(): void {
     if (this.#state !== 'open') return;
     const { voterSet } = this;
     switch (voteState(this.ok, this.against, voterSet)) {
       case 'won':
         this.#state = this.onQuorum() ? 'succeeded' : 'failed';
+        if (this.#state === 'succeeded' && this.#missed !== 0) this.onGap?.(this.#missed);
         return;
       case 'lost':
         if (this.onNoQuorum(this.ok + this.against === voterSet.size)) this.#state = 'failed';

@@ -38,6 +38,78 @@ describe('a lease on a quorum of nodes', () => {
     rig.during(at.on.adopt('a', presented, token, grantee(to)));
   const value = (secret: string, token: bigint): string => `${hashOf(secret)}:${token}`;
 
+  describe('a node that the lease has missed', () => {
+    const rival = (number: number, forMs: number): void => rig.redis(number).keys.set(KEY, value('rival', 1n), forMs);
+    /** The size of each batch of adoptions that the first node gets. */
+    let batches: number[];
+
+    beforeEach(() => {
+      const node = server.nodes[0] as RigServer['nodes'][number];
+      const send = node.batch.bind(node);
+      batches = [];
+      node.batch = (batch, answered) => {
+        if (batch.operation === 'adopt') batches.push(batch.entries.length);
+        send(batch, answered);
+      };
+    });
+
+    it('gets the lease a second after a race, beside a dead node and with the same expiry', async () => {
+      rig.redis(2).stop();
+      rival(5, 100);
+      rig.slowReplies(server, 5, 5);
+      const token = await granted('h');
+      const leftMs = rig.redis(1).keys.expiresInMs(KEY);
+      await rig.pass(900);
+      expect(batches).to.deep.equal([]);
+      await rig.pass(300);
+      expect(rig.values('a')[4]).to.equal(value('h', token));
+      for (const number of [1, 5]) expect(rig.redis(number).keys.expiresInMs(KEY)).to.be.closeTo(leftMs - 1_200, 10);
+    });
+
+    for (const call of ['hand-off', 'resume'] as const) {
+      it(`gets the lease of a ${call} when it votes again`, async () => {
+        const first = await granted('old');
+        rig.redis(2).stop();
+        const token = call === 'resume' ? first : tokenOf(await handOff('old', first, 'h'));
+        if (call === 'resume') await adopt(['old'], token, 'h');
+        await rig.pass(4_000);
+        rig.redis(2).start('empty');
+        await rig.admit();
+        await rig.pass(2_000);
+        expect(rig.values('a')[1]).to.equal(value('h', token));
+      });
+    }
+
+    it('gets all readers of a lock, in paced batches', async () => {
+      rival(2, 900);
+      const claims = [{ resource: resource('a'), mode: 'shared' as const }];
+      const readers = Array.from({ length: 150 }, (_, n) => ({ ...acquireEntry('a', grantee(`r${n}`)), claims }));
+      await rig.during(server.on.batch.acquire(readers));
+      await rig.pass(1_050);
+      expect(batches.reduce((sum, size) => sum + size)).to.be.at.most(128);
+      await rig.pass(3_000);
+      expect(sharersIn(rig.values('a')[1], 0)).to.have.length(150);
+    });
+
+    it('is tried three times, and the failures leave the lease alone', async () => {
+      rival(2, 60_000);
+      const token = await granted('h');
+      await rig.pass(6_000);
+      expect(batches).to.deep.equal([1, 1, 1]);
+      expect(await extend('h', token)).to.equal('renewed');
+    });
+
+    it('gets no lease that has been released, here or at another server (S4)', async () => {
+      for (const at of [server, await rig.server('server-2')]) {
+        rival(2, 100);
+        await release('h', await granted('h'), at);
+        await rig.pass(4_000);
+        expect(rig.values('a').filter(Boolean)).to.deep.equal([]);
+        expect(batches).to.have.length(at === server ? 0 : 1);
+      }
+    });
+  });
+
   describe('extension', () => {
     it('is renewed by a quorum, lost when no quorum can have it, and unknown otherwise', async () => {
       const token = await granted('h');
