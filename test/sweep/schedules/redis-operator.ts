@@ -122,8 +122,8 @@ export class Operator {
     await this.#command(({ members }) => members?.reconfigure(without), mayRepair);
     this.#leaving = without;
     if (hasNewKeys) this.#allowPause();
-    // One of two added nodes gets a copy.
-    for (const { id } of added.slice(this.run.schedule.size === 0 ? 1 : 0)) this.#lacking.add(id);
+    // One of two added nodes gets a copy, and each step waits for the nodes of the step before.
+    for (const { id } of this.run.schedule.size === 0 ? added.slice(1, 2) : added) this.#lacking.add(id);
     if (hasNewKeys || !this.#hasLeases(remaining.map(({ id }) => id))) this.#allowLosses();
   }
 

@@ -73,6 +73,8 @@ export const PROCEDURES: Readonly<Record<string, readonly [size: number, steps: 
   'grow-by-timer': [3, `neighbour list/5 ${DEPLOY} reconfigure`],
   'grow-with-used': [3, `list/5 ${DEPLOY} reconfigure`, 'n5'],
   'grow-from-one': [1, `list/3 ${DEPLOY} reconfigure`],
+  'grow-from-one-to-five': [1, `list/5 ${DEPLOY} reconfigure`],
+  'exchange-most': [3, `list/5 ${DEPLOY} reconfigure/n1/n2`],
   shrink: [5, `reconfigure/n4/n5 wait list/3 ${DEPLOY}`],
   'shrink-to-one': [3, `reconfigure/n2/n3 wait list/1 ${DEPLOY}`],
   'shrink-five-to-one': [5, 'reconfigure/n2/n3/n4/n5'],

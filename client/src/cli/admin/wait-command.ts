@@ -20,8 +20,7 @@ interface Observation {
 /**
  * Runs `holdfast admin wait`, the step between two restarts of Redis nodes. Waits until any one node may restart
  * without costing a lease. A restarted node is quarantined at first: it does not vote on grants. When it votes again it
- * is still empty, and gets each lease back only with that lease's next extension. So all nodes must have voted for
- * `settleMs`.
+ * may still lack a lease until that lease's next extension. So all nodes must have voted for `settleMs`.
  */
 export async function waitCommand(options: WaitOptions, { json, output }: Io): Promise<void> {
   const { settleMs, timeoutMs, connectTimeoutMs } = options;

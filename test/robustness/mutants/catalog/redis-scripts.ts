@@ -80,7 +80,7 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/copy/copier.ts',
-        original: 'if (polled.some(hasOlderServer))',
+        original: 'if (hasServerWithout(KNOWS_MASKS, polled))',
         replacement: 'if (polled.length === 0)',
       },
     ],

@@ -1,7 +1,7 @@
 import type { Clock } from '../../../../core/ports/index.js';
 import { rememberedTtlMs } from '../members/bootstrap.js';
 import { type ClusterRecord, membershipStamp, type NodeTag, type QuarantinedEntry } from '../members/cluster-record.js';
-import type { Member } from '../members/member.js';
+import { hasServerWithout, type Member } from '../members/member.js';
 import type { MembershipEvents } from '../members/membership-events.js';
 import type { NodeId } from '../nodes/redis-node.js';
 import { type RedlockSettings, sharesKeys } from '../settings.js';
@@ -86,7 +86,7 @@ export class Copier {
     const sources = voters.filter(({ member }) => member.canVoteNow && member.tracker.isRecordRead).slice(0, needed);
     if (sources.length < needed || !target.tracker.isRecordRead) return undefined;
     const polled = sources.map(({ member }) => member);
-    if (polled.some(hasOlderServer)) return 'a server older than 0.11.0 is running';
+    if (hasServerWithout(KNOWS_MASKS, polled)) return 'a server older than 0.11.0 is running';
     // A bootstrap must outlast the copied leases. A greater TTL that no lease has any more need not be passed on.
     const longestMs = Math.max(...polled.map(({ tracker }) => tracker.lastPoll?.longestLeaseMs ?? 0));
     const maxTtlMs = Math.min(rememberedTtlMs(polled), longestMs);
@@ -130,11 +130,4 @@ export class Copier {
     if (status !== progress.status) this.ports.events.event({ kind: 'node_not_copied', node: node.id, cause });
     progress.status = status;
   }
-}
-
-/** `seenByOthers` joins the lists of all other servers, so an id that outnumbers `KNOWS_MASKS` reveals an older one. */
-function hasOlderServer({ tracker }: Member): boolean {
-  const counts = new Map<NodeId, number>();
-  for (const id of tracker.lastPoll?.seenByOthers ?? []) counts.set(id, (counts.get(id) ?? 0) + 1);
-  return Math.max(...counts.values()) > (counts.get(KNOWS_MASKS) ?? 0);
 }

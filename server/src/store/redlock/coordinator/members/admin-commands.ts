@@ -3,7 +3,7 @@ import type { ControlReply } from '../nodes/control-command.js';
 import type { NodeId } from '../nodes/redis-node.js';
 import { type ClusterRecord, memberEntries } from './cluster-record.js';
 import { type ClusterView, unknownAdvice } from './cluster-view.js';
-import type { Member } from './member.js';
+import { hasServerWithout, type Member } from './member.js';
 import type { MemberRecovery } from './member-recovery.js';
 import {
   absentMembers,
@@ -15,6 +15,7 @@ import {
   withMemberEntry,
   withSharedSettings,
 } from './next-record.js';
+import { PACES_STEPS } from './step-pacer.js';
 
 /** Short enough for a waiting operator, and long enough to scan many keys. */
 const ADMIN_DEADLINE_MS = 3_000;
@@ -134,14 +135,19 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
   };
   const message =
     'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`';
-  return changed(ports, change, message + exchangeWarning(Object.keys(view.record?.seats ?? {}), goal));
+  const warning = hasServerWithout(PACES_STEPS, members)
+    ? unpacedWarning(Object.keys(view.record?.seats ?? {}), goal)
+    : '';
+  return changed(ports, change, message + warning);
 }
 
-/** A node that takes a removed one's place starts empty, and the next removal does not wait for it to get the leases. */
-function exchangeWarning(ids: readonly NodeId[], goal: readonly NodeId[]): string {
+/** A new member starts empty, and a server up to 0.11.0 takes the next step before that member has the leases. */
+function unpacedWarning(ids: readonly NodeId[], goal: readonly NodeId[]): string {
   const kept = ids.filter((id) => goal.includes(id)).length;
-  if (kept === goal.length || 2 * kept > ids.length) return '';
-  return '; warning: exchanging most nodes at once can end leases, unlike exchanging one at a time with `holdfast admin wait` in between';
+  const exchangesMost = kept < goal.length && 2 * kept <= ids.length;
+  if (!exchangesMost && goal.length - kept <= 2) return '';
+  const what = exchangesMost ? 'exchanging most nodes' : 'adding more than two nodes';
+  return `; warning: ${what} at once can end leases while a server older than 0.12.0 runs: see "Changing the nodes" in docs/operations/redis-nodes.md`;
 }
 
 function noQuorumText(absent: readonly NodeId[]): string {

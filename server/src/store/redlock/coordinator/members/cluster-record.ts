@@ -98,6 +98,8 @@ export interface ClusterRecord {
   readonly seats: Readonly<Record<NodeId, MemberEntry>>;
   /** The target node list, while a reconfiguration is in progress. */
   readonly goal?: readonly NodeId[];
+  /** Set once a node has joined on the way to `goal`. */
+  readonly hasNewMember?: true;
   /** The generation since which grants are suspended, because leases may remain under the previous key template. */
   readonly closedSince?: number;
 }

@@ -31,6 +31,7 @@ import {
 } from './next-record.js';
 import { type Acceptor, agree } from './paxos.js';
 import { QuarantineTimers } from './quarantine-timers.js';
+import { StepPacer } from './step-pacer.js';
 import { UseElsewhere } from './use-elsewhere.js';
 
 /** The range of the random delay after a failed proposal, which keeps servers from colliding repeatedly. */
@@ -64,6 +65,7 @@ export interface MemberRecoveryPorts {
  */
 export class MemberRecovery {
   #quarantines: QuarantineTimers;
+  readonly #pacer: StepPacer;
   readonly #useElsewhere = new UseElsewhere();
   /** Whether a proposal is in flight. After a failed one, the next waits until `#notBeforeMs`. */
   #isBusy = false;
@@ -89,6 +91,7 @@ export class MemberRecovery {
 
   constructor(private readonly ports: MemberRecoveryPorts) {
     this.#quarantines = new QuarantineTimers(ports.waitMs);
+    this.#pacer = new StepPacer(ports);
   }
 
   /** Discards the timers when the record comes from another bootstrap, whose generations may repeat earlier ones. */
@@ -271,7 +274,8 @@ export class MemberRecovery {
     const { closedSince } = record;
     if (closedSince !== undefined)
       return this.suspensionLeftMs(closedSince) === 0 ? { closedSince: undefined } : undefined;
-    return towardsGoal(record, this.nodes);
+    const step = towardsGoal(record, this.nodes);
+    return step && this.#pacer.pace(record, step);
   }
 
   /** Quarantines a member whose tag has changed, or gives a member its vote back when the quarantine has ended. */

@@ -12,7 +12,7 @@ import {
  * What changes from one record to the next: the shared settings (`terms`), the members by node id (`seats`), the target
  * node list (`goal`), or the generation since which grants are suspended (`closedSince`).
  */
-export type RecordChange = Partial<Pick<ClusterRecord, 'quorum' | 'terms' | 'seats'>> & {
+export type RecordChange = Partial<Pick<ClusterRecord, 'quorum' | 'terms' | 'seats' | 'hasNewMember'>> & {
   readonly goal?: readonly NodeId[] | undefined;
   readonly closedSince?: number | undefined;
 };
@@ -20,8 +20,9 @@ export type RecordChange = Partial<Pick<ClusterRecord, 'quorum' | 'terms' | 'sea
 /** Builds the next cluster record, the agreed membership of the Redis nodes. `key` must be unique. */
 export function nextRecord(record: ClusterRecord, change: RecordChange, key: string): ClusterRecord {
   // A change clears `goal` or `closedSince` by setting it to `undefined`. The new record then omits the field.
-  const { goal, closedSince, ...kept } = { ...record, ...change };
-  const rest = { ...(goal && { goal }), ...(closedSince !== undefined && { closedSince }) };
+  const { goal, hasNewMember, closedSince, ...kept } = { ...record, ...change };
+  const pending = goal && { goal, ...(hasNewMember && { hasNewMember }) };
+  const rest = { ...pending, ...(closedSince !== undefined && { closedSince }) };
   return { ...kept, key, generation: record.generation + 1, ...rest };
 }
 

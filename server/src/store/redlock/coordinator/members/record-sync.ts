@@ -10,6 +10,7 @@ import { ClusterView } from './cluster-view.js';
 import type { Member, VotingStatus } from './member.js';
 import { MemberRecovery } from './member-recovery.js';
 import type { MembershipEvents } from './membership-events.js';
+import { PACES_STEPS } from './step-pacer.js';
 import { UNRELATED, unrelatedRemedy } from './stored-records.js';
 import type { PollReport } from './tag-tracker.js';
 
@@ -167,6 +168,8 @@ export class RecordSync {
     if (this.view.stored.isUnrelated(id)) return without(`${UNRELATED}: ${unrelatedRemedy(id)}`);
     if (record === undefined) return this.#bootstrapStatus(member);
     const entry = record.seats[id];
+    if (entry === undefined && record.goal?.includes(id))
+      return without('joins in a later step of the reconfiguration');
     if (entry === undefined) return without('is not a member: `holdfast admin reconfigure` makes it one');
     if (entry.tag === tag) return without('is receiving the cluster record');
     // The node's tag has no vote. `isInPlace`: the address is the member's, or an operator has approved the new one.
@@ -191,7 +194,7 @@ export class RecordSync {
     const maxTtlMs = Math.max(this.#maxTtlFor(member), sees.includes(member.node.id) ? 0 : this.#greatestTtlMs);
     const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
     const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
-    const abilities = sees.length > 0 && group === undefined ? [KNOWS_MASKS] : [];
+    const abilities = sees.length > 0 && group === undefined ? [KNOWS_MASKS, PACES_STEPS] : [];
     return { maxTtlMs, server: this.#server, sees: [...sees, ...abilities], ...group };
   }
 

@@ -431,17 +431,43 @@ describe('reconfiguring a cluster', () => {
     expect(server.votes()).to.deep.equal([true, false, false]);
   });
 
-  it('warns of exchanging most nodes, but not of exchanging one or only removing some', async () => {
-    for (const [listed, without, warns] of [
-      [5, ['redis-1', 'redis-2'], true],
-      [4, ['redis-1'], false],
-      [3, ['redis-1', 'redis-2'], false],
+  it('warns of exchanging most nodes or adding more than two, but only beside an older server', async () => {
+    for (const [size, listed, without, warning] of [
+      [3, 5, ['redis-1', 'redis-2'], 'exchanging most nodes'],
+      [1, 5, [], 'adding more than two nodes'],
+      [1, 5, ['redis-4', 'redis-5'], undefined],
+      [3, 4, ['redis-1'], undefined],
+      [3, 3, ['redis-1', 'redis-2'], undefined],
     ] as const) {
-      const rig = new MembershipRig(listed);
-      const server = await serverWithMembers(rig, 3);
-      const { kind, message } = await rig.during(server.membership.reconfigure(without));
-      expect([kind, message.includes('warning: exchanging most nodes')], message).to.deep.equal(['done', warns]);
+      for (const isOlder of [false, true]) {
+        const rig = new MembershipRig(listed);
+        const server = await serverWithMembers(rig, size);
+        for (const node of rig.server().nodes.filter(() => isOlder)) {
+          const send = node.command.bind(node);
+          node.command = (sent, answered) =>
+            send(sent.kind === 'poll' ? { ...sent, sees: sent.sees.filter((id) => id !== '*paces') } : sent, answered);
+        }
+        await rig.world.advance(3_000);
+        const { kind, message } = await rig.during(server.membership.reconfigure(without));
+        const found = /warning: (.*) at once/.exec(message)?.[1];
+        expect([kind, found], message).to.deep.equal(['done', isOlder ? warning : undefined]);
+      }
     }
+  });
+
+  it('waits between two additions, also at a server that starts meanwhile, and again after a node was away', async () => {
+    const rig = new MembershipRig(5);
+    const first = await serverWithMembers(rig, 1);
+    await rig.during(first.membership.reconfigure());
+    await rig.until(() => first.membership.mayVote(2), 1_000);
+    await first.membership.close();
+    const { membership, nodes } = rig.server();
+    await rig.world.advance(500);
+    expect(membership.report()[3]?.detail).to.equal('joins in a later step of the reconfiguration');
+    nodes[1]?.cut('both');
+    await rig.world.advance(2_000);
+    expect(membership.voterSet.size).to.equal(3);
+    await rig.until(() => membership.voterSet.size === 5, 5_000);
   });
 
   /** Returns a server that lists all nodes of the rig, of which the first `size` are members. */
