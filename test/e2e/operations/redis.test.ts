@@ -47,6 +47,22 @@ describe('operating Redis nodes', () => {
     return { server, client };
   }
 
+  it('warns before any restart if a node would get no copy of the locks', async () => {
+    const nodes = await Promise.all([redis(), redis(), redis()]);
+    const flags = nodesFlag(nodes);
+    const { server } = await serve([...flags, '--redis-cluster', 'old']);
+    expect((await holdfast(server, 'doctor')).stdout).to.not.include('copy');
+    const renamed = await check([...flags, '--redis-cluster', 'new']);
+    expect(renamed.stdout).to.include('has keys of the cluster old, so a restarted node gets no copy');
+    expect(renamed.code).to.equal(0);
+    const sharing = await check([...flags, '--redis-key-template', '{name}', '--redis-foreign-max-ttl', '3s']);
+    expect(sharing.stdout).to.include('shares its keys with other libraries, so');
+    await preventCopies([nodes[0]]);
+    await nodes[1].client.acl('SETUSER', 'default', '-scan');
+    const { stdout } = await holdfast(server, 'doctor');
+    expect(stdout).to.include('has keys of the cluster neighbour').and.to.include('the command scan');
+  });
+
   it('warns of a single node with a replica, and recovers from a planned failover', async () => {
     const primary = await redis({ directives: [['repl-diskless-sync-delay', '0']] });
     const replica = await redis({ directives: [['replicaof', '127.0.0.1', String(primary.port)]] });

@@ -5,6 +5,7 @@ import { nextValue, nodeEntry } from '#support/redis-entries.js';
 import { NodeRig, SETTINGS } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { VirtualClock } from '#support/virtual-clock.js';
+import type { Clock } from '../../../server/src/core/ports/index.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { systemRandom } from '../../../server/src/process/system-random.js';
 import { examineNode } from '../../../server/src/store/redlock/node/examination.js';
@@ -39,7 +40,7 @@ describe('checking a Redis node', () => {
 
   it('reports excess permissions, and no problems on a well-configured node', async () => {
     await redis.client.call('acl', 'setuser', 'holdfast', ...ENOUGH);
-    const examined = async (url: string): Promise<readonly string[]> => {
+    const examined = async (url: string, examiner: Clock = systemClock): Promise<readonly string[]> => {
       const { symptoms } = await examineNode({
         id: 'redis-1',
         address: nodeAddress(url),
@@ -47,7 +48,8 @@ describe('checking a Redis node', () => {
         clusterId: 'main',
         serverId: 'doctor',
         settings: SETTINGS,
-        clock: systemClock,
+        isCopied: true,
+        clock: examiner,
         random: systemRandom(),
       });
       return symptoms.map(({ severity, finding }) => `${severity} ${finding}`);
@@ -55,6 +57,9 @@ describe('checking a Redis node', () => {
     expect(await examined(redis.url.replace('//', '//holdfast:secret@'))).to.deep.equal([]);
     const wide = await examined(redis.url);
     expect(wide[0]).to.match(/^warning lets this server do more than it needs/);
+    const slow = examined(redis.url, clock);
+    await clock.advance(2_000);
+    expect((await slow).at(-1)).to.match(/^note was only partly searched/);
     await redis.client.config('SET', 'maxmemory', 1);
     expect(await examined(redis.url)).to.deep.equal(['error is full: it grants no leases until memory is freed']);
     await redis.kill();

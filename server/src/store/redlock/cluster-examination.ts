@@ -2,8 +2,8 @@ import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { type ClusterRecord, tagEnd, tagOf, termOf } from './coordinator/members/cluster-record.js';
 import { ClusterView } from './coordinator/members/cluster-view.js';
 import { UNRELATED, unrelatedRemedy } from './coordinator/members/stored-records.js';
-import { quarantineMs, type RedlockSettings } from './coordinator/settings.js';
-import type { NodeExamination, UsableNode } from './node/examination.js';
+import { quarantineMs, type RedlockSettings, sharesKeys } from './coordinator/settings.js';
+import { NO_COPY, type NodeExamination, type UsableNode, WAIT_INSTEAD } from './node/examination.js';
 
 export interface ClusterExamination {
   readonly nodes: readonly NodeExamination[];
@@ -63,6 +63,10 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
   if (settings.group !== undefined) {
     const isPaused = problem === undefined && first !== undefined && !hasVote(first, view.record);
     return { nodes, problem, symptoms, pauseMs: isPaused ? quarantineMs(settings, 0) : undefined };
+  }
+  if (nodes.length > 1 && sharesKeys(settings)) {
+    const finding = `shares its keys with other libraries, ${NO_COPY}`;
+    symptoms.push({ severity: 'warning', subject: 'store', finding, remedy: WAIT_INSTEAD });
   }
   if (nodes.length === 1 && first?.facts.hasReplicas === true) {
     symptoms.push({

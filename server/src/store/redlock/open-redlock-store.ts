@@ -81,7 +81,8 @@ export function openRedlockStore(options: OpenRedlockStoreOptions): RedlockStore
 export async function examineNodes(options: RedlockOptions, defaultTtlMs: number): Promise<ClusterExamination> {
   const [nodes, settings] = [nodeOptions(options), redlockSettings(options)];
   if (options.group && nodes[0]) return examineGroup(options.group, nodes[0], settings, defaultTtlMs);
-  return assessCluster(await Promise.all(nodes.map(examineNode)), settings);
+  const isCopied = nodes.length > 1 && !sharesKeys(settings);
+  return assessCluster(await Promise.all(nodes.map((node) => examineNode({ ...node, isCopied }))), settings);
 }
 
 function groupProblem({ group, nodes, keyTemplate }: RedlockOptions): string | undefined {

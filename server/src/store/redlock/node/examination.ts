@@ -9,11 +9,14 @@ import { Connection, type Endpoint } from './connection.js';
 import { type IoredisNodeOptions, scriptConstants } from './ioredis-node.js';
 import { REMEDIES, remedyOf } from './node-fault.js';
 import { inspect } from './node-info.js';
+import { shownKey } from './node-keys.js';
 import { readRecord } from './scripts/control-scripts.js';
 import { readControlReply } from './scripts/reply.js';
 import { luaSource, scriptBeginning } from './scripts/script-texts.js';
 
 const DEADLINE_MS = 3_000;
+/** Limits of the search for another cluster's keys, which must end well before the deadline. */
+const SEARCH = { pages: 200, pageKeys: '5000', withinMs: 1_500 };
 const SLOW_MS = 100;
 const NEARLY_FULL = 0.8;
 /** Faults that a new connection can meet while older connections work. */
@@ -45,7 +48,12 @@ export interface NodeExamination {
 interface ExaminedNode extends IoredisNodeOptions {
   /** Set for a group's replica, which must be fit to become the primary, but takes no write. */
   readonly isReplica?: boolean;
+  /** Set if the node should give and get copies of the locks. */
+  readonly isCopied?: boolean;
 }
+
+export const NO_COPY = 'so a restarted node gets no copy of the locks';
+export const WAIT_INSTEAD = 'run holdfast admin wait before each restart';
 
 type Report = (severity: Symptom['severity'], finding: string, remedy: string) => void;
 
@@ -57,7 +65,8 @@ export async function examineNode(options: ExaminedNode): Promise<NodeExaminatio
   const { id, address, clock } = options;
   const symptoms: Symptom[] = [];
   const report: Report = (severity, finding, remedy) => void symptoms.push({ severity, subject: id, finding, remedy });
-  const found = await visit(options, clock, (connection) => examine(connection, options, report));
+  const startedMs = clock.nowMs();
+  const found = await visit(options, clock, (connection) => examine(connection, options, report, startedMs));
   if (!('kind' in found)) return { id, address: address.shown, found, symptoms };
   const failedTo = AT_CONNECTING.includes(found.kind) ? 'connect' : 'grant';
   // The node's other findings would mostly repeat its fault.
@@ -95,7 +104,12 @@ export function visit<T>(
   });
 }
 
-async function examine(connection: Connection, options: ExaminedNode, report: Report): Promise<UsableNode | NodeFault> {
+async function examine(
+  connection: Connection,
+  options: ExaminedNode,
+  report: Report,
+  startedMs: number,
+): Promise<UsableNode | NodeFault> {
   // `introduce` logs in and selects the database.
   const refused = await connection.introduce();
   if (refused !== undefined) return refused;
@@ -113,6 +127,7 @@ async function examine(connection: Connection, options: ExaminedNode, report: Re
   if (!found.mayUseChannel) {
     report('error', STORE_FINDINGS.deniedChannel, REMEDIES.no_permission);
   }
+  if (options.isCopied) await reportCopyObstacle(connection, options, report, startedMs + SEARCH.withinMs);
   const replicas = [...String(info.reply).matchAll(/^slave\d+:ip=([\w.:%-]+),port=(\d+),/gm)];
   return { ...found, replicas: replicas.map(([, host = '', port]) => ({ host, port: Number(port) })) };
 }
@@ -142,6 +157,29 @@ async function probe(
     otherDatabase: details.numberIfAny(),
     mayUseChannel: details.number() === 1,
   };
+}
+
+/** Searches as the `survey` of `copy.lua` does, but gives up on a large or slow database. */
+async function reportCopyObstacle(
+  connection: Connection,
+  { clock, clusterId }: ExaminedNode,
+  report: Report,
+  untilMs: number,
+): Promise<void> {
+  const warn = (cause: string, remedy: string) =>
+    report('warning', `${cause}, ${NO_COPY}`, `${WAIT_INSTEAD}, or ${remedy}`);
+  let cursor = '0';
+  for (let page = 0; page < SEARCH.pages && clock.nowMs() < untilMs; page += 1) {
+    const outcome = await connection.ask('scan', cursor, 'MATCH', 'holdfast\0*\0*', 'COUNT', SEARCH.pageKeys);
+    if (outcome.kind === 'fault') return warn(outcome.fault.message, remedyOf(outcome.fault));
+    const [next, keys] = outcome.reply as [string, string[]];
+    const other = keys.map((key) => key.split('\0')[1]).find((name) => name !== clusterId);
+    if (other !== undefined)
+      return warn(`has keys of the cluster ${shownKey(other)}`, 'see "Configuration" in docs/operations/redis.md');
+    if (next === '0') return;
+    cursor = next;
+  }
+  report('note', 'was only partly searched for other clusters, whose keys prevent a copy of the locks', WAIT_INSTEAD);
 }
 
 function reportState(info: string, { isReplica }: ExaminedNode, report: Report): void {
