@@ -269,6 +269,17 @@ describe('the connection to a Redis node', () => {
       for (const rig of [trusting, unknown]) expectNoPassword(rig);
     });
 
+    it('does not doubt the scheme of a node that stalls after TLS has worked', async () => {
+      const redis = await redisWith({ tls: certificates });
+      const rig = rigAt(`rediss://localhost:${redis.port}`, { tls: { ca: certificates.ca, ...certificates.client } });
+      await expectToWork(rig);
+      redis.pause();
+      rig.node.reconnect();
+      const stall = () => /the TLS handshake[^"]*/.exec(JSON.stringify(rig.events))?.[0];
+      const message = await eventually(3 * HINT_MS, 'a fault', stall).finally(() => redis.resume());
+      expect(message).to.equal('the TLS handshake got no reply');
+    });
+
     it('names the right scheme for a port with or without TLS', async () => {
       const [plain, encrypted] = await Promise.all([redisWith(), redisWith({ tls: certificates })]);
       const { events } = rigAt(`rediss://localhost:${plain.port}`);

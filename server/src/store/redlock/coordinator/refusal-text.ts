@@ -9,6 +9,7 @@ export const FAR_BALLOT = "has a ballot far ahead of the nodes' time";
  * after 300 ms, redis-5 refused the password"
  */
 export function refusalText(voters: Voters, reasons: readonly string[]): string {
+  if (reasons.length === 0) return 'no quorum: the nodes disagree about this lock, as after a race or a restart';
   const { size } = voters.voterSet;
   const nodes = size === 1 ? 'the node' : `${reasons.length} of ${size} nodes`;
   return `${nodes} did not vote: ${reasons.join(', ')}`;

@@ -28,6 +28,9 @@ export interface Endpoint {
   readonly tls: NodeTls | undefined;
 }
 
+/** The endpoints that this process has connected to, whose scheme is therefore right. */
+const OPENED = new WeakSet<NodeAddress['endpoint']>();
+
 /**
  * One connection to Redis, which never reconnects. Each command is answered once, in order. No command is queued
  * offline, resent, or answered after the connection has ended.
@@ -48,6 +51,7 @@ export class Connection {
     this.#redis = new Redis(optionsFor(address, tls));
     this.#redis.on('ready', () => {
       this.#isOpen = true;
+      OPENED.add(address.endpoint);
       if (!this.#over) events.opened();
     });
     this.#redis.on('error', (error: unknown) => {
@@ -67,7 +71,8 @@ export class Connection {
   /** Follows the message of a timeout. A Redis without TLS takes the handshake for an unfinished command, and waits. */
   get timeoutHint(): string {
     const isInHandshake = this.#address.endpoint.encrypted && !this.#isOpen && this.#redis.stream?.connecting === false;
-    return isInHandshake ? ': the TLS handshake got no reply; if the port does not use TLS, write redis://' : '';
+    const advice = OPENED.has(this.#address.endpoint) ? '' : '; if the port does not use TLS, write redis://';
+    return isInHandshake ? `: the TLS handshake got no reply${advice}` : '';
   }
 
   send(name: string, args: readonly (string | Buffer)[], settle: (outcome: Outcome) => void): void {

@@ -106,7 +106,7 @@ export const REMEDIES: Readonly<Record<NodeFault['kind'], string>> = {
   no_permission: 'give its user the ACL in docs/operations/redis.md',
   read_only: 'point its address at the primary; see "Replicas and failover" in docs/operations/redis-nodes.md',
   loading: 'wait until it has loaded its data',
-  cannot_persist: 'free space on its disk, or turn its persistence off',
+  cannot_persist: 'free space on its disk and run BGSAVE, or turn its persistence off',
   unverified: 'run this command again',
   unsuitable: 'correct that; see "Node requirements" in docs/operations/redis.md',
   overloaded: 'wait for that script, or end it with SCRIPT KILL',

@@ -38,6 +38,13 @@ describe('a lease on a quorum of nodes', () => {
     rig.during(at.on.adopt('a', presented, token, grantee(to)));
   const value = (secret: string, token: bigint): string => `${hashOf(secret)}:${token}`;
 
+  it('blames no missing vote when masks may hide an earlier grant', async () => {
+    for (const number of [1, 2, 3]) rig.redis(number).keys.set(KEY, `${'f'.repeat(32)}:07`, 60_000);
+    const entry = { ...acquireEntry('a', grantee('h')), preservesEarlier: true };
+    const [answer] = await rig.during(server.on.batch.acquire([entry]));
+    expect(answer).to.have.property('message').that.includes('the nodes disagree about this lock');
+  });
+
   describe('a node that the lease has missed', () => {
     const rival = (number: number, forMs: number): void => rig.redis(number).keys.set(KEY, value('rival', 1n), forMs);
     /** The size of each batch of adoptions that the first node gets. */
