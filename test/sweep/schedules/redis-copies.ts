@@ -4,11 +4,13 @@ import { playOut } from './play.js';
 import { addressesOf, RedisBackend, restart, WINDOW_MS } from './redis.js';
 import { Holder, writeHistories } from './redis-histories.js';
 import type { Node } from './redis-link.js';
-import { COPY_MS } from './redis-operator.js';
+import { COPY_MS, REPAIR_MS } from './redis-operator.js';
 import { Run, type Schedule } from './run.js';
 
 const TTL_MS = 5_000;
 const STEP_MS = 50;
+/** One is granted in each step after the restart, so that some miss the copy. */
+const LATE_LEASES = 8;
 
 interface Setting {
   readonly size: number;
@@ -77,8 +79,11 @@ export function playCopy(engine: LuaEngine, name: string, schedule: Schedule): P
     const restartedMs = run.world.nowMs;
     restart(target, isRestored ? backup : new Keys());
     const allowedMs = schedule.size === 0 ? COPY_MS : (1 + schedule.size) * (redis.quarantineMs + TTL_MS);
+    const late: Holder[] = [];
     while (!/^\S/.test(stampOf(target))) {
       if (run.world.nowMs > restartedMs + allowedMs) run.fail('the restarted node does not vote again');
+      const lock = `late ${late.length}`;
+      if (late.length < LATE_LEASES) late.push(await new Holder(run, oracle, store, lock, lock).acquire());
       await run.sleep(STEP_MS);
     }
     run.events.clear();
@@ -98,6 +103,10 @@ export function playCopy(engine: LuaEngine, name: string, schedule: Schedule): P
     await run.sleep(3 * STEP_MS);
     for (const lease of voted)
       if (lease.remainingMs() > 0 && !isOn(target, store, lease)) run.fail(`a late copy has removed ${lease.who}`);
+    if ([...schedule.values()].some((deviation) => /^(wipe|flush)/.test(deviation))) return;
+    await run.sleep(REPAIR_MS);
+    for (const lease of late)
+      if (lease.remainingMs() > 0 && !isOn(target, store, lease)) run.fail(`lease not repaired: ${lease.who}`);
   });
 }
 

@@ -11,6 +11,8 @@ export const WEEK_MS = 7 * 86_400_000;
 export const STEP_MS = 250;
 /** How soon after its restart a node votes, if nothing disturbs the copy. */
 export const COPY_MS = 1_000;
+/** How soon after its vote a node has the leases that were granted without it. */
+export const REPAIR_MS = 1_250;
 
 /**
  * Acts on a Redis cluster with two servers, and tells the run what the manual allows. Leases may end once no majority
@@ -148,12 +150,20 @@ export class Operator {
     [this.#endLosses, this.#endPause] = [undefined, undefined];
   }
 
-  /** Waits only as long as a copy takes. In a run without deviations, the next restart may then cost nothing. */
+  /** Waits only as long as a copy takes. A node that votes then may cost no lease at the next restart. */
   async awaitCopies(): Promise<void> {
     await this.run.sleep(COPY_MS - STEP_MS);
-    if (this.run.schedule.size > 0) return;
+    if (this.run.schedule.size > 0) return this.#awaitRepairs();
     if (this.#working.length < this.redis.nodes.length) this.run.fail('a restarted node does not vote in time');
     this.#lacking.clear();
+  }
+
+  /** After a deviation, a node may have missed grants. One that has no masks gets them by a repair. */
+  async #awaitRepairs(): Promise<void> {
+    const voting = this.#working;
+    await this.run.sleep(REPAIR_MS);
+    for (const { detail, id } of this.#admin.report())
+      if (detail === '' && voting.some((node) => node.id === id)) this.#lacking.delete(id);
   }
 
   /** Does nothing until every timer of the cluster has run out. */

@@ -4,7 +4,21 @@ const COPIER = 'coordinator/copy/copier.ts';
 const COPY = 'coordinator/copy/node-copy.ts';
 const MASKS = 'coordinator/copy/masks.ts';
 const LUA = 'node/scripts/lua';
+const SCRIPT = `${LUA}/copy.lua`;
+const REPAIRS = 'coordinator/repair-queue.ts';
+const PACER = 'coordinator/members/step-pacer.ts';
 
+const SCRIPT_TESTS = 'test/stores/redis/redis-scripts-control.test.ts';
+const RECHECK = ['add no reader in a recheck, unless an exclusive mask stood for it', SCRIPT_TESTS] as const;
+const BOUND = [
+  'lower the expiry bound only when a copy is complete, to the longest lease or mask of its tag',
+  SCRIPT_TESTS,
+] as const;
+const NEXT_SOURCE = [
+  'drops the expiry bound of a wrong clock, and passes the whole lease on as the next source (S1)',
+  'test/stores/redis/copy.test.ts',
+] as const;
+const LEASE_TESTS = 'test/unit/server/store/redlock/coordinator/leases.test.ts';
 const FORGETFUL = 'a copy in the setting forgetful';
 const DISTURBED = 'every fault and event at the first write and the last reply of a copy';
 
@@ -13,9 +27,10 @@ function mutant(
   title: string,
   [file, original, replacement]: readonly [string, string, string],
   test = 'a copy in the setting three',
+  testFile = 'test/sweep/redis-procedures.test.ts',
 ): Mutant {
   const edits = [{ file: `server/src/store/redlock/${file}`, original, replacement }];
-  return { id: `sweep-copy-${id}`, title, edits, tests: ['test/sweep/redis-procedures.test.ts'], test };
+  return { id: `sweep-copy-${id}`, title, edits, tests: [testFile], test };
 }
 
 /** The rules of a copy to a restarted Redis node. */
@@ -50,6 +65,36 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
     'only the tag that got a copy votes',
     [COPIER, ' && progress.tag === member.tracker.tag', ''],
     DISTURBED,
+  ),
+  mutant('departed', 'a recheck adds no reader', [SCRIPT, 'if input.isRecheck then', 'if false then'], ...RECHECK),
+  mutant(
+    'hidden',
+    'a recheck keeps the readers behind a mask',
+    [SCRIPT, 'return lock.leases end', 'break end'],
+    ...RECHECK,
+  ),
+  mutant('bound', 'a copy lowers the expiry bound', [SCRIPT, 'if isComplete and', 'if false and'], ...NEXT_SOURCE),
+  mutant('bound-early', 'only a complete copy lowers the bound', [SCRIPT, 'if isComplete and', 'if'], ...BOUND),
+  mutant('bound-low', 'the bound covers every write', [SCRIPT, "tonumber(state('expiry')) or 0", '0'], ...NEXT_SOURCE),
+  mutant('repair', 'a lease that missed a copy is repaired', [REPAIRS, '!this.isEnabled ||', 'true ||']),
+  mutant(
+    'repair-tries',
+    'repairs end',
+    [REPAIRS, ' || gap.tries === MAX_TRIES', ''],
+    'is tried three times, and the failures leave the lease alone',
+    LEASE_TESTS,
+  ),
+  mutant(
+    'grow',
+    'an addition waits for new members',
+    [PACER, 'growth > 0 || ', ''],
+    'the procedure grow-from-one-to-five',
+  ),
+  mutant(
+    'exchange',
+    'a removal waits for new members',
+    [PACER, 'growth === 0', 'false'],
+    'the procedure exchange-most',
   ),
   mutant('extend', 'a mask abstains from an extension', [`${LUA}/extend.lua`, 'and MASKED or', 'and LOST or']),
   mutant('adopt', 'a mask abstains for several names', [`${LUA}/adopt.lua`, '))) and MASKED or', '))) and LOST or']),
