@@ -83,7 +83,7 @@ describe('copying the locks to a real Redis node', () => {
     const expiresAtMs = await node(1).pexpiretime(lockKey('r'));
     await node(2).del(lockKey('r'));
     await node(1).flushall();
-    await eventually(PATIENCE_MS, 'the next copy', async () => (await node(1).get(lockKey('r'))) ?? undefined);
+    await eventually(PATIENCE_MS, 'a vote', async () => (await node(1).get('holdfast\0test\0members')) ?? undefined);
     expect(await node(1).pexpiretime(lockKey('r'))).to.be.at.least(expiresAtMs);
   });
 
