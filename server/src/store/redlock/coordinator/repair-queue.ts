@@ -41,7 +41,7 @@ interface RepairPorts {
  * next restart of a node would end it, and its holder's next extension can be many seconds away.
  */
 export class RepairQueue {
-  readonly #gaps = new Map<string, Gap & { readonly dueMs: number }>();
+  readonly #gaps = new Map<string, { readonly gap: Gap; readonly dueMs: number }>();
   #timer: Timer | undefined;
   #unanswered = 0;
 
@@ -56,7 +56,7 @@ export class RepairQueue {
     const id = `${gap.value} ${gap.key}`;
     const hasRoom = this.#gaps.has(id) || this.#gaps.size < (gap.isRenewal ? MAX_GAPS_FOR_RENEWALS : MAX_GAPS);
     if (!this.isEnabled || !hasRoom || gap.tries === MAX_TRIES) return;
-    this.#gaps.set(id, { ...gap, dueMs: clock.nowMs() + DEFER_MS });
+    this.#gaps.set(id, { gap, dueMs: clock.nowMs() + DEFER_MS });
     this.#timer ??= clock.after(DEFER_MS, () => this.#sendBatch());
   }
 
@@ -69,9 +69,9 @@ export class RepairQueue {
     const { clock } = this.ports;
     const [nowMs, voting] = [clock.nowMs(), this.#unanswered === 0 ? this.ports.votingNodes() : 0];
     const batch: Gap[] = [];
-    for (const [id, gap] of this.#gaps) {
+    for (const [id, { gap, dueMs }] of this.#gaps) {
       const hasEnded = gap.lease.over || gap.untilMs < nowMs + PACE_MS;
-      const isDue = !hasEnded && gap.dueMs <= nowMs && (gap.missed & voting) !== 0 && batch.length < BATCH;
+      const isDue = !hasEnded && dueMs <= nowMs && (gap.missed & voting) !== 0 && batch.length < BATCH;
       if (isDue) batch.push({ ...gap, tries: (gap.tries ?? 0) + 1 });
       if (isDue || hasEnded) this.#gaps.delete(id);
     }
