@@ -11,6 +11,7 @@ export const OUTAGES_FILE = join(ROOT, 'test/bench/results/outages.json');
 export const DOCUMENT = join(ROOT, 'docs/internals/benchmark-results.md');
 export const DEVELOPER_DOCUMENT = join(ROOT, 'docs/internals/performance.md');
 export const CAPACITY = join(ROOT, 'docs/internals/capacity.md');
+export const OUTAGES_PAGE = join(ROOT, 'docs/operations/stores.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');
 export const CONDA_TOOLS = join(ROOT, 'scripts/tools/conda-tools');
 export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');

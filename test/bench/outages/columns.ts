@@ -31,7 +31,7 @@ function share(title: string, kind: LeaseKind): Column {
   };
 }
 
-export function cellText({ figure }: Column, current: Outage | undefined, previous: Outage | undefined): string {
+export function cellText({ figure }: Column, current: Outage | undefined, previous?: Outage): string {
   return `${(current && figure(current)) ?? '–'}${previous ? ` (${figure(previous) ?? '–'})` : ''}`;
 }
 

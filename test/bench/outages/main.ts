@@ -5,7 +5,7 @@ import { setTimeout as elapsed } from 'node:timers/promises';
 import { commitText, machineText } from '../../support/machine.js';
 import { PREVIOUS_RELEASE } from '../../support/releases.js';
 import { times } from '../generator/driver.js';
-import { DOCUMENT, OUTAGES_FILE } from '../project-files.js';
+import { DOCUMENT, OUTAGES_FILE, OUTAGES_PAGE } from '../project-files.js';
 import { withSection, wrapped } from '../report/publish.js';
 import { markdownTable } from '../report/tables.js';
 import { cleanUpOnExit } from '../systems/children.js';
@@ -44,18 +44,18 @@ function publish(name: string, result: Result): void {
   const entries = CELLS.map(nameOf).flatMap((key) => (saved[key] ? [`  "${key}": ${JSON.stringify(saved[key])}`] : []));
   writeFileSync(OUTAGES_FILE, `{\n${entries.join(',\n')}\n}\n`);
 
-  const lines = ROWS.map((row) => {
-    const [current, previous] = [saved[`${row}, current`], saved[`${row}, ${PREVIOUS_RELEASE.version}`]];
-    return [row, ...COLUMNS.map((column) => cellText(column, current, previous))];
-  });
+  const lines = ROWS.map((row) => [row, ...COLUMNS.map((column) => cellText(column, saved[`${row}, current`]))]);
   const all = Object.values(readResults());
   const origin =
-    `The figures in parentheses are those of ${PREVIOUS_RELEASE.version}. Measured with ` +
-    `${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
+    `Measured with ${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
     `${Math.max(...all.map(({ load }) => load))}.`;
   const table = markdownTable(['', ...COLUMNS.map(({ title }) => title)], lines);
-  const section = [table, wrapped(origin), regressionsText(saved)].join('\n\n');
-  writeFileSync(DOCUMENT, withSection(readFileSync(DOCUMENT, 'utf8'), 'outages', section, 'make bench-outages'));
+  writeSection(OUTAGES_PAGE, `${table}\n\n${wrapped(origin)}`);
+  writeSection(DOCUMENT, regressionsText(saved));
+}
+
+function writeSection(page: string, text: string): void {
+  writeFileSync(page, withSection(readFileSync(page, 'utf8'), 'outages', text, 'make bench-outages'));
 }
 
 cleanUpOnExit();
