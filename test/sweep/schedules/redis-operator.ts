@@ -153,7 +153,8 @@ export class Operator {
   /** Waits only as long as a copy takes. A node that votes then may cost no lease at the next restart. */
   async awaitCopies(): Promise<void> {
     await this.run.sleep(COPY_MS - STEP_MS);
-    if (this.run.schedule.size > 0) return this.#awaitRepairs();
+    // A later deviation must not change the run so far, or it would meet another point.
+    if ([...this.run.schedule.keys()].some((at) => at < this.run.points.length)) return this.#awaitRepairs();
     if (this.#working.length < this.redis.nodes.length) this.run.fail('a restarted node does not vote in time');
     this.#lacking.clear();
   }
