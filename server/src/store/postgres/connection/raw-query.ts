@@ -53,8 +53,8 @@ export class RawQuery implements pg.Submittable {
     const { name, text } = this;
     const { values, before } = this.call;
     const messages = connection as unknown as Messages;
-    // Only the simple query protocol allows several statements.
-    if (values.length === 0) {
+    // Only the simple query protocol allows several statements, but it would leave out `before`.
+    if (values.length === 0 && before === undefined) {
       messages.query(text);
       return;
     }
