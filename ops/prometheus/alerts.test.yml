@@ -7,6 +7,7 @@ tests:
     input_series:
       - &up { series: 'up{job="holdfast",instance="a"}', values: '1x30' }
       - { series: 'holdfast_store_available{instance="a"}', values: '1x30' }
+      - { series: 'holdfast_intents_available{instance="a"}', values: '1x30' }
       - { series: 'holdfast_store_call_seconds_bucket{instance="a",le="0.01"}', values: '0+600x30' }
       - { series: 'holdfast_store_call_seconds_bucket{instance="a",le="+Inf"}', values: '0+600x30' }
       - { series: 'holdfast_quorum{instance="a"}', values: '2x30' }
@@ -107,6 +108,22 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="HoldfastPeerMessagesLost"}', value: 1 }
+
+  - name: records that fail alone, and then with the store
+    interval: 1m
+    input_series:
+      - *up
+      - { series: 'holdfast_intents_available{instance="a"}', values: '1x3 0x30' }
+      - { series: 'holdfast_store_available{instance="a"}', values: '1x10 0x20' }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="HoldfastRecordsUnavailable"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="HoldfastStoreAway"}', value: 1 }
 
   - name: a store that takes a second
     interval: 1m

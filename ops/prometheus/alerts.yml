@@ -21,6 +21,15 @@ groups:
           summary: "The store of {{ $labels.instance }} is unavailable or paused: nothing is granted"
           runbook_url: docs/operations/runbook.md#holdfaststoreaway
 
+      - alert: HoldfastRecordsUnavailable
+        # One database can hold both the leases and the records, and its outage should page only once.
+        expr: holdfast_intents_available == 0 unless on (instance) holdfast_store_available == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write idempotency records: once and jobs with catchUp fail"
+          runbook_url: docs/operations/runbook.md#holdfastrecordsunavailable
+
       - alert: HoldfastSeparateServices
         # Servers without a store or without messaging have their own alerts, and are left out on both sides.
         expr: |

@@ -22,6 +22,8 @@ export interface IntentStore {
   list(query: IntentQuery): Promise<IntentPage>;
   /** Identifies the database, so that replicas can check that they share it. Absent for a single-server store. */
   place?(): Promise<string>;
+  /** Rejects unless a record could be written now. Absent if the records fail only together with the leases. */
+  probe?(): Promise<void>;
   /** Waits for pending calls, then closes the store. */
   close(): Promise<void>;
 }

@@ -1,6 +1,7 @@
 import { flagOf } from '../config/options.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { addressText, type ListenAddress } from '../config/values.js';
+import { grantProblem } from '../core/diagnostics/grant-problem.js';
 import type { Symptom } from '../core/diagnostics/symptom.js';
 import type { Clock, LeaseStore } from '../core/ports/index.js';
 import { ServerCore } from '../core/server-core.js';
@@ -25,6 +26,8 @@ import { diagnose } from './health/diagnosis.js';
 import { JobRuns } from './health/job-runs.js';
 import { MessagingMonitor } from './health/messaging-monitor.js';
 import { NodeMonitor } from './health/node-monitor.js';
+import { monitorOutages } from './health/outage-monitor.js';
+import { RecordsMonitor } from './health/records-monitor.js';
 import { pauseSymptoms, StoreHealth } from './health/store-health.js';
 import { Access } from './security/access.js';
 import { identityQuotas, refusalLog } from './security/rejections.js';
@@ -79,10 +82,8 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     telemetry.metrics.storeIsAvailable(canGrant);
     rpc?.setStoreAvailable(canExtend);
   });
-  const observed = {
-    ...{ serverId, version: VERSION, store: config.store.kind },
-    onStoreAvailable: (available: boolean) => health.recordCall(available),
-  };
+  const onStoreAvailable = (available: boolean): void => health.recordCall(available);
+  const observed = { serverId, version: VERSION, store: config.store.kind, onStoreAvailable };
   const access = await Access.open(config.access);
   const telemetry = await startTelemetry(observed, logger, environment);
   const opened = await openStore(config, context, { serverId, access, telemetry });
@@ -101,6 +102,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   });
   agreement?.start(core.peers);
   const messaging = new MessagingMonitor(store, clock, logger);
+  const records = monitorRecords(config, opened, core, context);
   const intentMetrics = observeIntents(intents, new AttemptLeases(core, core.inspection), clock);
   rpc = createRpcServer({
     core,
@@ -117,7 +119,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     permissions: () => access.permissions,
     ...callLogging(logger),
     pauseReason: () => pause?.reason(),
-    diagnose: async () => observedSymptoms(opened, messaging).concat(await diagnose(config, access, nodes, context)),
+    diagnose: async () => addObserved(await diagnose(config, access, nodes, context), opened, messaging, records),
     reportRefusal: refusalLog(clock, logger, (reason) => telemetry.metrics.failed(reason)),
   });
   const nodeMonitor = nodes && new NodeMonitor(nodes, { clock, logger, onChange: (now) => health.recordNodes(now) });
@@ -127,7 +129,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     () => sizeReadings(core.sizes(), core.openStreams(), settings.maxSessions),
     () => groups?.readings(core.groupSizes()) ?? [],
     readings,
-    () => messaging.readings(),
+    () => messaging.readings().concat(records?.readings() ?? []),
     intentMetrics.readings,
     () => [{ metric: 'holdfast_servers_known', labels: {}, value: rpc.knownServers() } as const],
     () => limitMetrics.readings(),
@@ -135,7 +137,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     () => trafficReadings(rpc.traffic),
     () => access.readings(),
   ];
-  const monitors = [nodeMonitor, messaging, agreement];
+  const monitors = [nodeMonitor, messaging, agreement, records, monitorStore(opened, core, clock)];
   const parts: Parts = { clock, rpc, access, store, intents, monitors, telemetry, metrics: undefined };
   const addresses = await listenEverywhere(parts, config, sources);
   const { metrics } = parts;
@@ -152,8 +154,43 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   };
 }
 
-function observedSymptoms({ pause, symptoms }: OpenedStore, messaging: MessagingMonitor): readonly Symptom[] {
-  return [...pauseSymptoms(pause), ...messaging.symptoms(), ...(symptoms?.() ?? [])];
+/** Adds what the running store and the monitors know to the findings of an examination. */
+function addObserved(
+  examined: readonly Symptom[],
+  { pause, symptoms }: OpenedStore,
+  ...monitors: readonly (MessagingMonitor | RecordsMonitor | undefined)[]
+): readonly Symptom[] {
+  const monitored = monitors.flatMap((monitor) => monitor?.symptoms(examined) ?? []);
+  return [...pauseSymptoms(pause), ...monitored, ...(symptoms?.() ?? []), ...examined];
+}
+
+function monitorStore(
+  { fault, pause, store: { nodes } }: OpenedStore,
+  { recent }: ServerCore,
+  clock: Clock,
+): { stop(): void } {
+  // Only a store that worked before a crash starts with a pause, so that pause is an outage.
+  if (pause !== undefined) recent.storeOutages.recordSuccess();
+  const problem = (): string | undefined => (nodes ? grantProblem(nodes) : (pause?.reason() ?? fault?.()));
+  return monitorOutages(problem, recent.storeOutages, clock);
+}
+
+function monitorRecords(
+  config: ServerConfig,
+  { intents, store }: OpenedStore,
+  { recent }: ServerCore,
+  { clock, logger }: ServerContext,
+): RecordsMonitor | undefined {
+  if (typeof intents === 'string' || intents.probe === undefined) return undefined;
+  const isShared = config.store.kind === 'postgres';
+  return new RecordsMonitor({
+    flag: flagOf(isShared ? 'postgresUrl' : 'intentsUrl'),
+    probe: intents.probe.bind(intents),
+    isStoreOutage: () => isShared && store.nodes?.blockingReason() !== undefined,
+    history: recent.recordsOutages,
+    clock,
+    logger,
+  });
 }
 
 /** Turns the events of the idempotency service into metrics. */

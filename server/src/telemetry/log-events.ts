@@ -195,10 +195,10 @@ export const LOG_EVENTS = {
   ),
   intents_down: event(
     'error',
-    'the database of --intents-url is unavailable: calls with an idempotency key fail',
+    'the database of the records is unavailable: calls with an idempotency key fail',
     'cause',
   ),
-  intents_up: event('info', 'the database of --intents-url answers again'),
+  intents_up: event('info', 'the database of the records works again'),
   intents_kept_longer: event(
     'warn',
     'records are kept for longer than --intents-keep: another or an earlier server set that period',
@@ -224,7 +224,7 @@ export const LOG_EVENTS = {
   ),
   database_shared: event(
     'warn',
-    'cluster name also used in another database of this Redis: they share no locks; set distinct --redis-cluster names',
+    'cluster name also used in another database of this Redis: unless the services are separate, a lock can have two holders',
     'node',
     'database',
   ),

@@ -85,6 +85,11 @@ export const METRICS = {
     ['event'],
     'Idempotency attempts begun (by the state found) and ended (by outcome); stale means the outcome came too late.',
   ),
+  holdfast_intents_available: metric(
+    'gauge',
+    [],
+    '0 while test writes of idempotency records fail; only with records in PostgreSQL.',
+  ),
   holdfast_intents_blocked: metric(
     'gauge',
     [],

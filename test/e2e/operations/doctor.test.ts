@@ -284,11 +284,66 @@ describe('holdfast doctor at several servers', () => {
 
     proxy.heal();
     await server.logged(({ event }) => event === 'intents_up');
+    for (const each of deployment.servers) await metric(each, 'holdfast_intents_available 1');
     await expectReports(false);
     expect(logged('intents_down')).to.equal(1);
     await postgres.halt();
     await expectReports(true);
     await eventually(PATIENCE_MS, 'the second outage', () => logged('intents_down') === 2 || undefined);
+    await metric(server, 'holdfast_intents_available 0');
+  });
+
+  for (const [store, fault, repair] of [
+    ['redis', "alter system set synchronous_standby_names = 'missing'", 'alter system reset synchronous_standby_names'],
+    ['postgres', 'begin; lock holdfast.intents in share mode', 'rollback'],
+  ] as const) {
+    it(`reports records that take no writes beside locks on ${store}, also afterwards`, async () => {
+      const deployment = new Deployment({ store, nodes: 1 });
+      deployments.push(deployment);
+      await deployment.start();
+      const postgres = store === 'redis' ? deployment.own(await PostgresServer.start({ durable: true })) : undefined;
+      const args = postgres ? ['--intents-url', `postgres://postgres@127.0.0.1:${postgres.port}/postgres`] : [];
+      await deployment.addServers([{ args }]);
+      const server = deployment.server();
+      await using client = await connect(server.address);
+      await client.once('payment', {}, () => 'paid');
+      const admin = (await postgres?.client()) ?? deployment.database.client;
+      try {
+        for (const [statement, value, report] of [
+          [fault, 0, /^error +--\w+-url: the database cannot be used/],
+          [repair, 1, /^warning +records: .* failed for \d+ s/m],
+        ] as const) {
+          await admin.query(statement);
+          await admin.query('select pg_reload_conf()');
+          await metric(server, `holdfast_intents_available ${value}`);
+          await client.using('report', () => undefined);
+          expect(await doctor(server.address))
+            .to.include({ code: 0 })
+            .and.property('stdout')
+            .that.matches(report);
+        }
+      } finally {
+        if (postgres) await admin.end();
+      }
+    });
+  }
+
+  it('says that flushed Redis nodes have lost their data, also after the pause', async () => {
+    const deployment = new Deployment({
+      store: 'redis',
+      nodes: 3,
+      servers: 2,
+      args: ['--max-ttl', '3s', '--default-ttl', '3s', '--redis-window', '2s'],
+    });
+    deployments.push(deployment);
+    const server = (await deployment.start()).server();
+    await Promise.all(deployment.redises.map((redis) => redis.client.flushall()));
+    await server.logged(({ event }) => event === 'not_granting');
+    const report = await eventually(PATIENCE_MS, 'the end of the pause', async () => {
+      const { code, stdout } = await doctor(server.address);
+      return code === 0 && stdout.includes('granted nothing') ? stdout : undefined;
+    });
+    expect(report).to.match(/^warning +store: granted nothing for \d+ s.*has lost its data/m);
   });
 
   it('counts a key with an unknown outcome until it is settled at any server', async () => {

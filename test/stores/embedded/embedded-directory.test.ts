@@ -27,7 +27,7 @@ describe('the embedded store’s data directory', () => {
     const other = new GranterProcess([directory, 'other', '--idle']);
     await other.said(1);
     expect(await refusal()).to.equal(
-      `data directory ${directory} is in use by process ${other.pid}: stop it or choose another --data-dir`,
+      `data directory ${directory} is in use by process ${other.pid}: stop it; choose another --data-dir only for a separate service, which shares no locks with this one`,
     );
     await other.kill();
     await (await open()).close();

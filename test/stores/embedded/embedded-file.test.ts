@@ -67,7 +67,7 @@ describe('the embedded store’s file', () => {
     const bytes = await readFile(file, 'latin1');
     await writeFile(file, bytes.replaceAll('mformat1', 'mformat3'), 'latin1');
     expect(await read()).to.equal(
-      `unsupported store format: ${file} has store format "3" and this server reads formats 1 and 2: start the server version that wrote it, or choose another --data-dir`,
+      `unsupported store format: ${file} has store format "3" and this server reads formats 1 and 2: start the server version that wrote it`,
     );
   });
 

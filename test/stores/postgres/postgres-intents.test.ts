@@ -16,6 +16,28 @@ describe('intents in a real PostgreSQL', () => {
 
   const start = (): PostgresIntents => openIntentsOn(database, { keepMs: KEEP_MS });
 
+  it('have a probe that leaves no record, and fails if the table is locked or refuses rows', async () => {
+    const store = start();
+    const probe = () => store.probe().catch(({ message }: Error) => message);
+    try {
+      for (const [fault, repair, problem] of [
+        ['begin; lock holdfast.intents in share mode', 'rollback', 'could not obtain lock'],
+        [
+          'alter table holdfast.intents add constraint no_rows check (false)',
+          'alter table holdfast.intents drop constraint no_rows',
+          'no_rows',
+        ],
+      ] as const) {
+        expect(await probe()).to.equal(undefined);
+        await database.client.query(fault);
+        expect(await probe().finally(() => database.client.query(repair))).to.include(problem);
+      }
+      expect((await database.client.query('select from holdfast.intents')).rowCount).to.equal(0);
+    } finally {
+      await store.close();
+    }
+  });
+
   describeIntentStore('postgres', async (): Promise<IntentsUnderTest> => {
     let store = start();
     const restart = async (): Promise<void> => {

@@ -19,6 +19,14 @@ describe('files', () => {
     }
   });
 
+  it('advise no other place for the leases without saying that this splits the service', () => {
+    const advice =
+      /\b(choose|use|[,;] or|set) (another|a new|a different|distinct) (--data-dir|--store|--redis-\w+|cluster|database|directory|key template|store)(?!.*ONLY_IF_SEPARATE).*/g;
+    const sources = files.filter(({ path }) => /^(server|client)\/src\//.test(path));
+    expect(sources.flatMap(({ original }) => original.match(advice) ?? [])).to.deep.equal([]);
+    expect('use that, or another --redis-cluster').to.match(advice);
+  });
+
   it('contain no lint or type-check suppression', () => {
     const silencing = new RegExp(
       ['biome-' + 'ignore', '@ts-' + '(ignore|nocheck|expect-error)', 'eslint-' + 'disable'].join('|'),

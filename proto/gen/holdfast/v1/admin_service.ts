@@ -131,7 +131,14 @@ export interface Symptom {
   /** The names of the affected servers; empty if it affects all that replied. */
   servers: string[];
   /** Whether the problem keeps a server from granting leases. Absent from servers older than 0.6.0. */
-  preventsGrants?: boolean | undefined;
+  preventsGrants?:
+    | boolean
+    | undefined;
+  /**
+   * A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one, and none
+   * from servers older than 0.12.0. Later versions may add names.
+   */
+  cause?: string | undefined;
 }
 
 /** The severity of the problem. */
@@ -1218,7 +1225,15 @@ export const DiagnoseResponse: MessageFns<DiagnoseResponse> = {
 };
 
 function createBaseSymptom(): Symptom {
-  return { severity: 0, subject: "", finding: "", remedy: "", servers: [], preventsGrants: undefined };
+  return {
+    severity: 0,
+    subject: "",
+    finding: "",
+    remedy: "",
+    servers: [],
+    preventsGrants: undefined,
+    cause: undefined,
+  };
 }
 
 export const Symptom: MessageFns<Symptom> = {
@@ -1240,6 +1255,9 @@ export const Symptom: MessageFns<Symptom> = {
     }
     if (message.preventsGrants !== undefined) {
       writer.uint32(48).bool(message.preventsGrants);
+    }
+    if (message.cause !== undefined) {
+      writer.uint32(58).string(message.cause);
     }
     return writer;
   },
@@ -1305,6 +1323,14 @@ export const Symptom: MessageFns<Symptom> = {
             message.preventsGrants = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1328,6 +1354,7 @@ export const Symptom: MessageFns<Symptom> = {
     message.remedy = object.remedy ?? "";
     message.servers = object.servers?.map((e) => e) || [];
     message.preventsGrants = object.preventsGrants ?? undefined;
+    message.cause = object.cause ?? undefined;
     return message;
   },
 };

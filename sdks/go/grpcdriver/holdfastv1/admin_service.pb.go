@@ -749,8 +749,11 @@ type Symptom struct {
 	Servers []string `protobuf:"bytes,5,rep,name=servers,proto3" json:"servers,omitempty"`
 	// Whether the problem keeps a server from granting leases. Absent from servers older than 0.6.0.
 	PreventsGrants *bool `protobuf:"varint,6,opt,name=prevents_grants,json=preventsGrants,proto3,oneof" json:"prevents_grants,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one, and none
+	// from servers older than 0.12.0. Later versions may add names.
+	Cause         *string `protobuf:"bytes,7,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Symptom) Reset() {
@@ -823,6 +826,13 @@ func (x *Symptom) GetPreventsGrants() bool {
 		return *x.PreventsGrants
 	}
 	return false
+}
+
+func (x *Symptom) GetCause() string {
+	if x != nil && x.Cause != nil {
+		return *x.Cause
+	}
+	return ""
 }
 
 // Which sessions to list.
@@ -3420,20 +3430,22 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x06_unary\"\x11\n" +
 	"\x0fDiagnoseRequest\"D\n" +
 	"\x10DiagnoseResponse\x120\n" +
-	"\bsymptoms\x18\x01 \x03(\v2\x14.holdfast.v1.SymptomR\bsymptoms\"\xcf\x02\n" +
+	"\bsymptoms\x18\x01 \x03(\v2\x14.holdfast.v1.SymptomR\bsymptoms\"\xf4\x02\n" +
 	"\aSymptom\x129\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Symptom.SeverityR\bseverity\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x18\n" +
 	"\afinding\x18\x03 \x01(\tR\afinding\x12\x16\n" +
 	"\x06remedy\x18\x04 \x01(\tR\x06remedy\x12\x18\n" +
 	"\aservers\x18\x05 \x03(\tR\aservers\x12,\n" +
-	"\x0fprevents_grants\x18\x06 \x01(\bH\x00R\x0epreventsGrants\x88\x01\x01\"a\n" +
+	"\x0fprevents_grants\x18\x06 \x01(\bH\x00R\x0epreventsGrants\x88\x01\x01\x12\x19\n" +
+	"\x05cause\x18\a \x01(\tH\x01R\x05cause\x88\x01\x01\"a\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSEVERITY_ERROR\x10\x01\x12\x14\n" +
 	"\x10SEVERITY_WARNING\x10\x02\x12\x11\n" +
 	"\rSEVERITY_NOTE\x10\x03B\x12\n" +
-	"\x10_prevents_grants\"Q\n" +
+	"\x10_prevents_grantsB\b\n" +
+	"\x06_cause\"Q\n" +
 	"\x13ListSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +

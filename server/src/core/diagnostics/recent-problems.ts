@@ -2,6 +2,7 @@ import type { Failure, FailureReason } from '../failure.js';
 import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { baseKey, type ResourceKey } from '../names.js';
 import type { Clock, CoreEvent } from '../ports/index.js';
+import { OutageHistory } from './outage-history.js';
 
 /** How long a problem is reported after it last occurred. */
 export const RECENT_MS = 600_000;
@@ -66,9 +67,11 @@ export interface Recent<Problem> {
 }
 
 /**
- * Remembers lost leases, refused requests and timed-out waits, so that `holdfast doctor` can show them without the log.
+ * Remembers outages, lost leases, refused requests and timed-out waits, so that `holdfast doctor` needs no log.
  */
 export class RecentProblems {
+  readonly storeOutages: OutageHistory;
+  readonly recordsOutages: OutageHistory;
   readonly #losses: Tally<LeaseLost>;
   readonly #lostLocks: Tally<LostLock>;
   readonly #reusedKeys: Tally<ReusedKey>;
@@ -79,6 +82,8 @@ export class RecentProblems {
   readonly #exhaustedHolds: Tally<ExhaustedHold>;
 
   constructor(private readonly clock: Pick<Clock, 'nowMs'>) {
+    this.storeOutages = new OutageHistory(clock, RECENT_MS);
+    this.recordsOutages = new OutageHistory(clock, RECENT_MS);
     this.#timeouts = new Tally(clock);
     this.#exhaustedHolds = new Tally(clock);
     this.#losses = new Tally(clock);
@@ -125,6 +130,8 @@ export class RecentProblems {
 
   /** A wait for several names counts for the first one that is held. Returns a function that retracts the record. */
   timedOut(request: LeaseRequest): () => void {
+    // The outage is reported instead.
+    if (this.storeOutages.isOngoing) return () => undefined;
     const { owner, places } = request;
     const nowMs = this.clock.nowMs();
     const { resource } = places.find((place) => place.resource.describeHolder(nowMs) !== undefined) ?? request;

@@ -1,9 +1,25 @@
+/**
+ * What a finding is about, where a program needs to know. Servers exchange these values, so they must not change.
+ * Findings with the same subject, cause and remedy are one problem, although each server measures its own numbers.
+ */
+export type Cause =
+  | 'channel_denied'
+  | 'clock_offset'
+  | 'longer_ttl'
+  | 'memory_low'
+  | 'past_outage'
+  | 'pooler'
+  | 'quarantine'
+  | 'slow'
+  | 'tokens_ahead';
+
 /** A diagnostic finding, with its remedy for the operator. */
 export interface Symptom {
   /** `error`: something is broken; `warning`: something may break soon; `note`: a possible improvement. */
   readonly severity: 'error' | 'warning' | 'note';
   /** The affected node, setting or file. */
   readonly subject: string;
+  readonly cause?: Cause;
   readonly finding: string;
   readonly remedy: string;
   /** Set if the server grants no leases because of the problem. */
@@ -12,9 +28,5 @@ export interface Symptom {
   readonly failedTo?: 'connect' | 'grant';
 }
 
-/** Findings of the stores whose cause can also show when the servers are compared. It is then reported only once. */
-export const STORE_FINDINGS = {
-  pooler: 'is behind a pooler, so no other server can be heard or checked',
-  deniedChannel: 'denies the channel through which servers notify each other',
-  longerTtl: 'another server has a longer --max-ttl or clock margin, which sets the pause after a failover',
-} as const;
+/** Ends a remedy that names another place for the leases. Servers in two places give each lock two holders. */
+export const ONLY_IF_SEPARATE = 'only for a separate service, which shares no locks with this one';

@@ -117,7 +117,7 @@ function storeLines(store: ReadyFacts['store'], command: string): readonly strin
     case 'redlock': {
       const { nodes, summary } = store;
       // Empty nodes do not vote at first, because they may have lost data. `admin init` declares them new instead.
-      const hint = summary.looksNew ? `; a new cluster? run \`${command} admin init\`` : '';
+      const hint = summary.looksNew ? `; if no client can hold a lease yet, run \`${command} admin init\`` : '';
       return [`  nodes     ${nodes.join(', ')}`, `  leases    ${summary.text}${hint}`];
     }
   }

@@ -39,7 +39,10 @@ export async function storeSymptoms(
     const causes = missingVotes.map(({ finding, subject }) => `${subject} ${finding}`).join(', ');
     // The examination is newer than what the server knows, but lacks the reasons that concern no single node.
     const isExamined = missingVotes.some(({ failedTo }) => failedTo === 'grant') && store.kind === 'redlock';
-    return [outage(isExamined ? causes : (problem ?? causes), joinRemedies(missingVotes)), ...rest];
+    const shown = isExamined ? causes : (problem ?? causes);
+    // A problem of this server alone, such as a conflicting setting, must not be merged with the others' quarantine.
+    const cause = missingVotes.find((each) => each.cause !== undefined && shown.includes(each.finding))?.cause;
+    return [{ ...outage(shown, joinRemedies(missingVotes)), ...(cause && { cause }) }, ...rest];
   }
   const unnoticed = examined.filter((each) => isOutage(each) && each.failedTo !== 'connect');
   return [...(problem === undefined ? unnoticed : [outage(problem, SEE_OUTAGES)]), ...missingVotes, ...rest];
@@ -68,9 +71,10 @@ function onlyOpenConnections({ finding, remedy, severity, subject }: Symptom): S
 
 /** Reports a node that has no vote, although the examination has not found it faulty. */
 function missingVote(report: NodeReport, store: StoreConfig): Symptom {
-  const { detail, id, state } = report;
+  const { detail, id, quarantineLeftMs, state } = report;
   const severity = state === 'quarantined' || state === 'connecting' ? 'warning' : 'error';
-  return { severity, subject: id, finding: detail, remedy: remedyFor(report, store) };
+  const symptom: Symptom = { severity, subject: id, finding: detail, remedy: remedyFor(report, store) };
+  return quarantineLeftMs === undefined ? symptom : { ...symptom, cause: 'quarantine' };
 }
 
 function remedyFor({ commitStall, quarantineLeftMs, state }: NodeReport, store: StoreConfig): string {
@@ -89,7 +93,9 @@ function remedyFor({ commitStall, quarantineLeftMs, state }: NodeReport, store: 
 function slownessSymptoms({ commitStall, id, slowCommitMs }: NodeReport): readonly Symptom[] {
   if (slowCommitMs === undefined || commitStall !== undefined) return [];
   const finding = `takes ${slowCommitMs} ms to answer, which is too slow for its other checks`;
-  return [{ severity: 'warning', subject: id, finding, remedy: 'check its load, the pooler and the network' }];
+  return [
+    { severity: 'warning', subject: id, cause: 'slow', finding, remedy: 'check its load, the pooler and the network' },
+  ];
 }
 
 function clockSymptoms(reports: readonly NodeReport[], store: StoreConfig): readonly Symptom[] {
@@ -98,6 +104,6 @@ function clockSymptoms(reports: readonly NodeReport[], store: StoreConfig): read
     if (Math.abs(clockOffsetMs) <= CLOCK_WARNING_SHARE * store.windowMs) return [];
     const finding = `its clock is ${Math.round(clockOffsetMs)} ms away from the others`;
     const remedy = 'synchronise it, then see "Clocks" in docs/operations/redis.md';
-    return { severity: 'warning', subject: id, finding, remedy };
+    return { severity: 'warning', subject: id, cause: 'clock_offset', finding, remedy };
   });
 }

@@ -49,8 +49,9 @@ async function openEmbedded(
     const keepMs = Math.max(config.intents.keepMs, opened.storedKeepMs);
     if (keepMs > config.intents.keepMs) logger.log('intents_kept_longer', { keepMs });
     const intents = new EmbeddedIntents({ log, clock, keepMs, onFailure: failed });
-    metrics.watchStore(() => store.fault());
-    const parts: OpenedStore = { store, intents, readings: () => [], symptoms: () => faultSymptoms(store.fault()) };
+    const fault = (): string | undefined => store.fault();
+    metrics.watchStore(fault);
+    const parts: OpenedStore = { store, intents, readings: () => [], fault, symptoms: () => faultSymptoms(fault()) };
     // After a crash with `--defer-flush`, the store grants nothing until the leases that it may have lost have expired.
     const { pause } = store;
     if (pause === undefined) return parts;

@@ -5,6 +5,7 @@ import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
 import type { OpenPostgresIntentsOptions } from '../../store/postgres/intents/open-postgres-intents.js';
 import type { Logger } from '../../telemetry/logger.js';
+import { recordsSymptom } from '../health/records-monitor.js';
 import { systemClock } from '../system-clock.js';
 import { systemRandom } from '../system-random.js';
 import { addressOf } from './postgres-options.js';
@@ -13,7 +14,7 @@ const CALL_DEADLINE_MS = 5_000;
 /** Short enough that `holdfast doctor` still gets its answer if the database hangs. */
 const DIAGNOSIS_DEADLINE_MS = 2_000;
 
-/** Opens the `--intents-url` database and logs its outages, or explains that none is configured. */
+/** Opens the `--intents-url` database, or explains that none is configured. */
 export async function openIntents(
   { intents }: ServerConfig,
   logger: Pick<Logger, 'log'>,
@@ -29,7 +30,6 @@ export async function openIntents(
     isKeepDefault,
     onLongerKeep: (longerMs) => logger.log('intents_kept_longer', { keepMs: longerMs }),
     onSplit: (cause) => logger.log('postgres_split_brain', { cause }),
-    outages: { began: (cause) => logger.log('intents_down', { cause }), ended: () => logger.log('intents_up', {}) },
   }).connect();
 }
 
@@ -41,10 +41,7 @@ export async function diagnoseIntents({ intents: { database, keepMs } }: ServerC
     await checkPostgresIntents(intentsOptions(database, keepMs, DIAGNOSIS_DEADLINE_MS));
     return [];
   } catch (error) {
-    const cause = error instanceof Error ? error.message : String(error);
-    const finding = `the database cannot be used, so calls with an idempotency key fail: ${cause}`;
-    const remedy = 'start the database, or fix the reported problem; locks are not affected';
-    return [{ severity: 'error', subject: flagOf('intentsUrl'), finding, remedy }];
+    return [recordsSymptom(flagOf('intentsUrl'), error instanceof Error ? error.message : String(error))];
   }
 }
 

@@ -39,6 +39,8 @@ export interface OpenedStore {
   readonly readings: MetricSource;
   /** Returns the problems that only the running store knows of. */
   readonly symptoms?: () => readonly Symptom[];
+  /** Returns why a store without nodes completes no write. */
+  readonly fault?: () => string | undefined;
   /** The store of idempotency records (intents), or a message that explains why there is none. */
   readonly intents: IntentStore | string;
   /** Checks that all servers use the same intent database. Present only if their settings could differ. */

@@ -1,4 +1,4 @@
-import { STORE_FINDINGS, type Symptom } from '../../core/diagnostics/symptom.js';
+import type { Cause, Symptom } from '../../core/diagnostics/symptom.js';
 import { coverMs } from '../../core/storage/expiry-rule.js';
 import type { Connection } from './connection/connection.js';
 import { connectionError } from './connection/connection-error.js';
@@ -79,6 +79,7 @@ async function findTokenLead(connection: Connection): Promise<readonly Symptom[]
   return rows.map(([seconds]) => ({
     severity: 'warning',
     subject: SUBJECT,
+    cause: 'tokens_ahead',
     finding: `fencing tokens are ${seconds} s ahead of the clock, so a restore or an asynchronous failover can lower one`,
     remedy: 'check the clock; until it has caught up, promote only a standby that has every commit',
   }));
@@ -92,8 +93,8 @@ function lowerCeiling(maxTtlMs: number): string {
 function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreOptions, 'events'>): readonly Symptom[] {
   const { split, unchecked, otherScopes, ceilingMs, runningLongestMs, lacksWalFunctions, hasLegacyServers } = result;
   const symptoms: Symptom[] = [];
-  const add = (severity: Symptom['severity'], finding: string, remedy: string): void => {
-    symptoms.push({ severity, subject: SUBJECT, finding, remedy });
+  const add = (severity: Symptom['severity'], finding: string, remedy: string, cause?: Cause): void => {
+    symptoms.push({ severity, subject: SUBJECT, finding, remedy, ...(cause && { cause }) });
   };
   // `split` describes several writable primaries. `unchecked` lists the hosts that this server cannot check.
   if (split !== undefined)
@@ -112,7 +113,8 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
   // The longest that a lease of this server can last: `--max-ttl` plus the allowance for clock error.
   const ownLongestMs = coverMs(options.maxTtlMs, options);
   if (runningLongestMs > ownLongestMs) {
-    add('warning', STORE_FINDINGS.longerTtl, 'give all servers the same values');
+    const finding = 'another server has a longer --max-ttl or clock margin, which sets the pause after a failover';
+    add('warning', finding, 'give all servers the same values', 'longer_ttl');
   }
   if (ceilingMs > Math.max(ownLongestMs, runningLongestMs)) {
     const finding = `a failover pauses grants for over ${Math.floor(ceilingMs / 1_000)} s, more than --max-ttl needs`;
@@ -171,13 +173,14 @@ async function checkSettings(
   { callDeadlineMs: deadlineMs, clock, commits, direct, withoutFsync }: Omit<OpenPostgresStoreOptions, 'events'>,
 ): Promise<readonly Symptom[]> {
   const symptoms: Symptom[] = [];
-  const add = (severity: Symptom['severity'], finding: string, remedy: string): void => {
-    symptoms.push({ severity, subject: SUBJECT, finding, remedy });
+  const add = (severity: Symptom['severity'], finding: string, remedy: string, cause?: Cause): void => {
+    symptoms.push({ severity, subject: SUBJECT, finding, remedy, ...(cause && { cause }) });
   };
   const askedAtMs = clock.nowMs();
   await connection.ask(PING);
   const tookMs = Math.round(clock.nowMs() - askedAtMs);
-  if (tookMs > SLOW_MS) add('warning', `takes ${tookMs} ms to answer`, 'check its load and the network latency');
+  if (tookMs > SLOW_MS)
+    add('warning', `takes ${tookMs} ms to answer`, 'check its load and the network latency', 'slow');
   const [row = []] = await connection.ask({ text: READ_SETTINGS, values: [] });
   const [pages, synchronous, statementMs, lockMs, idleMs, isSuperuser, standbys, connections, most] = row;
   // A platform that makes writes durable by other means, such as Neon, has no torn pages either.
@@ -226,7 +229,7 @@ async function checkSettings(
     );
   if (direct === undefined && (await isPooled(connection))) {
     const remedy = 'add --postgres-direct-url, so that servers hear each other and detect deadlocks across servers';
-    add('warning', STORE_FINDINGS.pooler, remedy);
+    add('warning', 'is behind a pooler, so no other server can be heard or checked', remedy, 'pooler');
   }
   return symptoms;
 }

@@ -1,4 +1,4 @@
-import type { Symptom } from '../../core/diagnostics/symptom.js';
+import { ONLY_IF_SEPARATE, type Symptom } from '../../core/diagnostics/symptom.js';
 import { type ClusterRecord, tagEnd, tagOf, termOf } from './coordinator/members/cluster-record.js';
 import { ClusterView } from './coordinator/members/cluster-view.js';
 import { UNRELATED, unrelatedRemedy } from './coordinator/members/stored-records.js';
@@ -110,7 +110,7 @@ function quorumProblem(
     return `only ${count} of ${size} nodes can be used, and all must answer to start a cluster or to recover most of its nodes`;
   for (const { id, address, otherDatabase } of withoutVote) {
     if (record === undefined && otherDatabase !== undefined) {
-      return `wrong database: ${id} has this cluster in database ${otherDatabase}; use that, or another --redis-cluster`;
+      return `wrong database: ${id} has this cluster in database ${otherDatabase}; use that; choose another --redis-cluster ${ONLY_IF_SEPARATE}`;
     }
     if (record !== undefined && record.seats[id]?.at !== address) {
       return `node moved: ${id} is a new Redis at a new address; accept it with holdfast admin replace ${id}`;

@@ -117,6 +117,6 @@ async function examineReplica(
   const offsetMs = (found.status.clockUs - primary.status.clockUs) / 1_000 - (found.receivedMs - primary.receivedMs);
   const finding = `its clock is ${Math.round(offsetMs)} ms away from the primary's, so a failover is unsafe`;
   return Math.abs(offsetMs) > clockLagMs
-    ? [...findings, { ...warning, finding, remedy: 'synchronise both' }]
+    ? [...findings, { ...warning, cause: 'clock_offset', finding, remedy: 'synchronise both' }]
     : findings;
 }

@@ -33,4 +33,30 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     edits: [{ file: REVOKER, original: 'announce(open, now, sparesOthers)', replacement: 'announce(open, now)' }],
     test: 'revoke one reader, and spare the older and the newer ones',
   },
+  {
+    tests: ['test/unit/server/handlers/admin/timed-out-waits.test.ts'],
+    id: 'outage-first-start',
+    title: 'a first start is no outage',
+    edits: [
+      {
+        file: 'server/src/core/diagnostics/outage-history.ts',
+        original: 'if (!this.#hasWorked) return;',
+        replacement: '',
+      },
+    ],
+    test: 'reports neither a first start nor a short pause',
+  },
+  {
+    tests: ['test/unit/server/handlers/admin/timed-out-waits.test.ts'],
+    id: 'outage-replaces-waits',
+    title: 'waits that time out in an outage are not blamed on their locks',
+    edits: [
+      {
+        file: 'server/src/core/diagnostics/recent-problems.ts',
+        original: 'if (this.storeOutages.isOngoing)',
+        replacement: 'if (false)',
+      },
+    ],
+    test: 'reports its cause and length for ten minutes, instead of the waits in it',
+  },
 ];

@@ -1,5 +1,6 @@
 import { access, constants, mkdir, realpath, stat, statfs } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
+import { ONLY_IF_SEPARATE } from '../../../core/diagnostics/symptom.js';
 import { errorCode } from '../../../core/error-code.js';
 import { exists, sync } from '../lmdb/lmdb-file.js';
 import { StoreRefusedError } from '../store-refused-error.js';
@@ -48,7 +49,7 @@ async function makeDirectory(path: string): Promise<boolean> {
 /** Builds the error for a data directory that cannot be used, with the cause and the remedy. */
 export function unusable(directory: string, error: unknown): StoreRefusedError {
   return new StoreRefusedError(
-    `data directory ${directory} cannot be used (${reasonOf(error)}): make it a writable directory, or choose another --data-dir`,
+    `data directory ${directory} cannot be used (${reasonOf(error)}): make it a writable directory; choose another --data-dir ${ONLY_IF_SEPARATE}`,
   );
 }
 

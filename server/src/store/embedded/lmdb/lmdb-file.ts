@@ -63,7 +63,7 @@ export async function sync(path: string): Promise<void> {
 
 export function damaged(path: string, what: string): StoreRefusedError {
   return new StoreRefusedError(
-    `corrupt store: ${path} is damaged (${what}): restore the data directory from a backup, or move it away to start empty once the longest TTL has passed`,
+    `corrupt store: ${path} is damaged (${what}): wait until the longest TTL has passed, then restore the data directory from a backup, or move it away to start empty`,
   );
 }
 
@@ -89,7 +89,7 @@ export async function checkAddressSpace(path: string, bytes: number): Promise<vo
   const used = Number(/^VmSize:\s+(\d+) kB/m.exec(status ?? '')?.[1] ?? 0) * KIB;
   if (used + bytes <= limit) return;
   throw new StoreRefusedError(
-    `address space too small: ${path} cannot be mapped: that takes ${inGib(used + bytes)} GiB of address space, and this process may have ${inGib(limit)} GiB: raise the limit (ulimit -v unlimited), or choose another --store`,
+    `address space too small: ${path} cannot be mapped: that takes ${inGib(used + bytes)} GiB of address space, and this process may have ${inGib(limit)} GiB: raise the limit (ulimit -v unlimited)`,
   );
 }
 

@@ -2,6 +2,7 @@ import type { BigIntStats } from 'node:fs';
 import { rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { RootDatabase } from 'lmdb';
+import { ONLY_IF_SEPARATE } from '../../../core/diagnostics/symptom.js';
 import type { ResourceKey, SessionId } from '../../../core/names.js';
 import type { IntentLog } from '../intents/intent-log.js';
 import type {
@@ -239,7 +240,7 @@ export class LmdbLog implements CommitLog {
     if (format === FORMAT || format === INCOMPLETE_FORMAT) return;
     if (format === undefined) throw damaged(this.path, 'the format version is missing');
     throw new StoreRefusedError(
-      `unsupported store format: ${this.path} has store format ${JSON.stringify(format)} and this server reads formats ${FORMAT} and ${INCOMPLETE_FORMAT}: start the server version that wrote it, or choose another --data-dir`,
+      `unsupported store format: ${this.path} has store format ${JSON.stringify(format)} and this server reads formats ${FORMAT} and ${INCOMPLETE_FORMAT}: start the server version that wrote it`,
     );
   }
 
@@ -303,7 +304,7 @@ async function lmdb(): Promise<typeof import('lmdb')> {
   } catch (error) {
     const [cause] = (error instanceof Error ? error.message : String(error)).split('\n');
     throw new StoreRefusedError(
-      `LMDB library cannot be loaded (${cause}): install @lmdb/lmdb-${process.platform}-${process.arch}, which npm leaves out with --omit=optional, or choose another --store`,
+      `LMDB library cannot be loaded (${cause}): install @lmdb/lmdb-${process.platform}-${process.arch}, which npm leaves out with --omit=optional`,
     );
   }
 }
@@ -323,7 +324,7 @@ async function openDatabase(path: string): Promise<Database> {
   } catch (error) {
     const cause = error instanceof Error ? error.message : String(error);
     throw new StoreRefusedError(
-      `${path} cannot be opened (${cause}): check that the disk is writable and has free space, or choose another --data-dir`,
+      `${path} cannot be opened (${cause}): check that the disk is writable and has free space; choose another --data-dir ${ONLY_IF_SEPARATE}`,
     );
   }
 }

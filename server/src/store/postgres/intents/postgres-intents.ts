@@ -34,6 +34,23 @@ const BACKLOG_INTERVAL_MS = 100;
 const PLACE = `select system_identifier || '/' || (select oid from pg_database where datname = current_database())
   from pg_control_system()`;
 
+/**
+ * Begins and withdraws a record in the empty namespace, which no client can use, and rolls that back. The commit still
+ * waits for the disk and for a synchronous standby, but holds no lock meanwhile.
+ */
+const probeSql = (keepMs: number): string => `do $$
+declare keys constant text[] := array[pg_backend_pid()::text];
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  begin
+    lock table holdfast.intents in row exclusive mode nowait;
+    perform holdfast.begin_intents(${keepMs}, '{""}', keys, '{""}', '{""}', '{0}', '{""}', '{""}', '{false}');
+    perform holdfast.finish_intents(${keepMs}, '{""}', keys, '{""}', '{0}', '{""}', '{""}');
+    raise sqlstate 'HF000';
+  exception when sqlstate 'HF000' then null;
+  end;
+end $$`;
+
 export interface PostgresIntentsOptions {
   readonly address: PostgresAddress;
   readonly callDeadlineMs: number;
@@ -51,8 +68,6 @@ export interface PostgresIntentsOptions {
   readonly commits?: CommitCounter | undefined;
   readonly clock: Clock;
   readonly random: Pick<Random, 'unit'>;
-  /** Called once when the last connection is lost or none can be made, and once when that outage ends. */
-  readonly outages?: { began(cause: string): void; ended(): void };
   /** Checks a new connection, and rejects if it must not be used. */
   readonly verify: (connection: Connection) => Promise<ServerFacts>;
 }
@@ -188,6 +203,10 @@ export class PostgresIntents implements IntentStore {
     return place ?? '';
   }
 
+  async probe(): Promise<void> {
+    await this.#asked(() => this.#connected().ask({ text: probeSql(this.options.keepMs), values: [] }));
+  }
+
   async close(): Promise<void> {
     this.#closed = true;
     this.#purge?.cancel();
@@ -206,22 +225,15 @@ export class PostgresIntents implements IntentStore {
   /** Returns the dispatcher, which sends the queued calls. The first use creates it and starts the purge. */
   #connected(): Dispatcher {
     if (this.#dispatcher === undefined) {
-      const { address, callDeadlineMs: deadlineMs, clock, random, commits, outages } = this.options;
+      const { address, callDeadlineMs: deadlineMs, clock, random, commits } = this.options;
       const primaries = this.options.primaries ?? new PrimaryMonitor(this.options, this.options.onSplit);
       if (primaries !== this.options.primaries) this.#ownPrimaries = primaries;
-      let isDown = false;
-      const down = ({ message }: Error): void => {
-        isDown = true;
-        outages?.began(message);
-      };
       const verify = async (connection: Connection): Promise<ServerFacts> => {
         const facts = await this.options.verify(connection);
         // An old primary lacks the latest records, so their work would run again.
         await primaries.waitForAllHosts();
         await primaries.admit(connection);
         await this.#renewRetention((call) => connection.ask(call));
-        if (isDown) outages?.ended();
-        isDown = false;
         return facts;
       };
       // The priority classes, highest first: calls that finish work, calls that start work, and all others.
@@ -231,7 +243,7 @@ export class PostgresIntents implements IntentStore {
         rest: [this.#find.calls, this.#insert.calls, this.#listings],
       };
       const options = { address, connections: CONNECTIONS, deadlineMs, clock, random, verify, primaries, commits };
-      this.#dispatcher = new Dispatcher({ ...options, down }, sources, () => undefined);
+      this.#dispatcher = new Dispatcher(options, sources, () => undefined);
       this.#purgeAfter(BACKLOG_INTERVAL_MS);
     }
     return this.#dispatcher;

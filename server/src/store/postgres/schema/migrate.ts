@@ -63,7 +63,7 @@ async function findSteps(connection: Connection): Promise<readonly Migration[]> 
   const [version = 0, needsServer = 0] = last.map(Number);
   // `needsServer` is the lowest schema version that a server must know. A newer schema is usable if this one does.
   if (needsServer > SCHEMA_VERSION) {
-    const remedy = 'upgrade this server, or use another database';
+    const remedy = 'upgrade this server';
     const problem = `its schema holdfast is version ${version}, and this server knows ${SCHEMA_VERSION}: ${remedy}`;
     throw new UnusableDatabaseError(problem, undefined);
   }

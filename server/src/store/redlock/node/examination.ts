@@ -1,4 +1,4 @@
-import { STORE_FINDINGS, type Symptom } from '../../../core/diagnostics/symptom.js';
+import type { Cause, Symptom } from '../../../core/diagnostics/symptom.js';
 import { resourceKey } from '../../../core/names.js';
 import type { Clock } from '../../../core/ports/index.js';
 import { LockKeys } from '../coordinator/keys.js';
@@ -55,7 +55,7 @@ interface ExaminedNode extends IoredisNodeOptions {
 export const NO_COPY = 'so a restarted node gets no copy of the locks';
 export const WAIT_INSTEAD = 'run holdfast admin wait before each restart';
 
-type Report = (severity: Symptom['severity'], finding: string, remedy: string) => void;
+type Report = (severity: Symptom['severity'], finding: string, remedy: string, cause?: Cause) => void;
 
 /**
  * Checks one Redis node's health, settings and permissions, for `--check` and `holdfast doctor`. Uses a new connection,
@@ -64,7 +64,8 @@ type Report = (severity: Symptom['severity'], finding: string, remedy: string) =
 export async function examineNode(options: ExaminedNode): Promise<NodeExamination> {
   const { id, address, clock } = options;
   const symptoms: Symptom[] = [];
-  const report: Report = (severity, finding, remedy) => void symptoms.push({ severity, subject: id, finding, remedy });
+  const report: Report = (severity, finding, remedy, cause) =>
+    void symptoms.push({ severity, subject: id, finding, remedy, ...(cause && { cause }) });
   const startedMs = clock.nowMs();
   const found = await visit(options, clock, (connection) => examine(connection, options, report, startedMs));
   if (!('kind' in found)) return { id, address: address.shown, found, symptoms };
@@ -119,13 +120,14 @@ async function examine(
   if (info.kind === 'fault') return info.fault;
   const inspection = inspect(String(info.reply), options.isReplica);
   if (inspection.kind === 'unfit') return inspection.fault;
-  if (tookMs > SLOW_MS) report('warning', `takes ${tookMs} ms to answer`, REMEDIES.timed_out);
+  if (tookMs > SLOW_MS) report('warning', `takes ${tookMs} ms to answer`, REMEDIES.timed_out, 'slow');
   reportState(String(info.reply), options, report);
   await reportExcessPermissions(connection, report);
   const found = await probe(connection, options, inspection.facts);
   if ('kind' in found) return found;
   if (!found.mayUseChannel) {
-    report('error', STORE_FINDINGS.deniedChannel, REMEDIES.no_permission);
+    const finding = 'denies the channel through which servers notify each other';
+    report('error', finding, REMEDIES.no_permission, 'channel_denied');
   }
   if (options.isCopied) await reportCopyObstacle(connection, options, report, startedMs + SEARCH.withinMs);
   const replicas = [...String(info.reply).matchAll(/^slave\d+:ip=([\w.:%-]+),port=(\d+),/gm)];
@@ -187,7 +189,12 @@ function reportState(info: string, { isReplica }: ExaminedNode, report: Report):
   const [limit, used] = [Number(field('maxmemory')), Number(field('used_memory'))];
   if (limit > 0 && used > NEARLY_FULL * limit) {
     const percent = Math.round((100 * used) / limit);
-    report('warning', `uses ${percent} % of its maxmemory; when full it grants nothing`, 'raise maxmemory');
+    report(
+      'warning',
+      `uses ${percent} % of its maxmemory; when full it grants nothing`,
+      'raise maxmemory',
+      'memory_low',
+    );
   }
   if (Number(field('evicted_keys')) > 0) {
     report(

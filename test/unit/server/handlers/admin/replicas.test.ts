@@ -11,7 +11,6 @@ import {
   LeaseHistory,
   type PastLease,
 } from '../../../../../server/src/core/diagnostics/lease-history.js';
-import { STORE_FINDINGS } from '../../../../../server/src/core/diagnostics/symptom.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
 import { wallMsOf } from '../../../../../server/src/handlers/admin/lease-info.js';
 
@@ -164,19 +163,28 @@ describe('admin handlers on three replicas', () => {
     ]);
   });
 
-  it('merge findings that differ only in the time that is left', async () => {
-    for (const [index, each] of admins.entries())
-      each.symptoms = [{ severity: 'warning', subject: 'a', finding: `waits for another ${53 + index} s`, remedy: '' }];
-    const { symptoms } = await admin.call(admin.handlers.diagnose, {});
-    expect(symptoms.map(({ servers }) => servers)).to.deep.equal([[]]);
+  it('merge findings by their cause, and those of an older server by their text', async () => {
+    const older = { severity: 'warning', subject: 'a', finding: '53 s left', remedy: 'wait' } as const;
+    const merged = async () =>
+      (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ cause, servers }) => `${cause} ${servers}`);
+    admins[0].symptoms = [{ ...older, cause: 'quarantine' }];
+    admins[1].symptoms = [{ ...older, cause: 'quarantine', finding: 'a minute left' }];
+    admins[2].symptoms = [older];
+    expect(await merged()).to.deep.equal(['quarantine ']);
+    for (const change of [{}, { cause: 'slow' }, { cause: 'quarantine', remedy: 'start b' }] as const) {
+      admins[2].symptoms = [{ ...older, finding: '54 s left', ...change }];
+      expect(await merged())
+        .to.have.length(2)
+        .and.include('quarantine host-0,host-1');
+    }
   });
 
   it('report why no other server is heard, in place of the silence', async () => {
     const subjects = async () => (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ subject }) => subject);
     admin.receivesPeerMessages = false;
     expect(await subjects()).to.deep.equal(['other servers']);
-    for (const finding of [STORE_FINDINGS.pooler, STORE_FINDINGS.deniedChannel]) {
-      admin.symptoms = [{ severity: 'warning', subject: 'store', finding, remedy: '' }];
+    for (const cause of ['pooler', 'channel_denied'] as const) {
+      admin.symptoms = [{ severity: 'warning', subject: 'store', cause, finding: '', remedy: '' }];
       expect(await subjects()).to.deep.equal(['store']);
     }
   });
@@ -184,7 +192,7 @@ describe('admin handlers on three replicas', () => {
   it('report a setting that differs, and no other', async () => {
     for (const each of admins) Object.assign(each.settings, { '--max-ttl': '1m', '--grace': '30s' });
     admins[1].settings['--max-ttl'] = '5m';
-    admin.symptoms = [{ severity: 'warning', subject: 'store', finding: STORE_FINDINGS.longerTtl, remedy: '' }];
+    admin.symptoms = [{ severity: 'warning', subject: 'store', cause: 'longer_ttl', finding: '', remedy: '' }];
     const { symptoms } = await admin.call(admin.handlers.diagnose, {});
     expect(symptoms.map(({ subject }) => subject)).to.deep.equal(['--max-ttl']);
     expect(symptoms[0]?.finding).to.match(/: 1m on host-0, host-2; 5m on host-1$/);

@@ -2,6 +2,7 @@ import { expect } from 'chai';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, type ManualClient } from '#support/core-rig.js';
 import type { StoreNodes } from '../../../../../server/src/core/ports/index.js';
+import { monitorOutages } from '../../../../../server/src/process/health/outage-monitor.js';
 
 const HOLD = { ttlMs: 60_000 };
 const WAIT = { waitMs: 200 };
@@ -86,6 +87,73 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
     const { obstacles } = await admin.call(admin.handlers.explainResource, { namespace: '', name: 'b' });
     expect(obstacles).to.deep.equal(['the store grants nothing: quarantine']);
     expect(await findings()).to.deep.equal([]);
+  });
+
+  describe('after an outage', () => {
+    const report = async () => (await admin.call(admin.handlers.diagnose, {})).symptoms;
+    const monitor = (affected = rigs): void => {
+      for (const { core, clock } of affected) monitorOutages(() => outage, core.recent.storeOutages, clock);
+    };
+    const fail = async (problem: string | undefined, ms: number): Promise<void> => {
+      outage = problem;
+      await pass(ms);
+    };
+    const timeOut = (): void => {
+      for (let count = 0; count < 3; count += 1) one.acquire('a', WAIT);
+    };
+
+    it('reports its cause and length for ten minutes, instead of the waits in it', async () => {
+      monitor();
+      await hold('a');
+      await fail('is being checked', 500);
+      timeOut();
+      await fail('refused the connection', 2_500);
+      await fail('is quarantined', 1_000);
+      await fail(undefined, 2_000);
+      const [first, ...rest] = await report();
+      expect(first).to.deep.include({ subject: 'store', cause: 'past_outage', preventsGrants: false, servers: [] });
+      expect(first?.finding).to.match(/^granted nothing for 4 s.* ended 2 s ago.*: refused the connection$/);
+      expect(rest).to.deep.equal([]);
+      timeOut();
+      await pass(590_000);
+      expect((await report()).map(({ subject }) => subject)).to.deep.equal(['store', 'waits for a']);
+      await pass(20_000);
+      expect(await report()).to.deep.equal([]);
+    });
+
+    it('leaves out the waits for a free name at a server that had not noticed it', async () => {
+      monitor(rigs.slice(2));
+      (rigs[1] as CoreRig).store.acquire = () => new Promise(() => undefined);
+      one.acquire('a', { waitMs: 60_000 });
+      timeOut();
+      await pass(5_000);
+      expect(await findings()).to.have.length(1);
+      await fail('commits wait', 2_000);
+      await fail(undefined, 500);
+      expect((await report()).map(({ subject, servers }) => `${subject} ${servers}`)).to.deep.equal(['store host-2']);
+    });
+
+    it('reports neither a first start nor a short pause', async () => {
+      outage = 'is quarantined';
+      monitor();
+      await pass(5_000);
+      await fail(undefined, 500);
+      await fail('is being checked', 500);
+      await fail(undefined, 500);
+      expect(await report()).to.deep.equal([]);
+    });
+
+    it('keeps the longest outages of a store that fails again and again', async () => {
+      monitor();
+      for (const ms of [9_000, ...Array(30).fill(2_000)]) {
+        await fail('timed out', ms);
+        await fail(undefined, 1_000);
+      }
+      expect(await report())
+        .to.have.length(3)
+        .and.nested.property('[0].finding')
+        .that.matches(/for 9 s.*at least 20/);
+    });
   });
 
   describe('gives advice', () => {

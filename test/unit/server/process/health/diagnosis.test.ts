@@ -118,6 +118,17 @@ describe('the diagnosis of a server', () => {
       expect(await found([], failures('grant'))).to.equal('store: grants nothing: a fails, b fails → repair it');
     });
 
+    it('gives an outage the cause of its nodes, unless the server has a problem of its own', async () => {
+      const nodes = new ScriptedNodes([nodeReport({ state: 'quarantined', detail: 'waits', quarantineLeftMs: 9 })], 1);
+      for (const [reason, cause] of [
+        ['a waits', 'quarantine'],
+        ['settings differ', undefined],
+      ]) {
+        nodes.blockingReason = () => reason;
+        expect((await storeSymptoms(store, nodes, async () => []))[0]?.cause).to.equal(cause);
+      }
+    });
+
     it('reports no outage while nodes that refuse new connections still vote', async () => {
       expect(await found([], failures('connect')))
         .to.include('has to reconnect')

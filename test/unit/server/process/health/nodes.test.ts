@@ -1,10 +1,12 @@
 import { expect } from 'chai';
 import { nodeReport, ScriptedNodes } from '#support/scripted-nodes.js';
 import { VirtualClock } from '#support/virtual-clock.js';
+import { OutageHistory } from '../../../../../server/src/core/diagnostics/outage-history.js';
 import type { NodeReport } from '../../../../../server/src/core/ports/index.js';
 import { readySummary } from '../../../../../server/src/process/commands/startup-message.js';
 import { NodeMonitor } from '../../../../../server/src/process/health/node-monitor.js';
 import { summaryOf } from '../../../../../server/src/process/health/node-summary.js';
+import { RecordsMonitor } from '../../../../../server/src/process/health/records-monitor.js';
 import { type StoreAbilities, StoreHealth } from '../../../../../server/src/process/health/store-health.js';
 import { METRICS } from '../../../../../server/src/telemetry/metric-table.js';
 import { NodeMetrics } from '../../../../../server/src/telemetry/node-metrics.js';
@@ -66,7 +68,7 @@ describe('the node summary', () => {
     expect(shown(waiting).split('\n').slice(0, 3)).to.deep.equal([
       'Holdfast 1.2.3 listens at 127.0.0.1:7420',
       '  nodes     n1, n2, n3',
-      '  leases    waiting for admission: 3 new nodes; a new cluster? run `node_modules/.bin/holdfast admin init`',
+      '  leases    waiting for admission: 3 new nodes; if no client can hold a lease yet, run `node_modules/.bin/holdfast admin init`',
     ]);
     expect(shown(nodesIn('quarantined', 'quarantined', 'unavailable'))).to.not.include('admin init');
     expect(shown(nodesIn('admitted', 'quarantined', 'quarantined'))).to.not.include('admin init');
@@ -213,5 +215,33 @@ describe('metrics of nodes', () => {
     ]);
     expect(shown.filter((line) => /clock_offset|round_trip/.test(line))).to.have.length(2);
     for (const { metric, labels } of readings) expect(Object.keys(labels)).to.deep.equal(METRICS[metric].labels);
+  });
+});
+
+describe('the monitor of the records', () => {
+  it('reports a lasting failure once, but neither a single one nor an outage of the store', async () => {
+    const clock = new VirtualClock();
+    const history = new OutageHistory(clock, 600_000);
+    const logged: string[] = [];
+    let [failures, isStoreOutage] = [0, false];
+    const monitor = new RecordsMonitor({
+      ...{ flag: '--intents-url', clock, history, logger: { log: (event) => void logged.push(event) } },
+      isStoreOutage: () => isStoreOutage,
+      probe: () => (failures-- > 0 ? Promise.reject(new Error('disk full')) : Promise.resolve()),
+    });
+    const state = () => [monitor.readings()[0]?.value, monitor.symptoms([]).length, ...logged];
+    failures = 1;
+    await clock.advance(10_000);
+    expect(state()).to.deep.equal([1, 0]);
+    [failures, isStoreOutage] = [5, true];
+    await clock.advance(10_000);
+    expect(state()).to.deep.equal([0, 0]);
+    isStoreOutage = false;
+    await clock.advance(10_000);
+    expect(state()).to.deep.equal([0, 1, 'intents_down']);
+    expect(monitor.symptoms(monitor.symptoms([]))).to.deep.equal([]);
+    await clock.advance(2_000);
+    expect(state()).to.deep.equal([1, 0, 'intents_down', 'intents_up']);
+    expect(history.past()).to.deep.equal([{ problem: 'disk full', lengthMs: 10_000, agoMs: 0 }]);
   });
 });

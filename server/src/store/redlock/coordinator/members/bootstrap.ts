@@ -1,3 +1,4 @@
+import { ONLY_IF_SEPARATE } from '../../../../core/diagnostics/symptom.js';
 import type { PollResult } from '../nodes/control-command.js';
 import type { ClusterConfiguration, NodeId } from '../nodes/redis-node.js';
 import { quorum } from '../quorum.js';
@@ -93,7 +94,7 @@ function foreignClusterProblem(
     return `${id} belongs to a cluster whose servers have another id, other nodes, or another window, clock drift or key template`;
   }
   if (otherDatabase === undefined) return undefined;
-  return `${id} has this cluster in its database ${otherDatabase}: use that database, or choose another cluster name with --redis-cluster`;
+  return `${id} has this cluster in its database ${otherDatabase}: use that database; choose another --redis-cluster ${ONLY_IF_SEPARATE}`;
 }
 
 function isSame(one: ClusterConfiguration, other: ClusterConfiguration): boolean {

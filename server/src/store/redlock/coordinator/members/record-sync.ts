@@ -333,7 +333,10 @@ export class RecordSync {
     const ttlMs = this.recovery.rememberedTtlMs();
     const isLonger = quarantineMs(settings, ttlMs) > quarantineMs(settings, Math.ceil(settings.maxTtlMs));
     const cause = isLonger ? ` (a server has or had --max-ttl ${ttlMs / 1_000}s)` : '';
-    if (settings.group === undefined) return quarantined(leftMs, cause);
+    if (settings.group === undefined) {
+      const wasEmptied = this.view.record !== undefined && tracker.lastPoll?.record === undefined;
+      return quarantined(leftMs, wasEmptied ? `${cause} because it has lost its data` : cause);
+    }
     const before = this.view.memberEntry(node.id)?.tag;
     const isFailover = before !== undefined && tracker.tag !== undefined && termOf(before) !== termOf(tracker.tag);
     const otherCause = before === undefined ? 'is new or has had a failover' : 'may have lost data';

@@ -1,0 +1,54 @@
+import type { Clock } from '../ports/index.js';
+
+/** Shorter pauses, such as a check of the clocks, are part of normal operation. */
+const SHORTEST_MS = 1_000;
+const MAX_OUTAGES = 20;
+
+export interface PastOutage {
+  /** The problem early in the outage. Later problems, such as a quarantine, mostly follow from that one. */
+  readonly problem: string;
+  readonly lengthMs: number;
+  /** The time since the outage ended. */
+  readonly agoMs: number;
+}
+
+/** Remembers when a store has failed. The time before it first worked is no outage, because a new store needs some. */
+export class OutageHistory {
+  #hasWorked = false;
+  #current: { readonly sinceMs: number; problem: string } | undefined;
+  #ended: readonly (Omit<PastOutage, 'agoMs'> & { readonly endMs: number })[] = [];
+
+  constructor(
+    private readonly clock: Pick<Clock, 'nowMs'>,
+    private readonly keepMs: number,
+  ) {}
+
+  get isOngoing(): boolean {
+    return this.#current !== undefined;
+  }
+
+  recordFailure(problem: string, sinceMs: number = this.clock.nowMs()): void {
+    if (!this.#hasWorked) return;
+    this.#current ??= { sinceMs, problem };
+    // At first, the server may know only that it has to check the store.
+    if (this.clock.nowMs() - this.#current.sinceMs <= SHORTEST_MS) this.#current.problem = problem;
+  }
+
+  recordSuccess(): void {
+    const [current, endMs] = [this.#current, this.clock.nowMs()];
+    this.#hasWorked = true;
+    this.#current = undefined;
+    if (current === undefined || endMs - current.sinceMs < SHORTEST_MS) return;
+    this.#ended = [{ problem: current.problem, lengthMs: endMs - current.sinceMs, endMs }, ...this.#ended]
+      .filter((outage) => endMs - outage.endMs <= this.keepMs)
+      .sort((one, other) => other.lengthMs - one.lengthMs)
+      .slice(0, MAX_OUTAGES);
+  }
+
+  /** Returns the longest of the outages that have ended within `keepMs`. */
+  past(): readonly PastOutage[] {
+    return this.#ended
+      .map(({ endMs, ...outage }) => ({ ...outage, agoMs: this.clock.nowMs() - endMs }))
+      .filter(({ agoMs }) => agoMs <= this.keepMs);
+  }
+}
