@@ -428,6 +428,28 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await task
             cleanup.assert_called_once()
 
+    async def test_a_leader_runs_in_the_task_of_its_campaign_and_rejoins_after_a_failed_task_group(self):
+        tasks, work = [], mock.AsyncMock(side_effect=[OSError, None])
+
+        async def lead(_):
+            # Context variables and the cancel scopes of anyio belong to a task.
+            tasks.append(asyncio.current_task())
+            async with asyncio.TaskGroup() as group:
+                group.create_task(work())
+
+        await self.client.campaign("b", lead, on_error=mock.Mock())
+        self.assertEqual(tasks, [asyncio.current_task()] * 2)
+
+    def test_a_leader_may_turn_an_exit_into_an_error(self):
+        def lead(_):
+            try:
+                raise SystemExit(2)
+            except SystemExit as error:
+                raise OSError from error
+
+        with holdfast.Client(SERVER) as client:
+            self.assertRaises(KeyError, client.campaign, "b", lead, on_error=mock.Mock(side_effect=KeyError))
+
     def test_an_interrupted_leader_stops_although_its_cleanup_raises(self):
         def lead(_):
             try:

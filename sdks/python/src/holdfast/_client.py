@@ -30,7 +30,7 @@ from ._loop import wait as wait_for
 from ._once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from ._partition_work import outlast, run_in_tasks, run_in_threads
 from ._partitions import PartitionWorker, partitions_of
-from ._rejoining import Rejoining, pauses
+from ._rejoining import Rejoining, is_from_cancelled_group, pauses
 from ._schedule import Job, Schedule, Skipped, Tick, TickAcquisition
 from ._scheduler import ErrorHandler, Scheduler, _is_main_thread, reporting_failure
 from ._servers import DEFAULT_SERVER, Servers, addresses_of
@@ -411,8 +411,10 @@ class Client(BaseClient[Lock]):
                     rejoining.begin_term()
                     return refuse_deferred(lead(lease))
             except Exception as error:
-                # The cleanup of `lead` has raised this error in place of a signal handler's.
-                if isinstance(error.__context__, KeyboardInterrupt | SystemExit) and _is_main_thread():
+                # The cleanup of `lead` has raised this error in place of a signal handler's. `raise from` is
+                # deliberate, as around a library that calls `sys.exit`.
+                replaced = None if error.__suppress_context__ else error.__context__
+                if isinstance(replaced, KeyboardInterrupt | SystemExit) and _is_main_thread():
                     raise
                 for pause in pauses(rejoining.delay_after(lease, error), closing := self._background().closing, stop):
                     closing.block(pause)
@@ -642,29 +644,19 @@ class AsyncClient(BaseClient[AsyncLock]):
         task = asyncio.current_task()
         assert task is not None
         earlier_cancels, rejoining = task.cancelling(), Rejoining(on_error)
-        # Before 3.13, a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
-        # With `on_error` the count must be right, so each term then gets a task of its own.
-        is_isolated = sys.version_info < (3, 13) and on_error is not None
-        may_be_stale = sys.version_info < (3, 13) and not is_isolated
-        lease: AsyncLease | None
-
-        async def term() -> T | None:
-            nonlocal lease
-            async with lock as lease, cancelled_by(stop):
-                rejoining.begin_term()
-                return await lead(lease)
-            return None
-
         while not (stop and stop.is_set()):
-            lease, own_task = None, asyncio.create_task(term()) if is_isolated else None
+            lease = None
             try:
-                return await (own_task or term())
+                async with lock as lease, cancelled_by(stop):
+                    rejoining.begin_term()
+                    return await lead(lease)
             except Exception as error:
-                # The cleanup of `lead` has raised this error in place of a cancellation.
-                if task.cancelling() > earlier_cancels and not may_be_stale:
+                # The cleanup of `lead` may have raised this error in place of a cancellation. Before 3.13 the count is
+                # no proof: a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
+                is_counted = task.cancelling() > earlier_cancels
+                if is_counted and (sys.version_info >= (3, 13) or is_from_cancelled_group(error)):
                     raise
-                # `lead` can also cancel the task in which it runs.
-                is_cancelled = bool(own_task and own_task.cancelling()) and not isinstance(error, ExceptionGroup)
+                is_cancelled = is_counted and not isinstance(error, ExceptionGroup)
                 delay = rejoining.delay_after(lease, error, is_cancelled=is_cancelled)
                 while task.cancelling() > earlier_cancels:
                     task.uncancel()

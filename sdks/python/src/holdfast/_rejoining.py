@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import threading
+import traceback
 from collections.abc import Callable, Iterator
 
 from ._clock import Stopwatch
@@ -49,6 +50,23 @@ def pauses(delay: float, closing: Future[None], stop: threading.Event | asyncio.
     since = Stopwatch()
     while since.elapsed < delay and not closing.done() and not (stop and stop.is_set()):
         yield CHECK_INTERVAL
+
+
+def is_from_cancelled_group(error: BaseException) -> bool:
+    """Whether a task group has raised this error after a cancellation from outside, in Python 3.11 or 3.12.
+
+    Only the private state of asyncio's group tells. A task for each term would keep the count of cancellations right,
+    but would separate the leader from its caller's context variables and from the cancel scopes of anyio.
+    """
+    if not isinstance(error, ExceptionGroup):
+        return False
+    # The group was aborted neither by an error of its block, whose type is `et`, nor by the failure of a task.
+    return any(
+        frame.f_globals.get("__name__") == "asyncio.taskgroups"
+        and frame.f_locals.get("et") in (None, asyncio.CancelledError)
+        and not getattr(frame.f_locals.get("self"), "_parent_cancel_requested", True)
+        for frame, _ in traceback.walk_tb(error.__traceback__)
+    ) or any(map(is_from_cancelled_group, error.exceptions))
 
 
 def _is_loss_of(term: BaseLease | None, error: BaseException | None, outer: tuple[object, ...] = ()) -> bool:
