@@ -219,15 +219,15 @@ class OnceCall<Result> {
       return await this.#begin(id, false);
     };
     const withdraw = (): void => void withdrawals.add(this.#records, id);
-    // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
-    const beginning = this.#wait.retry(begin, (error) => lease.isLive && isOutage(error));
+    // After a loss, the call can start over before this `begin` ends. Until then the call waits for it, because the
+    // application may close its pool next, and an adapter has no withdrawal in the background.
     const lost = afterLoss(lease, this.host.clock, 0);
+    lost.promise.catch(withdraw);
     try {
-      return await Promise.race([beginning, lost.promise]);
+      // The same attempt repeats a `begin` whose reply was lost. A new attempt would find an unknown outcome.
+      return await this.#wait.retry(begin, (error) => lease.isLive && isOutage(error));
     } catch (error) {
       if (!(error instanceof KeyReusedError)) withdraw();
-      // The call starts over without waiting for this `begin`, which can still write the record.
-      if (error instanceof LeaseLostError) beginning.then(withdraw, withdraw);
       throw error;
     } finally {
       lost.cancel();

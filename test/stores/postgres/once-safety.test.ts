@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   AfterCommitError,
+  connect,
   FinalError,
   InProgressError,
   InvalidArgumentError,
@@ -387,6 +388,22 @@ describe('once in a real application', () => {
       expect(await errorOf(call())).to.be.instanceOf(UnavailableError);
       if (database === pool) expect(await call()).to.include({ replayed: false });
       else expect(await errorOf(call())).to.be.instanceOf(OutcomeUnknownError);
+    }
+  });
+
+  it('deletes the record of a begin that outlasts its lease before it returns, also through an adapter', async () => {
+    const { client, pool } = ledger;
+    for (const database of [pool, (text: string) => pool.query(text)]) {
+      const [records, own, closing] = [postgresRecords(database), randomUUID(), await connect(ledger.address)];
+      const begin = records.begin.bind(records);
+      records.begin = async (...args) => {
+        const record = await begin(...args);
+        await Promise.all([closing.close(), sleep(20)]);
+        return record;
+      };
+      await errorOf(closing.once(own, { records, ifUnknown: 'fail' }, crash));
+      const retry = await client.once(own, { records: postgresRecords(pool), ifUnknown: 'fail' }, () => 1);
+      expect(retry).to.include({ replayed: false });
     }
   });
 
