@@ -1,5 +1,7 @@
 /** Prepares protobuf requests for the comparison of a retry with the first call. */
 import { isSequencer } from '../arguments/sequencer.js';
+import { requestMembers } from '../middleware/request-fingerprint.js';
+import { Fingerprint } from '../once/fingerprint.js';
 import type { UnaryMethod } from './messages.js';
 import { mapMembers } from './plain-data.js';
 
@@ -12,9 +14,11 @@ const CHOICE = 'oneof ';
 /** Returns a request as a fingerprint. */
 export function fingerprintOf(request: unknown): unknown {
   const choices = hiddenChoices(request, CHOICE).map((name) => [name, '']);
-  return choices.length === 0
-    ? comparable(request)
-    : { ...Object(comparable(request)), ...Object.fromEntries(choices) };
+  const fields = comparable(request);
+  if (choices.length === 0) return fields;
+  const body = { ...Object(fields), ...Object.fromEntries(choices) };
+  // With many fields, the fingerprint is a single hash. A choice in it would not match the records of 0.11.0.
+  return new Fingerprint(requestMembers({ headers: {}, url: '' }, { body })).text.startsWith('{') ? body : fields;
 }
 
 /**

@@ -41,3 +41,10 @@ for (const [library, message] of Object.entries({ 'protobuf-es 1': inJson, 'goog
     });
   });
 }
+
+describe('a request with a oneof and too many fields for a hash of each', () => {
+  it('has the fingerprint that 0.11.0 gives it', () => {
+    const fields = Object.fromEntries(Array.from({ length: 60 }, (_, index) => [`field${index}`, '']));
+    expect(fingerprintOf(Object.assign(inGetter('approve'), { toObject: () => fields }))).to.deep.equal(fields);
+  });
+});
