@@ -651,12 +651,16 @@ export class Client implements AsyncDisposable {
    */
   async close(options?: CloseOptions): Promise<void> {
     const finishWithinMs = gracePeriodOf(options);
+    const graceEndsMs = this.#clock.nowMs() + finishWithinMs;
     for (const moved of this.#watches) moved(new ClientClosedError());
     const closed = this.#session.close(finishWithinMs);
     this.#closing.abort(new ClientClosedError());
     // Work in the grace period can still abandon an attempt.
     if (finishWithinMs > 0) await closed;
-    await Promise.all([closed, this.#withdrawals.close(this.#options.closeTimeoutMs)]);
+    const overdueMs = Math.max(0, this.#clock.nowMs() - graceEndsMs);
+    const withdrawing = this.#withdrawals.close(Math.max(0, this.#options.closeTimeoutMs - overdueMs));
+    const [isWithdrawn] = await Promise.all([withdrawing, closed]);
+    if (!isWithdrawn) this.serverRecords?.cancelWithdrawals();
   }
 
   /** Closes the client, or waits for a graceful close that is under way. */

@@ -92,8 +92,14 @@ export class ServerRecords implements IntentRecords {
     return this.#writeOutcome((calls) => calls.fail(serverAttempt(attempt), kept), wait);
   }
 
-  withdraw(attempt: IntentAttempt): Promise<boolean> {
-    return this.#try((calls) => calls.fail(serverAttempt(attempt), undefined), { outlivesSession: true });
+  withdraw(attempt: IntentAttempt): Promise<void> {
+    return this.#try((calls) => calls.withdraw(serverAttempt(attempt)), { outlivesSession: true });
+  }
+
+  /** Ends all withdrawals, whose calls to a silent server would keep the process alive after the client's close. */
+  cancelWithdrawals(): void {
+    this.calls.cancelWithdrawals();
+    this.elsewhere?.cancelWithdrawals();
   }
 
   /** Records an operator's decision on an unknown outcome. No result means that the work was not done. */

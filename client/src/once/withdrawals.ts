@@ -48,12 +48,13 @@ export class Withdrawals {
     return this.#entries.get(attemptId)?.attempt;
   }
 
-  /** Makes a last try for each pending attempt. */
-  async close(timeoutMs: number): Promise<void> {
+  /** Makes a last try for each pending attempt, and resolves to whether all were acknowledged in time. */
+  async close(timeoutMs: number): Promise<boolean> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    if (this.#entries.size > 0) await this.#tryAll([...this.#entries.values()], timeoutMs);
+    const hasWorked = this.#entries.size === 0 || (await this.#tryAll([...this.#entries.values()], timeoutMs));
     this.#entries.clear();
+    return hasWorked;
   }
 
   #schedule(delayMs: number): void {

@@ -12,7 +12,7 @@ import {
   WatchRequest,
   WatchResponse,
 } from '@holdfast/protocol';
-import type { HoldfastError } from '../errors.js';
+import { ClientClosedError, type HoldfastError } from '../errors.js';
 import { errorFromEnd } from '../session/failures.js';
 import type { Stream, StreamHandler, Transport } from '../session/ports.js';
 import type { ServerCall } from './server-connection.js';
@@ -73,11 +73,12 @@ export class InProcessTransport implements Transport {
   readonly connection = {
     call: <Response>(_deadline: number, begin: ServerCall<Response>): Promise<Response> =>
       new Promise((resolve, reject) => {
-        const batch = (request: BatchRequest, _metadata: Metadata, _options: CallOptions, done: BatchDone): void => {
+        const batch = (request: BatchRequest, _metadata: Metadata, _options: CallOptions, done: BatchDone): object => {
           this.wire.call('batch', BatchRequest.encode(request).finish()).then(
             (answer) => done(null, BatchResponse.decode(answer)),
             (status: ServiceError) => done(status, BatchResponse.create()),
           );
+          return { cancel: () => reject(new ClientClosedError()) };
         };
         begin({ batch } as unknown as IdempotencyServiceClient, new Metadata(), {}, (error, response) => {
           if (error === null) resolve(response);

@@ -56,6 +56,10 @@ const NS_PER_MS = 1_000_000;
  */
 export class IntentCalls {
   readonly #batches: IntentBatches;
+  /** Separate, so that their cancellation spares the write of an outcome. */
+  readonly #withdrawals: IntentBatches;
+  readonly #openWithdrawals = new Set<{ cancel(): void }>();
+  #mayWithdraw = true;
 
   constructor(
     private readonly connected: () => Pick<ServerConnection, 'call'> | undefined,
@@ -65,6 +69,17 @@ export class IntentCalls {
       this.#call<BatchResponse>(deadline, (client, metadata, options, done) =>
         client.batch(request, metadata, options, done),
       ),
+    );
+    this.#withdrawals = new IntentBatches(clock, (request, deadline) =>
+      this.#call<BatchResponse>(deadline, (client, metadata, options, done) => {
+        const call = client.batch(request, metadata, options, (error, response) => {
+          this.#openWithdrawals.delete(call);
+          done(error, response);
+        });
+        if (this.#mayWithdraw) this.#openWithdrawals.add(call);
+        else call.cancel();
+        return call;
+      }),
     );
   }
 
@@ -88,6 +103,18 @@ export class IntentCalls {
   async fail(attempt: ServerAttempt, failure: IntentFailure | undefined): Promise<boolean> {
     const answer = await this.#batches.enqueue({ $case: 'fail', value: { attempt, failure } });
     return answer.$case === 'fail' && answer.value.recorded;
+  }
+
+  /** Deletes the attempt's unfinished record. */
+  async withdraw(attempt: ServerAttempt): Promise<void> {
+    if (!this.#mayWithdraw) throw notConnected();
+    await this.#withdrawals.enqueue({ $case: 'fail', value: { attempt, failure: undefined } });
+  }
+
+  /** Makes the running and all later calls of `withdraw` reject. */
+  cancelWithdrawals(): void {
+    this.#mayWithdraw = false;
+    for (const call of this.#openWithdrawals) call.cancel();
   }
 
   async get(id: { readonly namespace: string; readonly key: string; readonly reusedBy?: string }): Promise<Lookup> {

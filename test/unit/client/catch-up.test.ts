@@ -70,6 +70,23 @@ describe('a job', () => {
   }
 
   describe('with catchUp', () => {
+    it('closes in time and leaves no call behind if a withdrawal gets no answer', async () => {
+      const { client, network } = await replica();
+      const records = client.serverRecords as NonNullable<Client['serverRecords']>;
+      const withdraw = records.withdraw.bind(records);
+      let open = 0;
+      records.begin = () => Promise.reject(new Error('no reply'));
+      records.withdraw = (attempt) => {
+        open += 1;
+        return withdraw(attempt).finally(() => open--);
+      };
+      expect(await passing(100, tick(client, { at: ago(MINUTE) }))).to.equal('no reply');
+      network.delayMs = MINUTE;
+      const startMs = clock.nowMs();
+      const closing = client.close({ finishWithinMs: 500 }).then(() => clock.nowMs() - startMs);
+      expect({ tookMs: await passing(5_000, closing), open }).to.deep.equal({ tookMs: 2_500, open: 0 });
+    });
+
     it('keeps the unknown outcome of a run whose retry does not start', async () => {
       const { client } = await replica();
       const at = ago(5 * MINUTE);
