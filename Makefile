@@ -93,7 +93,7 @@ test-quick: build ## run the unit tests that need only Node.js
 
 test-stores: queue ## run each store's own tests, beyond the contract
 test-simulation: queue ## run the simulator and the fuzzers with fixed seeds
-test-sweep: queue ## search schedules and SQL races for two holders; SWEEP=nightly searches further
+test-sweep: queue ## search schedules and SQL races for two holders; SWEEP=long searches further
 test-e2e: queue ## run servers, clients, commands, examples and upgrades as real processes
 test-console: queue ## drive the web console in Chromium
 test-robustness: queue ## run short loads with faults, and a selection of the incidents

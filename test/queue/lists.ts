@@ -26,13 +26,17 @@ const INTEGRATION: readonly Part[] = [
   ...stores,
   ...sweep,
   ...packaging,
-  part('e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),upgrades/{compatibility,postgres-upgrade}}', {
-    needs: 'releases',
-  }),
+  part(
+    'e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),upgrades/{compatibility,postgres-upgrade,retention}}',
+    {
+      needs: 'releases',
+    },
+  ),
   part('e2e/upgrades/rolling-upgrade', { titles: /^(?!an upgrade from 0\.6\.0)/, needs: 'releases' }),
   part('e2e/features/*', { titles: /nginx on PostgreSQL:/, staysTogether: true }),
   part('e2e/console/views', { titles: /lists the locks|as text in every view|revokes|settles/ }),
   part('e2e/sdks/scenarios', { titles: /on PostgreSQL,(?!.*500 waiters)/, needs: 'sdks' }),
+  part('e2e/sdks/record-faults', { needs: 'sdks' }),
   part('e2e/sdks/{go-modules,python}', { titles: /race detector|all its own|TypeScript client/, needs: 'sdks' }),
   part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
   ...Object.values(SEED_RANGES).map((first) =>
@@ -67,7 +71,7 @@ function otherRedis(name: string): Suite {
   return { command: `use ${name}; queue; make soak STORE=sentinel`, tests: sentinel, reads: MANUAL };
 }
 
-const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=nightly queue', tests: [part(pattern)], reads: [] });
+const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=long queue', tests: [part(pattern)], reads: [] });
 
 export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Record<string, Suite>>>> = {
   merge: {

@@ -13,9 +13,9 @@ const { MISHAPS, PROCEDURES, playProcedure } = await import('./schedules/redis-p
 const REPLAY = process.env['PROCEDURE'];
 /** Each night samples other schedules. */
 const SEED = Number(process.env['SEED'] || Math.floor(Date.now() / 86_400_000));
-const SAMPLES = Number(process.env['SAMPLES'] || (process.env['SWEEP'] === 'nightly' ? 2 : 0));
+const SAMPLES = Number(process.env['SAMPLES'] || (process.env['SWEEP'] === 'long' ? 2 : 0));
 /** How many of a copy's single deviations are played in each setting. */
-const COPY_SAMPLES = Number(process.env['COPY_SAMPLES'] || (process.env['SWEEP'] === 'nightly' ? 25 : 0));
+const COPY_SAMPLES = Number(process.env['COPY_SAMPLES'] || (process.env['SWEEP'] === 'long' ? 25 : 0));
 
 describe('procedures on Redis nodes keep one holder, and cost no more than the manual says (S1, S2, S3)', function () {
   this.timeout(30 * 60_000);

@@ -10,13 +10,13 @@ const { LuaEngine } = await import('./schedules/lua-engine.js');
 const { play } = await import('./schedules/play.js');
 const { ignore, REQUEST_FAULTS, Run } = await import('./schedules/run.js');
 const { SqlEngine } = await import('#support/postgres/virtual/sql-engine.js');
-const { NIGHTLY_SWEEPS, SAMPLED, SWEEPS } = await import('./schedules/sweeps.js');
+const { LONG_SWEEPS, SAMPLED, SWEEPS } = await import('./schedules/sweeps.js');
 
 const REPLAY = process.env['SCHEDULE'];
-const IS_NIGHTLY = process.env['SWEEP'] === 'nightly';
+const IS_LONG = process.env['SWEEP'] === 'long';
 /** Each night samples other schedules. */
-const SEED = Number(process.env['SEED'] || (IS_NIGHTLY ? Math.floor(Date.now() / 86_400_000) : 1));
-const SAMPLES = IS_NIGHTLY ? { scenarios: 5, schedules: 40 } : { scenarios: 2, schedules: 12 };
+const SEED = Number(process.env['SEED'] || (IS_LONG ? Math.floor(Date.now() / 86_400_000) : 1));
+const SAMPLES = IS_LONG ? { scenarios: 5, schedules: 40 } : { scenarios: 2, schedules: 12 };
 
 describe('schedules keep each lease, order the tokens, serve each waiter and pay once (S1, S2, S3, S7, L1)', function () {
   this.timeout(30 * 60_000);
@@ -54,7 +54,7 @@ describe('schedules keep each lease, order the tokens, serve each waiter and pay
     return;
   }
 
-  for (const { choices, scenarios, title } of IS_NIGHTLY ? [...SWEEPS, ...NIGHTLY_SWEEPS] : SWEEPS) {
+  for (const { choices, scenarios, title } of IS_LONG ? [...SWEEPS, ...LONG_SWEEPS] : SWEEPS) {
     it(title, async () => {
       for (const scenario of scenarios) {
         const deepest = await enumerate(checked(scenario), choices);

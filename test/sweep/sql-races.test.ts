@@ -8,7 +8,7 @@ import { PAUSES } from './races/pauses.js';
 import { type Jump, RaceTrack, STEADY } from './races/race-track.js';
 import type { Outcome, Subject } from './races/subject.js';
 
-const IS_NIGHTLY = process.env['SWEEP'] === 'nightly';
+const IS_LONG = process.env['SWEEP'] === 'long';
 /** Replays one race, as a failure prints it. */
 const REPLAY = process.env['RACE']?.split(',');
 const SUBJECTS: Record<string, Subject> = { leases: LEASES, intents: INTENTS, pauses: PAUSES };
@@ -28,7 +28,7 @@ const WRITES =
 type Entrants = readonly [stopped: string, committed: string, open: string];
 
 describe('races of the SQL functions', function () {
-  this.timeout(IS_NIGHTLY ? 1_800_000 : 300_000);
+  this.timeout(IS_LONG ? 1_800_000 : 300_000);
   let database: TestDatabase;
   let track: RaceTrack;
   let writers: { name: string; source: string }[];
@@ -135,10 +135,10 @@ describe('races of the SQL functions', function () {
       });
 
       // Idempotency records are kept for a time on the database's clock, whatever that clock does.
-      const hasJumps = IS_NIGHTLY ? subjectName !== 'intents' : subjectName === 'pauses' || state.startsWith('held');
-      for (const clock of hasJumps ? Object.keys(JUMPS).slice(0, IS_NIGHTLY ? undefined : 4) : []) {
+      const hasJumps = IS_LONG ? subjectName !== 'intents' : subjectName === 'pauses' || state.startsWith('held');
+      for (const clock of hasJumps ? Object.keys(JUMPS).slice(0, IS_LONG ? undefined : 4) : []) {
         it(`keep the guarantees for ${subjectName} that are ${state}, if the clock ${clock} at any reading`, async () => {
-          const hasSecond = IS_NIGHTLY && state === 'held longer' && clock === 'jumps ahead and back';
+          const hasSecond = IS_LONG && state === 'held longer' && clock === 'jumps ahead and back';
           let runs = 0;
           for (const committed of hasSecond ? ['', ...names] : ['']) {
             for (const stopped of names) {
@@ -150,8 +150,8 @@ describe('races of the SQL functions', function () {
       }
 
       // Before a merge, only the main states have steps, and only absent rows, which no call can lock, a third call.
-      if (!IS_NIGHTLY && !['absent', 'held', 'read twice', 'begun'].includes(state)) continue;
-      const hasThird = IS_NIGHTLY || state === 'absent';
+      if (!IS_LONG && !['absent', 'held', 'read twice', 'begun'].includes(state)) continue;
+      const hasThird = IS_LONG || state === 'absent';
       it(`keep the guarantees for ${subjectName} that are ${state}, with a commit at any step`, async () => {
         let lastStep = 0;
         const changes = await changing();

@@ -174,8 +174,8 @@ export const SWEEPS: readonly Sweep[] = [
   }),
 ];
 
-/** What is added every night. */
-export const NIGHTLY_SWEEPS: readonly Sweep[] = [
+/** What the long sweep adds. */
+export const LONG_SWEEPS: readonly Sweep[] = [
   sweep('once: rivals', each(WITH_RECORDS, ['lock'], [RIVAL_PAYERS]), /reset|hold|stray|refuse|restart|away|pause-/),
   sweep(
     'once: an event and a fault',
