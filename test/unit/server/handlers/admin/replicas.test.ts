@@ -179,6 +179,15 @@ describe('admin handlers on three replicas', () => {
     }
   });
 
+  it('merge the findings of older servers that differ only in what each has measured', async () => {
+    const slow = { severity: 'warning', subject: 'a', remedy: '' } as const;
+    admins[0].symptoms = [{ ...slow, finding: 'takes 319 ms to answer', cause: 'slow' }];
+    admins[1].symptoms = [{ ...slow, finding: 'takes 308 ms to answer' }];
+    admins[2].symptoms = [{ ...slow, finding: 'takes 310 ms to answer' }];
+    const { symptoms } = await admin.call(admin.handlers.diagnose, {});
+    expect(symptoms.map(({ cause, servers }) => ({ cause, servers }))).to.deep.equal([{ cause: 'slow', servers: [] }]);
+  });
+
   it('report why no other server is heard, in place of the silence', async () => {
     const subjects = async () => (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ subject }) => subject);
     admin.receivesPeerMessages = false;
