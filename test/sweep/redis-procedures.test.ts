@@ -11,7 +11,7 @@ const { SETTINGS, playCopy } = await import('./schedules/redis-copies.js');
 const { MISHAPS, PROCEDURES, playProcedure } = await import('./schedules/redis-procedures.js');
 
 const REPLAY = process.env['PROCEDURE'];
-/** Each night samples other schedules. */
+/** The long sweep samples other schedules each day. */
 const SEED = Number(process.env['SEED'] || Math.floor(Date.now() / 86_400_000));
 const SAMPLES = Number(process.env['SAMPLES'] || (process.env['SWEEP'] === 'long' ? 2 : 0));
 /** How many of a copy's single deviations are played in each setting. */

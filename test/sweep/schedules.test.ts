@@ -14,7 +14,7 @@ const { LONG_SWEEPS, SAMPLED, SWEEPS } = await import('./schedules/sweeps.js');
 
 const REPLAY = process.env['SCHEDULE'];
 const IS_LONG = process.env['SWEEP'] === 'long';
-/** Each night samples other schedules. */
+/** The long sweep samples other schedules each day. */
 const SEED = Number(process.env['SEED'] || (IS_LONG ? Math.floor(Date.now() / 86_400_000) : 1));
 const SAMPLES = IS_LONG ? { scenarios: 5, schedules: 40 } : { scenarios: 2, schedules: 12 };
 

@@ -2,6 +2,7 @@ import type { Client } from '../../../client/src/client.js';
 import { FinalError, HoldfastError, NothingDoneError } from '../../../client/src/errors.js';
 import type { Attempt } from '../../../client/src/once/attempt.js';
 import type { Verdict } from '../../../client/src/once/options.js';
+import { RETRY_FOR_MS } from '../../../client/src/once/server-records.js';
 import type { Run } from './run.js';
 
 /** `decline` is a final error. `late` times out, and takes effect only after a lookup has missed it. */
@@ -72,5 +73,7 @@ export class Payment {
     if (latest === undefined) {
       if (answer !== 'ran') run.fail(`key stranded: its work never began, and a retry got ${answer}`);
     } else if (latest === finished && answer !== 'replayed') run.fail(`outcome not recorded: a retry got ${answer}`);
+    // A `Begin` whose lease was lost is still being repeated, and holds a real timer until it gives up.
+    await run.sleep(RETRY_FOR_MS - RECOVERY_MS + 1_000);
   }
 }
