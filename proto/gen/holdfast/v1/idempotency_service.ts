@@ -184,7 +184,7 @@ export interface GetResponse {
   intent?:
     | Intent
     | undefined;
-  /** How long this server keeps a finished record: its `--intents-keep`. Servers before 0.7.0 never set this. */
+  /** How long a finished record is kept: the `--intents-keep` that applies. Servers before 0.7.0 never set this. */
   keepMs?: bigint | undefined;
 }
 

@@ -902,7 +902,7 @@ type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if there is no record or it has expired.
 	Intent *Intent `protobuf:"bytes,1,opt,name=intent,proto3" json:"intent,omitempty"`
-	// How long this server keeps a finished record: its `--intents-keep`. Servers before 0.7.0 never set this.
+	// How long a finished record is kept: the `--intents-keep` that applies. Servers before 0.7.0 never set this.
 	KeepMs        *uint64 `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3,oneof" json:"keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
