@@ -145,13 +145,13 @@ export class LeaseEnds {
 
   /** Releases a stored lease that has no request at this server. */
   freeStored(
-    { hashes: known, mode, resource, retires, token }: ReleaseEntry,
+    { foundToken, hashes: known, mode, resource, retires, token }: ReleaseEntry,
     done?: (answer: ReleaseAnswer) => void,
   ): void {
     // The lease may have been revoked meanwhile. It is then stored under its `sealedHash`, which no secret matches.
     const hashes = token === undefined ? [...known, ...known.map(sealedHash)] : known;
     this.ctx.store.release(
-      { resource, hashes, token, ...(mode && { mode }), ...(retires && { retires }) },
+      { resource, hashes, token, foundToken, ...(mode && { mode }), ...(retires && { retires }) },
       (answer) => {
         done?.(answer);
         this.ctx.onKeyFreed(resource);

@@ -125,7 +125,7 @@ export class KeyReleases {
       const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
       if (kept === 'unknown') return kept;
     }
-    const answer = await this.#free(lock, resources);
+    const answer = await this.#free(lock, resources, token);
     const hasEnded = isKept || answer === 'released';
     if (hasEnded && found.kind === 'found' && found.token !== recordedToken) this.#recordEnd(lock, found, isLost);
     return answer;
@@ -153,10 +153,11 @@ export class KeyReleases {
   }
 
   /** Retires the key, and deletes the records under its hashes with any token. `released`: it held all of them. */
-  async #free(lock: UnaryLock, resources: readonly ResourceKey[]): Promise<ReleaseAnswer> {
+  async #free(lock: UnaryLock, resources: readonly ResourceKey[], foundToken?: bigint): Promise<ReleaseAnswer> {
     const release = {
       hashes: hashesOf(lock),
       token: undefined,
+      foundToken,
       ...(lock.use === SHARED && { mode: 'shared' as const }),
     };
     // A permit also has an `ownerKey` record. Only the first store entry retires the key.

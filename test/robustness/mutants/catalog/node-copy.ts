@@ -85,6 +85,13 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
     LEASE_TESTS,
   ),
   mutant(
+    'repair-released',
+    'an early repair skips a node that has seen the release',
+    ['coordinator/calls/extend-call.ts', 'ballot === token + 1', 'false'],
+    'gets no lease whose release at another server has overtaken the repair (S4)',
+    LEASE_TESTS,
+  ),
+  mutant(
     'grow',
     'an addition waits for new members',
     [PACER, 'growth > 0 || ', ''],

@@ -45,6 +45,18 @@ describe('the monitoring of a unary lock at several servers', () => {
     [one, other, granter] = [server(1), server(2), server(3)];
   });
 
+  it('tells the store which token a release at another server has found (S4)', async () => {
+    await grantAndStop();
+    const release = other.store.release.bind(other.store);
+    let foundToken: bigint | undefined;
+    other.store.release = (entries, answered) => {
+      foundToken ??= entries[0]?.foundToken;
+      release(entries, answered);
+    };
+    await runFor(50, at(other).release('a', 'k'));
+    expect(foundToken).to.be.a('bigint');
+  });
+
   for (const where of ['the granting', 'another']) {
     it(`counts a loss once that the holder reports to ${where} server, during and after an outage`, async () => {
       const rigs = [granter, one, other];

@@ -34,6 +34,8 @@ export interface ExtensionParams {
   readonly isShared: boolean;
   /** Whether to restore missing copies. False if other lock libraries share the keys. */
   readonly repairs: boolean;
+  /** The holder has not asked for this extension, and so may be releasing the lease at another server. */
+  readonly isEarlyRepair?: boolean;
   /** As in `AdoptEntry`. */
   readonly delivers?: boolean | undefined;
 }
@@ -160,6 +162,8 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
     if (!this.params.repairs || this.params.lease.over) return;
     const { key } = this.entry;
     const { isShared, lease, token } = this.params;
+    // A release that has overtaken this call has left a ballot just above its token. So can the next reader.
+    if (this.params.isEarlyRepair && !isShared && ballot === token + 1) return;
     const value = isShared ? sharedValue(this.entry.value) : this.entry.value;
     this.actions.repair(
       node,

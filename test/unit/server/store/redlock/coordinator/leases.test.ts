@@ -106,6 +106,24 @@ describe('a lease on a quorum of nodes', () => {
       expect(await extend('h', token)).to.equal('renewed');
     });
 
+    it('gets no lease whose release at another server has overtaken the repair (S4)', async () => {
+      const other = await rig.server('server-2');
+      rival(2, 100);
+      const token = await granted('h');
+      const node = server.nodes[1] as RigServer['nodes'][number];
+      const send = node.batch.bind(node);
+      const delayed: (() => void)[] = [];
+      node.batch = (batch, answered) => void delayed.push(() => send(batch, answered));
+      await rig.pass(1_050);
+      expect(batches).to.deep.equal([1]);
+      const entry = { resource: resource('a'), hashes: [hashOf('h')], token: undefined, foundToken: token };
+      await rig.during(other.on.batch.release([entry]));
+      node.batch = send;
+      for (const deliver of delayed) deliver();
+      await rig.pass(4_000);
+      expect(rig.values('a').filter(Boolean)).to.deep.equal([]);
+    });
+
     it('gets no lease that has been released, here or at another server (S4)', async () => {
       for (const at of [server, await rig.server('server-2')]) {
         rival(2, 100);
