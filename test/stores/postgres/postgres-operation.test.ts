@@ -10,9 +10,11 @@ import { PostgresServer, type TestDatabase } from '#support/postgres/postgres-se
 import { addressOn, defaults, newLeaseDatabase, openStoreOn } from '#support/postgres/postgres-stores.js';
 import { postgresPrograms } from '#support/postgres/provide-postgres.js';
 import { SmallDisk } from '#support/small-disk.js';
-import { grantee } from '#support/stores/store-entries.js';
+import { grantee, resource } from '#support/stores/store-entries.js';
 import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { AcquireAnswer } from '../../../server/src/core/ports/index.js';
+import { SessionLocks } from '../../../server/src/store/postgres/advisory/session-locks.js';
+import { checkRequirements } from '../../../server/src/store/postgres/connection/requirements.js';
 import { openPostgresStore } from '../../../server/src/store/postgres/open-postgres-store.js';
 import type { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 import { onConnection } from '../../../server/src/store/postgres/schema/manual-migration.js';
@@ -281,6 +283,19 @@ describe('PostgreSQL outages', () => {
       });
       expect(again).to.include({ kind: 'mine' });
     }
+
+    it('the session of the advisory locks still locks a new name, instead of timing out', async () => {
+      const locks = new SessionLocks({
+        ...defaults(database.url),
+        address: addressOn(database),
+        ...{ keys: 'registry', deadlineMs: 5_000, longestMs: LONG.ttlMs },
+        verify: (connection) => checkRequirements(connection, { withoutFsync: true }),
+        lost: () => undefined,
+      });
+      const result = await new Promise((resolve) => locks.take([resource('new')], resolve));
+      await locks.close();
+      expect(result).to.equal('locked');
+    });
 
     it('a cancelled commit wait is not reported as a grant, and a retry finds the lease (S6)', () =>
       expectDoubt('cancel'));

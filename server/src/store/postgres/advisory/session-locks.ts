@@ -19,8 +19,12 @@ const UNLOCK_OTHERS = `select pg_advisory_unlock(l.key) from (
 /** Keeps the connection from looking idle to PostgreSQL, poolers and load balancers. */
 const PING_MS = 1_000;
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
-/** Keeps `lock_timeout` short: a call that misses its deadline ends the connection, and with it every lock. */
-const SET_TIMEOUTS = `select set_config('idle_session_timeout', $1, false), set_config('lock_timeout', '50ms', false)`;
+/**
+ * A call that misses its deadline ends the connection, and with it every lock. Calls therefore wait only briefly for a
+ * lock, and the registration of a new name does not wait for a standby.
+ */
+const LIMIT_WAITS = `select set_config('idle_session_timeout', $1, false), set_config('lock_timeout', '50ms', false),
+  set_config('synchronous_commit', 'local', false)`;
 
 /** Size of the cache of lock keys by resource. */
 const MAX_CACHED_KEYS = 50_000;
@@ -86,7 +90,7 @@ export class SessionLocks {
       const facts = await options.verify(connection);
       // The idle timeout frees the locks of a frozen server, but only after all its leases have expired.
       const idleMs = Math.min(Math.ceil(options.longestMs + options.deadlineMs + 2 * PING_MS), MAX_TIMEOUT_MS);
-      await connection.ask({ text: SET_TIMEOUTS, values: [String(idleMs)] });
+      await connection.ask({ text: LIMIT_WAITS, values: [String(idleMs)] });
       const [[capacity] = []] = await connection.ask({ text: CAPACITY, values: [] });
       this.#capacity = Math.floor(Number(capacity) * SHARE);
       // The new connection may lead to another database, with other keys.
