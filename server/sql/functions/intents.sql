@@ -318,6 +318,25 @@ as $function$
   order by i.namespace, i.key limit most
 $function$;
 
+-- Begins and withdraws a record in the empty namespace, which no client can use, and rolls that back. The commit still
+-- waits for the disk and for a synchronous standby, but holds no lock meanwhile.
+-- since: 24
+create or replace function holdfast.probe_intents(keep_ms double precision) returns void
+language plpgsql volatile as $function$
+declare
+  keys constant text[] := array[pg_backend_pid()::text];
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  begin
+    lock table holdfast.intents in row exclusive mode nowait;
+    perform holdfast.begin_intents(keep_ms, '{""}', keys, '{""}', '{""}', '{0}', '{""}', '{""}', '{false}');
+    perform holdfast.finish_intents(keep_ms, '{""}', keys, '{""}', '{0}', '{""}', '{""}');
+    raise sqlstate 'HF000';
+  exception when sqlstate 'HF000' then null;
+  end;
+end
+$function$;
+
 -- Deletes expired records, the oldest first. Returns their number.
 -- since: 10
 create or replace function holdfast.forget_intents(keep_ms double precision, most integer)

@@ -16,6 +16,17 @@ describe('intents in a real PostgreSQL', () => {
 
   const start = (): PostgresIntents => openIntentsOn(database, { keepMs: KEEP_MS });
 
+  it('have a probe that works for a role that may not write PL/pgSQL', async () => {
+    await database.client.query('revoke usage on language plpgsql from public');
+    const store = start();
+    try {
+      await store.probe();
+    } finally {
+      await store.close();
+      await database.client.query('grant usage on language plpgsql to public');
+    }
+  });
+
   it('have a probe that leaves no record, and fails if the table is locked or refuses rows', async () => {
     const store = start();
     const probe = () => store.probe().catch(({ message }: Error) => message);

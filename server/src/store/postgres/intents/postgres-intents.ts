@@ -34,23 +34,6 @@ const BACKLOG_INTERVAL_MS = 100;
 const PLACE = `select system_identifier || '/' || (select oid from pg_database where datname = current_database())
   from pg_control_system()`;
 
-/**
- * Begins and withdraws a record in the empty namespace, which no client can use, and rolls that back. The commit still
- * waits for the disk and for a synchronous standby, but holds no lock meanwhile.
- */
-const probeSql = (keepMs: number): string => `do $$
-declare keys constant text[] := array[pg_backend_pid()::text];
-begin
-  perform set_config('synchronous_commit', 'on', true);
-  begin
-    lock table holdfast.intents in row exclusive mode nowait;
-    perform holdfast.begin_intents(${keepMs}, '{""}', keys, '{""}', '{""}', '{0}', '{""}', '{""}', '{false}');
-    perform holdfast.finish_intents(${keepMs}, '{""}', keys, '{""}', '{0}', '{""}', '{""}');
-    raise sqlstate 'HF000';
-  exception when sqlstate 'HF000' then null;
-  end;
-end $$`;
-
 export interface PostgresIntentsOptions {
   readonly address: PostgresAddress;
   readonly callDeadlineMs: number;
@@ -204,7 +187,7 @@ export class PostgresIntents implements IntentStore {
   }
 
   async probe(): Promise<void> {
-    await this.#asked(() => this.#connected().ask({ text: probeSql(this.options.keepMs), values: [] }));
+    await this.#asked(() => this.#connected().ask(callOf('probe_intents', [this.#keepMs])));
   }
 
   async close(): Promise<void> {
