@@ -94,6 +94,7 @@ export class ManualClient {
   readonly heard: ServerFrame[] = [];
   /** The authenticated identity. */
   identity = '';
+  knowsOtherServers = false;
   /** How the current stream ended, if it has. */
   ended: { readonly failure: Failure | undefined } | undefined;
   /** Empty for the default namespace. */
@@ -129,6 +130,7 @@ export class ManualClient {
       namespace: this.namespace,
       ...(this.identity !== '' && { identity: this.identity }),
       resume,
+      knowsOtherServers: this.knowsOtherServers,
     });
   }
 

@@ -211,6 +211,7 @@ export class Session {
       clientName: options.clientName,
       namespace: options.namespace,
       resume: this.#resumes,
+      ...(!this.#ctx.hasOneTarget && { knowsOtherServers: true }),
     };
     outbox.offer(stream, { $case: 'open', value });
   }

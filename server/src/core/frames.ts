@@ -31,6 +31,7 @@ export interface OpenFrame {
   /** Empty means `default`. */
   readonly namespace: string;
   readonly resume: boolean;
+  readonly knowsOtherServers?: boolean;
 }
 
 export interface ResumeFrame {

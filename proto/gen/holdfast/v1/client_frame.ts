@@ -89,6 +89,11 @@ export interface Open {
   namespace: string;
   /** True if `Resume` frames follow. If false, the server releases everything that the session still has. */
   resume: boolean;
+  /**
+   * True if the client has the address of another server. A server whose store calls are slower than those of other
+   * servers then advises a move early, with `Extended.store_unavailable`.
+   */
+  knowsOtherServers?: boolean | undefined;
 }
 
 /**
@@ -537,6 +542,7 @@ function createBaseOpen(): Open {
     clientName: "",
     namespace: "",
     resume: false,
+    knowsOtherServers: undefined,
   };
 }
 
@@ -559,6 +565,9 @@ export const Open: MessageFns<Open> = {
     }
     if (message.resume !== false) {
       writer.uint32(48).bool(message.resume);
+    }
+    if (message.knowsOtherServers !== undefined) {
+      writer.uint32(56).bool(message.knowsOtherServers);
     }
     return writer;
   },
@@ -624,6 +633,14 @@ export const Open: MessageFns<Open> = {
             message.resume = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.knowsOtherServers = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -647,6 +664,7 @@ export const Open: MessageFns<Open> = {
     message.clientName = object.clientName ?? "";
     message.namespace = object.namespace ?? "";
     message.resume = object.resume ?? false;
+    message.knowsOtherServers = object.knowsOtherServers ?? undefined;
     return message;
   },
 };

@@ -370,9 +370,12 @@ type Open struct {
 	// The namespace of all names in this session: 1 to 256 bytes, no control characters. Empty means `default`.
 	Namespace string `protobuf:"bytes,5,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// True if `Resume` frames follow. If false, the server releases everything that the session still has.
-	Resume        bool `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Resume bool `protobuf:"varint,6,opt,name=resume,proto3" json:"resume,omitempty"`
+	// True if the client has the address of another server. A server whose store calls are slower than those of other
+	// servers then advises a move early, with `Extended.store_unavailable`.
+	KnowsOtherServers *bool `protobuf:"varint,7,opt,name=knows_other_servers,json=knowsOtherServers,proto3,oneof" json:"knows_other_servers,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Open) Reset() {
@@ -443,6 +446,13 @@ func (x *Open) GetNamespace() string {
 func (x *Open) GetResume() bool {
 	if x != nil {
 		return x.Resume
+	}
+	return false
+}
+
+func (x *Open) GetKnowsOtherServers() bool {
+	if x != nil && x.KnowsOtherServers != nil {
+		return *x.KnowsOtherServers
 	}
 	return false
 }
@@ -1352,7 +1362,7 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\x06extend\x18\t \x01(\v2\x13.holdfast.v1.ExtendH\x00R\x06extend\x12*\n" +
 	"\x05close\x18\n" +
 	" \x01(\v2\x12.holdfast.v1.CloseH\x00R\x05closeB\x06\n" +
-	"\x04kind\"\xce\x01\n" +
+	"\x04kind\"\x9b\x02\n" +
 	"\x04Open\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -1361,7 +1371,9 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\vclient_name\x18\x04 \x01(\tR\n" +
 	"clientName\x12\x1c\n" +
 	"\tnamespace\x18\x05 \x01(\tR\tnamespace\x12\x16\n" +
-	"\x06resume\x18\x06 \x01(\bR\x06resume\"P\n" +
+	"\x06resume\x18\x06 \x01(\bR\x06resume\x123\n" +
+	"\x13knows_other_servers\x18\a \x01(\bH\x00R\x11knowsOtherServers\x88\x01\x01B\x16\n" +
+	"\x14_knows_other_servers\"P\n" +
 	"\x06Resume\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.holdfast.v1.ResumeEntryR\aentries\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\"\x95\x03\n" +
@@ -1533,6 +1545,7 @@ func file_holdfast_v1_client_frame_proto_init() {
 		(*ClientFrame_Extend)(nil),
 		(*ClientFrame_Close)(nil),
 	}
+	file_holdfast_v1_client_frame_proto_msgTypes[1].OneofWrappers = []any{}
 	file_holdfast_v1_client_frame_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_client_frame_proto_msgTypes[7].OneofWrappers = []any{}
 	file_holdfast_v1_client_frame_proto_msgTypes[10].OneofWrappers = []any{}

@@ -117,6 +117,8 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
   movedAtMs = Number.NEGATIVE_INFINITY;
   /** When another server last acknowledged that the session's leases have left it. */
   moveAcknowledgedAtMs = Number.NEGATIVE_INFINITY;
+  /** Whether the client has said that it has the address of another server. */
+  knowsOtherServers = false;
   /** When this server last advised the client to move. */
   advisedAtMs = Number.NEGATIVE_INFINITY;
   /** The id of the client's latest frame. Ids must increase. */

@@ -54,6 +54,7 @@ export class Sessions {
     if (refusal !== undefined) return { failure: refusal };
     const session = known ?? this.#create(frame, namespace);
     session.clientName = frame.clientName;
+    session.knowsOtherServers = frame.knowsOtherServers ?? false;
     session.lastFrameId = frame.id;
     session.endStream(SUPERSEDED);
     ctx.timers.cancel(session.grace);

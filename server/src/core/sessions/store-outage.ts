@@ -24,7 +24,7 @@ interface DueLeases {
 export function planSignOfLife(ctx: CoreContext, session: Session, attachment: Attachment): Timer {
   const sinceMs = ctx.nowMs();
   return ctx.clock.after(SIGN_OF_LIFE_MS, () => {
-    if (session.attachment !== attachment || ctx.storeSpeed.hasFasterPeer(sinceMs)) return;
+    if (session.attachment !== attachment || hasFasterServer(ctx, session, sinceMs)) return;
     if (session.requests.values().some(({ state }) => state !== 'held')) attachment.port.send(EMPTY_PUSH);
   });
 }
@@ -49,7 +49,7 @@ export function reportStoreOutage(
   const dueSinceMs = attachment.renewalDueSinceMs ?? nowMs;
   // The wait for a renewal starts again whenever the store answers. Its own slow calls count only while leases are safe,
   // and no other server is faster.
-  const isWorthWaiting = ctx.storeAvailable && !isAtRisk && !ctx.storeSpeed.hasFasterPeer(dueSinceMs);
+  const isWorthWaiting = ctx.storeAvailable && !isAtRisk && !hasFasterServer(ctx, session, dueSinceMs);
   const slowAnswerAtMs = isWorthWaiting ? nodes?.slowAnswerAtMs : undefined;
   const answeredAtMs = Math.max(ctx.storeAnsweredAtMs, slowAnswerAtMs ?? Number.NEGATIVE_INFINITY);
   if (needsRenewal) attachment.renewalDueSinceMs = answeredAtMs >= dueSinceMs ? nowMs : dueSinceMs;
@@ -61,8 +61,8 @@ export function reportStoreOutage(
 }
 
 /**
- * Runs when the store has extended `renewed` leases for a heartbeat, and advises a move if another server is faster. A
- * client with one address returns to this server, so every lease must have time for a slow resume.
+ * Runs when the store has extended `renewed` leases for a heartbeat, and advises a move if another server is faster. The
+ * client may reach a slow server again, so every lease must have time for a slow resume.
  */
 export function adviseFasterServer(
   ctx: CoreContext,
@@ -71,10 +71,15 @@ export function adviseFasterServer(
   renewed: number,
   sinceMs: number,
 ): void {
-  if (!ctx.storeSpeed.hasFasterPeer(sinceMs) || ctx.nowMs() - session.advisedAtMs < REPEAT_ADVICE_MS) return;
+  if (!hasFasterServer(ctx, session, sinceMs) || ctx.nowMs() - session.advisedAtMs < REPEAT_ADVICE_MS) return;
   const tookMs = ctx.nowMs() - sinceMs;
   const hasTime = renewed === session.renewals.size && tookMs < attachment.sentIntervalMs;
   if (tookMs > SIGN_OF_LIFE_MS && hasTime) adviseMove(ctx, session, attachment);
+}
+
+/** A client with one address may return to this server, and would only have discarded its pending extensions. */
+function hasFasterServer(ctx: CoreContext, session: Session, waitingSinceMs: number): boolean {
+  return session.knowsOtherServers && ctx.storeSpeed.hasFasterPeer(waitingSinceMs);
 }
 
 /** Advises a move, unless it would end the session's leases: advisory locks belong to this server's connection. */

@@ -177,6 +177,7 @@ function convertFrame({ kind }: WireFrame, id: number, caller: Caller): ClientFr
         ...(caller.identity !== '' && { identity: caller.identity, formerHashes: caller.earlierHashesOf(secret) }),
         namespace: kind.value.namespace,
         resume: kind.value.resume,
+        ...(kind.value.knowsOtherServers && { knowsOtherServers: true }),
       };
     }
     case 'resume':

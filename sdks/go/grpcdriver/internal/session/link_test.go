@@ -186,6 +186,16 @@ func TestADrainingStreamStaysInUseUntilAnotherIsAccepted(t *testing.T) {
 	equal(f, next.hasEnded, true)
 }
 
+func TestOpenSaysWhetherThereAreOtherServers(t *testing.T) {
+	for _, servers := range [][]string{{"a"}, {"a", "b"}} {
+		f := start(t, servers...)
+		f.request(driver.Request{Wait: never})
+		w := f.accept()
+		f.pass(10 * ms)
+		equal(f, w.frames[0].GetOpen().GetKnowsOtherServers(), len(servers) > 1)
+	}
+}
+
 func TestAPinnedLeaseStaysWithItsServer(t *testing.T) {
 	f := start(t, "a", "b")
 	f.hold(driver.Request{})

@@ -168,9 +168,11 @@ describe('core: a server with a slow store', () => {
   }
 
   /** Holds a lease and waits for another. `beat` waits until an extension is due, and asks for it. */
-  async function start(delayMs: number) {
+  async function start(delayMs: number, knowsOtherServers = true) {
     const [rig, peer] = CoreRig.several(2) as [CoreRig, CoreRig];
     const client = await rig.client('ada');
+    client.knowsOtherServers = knowsOtherServers;
+    client.open();
     client.acquire('r', { ttlMs: 30_000 });
     client.acquire('r', { ttlMs: 30_000, waitMs: 60_000 });
     await rig.clock.settle();
@@ -205,6 +207,15 @@ describe('core: a server with a slow store', () => {
     await beat('during');
     client.heartbeat();
     expect(pushes()).to.deep.equal(['move']);
+  });
+
+  it('keeps a client that knows no other server', async () => {
+    for (const delayMs of [2_000, 4_000]) {
+      const { client, beat, pushes } = await start(delayMs, false);
+      await beat('during');
+      client.heartbeat();
+      expect(pushes()).to.deep.equal(['alive']);
+    }
   });
 
   it('ignores a report that may predate a slowdown of all servers', async () => {
