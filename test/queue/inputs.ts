@@ -31,6 +31,7 @@ export function isInput({ tests = [], reads }: Suite, path: string): boolean {
 /** Hashes the definition of a suite, its files, the variables that those tests read, and the version of Node.js. */
 export function hashInputs(suite: Suite): string {
   const hash = createHash('sha256').update(process.version + inspect(suite, { depth: null, maxArrayLength: null }));
+  if (suite.readsRegistry) hash.update(new Date().toDateString());
   const variables = new Set(VARIABLES);
   for (const path of repositoryFiles().filter((each) => isInput(suite, each))) {
     const content = readFileSync(`../${path}`, 'latin1');

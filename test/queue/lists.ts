@@ -13,6 +13,8 @@ export interface Suite {
    * the folders of its own tests always count. Default: every file of the repository.
    */
   readonly reads?: readonly string[];
+  /** The result depends on what a registry has today, so a pass counts only for that day. */
+  readonly readsRegistry?: true;
 }
 
 /** The limit on the recorded durations of the merge list. Two cores clear about 135 recorded seconds a minute. */
@@ -108,7 +110,11 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     failover: { command: 'make test-failover', tests: [part('robustness/failover/*')], reads: MANUAL },
     'sentinel-failover': { command: 'queue', tests: [part('robustness/sentinel/*')], reads: [] },
     incidents: { command: 'INCIDENTS=all queue', tests: [part('robustness/incidents')], reads: MANUAL },
-    audit: { command: 'npm audit --omit dev --workspace={proto,client,server,testing,console}', reads: [] },
+    audit: {
+      command: 'npm audit --omit dev --workspace={proto,client,server,testing,console}',
+      reads: [],
+      readsRegistry: true,
+    },
   },
   release: {
     'install-servers': install('@(chart*|envoy|executable|image|getting-started)'),
@@ -131,7 +137,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     'redis-8': otherRedis('redis'),
     valkey: otherRedis('valkey'),
     'newest-node': { command: 'use newest-node; queue', tests: [part('unit/wire/*')], reads: MANUAL },
-    'newest-libraries': { command: 'scripts/checks/test-newest-libraries' },
+    'newest-libraries': { command: 'scripts/checks/test-newest-libraries', readsRegistry: true },
     model: { command: 'make model', reads: ['test/simulation/model/'] },
   },
 };
