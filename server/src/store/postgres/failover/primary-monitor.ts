@@ -16,6 +16,7 @@ export const DETECTION_MS = 2_700;
 
 const ACCEPT = 'run "select holdfast.accept_restore()"';
 const SUPERSEDED = `superseded primary: this server has seen a newer one; after a deliberate restore, ${ACCEPT} there`;
+export const PRIMARY_CHANGED = 'primary changed: reconnecting to the new one';
 
 export interface PrimaryMonitorOptions {
   readonly address: PostgresAddress;
@@ -210,7 +211,7 @@ export class PrimaryMonitor {
   }
 
   #follow(primary: Primary): void {
-    if (this.#lineage.follow(primary)) this.#dropAll('primary changed: reconnecting to the new one');
+    if (this.#lineage.follow(primary)) this.#dropAll(PRIMARY_CHANGED);
   }
 
   #dropAll(reason: string): void {

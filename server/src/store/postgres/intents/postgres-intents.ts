@@ -17,7 +17,7 @@ import type { Connection } from '../connection/connection.js';
 import type { ServerFacts } from '../connection/connection-pool.js';
 import { Dispatcher } from '../dispatcher.js';
 import type { CommitCounter } from '../failover/commit-counter.js';
-import { PrimaryMonitor } from '../failover/primary-monitor.js';
+import { PRIMARY_CHANGED, PrimaryMonitor } from '../failover/primary-monitor.js';
 import { callOf, plainArray, type Row, type SqlCall, textArray } from '../sql-call.js';
 import { IntentQueue, intentsUnavailable } from './intent-queue.js';
 import { attemptColumns, idColumns, intentOf, outcomeText, stateOf } from './intent-rows.js';
@@ -149,7 +149,9 @@ export class PostgresIntents implements IntentStore {
   }
 
   find(id: IntentId): Promise<Intent | undefined> {
-    return this.#asked(() => this.#find.ask(id));
+    const ask = (): Promise<Intent | undefined> => this.#asked(() => this.#find.ask(id));
+    // The server itself has ended that connection, and the new primary can answer at once.
+    return ask().catch((error: Error) => (error.message.includes(PRIMARY_CHANGED) ? ask() : Promise.reject(error)));
   }
 
   begin(attempt: IntentAttempt, beginning: BeginOptions): Promise<BeginResult> {
