@@ -34,6 +34,7 @@ function regressionsText(saved: Readonly<Record<string, Result>>): string {
     const [current, previous] = [saved[`${row}, current`], saved[`${row}, ${version}`]];
     return current && previous ? [regressions(current, previous).map((text) => `- ${row}. ${text}`)] : [];
   });
+  if (compared.length === 0) return `No row has been compared with ${version}.`;
   const list = compared.flat().join('\n');
   return `Clearly worse than ${version}, in ${compared.length} compared rows:${list ? `\n\n${list}` : ' nothing.'}`;
 }
