@@ -89,7 +89,7 @@ describe('every SDK, when calls on records fail,', () => {
   });
   afterEach(async () => {
     await Worker.killAll();
-    await Promise.all(proxies.splice(0).map((proxy) => once(proxy.close(), 'close')));
+    await Promise.all(proxies.splice(0).map((proxy) => new Promise((resolve) => proxy.close(resolve))));
   });
   after(async () => {
     await client.close();

@@ -16,7 +16,7 @@ describe('every SDK, at a server with an unknown error reason,', () => {
 
   afterEach(async () => {
     await Worker.killAll();
-    await Promise.all(servers.map((server) => once(server.close(), 'close')));
+    await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
   });
 
   async function listen(server: Server): Promise<string> {
