@@ -119,6 +119,11 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
   // Removing a node needs a quorum of the current members, so this server must know all of them.
   const unknown = view.unknownMembers();
   if (unknown.length > 0) return refused(unknownAdvice(unknown));
+  const message =
+    'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`';
+  const warning = hasServerWithout(PACES_STEPS, members)
+    ? unpacedWarning(Object.keys(view.record?.seats ?? {}), goal)
+    : '';
   const change = (record: ClusterRecord): RecordChange | NodesOutcome | string => {
     const ids = memberEntries(record).map(([id]) => id);
     const isSameList = ids.length === goal.length && goal.every((id) => ids.includes(id));
@@ -130,14 +135,12 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
     const unfit = added.find((member) => recovery.votingEntryFor(member) === undefined);
     if (unfit !== undefined) return refused(`cannot add ${unfit.node.id}: it ${unfit.problem()}`);
     const next = { ...settings, ...withGoal(record, goal, recovery.nodes) };
-    if (keepsWorkingQuorum(nextRecord(record, next, ''), recovery.nodes)) return next;
-    return refused(noQuorumText(absentMembers(record, recovery.nodes)));
+    if (!keepsWorkingQuorum(nextRecord(record, next, ''), recovery.nodes))
+      return refused(noQuorumText(absentMembers(record, recovery.nodes)));
+    // A new record would restart the wait between two steps, so a script that repeats the command would never end.
+    const isRepeat = isSame && next.seats === undefined && record.goal?.toSorted().join() === goal.toSorted().join();
+    return isRepeat && record.hasNewMember ? done(message + warning) : next;
   };
-  const message =
-    'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`';
-  const warning = hasServerWithout(PACES_STEPS, members)
-    ? unpacedWarning(Object.keys(view.record?.seats ?? {}), goal)
-    : '';
   return changed(ports, change, message + warning);
 }
 

@@ -470,6 +470,16 @@ describe('reconfiguring a cluster', () => {
     await rig.until(() => membership.voterSet.size === 5, 5_000);
   });
 
+  it('reaches its goal while an operator keeps repeating the command', async () => {
+    const rig = new MembershipRig(5);
+    const { membership } = await serverWithMembers(rig, 1);
+    for (let tries = 0; tries < 50 && membership.voterSet.size < 5; tries += 1) {
+      expect((await rig.during(membership.reconfigure())).kind).to.equal('done');
+      await rig.world.advance(200);
+    }
+    expect(membership.voterSet.size).to.equal(5);
+  });
+
   /** Returns a server that lists all nodes of the rig, of which the first `size` are members. */
   async function serverWithMembers(rig: MembershipRig, size: number): Promise<MembershipServer> {
     const founder = rig.server({}, {}, size);
