@@ -92,6 +92,13 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
     LEASE_TESTS,
   ),
   mutant(
+    'repair-undone',
+    'the early repair of a released unary lock is undone',
+    ['coordinator/coordinator.ts', 'gap.tries !== 1', 'false'],
+    'unary lock whose release has overtaken the repair without a new ballot (S4)',
+    LEASE_TESTS,
+  ),
+  mutant(
     'grow',
     'an addition waits for new members',
     [PACER, 'growth > 0 || ', ''],

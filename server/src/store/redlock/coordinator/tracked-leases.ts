@@ -1,4 +1,5 @@
 import type { Hash } from '../../../core/names.js';
+import type { LeaseLocks } from './nodes/redis-node.js';
 
 /** Beyond this the oldest lease is dropped. A repair of it may then lack metadata, or outlive its release. */
 const MAX_KEPT = 100_000;
@@ -12,6 +13,8 @@ export interface TrackedLease {
   untilMs: number;
   /** The holder metadata, which a repair restores with the lock. */
   metadata: string | undefined;
+  /** For a unary lock: its Redis keys, and the id under which the first of them records its release. */
+  unary?: LeaseLocks & { readonly keyId?: string | undefined };
 }
 
 /**

@@ -124,6 +124,38 @@ describe('a lease on a quorum of nodes', () => {
       expect(rig.values('a').filter(Boolean)).to.deep.equal([]);
     });
 
+    for (const mode of ['exclusive', 'shared'] as const) {
+      it(`keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4)`, async () => {
+        const other = await rig.server('server-2');
+        const claims = ['a', 'b'].map((name) => ({ resource: resource(name), mode }));
+        const owner = grantee('h');
+        for (const key of [KEY, KEY.replace(/a$/, 'b')]) rig.redis(2).keys.set(key, value('rival', 1n), 100);
+        const [answer] = await rig.during(server.on.batch.acquire([{ ...acquireEntry('a', owner), claims }]));
+        const adoption = adoptEntry('a', ['h'], tokenOf(answer as AcquireAnswer), owner);
+        await rig.during(server.on.batch.adopt([{ ...adoption, claims, unlessRetired: true }]));
+        const node = server.nodes[1] as RigServer['nodes'][number];
+        const send = node.batch.bind(node);
+        const delayed: (() => void)[] = [];
+        node.batch = (batch, answered) =>
+          batch.operation === 'repair' ? void delayed.push(() => send(batch, answered)) : send(batch, answered);
+        await rig.pass(1_150);
+        const releases = claims.map((claim, index) => ({
+          resource: claim.resource,
+          hashes: [owner.hash],
+          token: undefined,
+          retires: index === 0 ? owner.sessionId : undefined,
+        }));
+        await rig.during(other.on.batch.release(releases));
+        node.batch = send;
+        for (const deliver of delayed) deliver();
+        const stored = () => [...rig.values('a'), ...rig.values('b')].filter(Boolean);
+        await rig.pass(50);
+        expect(stored()).to.have.length(2);
+        await rig.pass(1_100);
+        expect(stored()).to.deep.equal([]);
+      });
+    }
+
     it('gets no lease that has been released, here or at another server (S4)', async () => {
       for (const at of [server, await rig.server('server-2')]) {
         rival(2, 100);
