@@ -30,6 +30,9 @@ import { AddressRotation } from './address-rotation.js';
 import type { Destination } from './admin-client.js';
 import type { ServerCall } from './server-connection.js';
 
+/** How long a call on the records waits for a connection. The session's server may have recovered meanwhile. */
+const RECORDS_CONNECT_MS = 1_000;
+
 type Begin<Response> = (
   client: LockServiceClient,
   metadata: Metadata,
@@ -105,6 +108,8 @@ export class GrpcLockServer implements LockServer {
         this.#addresses.leave(call.getPeer());
         done(error, response);
       }) as ClientUnaryCall;
+      // Nothing is sent before the server's handshake, so a frozen server cannot run the cancelled call later.
+      client.waitForReady(this.clock.wallMs() + RECORDS_CONNECT_MS, (error) => error && call.cancel());
       return call;
     });
   }
