@@ -48,3 +48,16 @@ func TestAnOutcomeIsRepeatedWhileItsLeaseIsValidAndTheClientOpen(t *testing.T) {
 		t.Fatalf("limits: held %v, ended %v, closed %v", held, ended, closed)
 	}
 }
+
+func TestCloseDoesNotRepeatAnUnansweredWithdrawal(t *testing.T) {
+	var tries atomic.Int32
+	f := start(t, map[string]http.HandlerFunc{"Fail": func(_ http.ResponseWriter, r *http.Request) {
+		tries.Add(1)
+		<-r.Context().Done()
+	}})
+	f.withdrawals.pending = []*withdrawal{{request: records{client: f.Client}.requestFor(&Lease{})}}
+	f.Close()
+	if tries.Load() > 1 {
+		t.Fatalf("Close made %d tries", tries.Load())
+	}
+}

@@ -14,6 +14,8 @@ const (
 	withdrawalPause   = 500 * time.Millisecond
 	// This exceeds the deadline of a Begin, which can still write the record after an early withdrawal has found none.
 	beginEndsWithin = 6 * time.Second
+	// Close waits this long for the answer to a withdrawal.
+	lastTryWait = time.Second
 )
 
 // withdrawals is a client's queue of abandoned attempts, whose records would report an unknown outcome for work that
@@ -84,7 +86,10 @@ func (c *Client) finishWithdrawals() {
 	pending := c.withdrawals.pending
 	c.withdrawals.Unlock()
 	for _, w := range pending {
-		if !c.tryWithdrawal(c.closed, w) {
+		ctx, cancel := context.WithTimeout(c.closed, lastTryWait)
+		isAcknowledged := c.tryWithdrawal(ctx, w)
+		cancel()
+		if !isAcknowledged {
 			return
 		}
 	}

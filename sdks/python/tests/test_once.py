@@ -8,6 +8,8 @@ from unittest import mock
 
 import holdfast
 from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, OutcomeUnknownError
+from holdfast._loop import sleep
+from holdfast.v1.idempotency_service_pb2 import FailRequest
 from support import SERVER, clocks
 
 
@@ -41,6 +43,18 @@ class Once(unittest.TestCase):
         result = [Decimal("12.50"), uuid.UUID(self.key), date(2026, 1, 2), datetime(2026, 1, 2, 3, tzinfo=UTC)]
         self.assertIs(self.once(lambda _: result).result, result)
         self.assertEqual(self.once().result, ["12.50", self.key, "2026-01-02", "2026-01-02T03:00:00+00:00"])
+
+    def test_close_gives_up_an_unanswered_withdrawal(self):
+        background, answered = self.client._background(), mock.Mock()
+
+        async def call(_):
+            await sleep(4)
+            answered()
+
+        with mock.patch.object(background._transport, "call", call):
+            background.withdraw(FailRequest())
+            self.client.close()
+        answered.assert_not_called()
 
     def test_numbers_keep_their_digits(self):
         stored = "[1234567890123456789, 0.1, 1.50, 1e22, 0.12345678901234567891, 1e400]"

@@ -137,7 +137,7 @@ class Background:
     async def _drain(self) -> None:
         since = Stopwatch()
         calls = [task.outcome for task in self._loop.tasks if task.is_awaited]
-        calls.append(self._loop.spawn(self._withdrawals.send(is_closing=True)).outcome)
+        calls.append(self._loop.spawn(self._withdrawals.finish()).outcome)
         for future in [*calls, *(state.released for state in self._leases)]:
             if since.elapsed < RELEASE_WAIT:
                 await wait(future, RELEASE_WAIT - since.elapsed)

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from ._clock import Stopwatch
 from ._errors import HoldfastError
-from ._loop import sleep
+from ._loop import sleep, wait
 from ._transport import Transport
 from .v1.idempotency_service_pb2 import FailRequest
 
@@ -13,6 +13,8 @@ RETRY_FOR = 300.0
 PAUSE = 0.5
 # Exceeds the deadline of a `Begin`, which can still write the record after an early withdrawal has found none.
 BEGIN_ENDS_WITHIN = 6.0
+# How long `close` waits for the answer to a withdrawal.
+LAST_TRY_WAIT = 1.0
 
 
 @dataclass
@@ -38,10 +40,17 @@ class Withdrawals:
             self._is_running = True
             self._transport.loop.spawn(self._run())
 
-    async def send(self, *, is_closing: bool = False) -> None:
+    async def finish(self) -> None:
+        """Makes a last try for each withdrawal, until one fails or is late."""
+        for entry in self._entries.copy().values():
+            outcome = self._transport.loop.spawn(self._try(entry)).outcome
+            if not (await wait(outcome, LAST_TRY_WAIT) and outcome.result()):
+                return
+
+    async def _send(self) -> None:
         """Sends the withdrawals that are due, until one fails."""
         for lease_id, entry in self._entries.copy().items():
-            is_last = is_closing or entry.added.elapsed >= BEGIN_ENDS_WITHIN
+            is_last = entry.added.elapsed >= BEGIN_ENDS_WITHIN
             if (is_last or not entry.is_acknowledged) and not await self._try(entry):
                 return
             if is_last:
@@ -51,7 +60,7 @@ class Withdrawals:
         while self._entries:
             await sleep(PAUSE)
             self._entries = {key: entry for key, entry in self._entries.items() if entry.added.elapsed < RETRY_FOR}
-            await self.send()
+            await self._send()
         self._is_running = False
 
     async def _try(self, entry: Entry) -> bool:
