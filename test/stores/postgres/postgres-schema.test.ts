@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
-import { addressOn, defaults, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { itWith, RELEASES, V0_10 } from '#support/releases.js';
+import { addressOn, defaults, openIntentsOn, openStoreOn } from '#support/postgres/postgres-stores.js';
+import { itWith, RELEASES, V0_10, V0_11 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -147,6 +147,22 @@ describe('the PostgreSQL store schema', () => {
       await sql(`drop owned by ${user} cascade; drop role ${user}`);
     });
   }
+
+  itWith(V0_11, 'keeps a role working that may write only the records', async () => {
+    const user = 'records_role';
+    await sql('alter default privileges revoke execute on functions from public');
+    await install(V0_11);
+    await sql(`create role ${user} login; grant usage on schema holdfast to ${user};
+      grant select on holdfast.migrations, holdfast.state to ${user}; grant all on holdfast.intents to ${user};
+      grant execute on all functions in schema holdfast to ${user};
+      revoke execute on function holdfast.acquire from ${user}`);
+    await applyMigrations(options());
+    const store = openIntentsOn(database, { address: { ...addressOn(database), user } });
+    await Promise.all([store.probe(), store.find({ namespace: 'n', key: 'k' })]).finally(() => store.close());
+    const [allowed] = await sql(`select has_table_privilege('${user}', 'holdfast.leases', 'update') as leases`);
+    expect(allowed).to.deep.equal({ leases: false });
+    await sql(`drop owned by ${user}; drop role ${user}`);
+  });
 
   itWith(V0_10, 'is upgraded from 0.10.0 during a dump, while a script that has to wait gives up', async () => {
     await install(V0_10);

@@ -55,6 +55,14 @@ $do$;`;
 /** The functions that only operators call. */
 const OPERATOR_FUNCTIONS = ['accept_restore', 'lower_ceiling', 'update_view'];
 const SERVER_OBJECTS = plainArray(objectsAt(SCHEMA_VERSION).filter((name) => !OPERATOR_FUNCTIONS.includes(name)));
+/** What the records have needed since schema 24. */
+const RECORD_OBJECTS = plainArray([
+  'retentions',
+  'retention_ms',
+  'renew_retention',
+  'retention_start',
+  'probe_intents',
+]);
 
 /** A query for the privileges that a server needs and a role lacks. `role` is an SQL expression for its name. */
 export function missingPrivileges(role: string): string {
@@ -71,7 +79,8 @@ export function missingPrivileges(role: string): string {
 /**
  * Keeps running servers working, whose calls now use the new tables and functions. A role that may update
  * `holdfast.leases` gets both. That includes the table's owner, because another role may be migrating. A role that was
- * granted `acquire` gets the functions, however it reaches the tables.
+ * granted `acquire` gets the functions, however it reaches the tables. The role of `--intents-url` may have only
+ * `holdfast.intents` or `begin_intents`, and then gets only what the records need.
  */
 const GRANT_NEW_OBJECTS = `do $do$
 declare
@@ -79,19 +88,19 @@ declare
 begin
   for needed in
     select r.role, m.* from (
-      select coalesce(pg_get_userbyid(nullif(a.grantee, 0)), 'public'), true
+      select coalesce(pg_get_userbyid(nullif(a.grantee, 0)), 'public'), true, c.relname = 'leases'
       from pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
-      where c.oid = 'holdfast.leases'::regclass and a.privilege_type = 'UPDATE'
+      where c.oid in ('holdfast.leases'::regclass, 'holdfast.intents'::regclass) and a.privilege_type = 'UPDATE'
       union
-      select pg_get_userbyid(a.grantee), false from pg_proc f, aclexplode(f.proacl) a
-      where f.pronamespace = 'holdfast'::regnamespace and f.proname = 'acquire' and a.grantee <> 0
-    ) r(role, gets_tables), lateral (
+      select pg_get_userbyid(a.grantee), false, f.proname = 'acquire' from pg_proc f, aclexplode(f.proacl) a
+      where f.pronamespace = 'holdfast'::regnamespace and f.proname in ('acquire', 'begin_intents') and a.grantee <> 0
+    ) r(role, gets_tables, uses_leases), lateral (
       ${missingPrivileges('r.role')}
       union all
       select 'select', 'table', 'locks', 'holdfast.locks'
       where not has_table_privilege(r.role, to_regclass('holdfast.locks'), 'select')
     ) m
-    where r.gets_tables or m.kind = 'function'
+    where (r.gets_tables or m.kind = 'function') and (r.uses_leases or m.name = any ('${RECORD_OBJECTS}'))
   loop
     execute format('grant %s on %s %s to %I', needed.privilege, needed.kind, needed.object, needed.role);
   end loop;
