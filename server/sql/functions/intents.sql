@@ -361,7 +361,7 @@ begin
         -- Servers up to 0.11.0 register only once they use the records, so they get a day after an upgrade.
         and not exists (
           select from holdfast.migrations m join holdfast.migrations earlier on earlier.applied_at < m.applied_at
-          where m.version = 24 and m.applied_at > statement_timestamp() - interval '1 day')
+          where m.version = 24 and statement_timestamp() - m.applied_at between interval '-1 day' and interval '1 day')
       order by e.finished_at limit most for update skip locked
     ) as e where i.namespace = e.namespace and i.key = e.key returning 1
   )

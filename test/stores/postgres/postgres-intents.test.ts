@@ -150,6 +150,11 @@ describe('the retention period in PostgreSQL', () => {
     });
   }
 
+  it('deletes expired records if the clock was far ahead during the upgrade', async () => {
+    await sql(`update holdfast.migrations set applied_at = now() + interval '1 year' where version = 24`);
+    expect(await purge(SHORT)).to.equal(1);
+  });
+
   it('deletes nothing in the background for a day after an upgrade (S7)', async () => {
     await sql(`update holdfast.migrations
       set applied_at = now() - case when version < 24 then interval '1 year' else interval '23 hours' end`);
@@ -175,6 +180,17 @@ describe('intents in a PostgreSQL with a standby', () => {
     void sql(pair.old, begin).catch(() => undefined);
     await until(pair.old, "select from pg_stat_activity where wait_event = 'SyncRep'");
     expect(await open([pair.old.port]).find(PAYMENT)).to.equal(undefined);
+  });
+
+  it('can be read throughout a change of the primary', async () => {
+    let hasChanged = false;
+    const store = open([pair.old.port, pair.standby.port], () => (hasChanged = true));
+    await store.find(PAYMENT);
+    const read = async (): Promise<void> => {
+      while (!hasChanged) await store.find(PAYMENT);
+    };
+    await Promise.all([read(), pair.standby.promote()]);
+    expect(await store.find(PAYMENT)).to.equal(undefined);
   });
 
   it('are not read on an old primary while the new one has yet to answer (S7)', async () => {

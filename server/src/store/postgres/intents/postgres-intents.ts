@@ -29,6 +29,7 @@ const PURGE_BATCH = 1_000;
 const PURGE_INTERVAL_MS = 10_000;
 /** The purge interval while a backlog may remain. */
 const BACKLOG_INTERVAL_MS = 100;
+const LOOKUP_RETRY_MS = 50;
 
 /** Identifies the database. Unlike `holdfast.identity`, the result does not change on failover. */
 const PLACE = `select system_identifier || '/' || (select oid from pg_database where datname = current_database())
@@ -148,10 +149,18 @@ export class PostgresIntents implements IntentStore {
     return this;
   }
 
-  find(id: IntentId): Promise<Intent | undefined> {
-    const ask = (): Promise<Intent | undefined> => this.#asked(() => this.#find.ask(id));
-    // The server itself has ended that connection, and the new primary can answer at once.
-    return ask().catch((error: Error) => (error.message.includes(PRIMARY_CHANGED) ? ask() : Promise.reject(error)));
+  async find(id: IntentId): Promise<Intent | undefined> {
+    const { callDeadlineMs, clock } = this.options;
+    const untilMs = clock.nowMs() + callDeadlineMs;
+    for (;;) {
+      try {
+        return await this.#asked(() => this.#find.ask(id));
+      } catch (error) {
+        // The server itself has ended the connections, and every call fails until it has logged in at the new primary.
+        if (!String(error).includes(PRIMARY_CHANGED) || clock.nowMs() >= untilMs) throw error;
+        await new Promise<void>((resolve) => clock.after(LOOKUP_RETRY_MS, resolve));
+      }
+    }
   }
 
   begin(attempt: IntentAttempt, beginning: BeginOptions): Promise<BeginResult> {
