@@ -127,9 +127,10 @@ describe('a lease on a quorum of nodes', () => {
     for (const mode of ['exclusive', 'shared'] as const) {
       it(`keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4)`, async () => {
         const other = await rig.server('server-2');
-        const claims = ['a', 'b'].map((name) => ({ resource: resource(name), mode }));
+        const claims = ['A', 'a'].map((name) => ({ resource: resource(name), mode }));
         const owner = grantee('h');
-        for (const key of [KEY, KEY.replace(/a$/, 'b')]) rig.redis(2).keys.set(key, value('rival', 1n), 100);
+        // Only the first name records the release, and only the second needs the repair.
+        rival(2, 100);
         const [answer] = await rig.during(server.on.batch.acquire([{ ...acquireEntry('a', owner), claims }]));
         const adoption = adoptEntry('a', ['h'], tokenOf(answer as AcquireAnswer), owner);
         await rig.during(server.on.batch.adopt([{ ...adoption, claims, unlessRetired: true }]));
@@ -148,9 +149,9 @@ describe('a lease on a quorum of nodes', () => {
         await rig.during(other.on.batch.release(releases));
         node.batch = send;
         for (const deliver of delayed) deliver();
-        const stored = () => [...rig.values('a'), ...rig.values('b')].filter(Boolean);
+        const stored = () => [...rig.values('A'), ...rig.values('a')].filter(Boolean);
         await rig.pass(50);
-        expect(stored()).to.have.length(2);
+        expect(stored()).to.have.length(1);
         await rig.pass(1_100);
         expect(stored()).to.deep.equal([]);
       });
