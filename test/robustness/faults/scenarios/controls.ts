@@ -75,6 +75,12 @@ export const NO_QUARANTINE: Control = {
       original: 'quarantineMs({ ...settings, windowMs }, greatestTtlMs)',
       replacement: '0',
     },
+    // And the wait of a server that has missed that bootstrap.
+    {
+      file: 'server/src/store/redlock/coordinator/members/record-sync.ts',
+      original: 'clock.nowMs() - quarantineMs(settings, 0)',
+      replacement: 'clock.nowMs()',
+    },
   ],
   breaks: OVERLAPPING_HOLDERS,
 };
