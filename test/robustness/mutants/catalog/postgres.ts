@@ -281,6 +281,13 @@ const FUNCTION_MUTANTS: readonly Mutant[] = [
     test: 'gets no more from a late call than from one in time (S1, S6)',
   },
   {
+    id: 'postgres-unlimited-extension',
+    title: 'a late call is either refused or capped',
+    edits: [sqlEdit('* 1000 > deadline_ms', '< 0'), sqlEdit(':= holdfast.latest_start()', ':= null')],
+    tests: DATA_LOSS,
+    test: 'gets no more from a late call than from one in time (S1, S6)',
+  },
+  {
     id: 'postgres-suspended-extension',
     title: 'that limit includes the time for which the server was suspended',
     edits: [

@@ -28,6 +28,7 @@ export const SERVICES_MUTANTS: readonly Mutant[] = [
     title: 'a backend notices the closed socket of a cancelled call',
     edits: [{ file: 'client/src/sql/connection-check.ts', original: '[...begin, CHECK, ', replacement: '[...begin, ' }],
     test: 'leaves the guard behind PgBouncer',
+    hangs: true,
   },
   {
     id: 'grpc-field-with-presence',

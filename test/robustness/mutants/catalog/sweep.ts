@@ -8,7 +8,7 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'two late messages, without notifications': ['postgres-hand-off-replay'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
   'a changed TTL or clock, and another event': ['postgres-forget'],
-  'a new primary or key template, and a late message': ['postgres-late-extension'],
+  'a new primary or key template, and a late message': ['postgres-unlimited-extension'],
   'a lossy failover while a client is away': ['pause-adoption'],
   'a connection that ends under a holder': ['postgres-ended-session'],
   'a clock that jumps ahead and back': ['postgres-corrected-clock'],
