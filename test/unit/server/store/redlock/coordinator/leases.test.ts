@@ -124,13 +124,18 @@ describe('a lease on a quorum of nodes', () => {
       expect(rig.values('a').filter(Boolean)).to.deep.equal([]);
     });
 
-    for (const mode of ['exclusive', 'shared'] as const) {
-      it(`keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4)`, async () => {
+    // Only the first name, A, records the release.
+    for (const [mode, ...repaired] of [
+      ['exclusive', 'A', 'a'],
+      ['exclusive', 'a'],
+      ['shared', 'A', 'a'],
+      ['shared', 'a'],
+    ] as const) {
+      it(`keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4): ${repaired}`, async () => {
         const other = await rig.server('server-2');
         const claims = ['A', 'a'].map((name) => ({ resource: resource(name), mode }));
         const owner = grantee('h');
-        // Only the first name records the release, and only the second needs the repair.
-        rival(2, 100);
+        for (const name of repaired) rig.redis(2).keys.set(KEY.replace(/a$/, name), value('rival', 1n), 100);
         const [answer] = await rig.during(server.on.batch.acquire([{ ...acquireEntry('a', owner), claims }]));
         const adoption = adoptEntry('a', ['h'], tokenOf(answer as AcquireAnswer), owner);
         await rig.during(server.on.batch.adopt([{ ...adoption, claims, unlessRetired: true }]));
@@ -151,7 +156,7 @@ describe('a lease on a quorum of nodes', () => {
         for (const deliver of delayed) deliver();
         const stored = () => [...rig.values('A'), ...rig.values('a')].filter(Boolean);
         await rig.pass(50);
-        expect(stored()).to.have.length(1);
+        expect(stored()).to.have.length(repaired.length);
         await rig.pass(1_100);
         expect(stored()).to.deep.equal([]);
       });
