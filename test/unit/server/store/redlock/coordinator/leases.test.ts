@@ -131,7 +131,7 @@ describe('a lease on a quorum of nodes', () => {
       ['shared', 'A', 'a'],
       ['shared', 'a'],
     ] as const) {
-      it(`keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4): ${repaired}`, async () => {
+      it(`after missing ${repaired}, keeps no ${mode} unary lock whose release has overtaken the repair without a new ballot (S4)`, async () => {
         const other = await rig.server('server-2');
         const claims = ['A', 'a'].map((name) => ({ resource: resource(name), mode }));
         const owner = grantee('h');
