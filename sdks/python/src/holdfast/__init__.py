@@ -1,6 +1,6 @@
 """Distributed locks, semaphores, leader election and idempotency for the Holdfast lease server."""
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 from ._catch_up import CatchUp
 from ._client import AsyncClient, Client, Holder
