@@ -58,9 +58,10 @@ $function$;
 
 -- Records a promotion whose pause may end early, and deletes that record if a server reports anything else. s is the
 -- state before the heartbeat. Returns whether the server's report of a replaced database still needs a pause.
+-- The type record depends on no table, and accepts the call of a heartbeat that began before the upgrade from schema 24.
 -- since: 24
 create or replace function holdfast.track_promotion(
-  s holdfast.state, current_identity text, server_id text, known_identity text, replaced boolean, stepped boolean
+  s record, current_identity text, server_id text, known_identity text, replaced boolean, stepped boolean
 ) returns boolean language plpgsql volatile as $function$
 declare
   p holdfast.promotion;

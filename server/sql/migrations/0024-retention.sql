@@ -1,5 +1,4 @@
 -- needs-server: 1
--- functions: 221b07a9f971878a
 -- Keeps idempotency records for the longest retention period of any server. Takes no lock that waits for a dump.
 
 create table if not exists holdfast.retentions (

@@ -1,6 +1,12 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
+import { blocksOf, pageText } from '#support/markdown-blocks.js';
+import { postgresPrograms } from '#support/postgres/provide-postgres.js';
+import { ROOT } from '#support/project-root.js';
 import { RELEASES } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { MIGRATIONS } from '../../../server/src/store/postgres/schema/migrations.js';
@@ -51,3 +57,102 @@ describe('a database with a released schema', () => {
       }
     });
 });
+
+for (const { program, version } of RELEASES.filter(({ runsAlongside }) => runsAlongside))
+  describe(`a database that an application shares with ${version}`, () => {
+    const UPGRADING = pageText('docs/operations/upgrading.md');
+    const COLUMNS = `select table_name, column_name from information_schema.columns
+      where table_schema = 'holdfast' order by 1, 2`;
+    let deployment: Deployment;
+
+    async function sql(database: string, text: string) {
+      const client = await deployment.postgres.client(database);
+      return (await client.query(text).finally(() => client.end())).rows;
+    }
+
+    async function shell(script: string, variables: Readonly<Record<string, string>> = {}): Promise<void> {
+      const { postgres } = deployment;
+      const server = `holdfast-server() { '${process.execPath}' '${ROOT}/server/dist/main.js' "$@" --postgres-without-fsync; }`;
+      const urls = { OWNER_URL: postgres.url(), SUBSCRIBER_URL: postgres.url('other') };
+      const env = { PATH: `${postgresPrograms()}:${process.env['PATH']}`, ...urls, ...variables };
+      await promisify(execFile)('bash', ['-ec', `${server}\n${script}`], { cwd: postgres.directory, env });
+    }
+
+    const snippet = (page: string, part: string): string =>
+      blocksOf('', page).find(({ text }) => text.includes(part))?.text ?? expect.fail(`no snippet with ${part}`);
+
+    async function pay(address: string): Promise<boolean> {
+      await using client = await connect(address);
+      await (await client.acquire('free', { waitMs: PATIENCE_MS })).release();
+      return (await client.once('invoice', {}, () => 'sent')).replayed;
+    }
+
+    beforeEach(async () => {
+      const postgres = { settings: ['wal_level=logical', 'wal_retrieve_retry_interval=100'] };
+      const args = ['--max-ttl', '3s', '--default-ttl', '3s'];
+      deployment = await new Deployment({ store: 'postgres', postgres, args }).start();
+      await pay((await deployment.addServer({ program })).address);
+      await sql('postgres', 'create table orders (id integer primary key)');
+      await sql('postgres', 'create database other');
+      await shell('pg_dump --format custom --file backup.dump "$OWNER_URL"');
+    });
+    afterEach(() => deployment.stop());
+
+    it('works again after the restore of a dump from before the upgrade, over the schema or in an empty database', async () => {
+      await deployment.server().stop();
+      await shell('holdfast-server migrate --postgres-url "$OWNER_URL"');
+      const steps = snippet(pageText('docs/operations/postgres-failover.md'), 'pg_restore');
+      const restore = async (database: string, script: string): Promise<void> => {
+        const url = deployment.postgres.url(database);
+        await shell(script, { OWNER_URL: url });
+        expect(await sql(database, 'select from holdfast.state')).to.have.length(1);
+        expect(await sql(database, `select from pg_proc where proname = 'track_promotion'`)).to.have.length(1);
+        expect(await pay((await deployment.launch({ urls: [url] })).address)).to.equal(true);
+      };
+      const cleaning = steps.replace(/pg_restore(.*)/, 'pg_restore --clean --if-exists$1 || true');
+      await Promise.all([restore('other', steps), restore('postgres', cleaning)]);
+    });
+
+    for (const when of ['before', 'after'])
+      it(`keeps its subscriber and its backup role, if the notes are followed ${when} the upgrade`, async () => {
+        await shell('pg_restore --schema-only --dbname "$SUBSCRIBER_URL" backup.dump');
+        await sql(
+          'postgres',
+          `create publication everything for all tables; create role backup login;
+          grant usage on schema holdfast to backup; grant select on all tables in schema holdfast, public to backup;
+          grant select on all sequences in schema holdfast to backup`,
+        );
+        await sql('postgres', `select pg_create_logical_replication_slot('reports', 'pgoutput')`);
+        await sql(
+          'other',
+          `create subscription reports connection '${deployment.postgres.url()}' publication everything
+          with (create_slot = false)`,
+        );
+        const until = (query: string) => eventually(PATIENCE_MS, query, async () => (await sql('other', query))[0]);
+        const isCopied = `select from pg_subscription_rel having bool_and(srsubstate in ('s', 'r'))`;
+        await until(isCopied);
+        const oldColumns = await sql('postgres', COLUMNS);
+
+        const prepare = async (): Promise<void> => {
+          await shell(snippet(UPGRADING, 'SUBSCRIBER_URL'));
+          await sql('postgres', snippet(UPGRADING, 'to backup'));
+        };
+        if (when === 'before') await prepare();
+        await pay((await deployment.addServer()).address);
+        if (when === 'after') await prepare();
+        await sql('other', /`(alter subscription .*?)`/.exec(UPGRADING)?.[1]?.replace('NAME', 'reports') ?? 'missing');
+
+        await sql('postgres', 'insert into orders values (1)');
+        await until('select from orders');
+        await until(isCopied);
+        await until('select from holdfast.retentions');
+        await shell(`pg_dump --file plain.sql ${deployment.postgres.url('postgres', 'backup')}`);
+        const columns = await sql('postgres', COLUMNS);
+        expect(await sql('other', COLUMNS)).to.deep.equal(columns);
+        for (const { table_name: table, column_name: column } of columns) {
+          const old = oldColumns.filter(({ table_name }) => table_name === table).map(({ column_name }) => column_name);
+          if (table !== 'locks' && !old.includes(column))
+            expect(UPGRADING).to.include(old.length === 0 ? `\`${table}\`` : `\`${table}.${column}\``);
+        }
+      });
+  });

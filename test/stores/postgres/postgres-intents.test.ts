@@ -1,9 +1,10 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
-import { addressOn, newLeaseDatabase, openIntentsOn } from '#support/postgres/postgres-stores.js';
+import { addressOn, defaults, newLeaseDatabase, openIntentsOn } from '#support/postgres/postgres-stores.js';
 import { useReplicatedPair } from '#support/postgres/replicated-pair.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
+import { dryRun } from '../../../server/src/store/postgres/dry-run.js';
 import type { PostgresIntents } from '../../../server/src/store/postgres/intents/postgres-intents.js';
 import { describeIntentStore, type IntentsUnderTest, KEEP_MS } from '../contract/intent-store-contract.js';
 
@@ -180,6 +181,17 @@ describe('intents in a PostgreSQL with a standby', () => {
     void sql(pair.old, begin).catch(() => undefined);
     await until(pair.old, "select from pg_stat_activity where wait_event = 'SyncRep'");
     expect(await open([pair.old.port]).find(PAYMENT)).to.equal(undefined);
+  });
+
+  it('cause no warning of that standby if the default isolation is serializable', async () => {
+    const { name, url } = pair.database;
+    await sql(
+      pair.old,
+      `set synchronous_commit = remote_apply; alter database ${name} set default_transaction_isolation = serializable`,
+    );
+    const hosts = [pair.old, pair.standby].map(({ port }) => ({ host: '127.0.0.1', port }));
+    const options = { ...defaults(url), address: { ...addressOn(pair.database), hosts } };
+    expect(await dryRun(options, async (_, { unchecked }) => unchecked)).to.deep.equal([]);
   });
 
   it('can be read throughout a change of the primary', async () => {

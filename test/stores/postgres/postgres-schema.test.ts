@@ -1,7 +1,8 @@
 import { expect } from 'chai';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, openIntentsOn, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { itWith, RELEASES, V0_10, V0_11 } from '#support/releases.js';
+import { itWith, RELEASES, V0_10, V0_11, V0_12 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -117,6 +118,69 @@ describe('the PostgreSQL store schema', () => {
       expect(upgraded).to.deep.equal(await sql(DEFINITIONS));
     });
   }
+
+  it('lets vacuum truncate no logged table, whose lock would cancel a dump on a standby', async () => {
+    await applyMigrations(options());
+    const tables =
+      await sql(`select c.relname, c.reloptions from pg_class t join pg_class c on c.oid in (t.oid, t.reltoastrelid)
+      where t.relnamespace = 'holdfast'::regnamespace and t.relkind = 'r' and t.relpersistence = 'p'`);
+    expect(tables).to.have.length.above(12);
+    expect(tables.filter(({ reloptions }) => !reloptions?.includes('vacuum_truncate=false'))).to.deep.equal([]);
+  });
+
+  it('has no dependency on a table that an earlier dump would not drop', async () => {
+    await applyMigrations(options());
+    // The triggers and constraints of a table also have an automatic dependency, and are dropped with it.
+    const dependents = await sql(`select distinct pg_describe_object(d.classid, d.objid, 0) as name
+      from pg_class c join pg_type t on t.oid = c.reltype join pg_depend d on d.refobjid in (c.oid, t.oid, t.typarray)
+      where c.relnamespace = 'holdfast'::regnamespace and d.deptype = 'n'
+        and not exists (select from pg_depend a where (a.objid, a.refobjid, a.deptype) = (d.objid, c.oid, 'a'))`);
+    const fromSchema10 = [
+      'function holdfast.intent_for_update(text,text,double precision)',
+      'function holdfast.intent_row(holdfast.intents)',
+      'rule _RETURN on view holdfast.locks',
+    ];
+    expect(dependents.map(({ name }) => name)).to.have.members(fromSchema10);
+  });
+
+  const until = (query: string) => eventually(PATIENCE_MS, query, async () => (await sql(query))[0]);
+  const LOCK_WAIT = `select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`;
+
+  itWith(V0_12, 'is upgraded in the middle of a heartbeat of 0.12.0', async () => {
+    await install(V0_12);
+    const [blocker, server] = [
+      await database.server.client(database.name),
+      await database.server.client(database.name),
+    ];
+    const heartbeat = `select from holdfast.heartbeat(gen_random_uuid()::text, 'row', 0, 1, '0/0', false, '', 0)`;
+    await server.query(heartbeat);
+    await blocker.query('begin; select from holdfast.state for update');
+    const running = server.query(heartbeat);
+    await until(LOCK_WAIT);
+    await applyMigrations(options()).finally(() => blocker.end());
+    expect(await running.finally(() => server.end())).to.include({ rowCount: 1 });
+  });
+
+  itWith(V0_12, 'is upgraded beside autovacuum, and waits for a manual vacuum without stopping grants', async () => {
+    await install(V0_12);
+    await sql(`alter table holdfast.leases set (autovacuum_vacuum_cost_delay = 100, autovacuum_vacuum_cost_limit = 1);
+      insert into holdfast.leases (namespace, name) select 'n', generate_series(1, 50000)`);
+    const vacuuming = (type: string) =>
+      until(`select pid from pg_stat_progress_vacuum p join pg_stat_activity using (pid)
+        where p.datname = current_database() and relid = 'holdfast.leases'::regclass and backend_type = '${type}'`);
+    const operator = await database.server.client(database.name);
+    await operator.query('set vacuum_cost_delay = 100; set vacuum_cost_limit = 1');
+    const vacuum = operator.query('vacuum holdfast.leases').catch(() => operator.end());
+    const { pid } = await vacuuming('client backend');
+    const refusal = applyMigrations(options()).catch(String);
+    await until(LOCK_WAIT);
+    await sql(`set local lock_timeout = '100ms'; ${FILL}`);
+    expect(await refusal).to.include('lock timeout');
+    await Promise.all([vacuum, sql(`select pg_cancel_backend(${pid})`)]);
+
+    await vacuuming('autovacuum worker');
+    expect(await applyMigrations(options())).to.include(25);
+  });
 
   itWith(V0_10, 'keeps the token bound of a pause that is running at the upgrade (S2)', async () => {
     await install(V0_10);

@@ -1,6 +1,10 @@
 import { connectionError } from '../connection/connection-error.js';
 import { ConnectionPool, type ConnectionPoolOptions } from '../connection/connection-pool.js';
+import type { SqlCall } from '../sql-call.js';
 import { IDENTIFY_PRIMARY, type Primary, primaryOf } from './lineage.js';
+
+/** A standby refuses serializable transactions, which may be the default. The setting ends with the message. */
+const PROBE: SqlCall = { text: `set transaction isolation level read committed; ${IDENTIFY_PRIMARY.text}`, values: [] };
 
 /** Asks one PostgreSQL host whether it is a writable primary, for `PrimaryMonitor`. Uses its own connection. */
 export class HostProbe {
@@ -54,7 +58,7 @@ export class HostProbe {
     this.problem = this.#database.fault?.message;
     if (connection === undefined) return undefined;
     try {
-      const [row] = await connection.ask(IDENTIFY_PRIMARY);
+      const [row] = await connection.ask(PROBE);
       return row && primaryOf(row);
     } catch (error) {
       this.problem = connectionError(error).message;
