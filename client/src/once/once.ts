@@ -198,7 +198,7 @@ class OnceCall<Result> {
       lease.assertHeld();
     } catch (error) {
       // A record that was taken over must stay: it is the only trace of work that may have been done.
-      if (isFirstAttempt && !(await this.host.withdrawals.add(this.#records, id)))
+      if (isFirstAttempt && !(await this.host.withdrawals.add(this.#records, id, { isAwaited: true })))
         await this.#records.fail(id, undefined).catch(() => undefined);
       throw error;
     }

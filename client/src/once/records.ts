@@ -49,10 +49,11 @@ export interface IntentRecords {
 
   /**
    * Makes one try to delete the attempt's unfinished record. Absent if the store must not be called in the background.
+   * A try that a caller of `once` awaits must not queue behind the others.
    *
    * @internal
    */
-  readonly withdraw?: ((attempt: IntentAttempt) => Promise<unknown>) | undefined;
+  readonly withdraw?: ((attempt: IntentAttempt, isAwaited?: boolean) => Promise<unknown>) | undefined;
 }
 
 /** A record store in the database that the work changes. By default, unfinished work runs again. */

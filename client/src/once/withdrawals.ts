@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../session/ports.js';
 import type { IntentAttempt, IntentRecords } from './records.js';
 
-const MAX_ENTRIES = 10_000;
+export const MAX_WITHDRAWALS = 10_000;
 const RETRY_FOR_MS = 300_000;
 const PAUSE_MS = 500;
 /** Exceeds the deadline of a `Begin`, which can still write the record after an early withdrawal has found none. */
@@ -35,12 +35,12 @@ export class Withdrawals {
    * Withdraws an attempt, and resolves to whether the first try was acknowledged. The attempt must not have called its
    * work or sent a takeover, and must never be used again.
    */
-  async add(records: IntentRecords, attempt: IntentAttempt): Promise<boolean> {
+  async add(records: IntentRecords, attempt: IntentAttempt, { isAwaited = false } = {}): Promise<boolean> {
     if (records.withdraw === undefined) return false;
     const entry = { records, attempt, addedMs: this.clock.nowMs(), dueMs: 0 };
-    if (!this.#isClosed && this.#entries.size < MAX_ENTRIES) this.#entries.set(attempt.attemptId, entry);
+    if (!this.#isClosed && this.#entries.size < MAX_WITHDRAWALS) this.#entries.set(attempt.attemptId, entry);
     this.#schedule(PAUSE_MS);
-    return await this.#try(entry);
+    return await this.#try(entry, isAwaited);
   }
 
   /** Returns the attempt with this id if its withdrawal is pending. */
@@ -81,7 +81,7 @@ export class Withdrawals {
     });
   }
 
-  async #try(entry: Entry): Promise<boolean> {
+  async #try(entry: Entry, isAwaited = false): Promise<boolean> {
     const { addedMs, attempt, records } = entry;
     const sentMs = this.clock.nowMs();
     // A later `add` of the same attempt replaces its entry.
@@ -89,7 +89,7 @@ export class Withdrawals {
       this.#entries.get(attempt.attemptId) === entry && this.#entries.delete(attempt.attemptId);
     if (remove()) this.#entries.set(attempt.attemptId, entry);
     try {
-      await records.withdraw?.(attempt);
+      await records.withdraw?.(attempt, isAwaited);
     } catch {
       return false;
     }

@@ -10,20 +10,24 @@ interface Call<Request, Answer> {
  * A batch may queue for a connection behind the application's transactions. With only one in flight, later calls would
  * wait twice as long and leave connections idle.
  */
-const MAX_IN_FLIGHT = 2;
+const DEFAULT_LIMITS = { inFlight: 2, waiting: Infinity };
 
 /**
- * Combines concurrent reads or inserts of idempotency records into one SQL statement. A lone call is sent at once.
- * Calls that arrive while `MAX_IN_FLIGHT` statements are running share the next statement.
+ * Combines concurrent calls on idempotency records into one SQL statement. A lone call is sent at once. Calls that
+ * arrive while `limits.inFlight` statements are running share the next statement.
  */
 export class CallBatcher<Request, Answer> {
   #waiting: Call<Request, Answer>[] = [];
   #inFlight = 0;
 
   /** `send` must return its answers in request order. */
-  constructor(private readonly send: (requests: readonly Request[]) => Promise<readonly Answer[]>) {}
+  constructor(
+    private readonly send: (requests: readonly Request[]) => Promise<readonly Answer[]>,
+    private readonly limits: Readonly<Record<'inFlight' | 'waiting', number>> = DEFAULT_LIMITS,
+  ) {}
 
   call(request: Request): Promise<Answer> {
+    if (this.#waiting.length >= this.limits.waiting) return Promise.reject(new UnavailableError('too many calls wait'));
     return new Promise((resolve, reject) => {
       this.#waiting.push({ request, resolve, reject });
       // Calls made before the microtask runs join this batch.
@@ -32,7 +36,7 @@ export class CallBatcher<Request, Answer> {
   }
 
   #pump(): void {
-    if (this.#waiting.length === 0 || this.#inFlight === MAX_IN_FLIGHT) return;
+    if (this.#waiting.length === 0 || this.#inFlight === this.limits.inFlight) return;
     const calls = this.#waiting;
     this.#waiting = [];
     this.#inFlight += 1;

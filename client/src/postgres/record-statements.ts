@@ -1,6 +1,8 @@
+import { UnavailableError } from '../errors.js';
 import type { IntentKey } from '../once/records.js';
+import { MAX_WITHDRAWALS } from '../once/withdrawals.js';
 import { checkDatabase, type Database, isPgPool, rowsOf, run } from '../sql/database.js';
-import { adapterError, isTransient, recordsError, sqlState } from '../sql/sql-error.js';
+import { adapterError, isPassingFailure, isTransient, recordsError, sqlState } from '../sql/sql-error.js';
 import { jsonLiteral, textLiteral } from '../sql/sql-text.js';
 import { CallBatcher } from './call-batcher.js';
 
@@ -96,12 +98,24 @@ export abstract class RecordStatements {
 }
 
 /** A pg pool runs each statement outside any transaction, so concurrent lookups and inserts can share one. */
-class PoolStatements extends RecordStatements {
+export class PoolStatements extends RecordStatements {
   readonly #found = new CallBatcher<IntentKey, Row | undefined>((keys) => this.findAll(keys));
   readonly #begun = new CallBatcher<Beginning, Row | undefined>(async (beginnings) => {
     const rows = beginnings.map(({ row }) => row);
     return inOrder(rows, (await this.ask(beginCall(beginnings))) as readonly Row[]);
   });
+  /** Background withdrawals share one connection, so that a locked table leaves the others to the application. */
+  readonly withdrawals: CallBatcher<Row, void> = new CallBatcher<Row, void>(
+    async (rows) => {
+      const forget = `select count(holdfast_once.forget(value)) from json_array_elements(${jsonLiteral(rows)})`;
+      await this.select(forget).catch((cause: unknown) => {
+        // After a timeout, sending the rows singly would wait once for each of them.
+        throw isPassingFailure(cause) ? new UnavailableError('withdrawal timed out', { cause }) : cause;
+      });
+      return [];
+    },
+    { inFlight: 1, waiting: MAX_WITHDRAWALS },
+  );
 
   find(key: IntentKey): Promise<Row | undefined> {
     return this.#found.call(key);

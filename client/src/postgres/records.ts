@@ -10,11 +10,11 @@ import type {
   IntentResult,
   TransactionalRecords,
 } from '../once/records.js';
-import { callVerified, type Database, installSchema, isPgPool, run } from '../sql/database.js';
+import { callVerified, type Database, installSchema, run } from '../sql/database.js';
 import { adapterError, isOutage, recordsError } from '../sql/sql-error.js';
 import { jsonLiteral, raising, textLiteral } from '../sql/sql-text.js';
 import { managedTransaction, markTransaction } from '../sql/transaction.js';
-import { type OpenTransaction, RecordStatements, type Row } from './record-statements.js';
+import { type OpenTransaction, PoolStatements, RecordStatements, type Row } from './record-statements.js';
 import { RECORDS_SCHEMA } from './records-schema.js';
 
 const DEFAULT_KEEP_DAYS = 7;
@@ -52,7 +52,7 @@ export function postgresRecords(database: Database, options: PostgresRecordsOpti
 export class PostgresRecords implements TransactionalRecords {
   readonly maxResultBytes = MAX_RESULT_BYTES;
   /** An ORM's adapter has none, because its statement could join or outlast a transaction of the application. */
-  readonly withdraw: ((attempt: IntentAttempt) => Promise<unknown>) | undefined;
+  readonly withdraw: ((attempt: IntentAttempt, isAwaited?: boolean) => Promise<unknown>) | undefined;
   private readonly statements: RecordStatements;
   /** The attempts whose record was written in a transaction of the application. */
   readonly #enclosing = new WeakMap<IntentAttempt, OpenTransaction>();
@@ -65,7 +65,8 @@ export class PostgresRecords implements TransactionalRecords {
     }
     this.keepMs = keepMs;
     this.statements = RecordStatements.of(database);
-    this.withdraw = isPgPool(database) ? (attempt) => this.fail(attempt, undefined) : undefined;
+    const queue = this.statements instanceof PoolStatements ? this.statements.withdrawals : undefined;
+    this.withdraw = queue && ((id, isAwaited) => (isAwaited ? this.fail(id, undefined) : queue.call(rowOf(id))));
   }
 
   async find({ key, namespace }: IntentKey): Promise<IntentRecord | undefined> {

@@ -24,6 +24,7 @@ import {
 import { expect } from 'chai';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import pg from 'pg';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
 import { endPool, ISOLATION_LEVELS, PostgresServer } from '#support/postgres/postgres-server.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -388,6 +389,38 @@ describe('once in a real application', () => {
       expect(await errorOf(call())).to.be.instanceOf(UnavailableError);
       if (database === pool) expect(await call()).to.include({ replayed: false });
       else expect(await errorOf(call())).to.be.instanceOf(OutcomeUnknownError);
+    }
+  });
+
+  it('withdraws in the background on one connection of a pool, which a cancelled call does not wait for', async () => {
+    const { client, pool } = ledger;
+    const blocker = await pool.connect();
+    const stored = async () =>
+      (await blocker.query('select from holdfast_once.intents where key ^@ $1', [key])).rowCount;
+    const failAfterBegin = (own: string, next: () => unknown, signal?: AbortSignal) => {
+      const records = postgresRecords(pool);
+      const begin = records.begin.bind(records);
+      records.begin = (...args) => begin(...args).finally(next);
+      return errorOf(client.once(own, { records, ifUnknown: 'fail', waitMs: 0, signal }, crash));
+    };
+    await blocker.query('begin');
+    try {
+      for (const own of ['a', 'b', 'c'].map((suffix) => key + suffix))
+        await failAfterBegin(own, async () => {
+          await blocker.query('select from holdfast_once.intents where key = $1 for update', [own]);
+          throw new UnavailableError('no reply');
+        });
+      const cancel = new AbortController();
+      await failAfterBegin(key, () => cancel.abort(), cancel.signal);
+      expect(await stored()).to.equal(3);
+      const waiting = `select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`;
+      expect(
+        await eventually(PATIENCE_MS, 'a wait', async () => (await pool.query(waiting)).rowCount || undefined),
+      ).to.equal(1);
+      await blocker.query('commit');
+      await eventually(PATIENCE_MS, 'the withdrawals', async () => (await stored()) === 0 || undefined);
+    } finally {
+      blocker.release(true);
     }
   });
 

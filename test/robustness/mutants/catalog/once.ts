@@ -201,7 +201,7 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'once-withdrawal-adapter',
     title: 'no withdrawal goes through an adapter',
-    edits: [{ file: RECORDS, original: 'isPgPool(database) ?', replacement: 'true ?' }],
+    edits: [{ file: RECORDS, original: 'queue && ((id, isAwaited) => (isAwaited ?', replacement: '((id) => (true ?' }],
     test: 'withdraws an attempt that gave up on its begin, but not through an adapter',
   },
   {
