@@ -59,9 +59,9 @@ export function holderInfo(
   };
 }
 
-/** Explains a timeout without a holder: a server keeps waiters queued while its store is down. */
+/** Explains a timeout without a holder: a store knows no name for the locks of other libraries and SQL sessions. */
 function unnamed(waitMs: number): string {
-  return waitMs > 0 ? ': the server named no holder; perhaps it cannot reach its store' : '';
+  return waitMs > 0 ? ': the server named no holder; another program may have the lock' : '';
 }
 
 function describe(

@@ -1,6 +1,6 @@
 import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { type Client, connect, InvalidArgumentError, type Lease } from '@holdfast/client';
-import { AdminServiceClient } from '@holdfast/protocol';
+import { AdminServiceClient, GetHoldersRequest, LockServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { formatFigures } from '#support/history/history.js';
@@ -129,15 +129,22 @@ describe('a server that shares Redis keys with another lock library', () => {
         await Promise.all([keepOurs(), keepTheirs()]);
       });
 
-      it('does not restore a key that a node has lost', async () => {
+      it('restores a key that a node has lost, unless the library has taken it there', async () => {
         const key = library.keyOf('lost-here');
-        const lease = await client.acquire('lost-here', { ttlMs: TTL_MS, autoExtend: false });
+        await using lease = await client.acquire('lost-here', { ttlMs: LONG_TTL_MS, autoExtend: false });
+        const ours = await valueOn(rig.firstNode, key);
+        await Promise.all([rig.firstNode.del(key), rig.lastNode.set(key, 'theirs')]);
+        await lease.extend();
+        await valueOn(rig.firstNode, key);
+        expect(await rig.values(key)).to.deep.equal([ours, ours, ours, ours, 'theirs']);
+      });
+
+      it('repairs a grant that has missed a node before the first extension', async () => {
+        const key = library.keyOf('missed');
+        await rig.firstNode.set(key, 'theirs');
+        await using lease = await client.acquire('missed', { ttlMs: LONG_TTL_MS, autoExtend: false });
         await rig.firstNode.del(key);
-        for (const _ of [1, 2, 3]) await lease.extend();
-        const [first, ...others] = await rig.values(key);
-        expect(first).to.equal(null);
-        expect(others.every((value) => value === others[0] && value !== null)).to.equal(true);
-        await lease.release();
+        expect(await valueOn(rig.firstNode, key)).to.include(`:${lease.token}`);
       });
 
       it('alternates with the library under contention, without overlap', async () => {
@@ -216,7 +223,33 @@ describe('a server that shares Redis keys with another lock library', () => {
     expect(forget).to.match(/^78 holdfast: unknown-holder may be an active lease: it expires within /);
     expect(await lock?.release(), 'it stood until then').to.equal(true);
   });
+
+  it('explains timeouts behind a foreign lock without an expiry, and promises no end', async () => {
+    const server = rig.sharings[0]?.server.address ?? '';
+    await rig.setEverywhere('endless', 'theirs');
+    await rig.setEverywhere('persisted', `${'a'.repeat(32)}:7`);
+    await using client = await connect(server);
+    for (const _ of [1, 2, 3]) {
+      const timeout = await rejection(client.acquire('endless', { waitMs: 300 }));
+      expect(String(timeout)).to.include('another program').and.not.to.include('store');
+    }
+    expect((await runHoldfast(['doctor'], { server })).stdout).to.match(/another\s+program\s+holds\s+it/);
+    expect((await runHoldfast(['explain', 'persisted'], { server })).stdout).to.include('no expiry');
+    expect((await client.holders('endless'))[0]).to.include({ remainingMs: undefined });
+    const locks = new LockServiceClient(server, credentials.createInsecure());
+    const remainingMs = await new Promise((resolve) =>
+      locks.getHolders(GetHoldersRequest.create({ name: 'endless' }), (_, found) =>
+        resolve(found?.holders[0]?.remainingMs),
+      ),
+    );
+    locks.close();
+    expect(remainingMs).to.equal(2 ** 32 - 1);
+  });
 });
+
+function valueOn(node: SharedKeysRig['firstNode'], key: string): Promise<string> {
+  return eventually(LONG_TTL_MS, `a value of ${key}`, async () => (await node.get(key)) ?? undefined);
+}
 
 /** Resolves to what a promise rejects with. */
 async function rejection(promise: Promise<unknown>): Promise<unknown> {

@@ -158,16 +158,23 @@ describe('hand-offs and waiters on a Redis node', () => {
   });
 
   describe('keys that are shared with other libraries', () => {
-    it('always count as having waiters, and are never repaired', async () => {
+    it('always count as having waiters, and are repaired only while absent', async () => {
       const [held, next] = [nextValue(), nextValue(hashOf('b2'))];
       await sharing.vote('acquire', nodeEntry(KEY, held));
       const handed = await sharing.vote('hand_off', passing(KEY, [held], next));
       expect(handed).to.deep.equal({ kind: 'ok', how: 'swapped', wanted: true });
+      const entry = { key: KEY, value: next, token: tokenOf(next), ballot: tokenOf(next) };
+      const repair = async () => (await sharing.vote('repair', { ...entry, notAfterUs: nextToken(10_000) })).kind;
+      for (const foreign of ['theirs', '', '~like a read lock', 'long'.repeat(100)]) {
+        await redis.client.set(KEY, foreign);
+        expect(await repair()).to.equal('refused');
+        expect([await redis.client.get(KEY), await redis.client.pttl(KEY)]).to.deep.equal([foreign, -1]);
+      }
+      await redis.client.multi().del(KEY).hset(KEY, 'holder', '1').exec();
+      expect(await repair()).to.equal('fault');
+      expect(await redis.client.hgetall(KEY)).to.deep.equal({ holder: '1' });
       await redis.client.del(KEY);
-      const repair = { key: KEY, value: next, token: tokenOf(next), ballot: tokenOf(next) };
-      const vote = await sharing.vote('repair', { ...repair, notAfterUs: nextToken(10_000) });
-      expect(vote).to.deep.equal({ kind: 'refused' });
-      expect((await rig.vote('repair', { ...repair, notAfterUs: nextToken(10_000) })).kind).to.equal('ok');
+      expect([await repair(), await redis.client.get(KEY)]).to.deep.equal(['ok', next]);
     });
   });
 

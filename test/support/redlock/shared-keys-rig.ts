@@ -53,6 +53,10 @@ export class SharedKeysRig {
     return Promise.all(this.deployment.redises.map(({ client }) => client.get(key)));
   }
 
+  async setEverywhere(key: string, value: string): Promise<void> {
+    await Promise.all(this.deployment.redises.map(({ client }) => client.set(key, value)));
+  }
+
   /** All keys that any node has. */
   async keys(): Promise<ReadonlySet<string>> {
     return new Set((await Promise.all(this.deployment.redises.map(({ client }) => client.keys('*')))).flat());

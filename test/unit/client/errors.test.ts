@@ -105,7 +105,7 @@ describe('client: errors', () => {
     await harness.clock.settle();
     harness.stream.deny(harness.stream.last('acquire').id, 2, undefined, 1);
     expect((await waiting).message).to.equal(
-      'r was not granted within 1000 ms: the server named no holder; perhaps it cannot reach its store; you were 1st in line',
+      'r was not granted within 1000 ms: the server named no holder; another program may have the lock; you were 1st in line',
     );
   });
 

@@ -4,7 +4,7 @@ import { requireYes } from '../args/usage-error.js';
 
 export const forget: Definition = defineCommand({
   name: 'forget',
-  description: 'Delete a stale lock that would outlast any lease, such as one left by another program.',
+  description: 'Delete a lock that would outlast any lease, even if another program still relies on it.',
   argument: ['<name>', 'The resource.'],
   flags: {
     '--always': 'Delete the key regardless of its expiry or type. Unsafe: the old and the new holder may overlap.',

@@ -133,7 +133,8 @@ function withoutHolder({ nodeLocks, storeProblem }: ResourceExplanation): string
 
 /** Describes the holder's status and when the resource will be free. */
 function holderStatus(explanation: ResourceExplanation): string {
-  const { lease, detachedMs, freeWithinMs = 0, revoked, silentMs } = explanation;
+  const { lease, detachedMs, freeWithinMs, revoked, silentMs } = explanation;
+  if (freeWithinMs === undefined) return 'the store reports no expiry for it; see holdfast forget';
   const free = `free in ${roughDuration(freeWithinMs)} at the latest`;
   if (detachedMs !== undefined) {
     const ended = `its connection ended ${roughDuration(detachedMs)} ago`;

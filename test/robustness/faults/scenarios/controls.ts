@@ -91,7 +91,7 @@ export const NO_REPAIR: Control = {
   edits: [
     {
       file: 'server/src/store/redlock/coordinator/calls/extend-call.ts',
-      original: '    if (!this.params.repairs || this.params.lease.over) return;',
+      original: '    if (this.params.lease.over) return;',
       replacement: '    if (this.params.ttlMs > 0) return;',
     },
   ],

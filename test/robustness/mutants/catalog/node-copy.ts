@@ -76,7 +76,7 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
   mutant('bound', 'a copy lowers the expiry bound', [SCRIPT, 'if isComplete and', 'if false and'], ...NEXT_SOURCE),
   mutant('bound-early', 'only a complete copy lowers the bound', [SCRIPT, 'if isComplete and', 'if'], ...BOUND),
   mutant('bound-low', 'the bound covers every write', [SCRIPT, "tonumber(state('expiry')) or 0", '0'], ...NEXT_SOURCE),
-  mutant('repair', 'a lease that missed a copy is repaired', [REPAIRS, '!this.isEnabled ||', 'true ||']),
+  mutant('repair', 'a lease that missed a copy is repaired', [REPAIRS, 'this.#isClosed ||', 'true ||']),
   mutant(
     'repair-tries',
     'repairs end',

@@ -234,16 +234,16 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     test: 'is refused if the lock has changed or the deadline has passed',
   },
   {
-    id: 'repair-own-keys-script',
-    title: 'no lease is restored on keys shared with other libraries (Lua)',
+    id: 'repair-foreign-value-script',
+    title: 'a repair leaves the value of another library alone (Lua)',
     edits: [
       {
         file: 'server/src/store/redlock/node/scripts/lua/repair.lua',
-        original: '  if SAME_KEY_MODE then return REFUSED end',
-        replacement: '',
+        original: 'if current and not (isShared(value) and isShared(current)) then return REFUSED end',
+        replacement: "call('DEL', key)",
       },
     ],
-    test: 'always count as having waiters, and are never repaired',
+    test: 'always count as having waiters, and are repaired only while absent',
   },
   {
     id: 'tombstone-script',

@@ -44,24 +44,22 @@ export class RepairQueue {
   readonly #gaps = new Map<string, { readonly gap: Gap; readonly dueMs: number }>();
   #timer: Timer | undefined;
   #unanswered = 0;
+  #isClosed = false;
 
-  constructor(
-    private readonly ports: RepairPorts,
-    private isEnabled: boolean,
-  ) {}
+  constructor(private readonly ports: RepairPorts) {}
 
   /** Replaces any earlier gap of the same key and lease. A gap that finds no room waits for the next extension. */
   add(gap: Gap): void {
     const { clock } = this.ports;
     const id = `${gap.value} ${gap.key}`;
     const hasRoom = this.#gaps.has(id) || this.#gaps.size < (gap.isRenewal ? MAX_GAPS_FOR_RENEWALS : MAX_GAPS);
-    if (!this.isEnabled || !hasRoom || gap.tries === MAX_TRIES) return;
+    if (this.#isClosed || !hasRoom || gap.tries === MAX_TRIES) return;
     this.#gaps.set(id, { gap, dueMs: clock.nowMs() + DEFER_MS });
     this.#timer ??= clock.after(DEFER_MS, () => this.#sendBatch());
   }
 
   close(): void {
-    this.isEnabled = false;
+    this.#isClosed = true;
     this.#timer?.cancel();
   }
 

@@ -32,8 +32,6 @@ export interface ExtensionParams {
   /** Shared by all extensions of the lease. Once `lease.over` is set, the lease has ended and must not be repaired. */
   readonly lease: TrackedLease;
   readonly isShared: boolean;
-  /** Whether to restore missing copies. False if other lock libraries share the keys. */
-  readonly repairs: boolean;
   /** The holder has not asked for this extension, and so may be releasing the lease at another server. */
   readonly isEarlyRepair?: boolean;
   /** As in `AdoptEntry`. */
@@ -133,7 +131,7 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
 
   /** Asks the caller to restore the keys that a node lacks. Only multi-resource leases have this callback. */
   #complete(): void {
-    if (this.params.repairs && !this.params.lease.over) this.ports.incomplete?.();
+    if (!this.params.lease.over) this.ports.incomplete?.();
   }
 
   /** Fails the adoption of a unary lock that its owner has released. One node's report proves the release. */
@@ -159,7 +157,7 @@ export class ExtendCall<V extends 'extend' | 'adopt'> extends QuorumCall<V> {
   }
 
   #repair({ node, ballot, notAfterUs }: Missing): void {
-    if (!this.params.repairs || this.params.lease.over) return;
+    if (this.params.lease.over) return;
     const { key } = this.entry;
     const { isShared, lease, token } = this.params;
     // A release that has overtaken this call has left a ballot just above its token. So can the next reader.

@@ -277,13 +277,13 @@ describe('a lease on a quorum of nodes', () => {
       expect(rig.values('a')[4]).to.equal(undefined);
     });
 
-    it('repairs nothing if other libraries share the keys (B7)', async () => {
+    it('also repairs if other libraries share the keys (B7)', async () => {
       await begin(5, { keyTemplate: '{name}' });
       const token = await granted('h');
       for (const number of [2]) rig.redis(number).keys.delete('a');
       expect(await extend('h', token)).to.equal('renewed');
       await rig.pass(20);
-      expect(rig.redis(2).keys.get('a')).to.equal(undefined);
+      expect(rig.redis(2).keys.get('a')).to.include(`:${token}`);
     });
 
     it('survives five empty restarts one after another, with its token (C22)', async () => {

@@ -6,8 +6,6 @@
 --#include lib/readers
 
 local function repair(key, value, token, expectedBallot, notAfter, metadata)
-  -- Other libraries leave no ballot, so on their keys a lost lock looks like a released one.
-  if SAME_KEY_MODE then return REFUSED end
   local current = readLock(key)
   if type(current) == 'table' then return fault(current) end
   local ballot = pcall('GET', key .. BALLOT)

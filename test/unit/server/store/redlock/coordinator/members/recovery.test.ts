@@ -455,6 +455,22 @@ describe('reconfiguring a cluster', () => {
     }
   });
 
+  it('warns of a growth that ends leases for want of a copy', async () => {
+    for (const [keyTemplate, size, dead, isWarned] of [
+      ['{name}', 1, [], true],
+      ['{name}', 3, [], false],
+      ['{name}', 3, [2], true],
+      ['{ns}:{name}', 1, [], false],
+    ] as const) {
+      const rig = new MembershipRig(size + 2, { keyTemplate });
+      const server = await serverWithMembers(rig, size);
+      for (const index of dead) rig.redis(index).stop();
+      await rig.world.advance(3_000);
+      const { kind, message } = await rig.during(server.membership.reconfigure());
+      expect([kind, message.includes('no copy')], message).to.deep.equal(['done', isWarned]);
+    }
+  });
+
   it('waits between two additions, also at a server that starts meanwhile, and again after a node was away', async () => {
     const rig = new MembershipRig(5);
     const first = await serverWithMembers(rig, 1);
