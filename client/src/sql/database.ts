@@ -78,6 +78,10 @@ async function reportsErrors(transaction: Database): Promise<boolean> {
   }
 }
 
+const INSTALL_ROLE =
+  'run installGuard and installRecords as the role of your migrations, which needs CREATE on the database and must ' +
+  'own their schemas, and grant other roles access: see "The schema" in docs/guides/fencing.md';
+
 /** Applies a schema under an advisory lock. Retries conflicts with migrations and 0.2.0 clients, which do not lock. */
 export async function installSchema(database: Database, schema: string): Promise<void> {
   // Prisma accepts only one statement per query.
@@ -87,6 +91,11 @@ export async function installSchema(database: Database, schema: string): Promise
       await run(database, block);
       return;
     } catch (error) {
+      // The driver's error keeps its class and code, on which programs may rely.
+      if (sqlState(error) === '42501' && error instanceof Error) {
+        const message = `${error.message}; ${INSTALL_ROLE}`;
+        Object.assign(error, { stack: error.stack?.replace(error.message, () => message), message });
+      }
       if (retries === INSTALL_RETRIES || !INSTALL_CONFLICT.test(sqlState(error) ?? '')) throw error;
     }
   }

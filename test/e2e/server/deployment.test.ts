@@ -124,6 +124,30 @@ for (const store of ['postgres', 'redis']) {
       expect(metrics.match(/^holdfast_store_available 1$/gm)).to.have.length(2);
     });
 
+    it('runs a copy of the payments example, with the packages and permissions that its page names', async () => {
+      const steps = blocksOf('', pageText('examples/payments/README.md')).find(({ language }) => language === 'sh');
+      const [installation = '', ...commands] = (steps?.text ?? '').trim().split('\n');
+      mkdirSync(join(folder, 'node_modules/@holdfast'));
+      for (const name of ['@holdfast/client', ...installation.split(' ').slice(2)].map((each) =>
+        each.replace(/@[\d.]+$/, ''),
+      ))
+        symlinkSync(join(ROOT, 'node_modules', name), join(folder, 'node_modules', name));
+      const admin = await postgres.client();
+      await admin.query('create role app login; alter database app owner to app').finally(() => admin.end());
+      const port = await freePort();
+      const pay = `curl --silent --show-error --fail http://127.0.0.1:${port}/payments --oauth2-bearer ann-1 \
+        -H 'Idempotency-Key: rent' -H 'Content-Type: application/json' -d '{"to":"bob","cents":500}'`;
+      const logged = (text: string): string => `until grep -q '${text}' app.log; do kill -0 $!; sleep 0.1; done`;
+      await run(
+        `export PORT=${port} CHECKOUT='${ROOT}' APP_DATABASE_URL=${postgres.url('app', 'app')}; npm init --yes`,
+        `${commands.join('\n')} >app.log 2>&1 &`,
+        logged('listening'),
+      );
+      expect(await run(pay, pay, logged('notice 1'))).to.equal('{"id":1,"balance":9500}'.repeat(2));
+      await run('until holdfast jobs statements | grep -qw done; do sleep 0.1; done', 'kill $!; wait $!');
+      expect(readFile('app.log')).not.to.include('failed');
+    });
+
     it('keeps a lease through restarts on the previous release, and through the upgrade from it', async () => {
       const credentials = { tls: { ca: readFile('ca.pem') }, token: readFile('app.token').trim() };
       await using client = await connect(['localhost:7440', 'localhost:7450'].map(relocate), credentials);

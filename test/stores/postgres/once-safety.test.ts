@@ -25,6 +25,7 @@ import { expect } from 'chai';
 import { drizzle } from 'drizzle-orm/node-postgres';
 import pg from 'pg';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
+import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
 import { endPool, ISOLATION_LEVELS, PostgresServer } from '#support/postgres/postgres-server.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -373,6 +374,29 @@ describe('once in a real application', () => {
     await errorOf(external(nothing));
     await errorOf(leased(key, nothing));
     expect(await isStored()).to.equal(true);
+  });
+
+  it('works for a role with the grants of the fencing guide, which is told who must install the schemas', async () => {
+    const role = `app_${process.pid}`;
+    const grants = blocksOf('', pageText('docs/guides/fencing.md')).filter(({ text }) => text.startsWith('grant '));
+    await installGuard(ledger.pool);
+    await ledger.pool.query(
+      `create role ${role}; ${grants.map(({ text }) => text.replaceAll('to app', `to ${role}`)).join('')}`,
+    );
+    const pool = new pg.Pool({ ...ledger.pool.options, options: `-c role=${role}` });
+    try {
+      for (const install of [installGuard, installRecords])
+        expect(await errorOf(install(pool)))
+          .to.include({ code: '42501' })
+          .and.property('stack')
+          .that.includes('role of your migrations');
+      for (const [index, run] of [leased, leaseFree].entries())
+        for (const replayed of [false, true])
+          expect(await run(key + index, () => 1, { pool })).to.include({ replayed });
+    } finally {
+      await endPool(pool);
+      await ledger.pool.query(`drop owned by ${role}; drop role ${role}`);
+    }
   });
 
   it('withdraws an attempt that gave up on its begin, but not through an adapter', async () => {

@@ -114,7 +114,7 @@ describe('logging in to PostgreSQL', () => {
   it('enforces sslmode, also from PGSSLMODE', async () => {
     expect(await as('postgres', '', { PGSSLMODE: 'verify-full' })).to.include('certificate');
     expect(await as('postgres', '', { PGSSLMODE: 'verify-full', PGSSLROOTCERT: authority.file })).to.equal('postgres');
-    expect(await as('postgres', 'sslrootcert=system')).to.include('certificate');
+    expect(await as('postgres', 'sslrootcert=system')).to.match(/certificate.*add sslrootcert/);
     expect(await as('postgres', 'sslrootcert=system', { SSL_CERT_FILE: authority.file })).to.equal('postgres');
     expect(await as('unencrypted', 'sslmode=require')).to.include('pg_hba.conf');
     expect(await as('unencrypted', 'sslmode=prefer')).to.equal('unencrypted');

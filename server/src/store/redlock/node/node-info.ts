@@ -6,6 +6,7 @@ export type Inspection =
 
 const MINIMUM_MAJOR = 7;
 const POLICY = 'noeviction';
+const ALSO_REPLICATED = '; it also has a replica, which is unsafe if it is the only node in --redis-nodes';
 /** The known eviction policies. A message repeats only recognised text from the node. */
 const POLICIES = /^(?:allkeys|volatile)-(?:lru|lfu|lrm|random|ttl)$/;
 
@@ -59,7 +60,9 @@ function findUnsuitability(field: Field, isReplica: boolean): NodeFault | undefi
   if (!isReplica && field('role') !== 'master') return { kind: 'read_only', message: 'is a replica' };
   if (policy !== POLICY) {
     const shown = POLICIES.test(policy) ? policy : '(unknown)';
-    return unsuitable(`has the eviction policy ${shown}; it must be ${POLICY}`);
+    // Otherwise the operator of a managed Redis would correct the policy before learning that the node cannot be used.
+    const replica = Number(field('connected_slaves')) > 0 ? ALSO_REPLICATED : '';
+    return unsuitable(`has the eviction policy ${shown}; it must be ${POLICY}${replica}`);
   }
   return undefined;
 }

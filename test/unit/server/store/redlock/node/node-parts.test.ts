@@ -64,6 +64,11 @@ describe('a Redis INFO reply', () => {
     [{ maxmemory_policy: 'allkeys-lru' }, 'unsuitable', 'has the eviction policy allkeys-lru; it must be noeviction'],
     [{ redis_mode: 'sesame' }, 'unsuitable', 'runs in another mode, not standalone'],
     [{ redis_version: 'sesame' }, 'unsuitable', 'is redis (unknown); it must be Redis 7.0 or Valkey'],
+    [
+      { maxmemory_policy: 'volatile-lru', connected_slaves: '1' },
+      'unsuitable',
+      'has the eviction policy volatile-lru; it must be noeviction; it also has a replica, which is unsafe if it is the only node in --redis-nodes',
+    ],
     [{ maxmemory_policy: '' }, 'unsuitable', 'has the eviction policy (unknown); it must be noeviction'],
   ] as const) {
     it(`is rejected: ${message}`, () => {
