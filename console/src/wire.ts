@@ -58,3 +58,4 @@ export type Contended = Json<Protocol.ContendedResource>;
 export type Intent = Json<Protocol.Intent>;
 export type StoreNode = Json<Protocol.NodeInfo>;
 export type Server = Json<Protocol.ServerInfo>;
+export type Finding = NonNullable<ResponseOf<'AdminService/Diagnose'>['symptoms']>[number];

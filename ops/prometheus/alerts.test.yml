@@ -358,6 +358,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="HoldfastLimitNear"}', value: 1 }
 
+  - name: a client that stays locked out, after a burst of refusals and a few stray ones
+    interval: 1m
+    input_series:
+      - { series: 'holdfast_failures_total{instance="a",reason="UNAUTHENTICATED"}', values: '0 500+1x19 521+2x20' }
+      - { series: 'holdfast_failures_total{instance="b",reason="NOT_PERMITTED"}', values: '0x20 1+1x20' }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing",alertname="HoldfastAccessDenied"}[30m])
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="HoldfastAccessDenied"})
+        eval_time: 33m
+        exp_samples:
+          - { labels: '{alertname="HoldfastAccessDenied"}', value: 1 }
+
   - name: a server that stalls
     interval: 1m
     input_series:

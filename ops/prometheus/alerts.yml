@@ -123,6 +123,18 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests at {{ $labels.instance }} fail"
           runbook_url: docs/operations/runbook.md#holdfastacquiresfail
 
+      - alert: HoldfastAccessDenied
+        # The sum covers all servers, because a refused client tries each in turn.
+        expr: |
+          60 * sum by (job) (
+            rate(holdfast_failures_total{reason=~"NOT_PERMITTED|UNAUTHENTICATED"}[2m])
+          ) > 2
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanize }} requests a minute are refused for their token or permissions"
+          runbook_url: docs/operations/runbook.md#holdfastaccessdenied
+
       - alert: HoldfastOverloaded
         expr: max without (queue) (avg_over_time(holdfast_queue_delay_seconds[2m])) > 1
         for: 3m

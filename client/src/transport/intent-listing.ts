@@ -5,13 +5,13 @@ import { type ServerIntent, serverIntent } from './intent-calls.js';
 /** Lists the next records of all namespaces, without a session or retries. Returns none only at the end. */
 export async function listIntentsAfter(
   admin: AdminClient,
-  { keyPrefix, pageSize }: Pick<ListRequest, 'keyPrefix' | 'pageSize'>,
+  query: Pick<ListRequest, 'keyPrefix' | 'pageSize' | 'unfinished'>,
   after: Pick<ServerIntent, 'namespace' | 'key'> | undefined,
   deadline: number,
 ): Promise<readonly ServerIntent[]> {
   const { path, requestSerialize, responseDeserialize } = IdempotencyServiceService.list;
   for (let pageToken = after ? Buffer.from(`${after.namespace}\0${after.key}`).toString('base64url') : ''; ; ) {
-    const request = { namespace: '', keyPrefix, unfinished: false, pageSize, pageToken };
+    const request = { ...query, namespace: '', pageToken };
     const { intents, nextPageToken } = await admin.call<ListResponse>(deadline, (client, metadata, options, done) =>
       client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, metadata, options, (error, page) =>
         done(error, page as ListResponse),

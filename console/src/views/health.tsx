@@ -4,13 +4,13 @@ import { LivePanel } from '../components/live-panel.js';
 import { Badge, type Column, Table, Text, type Tone } from '../components/table.js';
 import { duration } from '../format.js';
 import { useLive } from '../live.js';
-import type { ResponseOf, Server, StoreNode } from '../wire.js';
+import { findUnknownOutcomes } from '../unknown-outcomes.js';
+import type { Finding, ResponseOf, Server, StoreNode } from '../wire.js';
 
 /** A diagnosis opens new connections to the store from every replica. */
 const DIAGNOSIS_INTERVAL_MS = 30_000;
 
 type Nodes = ResponseOf<'AdminService/ListNodes'>;
-type Finding = NonNullable<ResponseOf<'AdminService/Diagnose'>['symptoms']>[number];
 type State = NonNullable<Server['state'] | StoreNode['state'] | Finding['severity']>;
 
 const STATES: Readonly<Partial<Record<State, readonly [Tone, string]>>> = {
@@ -175,9 +175,10 @@ function joinSubjects(findings: readonly Finding[] = []): readonly Finding[] {
   return [...rows.values()];
 }
 
-/** The findings of `holdfast doctor`. `onlyFailing` omits the notes. */
+/** The findings of `holdfast doctor`. `onlyFailing` omits the servers' notes. */
 export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boolean }): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/Diagnose', {}, signal), DIAGNOSIS_INTERVAL_MS);
+  const { data: keys = [] } = useLive('', findUnknownOutcomes, DIAGNOSIS_INTERVAL_MS);
   return (
     <>
       <h2>{onlyFailing ? 'Failing checks' : 'Doctor'}</h2>
@@ -186,7 +187,9 @@ export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boole
           <Table
             label="Findings"
             columns={FINDING_COLUMNS}
-            rows={joinSubjects(symptoms).filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')}
+            rows={joinSubjects(symptoms)
+              .filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')
+              .concat(joinSubjects(keys))}
             keyOf={(_, index) => String(index)}
             empty="No problems found."
           />

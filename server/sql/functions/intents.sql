@@ -309,13 +309,22 @@ as $function$
     json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
       '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
     ))::text
-  from holdfast.intents i
-  cross join lateral holdfast.intent_row(i) r
-  where (i.namespace, i.key) > (after_namespace, after_key)
-    and (only_namespace = '' or i.namespace = only_namespace and i.key >= key_prefix)
-    and starts_with(i.key, key_prefix)
-    and (i.finished_at is null or not unfinished and i.finished_at > (select holdfast.retention_start(keep_ms)))
-  order by i.namespace, i.key limit most
+  -- One branch runs. With a single one, the plan for any value of "unfinished" would read the finished records too.
+  from (
+    (select i from holdfast.intents i
+      where unfinished and i.finished_at is null and (i.namespace, i.key) > (after_namespace, after_key)
+        and (only_namespace = '' or i.namespace = only_namespace) and starts_with(i.key, key_prefix)
+      order by i.namespace, i.key limit most)
+    union all
+    (select i from holdfast.intents i
+      where not unfinished and (i.namespace, i.key) > (after_namespace, after_key)
+        and (only_namespace = '' or i.namespace = only_namespace and i.key >= key_prefix)
+        and starts_with(i.key, key_prefix)
+        and (i.finished_at is null or i.finished_at > (select holdfast.retention_start(keep_ms)))
+      order by i.namespace, i.key limit most)
+  ) page
+  cross join lateral holdfast.intent_row(page.i) r
+  order by (page.i).namespace, (page.i).key
 $function$;
 
 -- Begins and withdraws a record in the empty namespace, which no client can use, and rolls that back. The commit still

@@ -20,6 +20,7 @@ export class Authorizer {
     private readonly permissions: () => Permissions | undefined,
     private readonly quotas = new Quotas(),
     private readonly onRateLimited?: (failure: Failure) => void,
+    private readonly onForbidden?: () => void,
   ) {}
 
   /** Counts a request, and fails if it exceeds the rate limit. Calls that extend or end a lease skip this check. */
@@ -50,6 +51,7 @@ export class Authorizer {
     resource: QualifiedName,
   ): Failure | undefined {
     if ([permission, ...others].some((each) => this.allows(identity, each, resource))) return undefined;
+    this.onForbidden?.();
     return notPermitted(identity, permission, resource);
   }
 
@@ -57,6 +59,7 @@ export class Authorizer {
   checkGlobalPermission(identity: string, permission: Permission): Failure | undefined {
     const permissions = this.permissions();
     if (permissions === undefined || permissions.allowsEverywhere(identity, permission)) return undefined;
+    this.onForbidden?.();
     const message = `permission denied: ${identity} needs the ${permission} permission on *; see --permissions`;
     return { reason: 'NOT_PERMITTED', message };
   }

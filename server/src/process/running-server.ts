@@ -120,6 +120,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     ...callLogging(logger),
     pauseReason: () => pause?.reason(),
     diagnose: async () => addObserved(await diagnose(config, access, nodes, context), opened, messaging, records),
+    countForbidden: () => telemetry.metrics.failed('NOT_PERMITTED'),
     reportRefusal: refusalLog(clock, logger, (reason) => telemetry.metrics.failed(reason)),
   });
   const nodeMonitor = nodes && new NodeMonitor(nodes, { clock, logger, onChange: (now) => health.recordNodes(now) });
@@ -155,12 +156,14 @@ export async function startServer(config: ServerConfig, context: ServerContext):
 }
 
 /** Adds what the running store and the monitors know to the findings of an examination. */
-function addObserved(
-  examined: readonly Symptom[],
+async function addObserved(
+  found: readonly Symptom[],
   { pause, symptoms }: OpenedStore,
-  ...monitors: readonly (MessagingMonitor | RecordsMonitor | undefined)[]
-): readonly Symptom[] {
-  const monitored = monitors.flatMap((monitor) => monitor?.symptoms(examined) ?? []);
+  messaging: MessagingMonitor,
+  records: RecordsMonitor | undefined,
+): Promise<readonly Symptom[]> {
+  const examined = (await records?.verify(found)) ?? found;
+  const monitored = [messaging, records].flatMap((monitor) => monitor?.symptoms(examined) ?? []);
   return [...pauseSymptoms(pause), ...monitored, ...(symptoms?.() ?? []), ...examined];
 }
 

@@ -7,6 +7,7 @@ import {
 } from '@holdfast/protocol';
 import type { Permissions } from '../access/permissions.js';
 import { grantProblem } from '../core/diagnostics/grant-problem.js';
+import type { FailureReason } from '../core/failure.js';
 import type { Quotas } from '../core/model/quotas.js';
 import type { Clock, Random, StoreNodes } from '../core/ports/index.js';
 import type { LeaseInspection } from '../core/ports/inspection.js';
@@ -42,6 +43,8 @@ export interface ServiceOptions {
   readonly random: Pick<Random, 'unit'>;
   /** Returns the current permissions. Default: allow everything. The core authorizes acquires itself. */
   readonly permissions?: (() => Permissions | undefined) | undefined;
+  /** Counts a call that a handler has refused for lack of a permission. The core counts its own refusals. */
+  readonly countForbidden?: () => void;
   readonly reportInternalError: ReportInternalError;
   /** Told of each server on this store that is too old to run beside this one. */
   readonly reportOldServer?: (replica: ReplicaIdentity) => void;
@@ -77,8 +80,11 @@ export function unaryServices(
   const { core, clock, random, nodes, reportInternalError, reportOldServer = () => undefined } = options;
   const { auditCommand = () => undefined, diagnose = async () => [], receivesPeerMessages = () => true } = options;
   // Requests that the rate limit refuses are remembered for `holdfast doctor`.
-  const authorizer = new Authorizer(options.permissions ?? (() => undefined), quotas, (failure) =>
-    core.recent.failed(failure),
+  const authorizer = new Authorizer(
+    options.permissions ?? (() => undefined),
+    quotas,
+    (failure) => core.recent.failed(failure),
+    options.countForbidden,
   );
   const common = { core, clock, random, authorizer, auditCommand };
   const { serverId } = core.settings;
@@ -98,13 +104,15 @@ export function unaryServices(
   const admin = adminHandlers({ ...common, nodes, replicas, diagnose, serviceSettings, isDraining, outage });
   const schedule = { getTicks: getTicks(clock, authorizer) };
   // The `queue…Calls` wrappers make new work wait in admission queues while the server is busy.
+  // The console and `doctor` try `list` on every service, so its failures say nothing about the clients.
+  const { list, ...recordCalls } = queueIntentCalls(common, intents);
   const services = [
-    service(AdminServiceService, queueAdminCalls(common, admin)),
+    service(AdminServiceService, notingRejections(core, queueAdminCalls(common, admin), 'NOT_PERMITTED')),
     service(LockServiceService, {
       ...notingRejections(core, queueLockCalls(common, lockHandlers({ ...common, ...settings }))),
       watch: watchers.serve,
     }),
-    service(IdempotencyServiceService, notingRejections(core, queueIntentCalls(common, intents))),
+    service(IdempotencyServiceService, { ...notingRejections(core, recordCalls), list }),
     service(ScheduleServiceService, notingRejections(core, queueScheduleCalls(common, schedule))),
   ];
   return { services, replicas, watchers };
@@ -118,12 +126,14 @@ function service<Service extends ServiceDefinition>(definition: Service, handler
 function notingRejections<Unary extends Readonly<Record<string, UnaryHandler<never, unknown>>>>(
   { recent }: Pick<ServerCoreApi, 'recent'>,
   handlers: Unary,
+  onlyReason?: FailureReason,
 ): Unary {
   const noting =
     (handler: UnaryHandler<never, unknown>): UnaryHandler<{ readonly clientName?: string }, unknown> =>
     async (request, call) => {
       const answer = await handler(request as never, call);
-      if ('failure' in answer) recent.rejected(answer.failure, callerName(request.clientName, call));
+      if ('failure' in answer && (onlyReason === undefined || onlyReason === answer.failure.reason))
+        recent.rejected(answer.failure, callerName(request.clientName, call));
       return answer;
     };
   return Object.fromEntries(Object.entries(handlers).map(([name, each]) => [name, noting(each)])) as unknown as Unary;

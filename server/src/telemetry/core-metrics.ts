@@ -9,7 +9,7 @@ export const WAIT_PROBLEMS: readonly WaitProblem[] = ['timed_out', 'gave_up', 's
 const ENDS: readonly LeaseEnd[] = ['released', 'expired', 'displaced', 'revoked', 'closed', 'moved'];
 const OPERATIONS: readonly StoreOperation[] = ['acquire', 'extend', 'hand_off', 'adopt', 'release'];
 /** Failure reasons that operators alert on. Their series exist from startup. */
-const ALERTED_FAILURES = ['DEADLOCK', 'LIMIT_REACHED', 'STORE_UNAVAILABLE'];
+const ALERTED_FAILURES = ['DEADLOCK', 'LIMIT_REACHED', 'NOT_PERMITTED', 'STORE_UNAVAILABLE', 'UNAUTHENTICATED'];
 /** What became of a lease that a reconnecting client presented. `adopted`: this server took the lease over. */
 const RESUMES = ['adopted', 'lost', 'unknown'] as const;
 

@@ -347,6 +347,24 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('settle/again', {}, () => 1)).to.deep.equal({ result: 1, replayed: false });
   });
 
+  it('warns of an unknown outcome in the overview, and does not repeat a refused listing', async () => {
+    await unknownOutcome('blocked/1');
+    const page = await open('');
+    const finding = (hasText: RegExp) => rowsOf(page, 'Findings').filter({ hasText }).waitFor();
+    await finding(/key blocked\/1.*unknown outcome/);
+    let listings = 0;
+    await page.route('**/holdfast.v1.IdempotencyService/List', (route) => {
+      listings += 1;
+      return route.fulfill({ status: 403, json: { code: 'permission_denied', message: 'no entry' } });
+    });
+    for (const name of ['Health', 'Overview']) {
+      await page.getByRole('link', { name, exact: true }).click();
+      await page.getByRole('heading', { name, exact: true }).waitFor();
+      await finding(/not all were checked: no entry/);
+    }
+    expect(listings).to.equal(1);
+  });
+
   it('draws who waits for whom across replicas, and marks only the deadlock', async () => {
     await startWorkload((options) => deployment.connect({ ...options, token: ADMIN.token }));
     const page = await open('waits');

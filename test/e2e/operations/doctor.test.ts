@@ -28,9 +28,10 @@ describe('holdfast doctor at several servers', () => {
   }
 
   const doctor = (...addresses: readonly string[]) => runHoldfast(['doctor'], { server: addresses.join() });
-  const metric = (server: ServerProcess, line: string): Promise<true> =>
+  const metric = (server: ServerProcess, line: string, token?: string): Promise<true> =>
     eventually(PATIENCE_MS, line, async () => {
-      return (await (await fetch(server.metricsUrl ?? '')).text()).includes(`\n${line}\n`) || undefined;
+      const headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
+      return (await (await fetch(server.metricsUrl ?? '', { headers })).text()).includes(`\n${line}\n`) || undefined;
     });
 
   it('fails if one of them has the wrong database, behind a balancer or at an address of its own', async () => {
@@ -41,6 +42,7 @@ describe('holdfast doctor at several servers', () => {
     const healthy = await doctor((await right.balance()).address, released.address, '127.0.0.1:1');
     expect(healthy.code, healthy.stdout).to.equal(0);
     expect(healthy.stdout).to.not.match(/differs|too old/);
+    expect(healthy.stdout.match(/^note +address .*/gm)).to.deep.equal(['note     address 127.0.0.1:1: no answer']);
 
     const balancer = await right.balance([...right.servers, wrong.server()]);
     for (const addresses of [[balancer.address], [released.address, ...wrong.addresses]]) {
@@ -142,8 +144,8 @@ describe('holdfast doctor at several servers', () => {
       args: ['--tokens', tokens, '--permissions', permissions, '--http-listen', '127.0.0.1:0'],
     });
     await using client = await connect(server.address, { name: 'mailer', token: app.token });
-    const post = (method: string, token: string, body: object): Promise<Response> =>
-      fetch(`${server.httpUrl}/holdfast.v1.LockService/${method}`, {
+    const post = (method: string, token: string, body: object, service = 'Lock'): Promise<Response> =>
+      fetch(`${server.httpUrl}/holdfast.v1.${service}Service/${method}`, {
         method: 'POST',
         headers: { 'content-type': 'application/json', authorization: `Bearer ${token}` },
         body: JSON.stringify(body),
@@ -173,6 +175,16 @@ describe('holdfast doctor at several servers', () => {
     }
     const later = await runHoldfast(['--access-token', ops.token, 'doctor'], { server: server.address });
     expect(later.stdout).to.include('client "127.0.0.1": sent 5 unauthenticated requests');
+    await metric(server, 'holdfast_failures_total{reason="UNAUTHENTICATED"} 5', ops.token);
+    await metric(server, 'holdfast_failures_total{reason="NOT_PERMITTED"} 9', ops.token);
+
+    await post('Batch', app.token, { calls: [{ get: { key: 'a' } }, { get: { key: 'b' } }] }, 'Idempotency');
+    await post('Get', app.token, { key: 'a' }, 'Idempotency');
+    await post('RevokeLease', app.token, { name: 'a' }, 'Admin');
+    await post('GetHolders', app.token, { name: 'a' });
+    const last = await runHoldfast(['--access-token', ops.token, 'doctor'], { server: server.address });
+    expect(last.stdout).to.include('client "app": sent 8 forbidden requests');
+    await metric(server, 'holdfast_failures_total{reason="NOT_PERMITTED"} 14', ops.token);
   });
 
   it('names replicas that differ in their tokens or permissions, also after a reload', async () => {
@@ -344,6 +356,76 @@ describe('holdfast doctor at several servers', () => {
       return code === 0 && stdout.includes('granted nothing') ? stdout : undefined;
     });
     expect(report).to.match(/^warning +store: granted nothing for \d+ s.*has lost its data/m);
+  });
+
+  for (const store of ['postgres', 'redis'] as const)
+    it(`warns against a restart if the database takes no new connections, with locks on ${store}`, async () => {
+      const deployment = new Deployment({ store, nodes: 1 });
+      deployments.push(deployment);
+      await deployment.start();
+      const postgres = deployment.own(await PostgresServer.start({ durable: true }));
+      const admin = await postgres.client();
+      deployment.own({ stop: () => admin.end() });
+      await admin.query('create role app login; grant create on database postgres to app');
+      const url = postgres.url('postgres', 'app');
+      const { address } = await deployment.addServer(
+        store === 'redis' ? { args: ['--intents-url', url] } : { urls: [url] },
+      );
+      await using client = await connect(address);
+      await client.once('first', {}, () => 'paid');
+      for (const [change, cause] of [
+        ['connection limit 1', 'too many'],
+        ['nologin', 'not permitted'],
+      ] as const) {
+        await admin.query(`alter role app ${change}`);
+        const { code, stdout } = await doctor(address);
+        expect(stdout).to.match(new RegExp(`^error .*takes no new connections .*${cause}.*\\n.*do not restart`));
+        expect([code, (await client.once(cause, {}, () => 'paid')).result]).to.deep.equal([0, 'paid']);
+      }
+      await postgres.halt();
+      const outage = await doctor(address);
+      expect(outage.stdout).to.match(/^error .*(grants nothing|idempotency key fail)/);
+      expect(outage.code).to.equal(store === 'postgres' ? 69 : 0);
+    });
+
+  it('names a store that no server reaches before the split that this suggests', async () => {
+    const deployment = await deploy(0);
+    const urls = [deployment.database.server.url('missing')];
+    const servers = await Promise.all([1, 2].map(() => deployment.launch({ urls })));
+    const { code, stdout } = await doctor(...servers.map(({ address }) => address));
+    expect(stdout).to.match(/^error +store: grants nothing.*"missing".*may use different stores/s);
+    expect(code).to.equal(69);
+  });
+
+  it('warns of up to 20 unknown outcomes after a restart, but of neither ticks nor running work', async () => {
+    const deployment = await deploy(1);
+    const { address } = deployment.server();
+    await using client = await connect(address);
+    const fail = (key: string) => client.once(key, {}, () => Promise.reject(new Error('timeout'))).catch(String);
+    const keys = async (): Promise<readonly string[]> =>
+      JSON.parse((await runHoldfast(['doctor', '--json'], { server: address })).stdout)
+        .filter(({ subject }: { subject: string }) => subject.includes('key'))
+        .map(({ subject }: { subject: string }) => subject);
+    await Promise.all(['blocked', 'holdfast-job/report@8200000000000'].map(fail));
+    await deployment.server().kill('SIGTERM');
+    await deployment.restart(1);
+    let isBusy = true;
+    const load = Array.from({ length: 30 }, async () => {
+      while (isBusy) await client.once(crypto.randomUUID(), {}, () => 'paid');
+    });
+    const { result } = await client.once('running', {}, keys).finally(() => (isBusy = false));
+    await Promise.all(load);
+    expect(result).to.deep.equal(['key blocked']);
+    await Promise.all(Array.from({ length: 20 }, (_, index) => fail(`more/${index}`)));
+    expect((await keys()).slice(20)).to.deep.equal(['idempotency keys']);
+  });
+
+  it('says nothing of records to a service that keeps none, however often it is asked', async () => {
+    const deployment = new Deployment({ store: 'redis', nodes: 1, servers: 1 });
+    deployments.push(deployment);
+    await deployment.start();
+    for (const _ of [1, 2, 3, 4])
+      expect((await doctor(...deployment.addresses)).stdout).not.to.match(/idempotency|jobs/);
   });
 
   it('counts a key with an unknown outcome until it is settled at any server', async () => {

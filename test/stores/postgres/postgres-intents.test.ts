@@ -50,6 +50,31 @@ describe('intents in a real PostgreSQL', () => {
     }
   });
 
+  it('list the unfinished ones without reading the finished ones', async () => {
+    const sql = async (text: string) => (await database.client.query(text)).rows;
+    const fetched = async () =>
+      Number(
+        (
+          await sql(`select idx_tup_fetch + seq_tup_read as count
+      from pg_stat_xact_user_tables where relname = 'intents'`)
+        )[0].count,
+      );
+    try {
+      await sql(`begin;
+        select holdfast.begin_intents(${KEEP_MS}, '{n}', array[k::text], '{f}', '{l}', '{1}', '{i}', '{c}', '{f}')
+          from generate_series(1, 500) k;
+        update holdfast.intents set finished_at = now(), outcome = '{"kind":"done"}' where key <> '99';
+        analyze holdfast.intents`);
+      const before = await fetched();
+      expect(await sql(`select key from holdfast.list_intents(${KEEP_MS}, '', '', true, '', '', 50)`)).to.deep.equal([
+        { key: '99' },
+      ]);
+      expect((await fetched()) - before).to.be.below(10);
+    } finally {
+      await sql('rollback');
+    }
+  });
+
   describeIntentStore('postgres', async (): Promise<IntentsUnderTest> => {
     let store = start();
     const restart = async (): Promise<void> => {

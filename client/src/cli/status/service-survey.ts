@@ -19,23 +19,44 @@ export interface Sample {
   readonly isDeaf: boolean;
 }
 
+interface Survey {
+  /** Set if the lists fall into separate groups. */
+  readonly split: Symptom | undefined;
+  /** Whether every server hears the others on its store, so that a split has no other explanation. */
+  readonly isCertain: boolean;
+  /** A note for each address that never answered. */
+  readonly silent: readonly Symptom[];
+}
+
 /**
  * Checks for `holdfast doctor` that all servers form one service, which means that they share a store. Otherwise a lock
  * can have two holders. Asks each address for its list of servers over several connections, because a balancer may hide
- * several servers. Returns a finding if the lists fall into separate groups.
+ * several servers.
  */
-export async function findSeparateServices({ servers, access }: ServerOptions): Promise<Symptom | undefined> {
+export async function surveyService({ servers, access }: ServerOptions): Promise<Survey> {
   const checked = checkAccess(servers, access);
-  const samples = await Promise.all(
+  const answers = await Promise.all(
     servers.map((target) => sample({ target, access: checked, rotation: new AddressRotation(target) })),
   );
-  return separateServices(samples.flat());
+  const samples = answers.flatMap((each) => each ?? []);
+  const silent = servers
+    .filter((_, index) => answers[index] === undefined)
+    .map(
+      (target): Symptom => ({
+        severity: 'note',
+        subject: `address ${target}`,
+        finding: 'no answer',
+        remedy: 'start that server, or remove its address from your clients',
+      }),
+    );
+  return { split: separateServices(samples), isCertain: !samples.some(({ isDeaf }) => isDeaf), silent };
 }
 
-async function sample(server: Destination): Promise<readonly Sample[]> {
+/** Resolves to `undefined` if the address never answers. */
+async function sample(server: Destination): Promise<readonly Sample[] | undefined> {
   const clock = new SystemClock();
   const startMs = clock.wallMs();
-  const samples: Sample[] = [];
+  let samples: Sample[] | undefined;
   for (let count = 0; count < CONNECTIONS && clock.wallMs() < startMs + SURVEY_MS; count += 1) {
     try {
       let isDeaf = false;
@@ -47,11 +68,12 @@ async function sample(server: Destination): Promise<readonly Sample[]> {
       const servers = listed.filter(
         ({ state, uptimeMs }) => state === 'no-reply' || uptimeMs > clock.wallMs() - startMs,
       );
+      samples ??= [];
       if (servers.length > 0) samples.push({ servers, isDeaf });
     } catch (error) {
       if (!(error instanceof HoldfastError)) throw error;
       // Another connection may reach a server that is up, but a refusal would only be repeated.
-      if (!(error instanceof UnavailableError)) break;
+      if (!(error instanceof UnavailableError)) return samples ?? [];
     }
   }
   return samples;

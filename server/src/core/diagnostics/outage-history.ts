@@ -5,7 +5,7 @@ const SHORTEST_MS = 1_000;
 const MAX_OUTAGES = 20;
 
 export interface PastOutage {
-  /** The problem early in the outage. Later problems, such as a quarantine, mostly follow from that one. */
+  /** The problem early in the outage, followed by the last one if that differs, as the pause after a failover does. */
   readonly problem: string;
   readonly lengthMs: number;
   /** The time since the outage ended. */
@@ -15,7 +15,7 @@ export interface PastOutage {
 /** Remembers when a store has failed. The time before it first worked is no outage, because a new store needs some. */
 export class OutageHistory {
   #hasWorked = false;
-  #current: { readonly sinceMs: number; problem: string } | undefined;
+  #current: { readonly sinceMs: number; problem: string; last: string } | undefined;
   #ended: readonly (Omit<PastOutage, 'agoMs'> & { readonly endMs: number })[] = [];
 
   constructor(
@@ -29,7 +29,8 @@ export class OutageHistory {
 
   recordFailure(problem: string, sinceMs: number = this.clock.nowMs()): void {
     if (!this.#hasWorked) return;
-    this.#current ??= { sinceMs, problem };
+    this.#current ??= { sinceMs, problem, last: problem };
+    this.#current.last = problem;
     // At first, the server may know only that it has to check the store.
     if (this.clock.nowMs() - this.#current.sinceMs <= SHORTEST_MS) this.#current.problem = problem;
   }
@@ -39,7 +40,10 @@ export class OutageHistory {
     this.#hasWorked = true;
     this.#current = undefined;
     if (current === undefined || endMs - current.sinceMs < SHORTEST_MS) return;
-    this.#ended = [{ problem: current.problem, lengthMs: endMs - current.sinceMs, endMs }, ...this.#ended]
+    // A countdown is one problem.
+    const isSame = current.last.replace(/\d+/g, '') === current.problem.replace(/\d+/g, '');
+    const problem = isSame ? current.problem : `${current.problem}; at its end: ${current.last}`;
+    this.#ended = [{ problem, lengthMs: endMs - current.sinceMs, endMs }, ...this.#ended]
       .filter((outage) => endMs - outage.endMs <= this.keepMs)
       .sort((one, other) => other.lengthMs - one.lengthMs)
       .slice(0, MAX_OUTAGES);

@@ -15,8 +15,8 @@ export interface IntentContext {
   readonly authorizer: Authorizer;
   /** Counts an event for the metrics. */
   readonly count: (event: IntentEvent, attempt?: IntentAttempt) => void;
-  /** Remembers reused keys for `holdfast doctor`. */
-  readonly recent: Pick<RecentProblems, 'reusedKey'>;
+  /** Remembers reused keys and refused calls for `holdfast doctor`. */
+  readonly recent: Pick<RecentProblems, 'rejected' | 'reusedKey'>;
   /** Writes an admin command, whose name is `order`, to the audit log. */
   readonly auditCommand: (entry: { identity: string; order: string; request: object; outcome: string }) => void;
 }

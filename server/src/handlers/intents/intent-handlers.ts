@@ -10,6 +10,7 @@ import type { Failure } from '../../core/failure.js';
 import { type IntentStore, IntentsUnavailableError } from '../../idempotency/intent-store.js';
 import { invalid } from '../../idempotency/intent-validation.js';
 import type { Answer, CallContext, Handlers } from '../handler.js';
+import { callerName } from '../queued-handler.js';
 import type { IntentContext } from './intent-context.js';
 import { list } from './intent-listing.js';
 import { exportIntents, importIntents } from './intent-transfer.js';
@@ -45,7 +46,7 @@ export function intentHandlers(parts: IntentParts): Handlers<typeof IdempotencyS
     settle: handler(settle),
     export: handler(exportIntents),
     import: handler(importIntents),
-    batch: (request, { identity }) => runBatch(parts, identity, request),
+    batch: (request, call) => runBatch(parts, call.identity, request, callerName(undefined, call)),
   };
 }
 
@@ -54,11 +55,15 @@ export async function runBatch(
   parts: IntentParts,
   identity: string,
   { calls }: BatchRequest,
+  caller: string = identity,
 ): Promise<Answer<BatchResponse>> {
   if (calls.length > MAX_RECORDS) return { failure: invalid('calls', String(calls.length), `at most ${MAX_RECORDS}`) };
   const answers = calls.map(async ({ call }): Promise<BatchAnswer> => {
     const answer = await run(parts, identity, dispatch, call);
-    if ('failure' in answer) return { answer: { $case: 'failed', value: parts.toStatus(answer.failure) } };
+    if ('failure' in answer) {
+      parts.recent.rejected(answer.failure, caller);
+      return { answer: { $case: 'failed', value: parts.toStatus(answer.failure) } };
+    }
     // A call and its answer use the same case name.
     return { answer: { $case: call?.$case, value: answer.response } as BatchAnswer['answer'] };
   });

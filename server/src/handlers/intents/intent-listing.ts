@@ -15,10 +15,18 @@ export async function list(request: ListRequest, context: IntentContext): Promis
   if ('failure' in page) return page;
   const intents = await Promise.all(
     page.response.intents.map(async (intent) =>
-      wireIntent(intent, stateOf(intent, await context.leases.isRunning(intent)), false),
+      wireIntent(intent, stateOf(intent, await wasRunning(intent, context)), false),
     ),
   );
   return { response: { ...page.response, intents } };
+}
+
+/** Work can end between the reads of its record and of its lease. Only a record that has stayed as it was is unknown. */
+async function wasRunning(intent: Intent, { leases, store }: IntentContext): Promise<boolean> {
+  if (intent.end !== undefined) return false;
+  if (await leases.isRunning(intent)) return true;
+  const now = await store.find(intent);
+  return now?.token !== intent.token || now.end !== undefined;
 }
 
 /** Reads one page of the records that the caller may inspect. */

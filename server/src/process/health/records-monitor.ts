@@ -3,7 +3,9 @@ import type { Symptom } from '../../core/diagnostics/symptom.js';
 import type { Clock, Timer } from '../../core/ports/index.js';
 import type { Logger } from '../../telemetry/logger.js';
 import type { Reading } from '../../telemetry/metric-table.js';
+import { onlyOpenConnections } from './store-symptoms.js';
 
+const UNUSABLE = 'the database cannot be used, so calls with an idempotency key fail: ';
 const INTERVAL_MS = 2_000;
 /** Probes must keep failing for this long. A migration or a lost connection fails a single one. */
 const PATIENCE_MS = 3_000;
@@ -44,6 +46,17 @@ export class RecordsMonitor {
     const { flag, isStoreOutage } = this.ports;
     const isReported = examined.some(({ severity, subject }) => subject === flag && severity === 'error');
     return this.#fault === undefined || isReported || isStoreOutage() ? [] : [recordsSymptom(flag, this.#fault)];
+  }
+
+  /** Corrects the finding of an examination that could not log in, if the open connections still work. */
+  async verify(examined: readonly Symptom[]): Promise<readonly Symptom[]> {
+    const refusal = examined.find(({ failedTo, subject }) => subject === this.ports.flag && failedTo === 'connect');
+    if (refusal === undefined || this.#failingSinceMs !== undefined) return examined;
+    const corrected = onlyOpenConnections({ ...refusal, finding: refusal.finding.replace(UNUSABLE, '') });
+    return await this.ports.probe().then(
+      () => examined.with(examined.indexOf(refusal), corrected),
+      () => examined,
+    );
   }
 
   stop(): void {
@@ -91,7 +104,7 @@ export function recordsSymptom(flag: string, problem: string): Symptom {
   return {
     severity: 'error',
     subject: flag,
-    finding: `the database cannot be used, so calls with an idempotency key fail: ${problem}`,
+    finding: UNUSABLE + problem,
     remedy: 'locks are not affected; see HoldfastRecordsUnavailable in docs/operations/runbook.md',
   };
 }

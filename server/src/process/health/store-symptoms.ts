@@ -65,8 +65,13 @@ function joinRemedies(symptoms: readonly Symptom[]): string {
 }
 
 /** A node keeps serving the connections that it has, for example after its password has changed. */
-function onlyOpenConnections({ finding, remedy, severity, subject }: Symptom): Symptom {
-  return { severity, subject, finding: `${finding}; it works only until the server has to reconnect`, remedy };
+export function onlyOpenConnections({ finding, remedy, severity, subject }: Symptom): Symptom {
+  return {
+    severity,
+    subject,
+    finding: `takes no new connections (${finding}); it works only until the server has to reconnect`,
+    remedy: `do not restart the servers before they can connect again; ${remedy}`,
+  };
 }
 
 /** Reports a node that has no vote, although the examination has not found it faulty. */

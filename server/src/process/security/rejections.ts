@@ -35,8 +35,8 @@ export function refusalLog(
   const log = throttle<{ readonly peer: string; readonly cause: string }>(clock, ({ peer, cause }, others) =>
     logger.log('caller_refused', { peer, cause, others }),
   );
-  return ({ peer, cause, reason }) => {
-    if (reason !== undefined) count(reason);
+  return ({ peer, cause, reason, isBeforeSignIn }) => {
+    if (reason !== undefined && !isBeforeSignIn) count(reason);
     log({ peer, cause });
   };
 }

@@ -2,6 +2,7 @@ import { flagOf } from '../../config/options.js';
 import type { PostgresSetting } from '../../config/postgres-values.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import type { Symptom } from '../../core/diagnostics/symptom.js';
+import { errorCode } from '../../core/error-code.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
 import type { OpenPostgresIntentsOptions } from '../../store/postgres/intents/open-postgres-intents.js';
 import type { Logger } from '../../telemetry/logger.js';
@@ -41,7 +42,8 @@ export async function diagnoseIntents({ intents: { database, keepMs } }: ServerC
     await checkPostgresIntents(intentsOptions(database, keepMs, DIAGNOSIS_DEADLINE_MS));
     return [];
   } catch (error) {
-    return [recordsSymptom(flagOf('intentsUrl'), error instanceof Error ? error.message : String(error))];
+    const symptom = recordsSymptom(flagOf('intentsUrl'), error instanceof Error ? error.message : String(error));
+    return [errorCode(error) === undefined ? symptom : { ...symptom, failedTo: 'connect' }];
   }
 }
 

@@ -61,9 +61,8 @@ export async function diagnoseDatabase(options: Omit<OpenPostgresStoreOptions, '
     ]);
   } catch (error) {
     const { code = '', message } = connectionError(error);
-    const loginRemedy = REFUSED_LOGINS[code];
-    const remedy = loginRemedy ?? (UNREACHABLE.test(code) ? START : 'correct what the message names');
-    const failedTo = loginRemedy === undefined ? 'grant' : 'connect';
+    const remedy = REFUSED_LOGINS[code] ?? (UNREACHABLE.test(code) ? START : 'correct what the message names');
+    const failedTo = code === '' ? 'grant' : 'connect';
     const finding = `cannot be used: ${message}`;
     return [{ severity: 'error', subject: SUBJECT, finding, remedy, preventsGrants: true, failedTo }];
   }

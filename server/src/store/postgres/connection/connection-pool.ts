@@ -170,15 +170,16 @@ export class ConnectionPool {
     return this.options.verify(connection);
   }
 
-  /** Connects to the first usable host. */
+  /** Connects to the first usable host. A rejection has the code of a failed login, if there was one. */
   async #connect(): Promise<Connection> {
     const { address, deadlineMs, clock } = this.options;
     await this.#abandoned.cancelled();
     const faults: string[] = [];
+    const codes: (string | undefined)[] = [];
     for (const host of this.options.primaries?.rank(address.hosts) ?? address.hosts) {
       const where = `${host.host}:${host.port}`;
+      let opened: Connection | undefined;
       try {
-        let opened: Connection | undefined;
         const connection = await Connection.open({ address, host, deadlineMs, clock }, (error) => {
           // A failure while connecting is reported by the rejected promise.
           if (opened !== undefined) this.#ended(opened, error);
@@ -191,8 +192,10 @@ export class ConnectionPool {
         return connection;
       } catch (error) {
         faults.push(`${where}: ${connectionError(error).message}`);
+        if (opened === undefined) codes.push(connectionError(error).code);
       }
     }
-    throw new ConnectionError(faults.join('; '), undefined);
+    // A SQLSTATE sorts before the code of a host that is down, such as ECONNREFUSED, and says more.
+    throw new ConnectionError(faults.join('; '), codes.sort()[0]);
   }
 }

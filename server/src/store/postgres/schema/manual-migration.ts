@@ -1,4 +1,5 @@
 import type { Connection } from '../connection/connection.js';
+import { ConnectionError } from '../connection/connection-error.js';
 import { ConnectionPool, type ServerFacts } from '../connection/connection-pool.js';
 import { checkRequirements } from '../connection/requirements.js';
 import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
@@ -26,7 +27,10 @@ export function applyMigrations(options: Options, warn?: (text: string) => void)
   });
 }
 
-/** Runs `work` on a temporary connection to the primary, without reconnecting. */
+/**
+ * Runs `work` on a temporary connection to the primary, without reconnecting. A rejection has a code only if a failed
+ * login kept `work` from starting.
+ */
 export function onConnection<Result>(
   options: Options,
   work: (connection: Connection, facts: ServerFacts) => Promise<Result>,
@@ -36,14 +40,16 @@ export function onConnection<Result>(
     // The pool serves only to find the primary. `work` runs as its check of the first connection, and the pool calls
     // `changed` once that connection has succeeded or failed.
     let result: { readonly value: Result } | undefined;
+    let hasStarted = false;
     const verify = async (connection: Connection) => {
       const facts = await checkRequirements(connection, options);
+      hasStarted = true;
       result = { value: await work(connection, facts) };
       return facts;
     };
     const database = new ConnectionPool({ address, connections: 1, deadlineMs, clock, random, verify, changed });
     function changed(): void {
-      const { fault } = database;
+      const fault = hasStarted ? new ConnectionError(database.fault?.message ?? '', undefined) : database.fault;
       void database.close().then(() => (result === undefined ? reject(fault) : resolve(result.value)));
     }
   });
