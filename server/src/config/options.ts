@@ -259,7 +259,7 @@ export const OPTIONS = {
   maxQueuedCalls: option(
     wholeNumber(1, 100_000),
     '10000',
-    'Maximum unary calls that wait to start, in each of the four admission queues.',
+    'Maximum unary calls that wait to start, in each of the five admission queues.',
   ),
   maxRequestsPerSession: option(
     wholeNumber(1, 1_000_000),
