@@ -1,4 +1,6 @@
 -- Grants of exclusive locks and permits. "Idioms" in ../README.md explains the parameters and the recurring tricks.
+-- The variable hindrance is 0 if the call may grant, the milliseconds that are left during a pause, and null if the
+-- server must send a heartbeat first.
 
 -- Grants locks on one name each. Answers "granted", "held", or "mine" if the row has the hash of the request or one of
 -- its earlier hashes. had_wants says that the server may have rows in holdfast.wants, which a grant must delete.

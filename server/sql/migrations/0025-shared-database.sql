@@ -1,5 +1,5 @@
 -- needs-server: 1
--- functions: 172bc637bfa75016
+-- functions: 2e0b8a20724a7fc1
 -- Keeps the backups of a shared database working. Waits for a running vacuum, but for neither a dump nor the servers.
 
 -- Vacuum locks a table exclusively to truncate it. A standby replays that lock, and cancels a dump that holds the table.

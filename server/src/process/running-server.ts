@@ -105,14 +105,12 @@ export async function startServer(config: ServerConfig, context: ServerContext):
   const records = monitorRecords(config, opened, core, context);
   const intentMetrics = observeIntents(intents, new AttemptLeases(core, core.inspection), clock);
   rpc = createRpcServer({
-    core,
-    nodes,
     version: VERSION,
     receivesPeerMessages: () => store.messagingFault === undefined,
     intents,
     onIntentEvent: intentMetrics.record,
     serviceSettings: () => ({ ...config.serviceSettings, ...access.fileSummaries }),
-    ...{ clock, random, quotas },
+    ...{ core, nodes, clock, random, quotas },
     settings: config.rpc,
     certificates: access.certificates,
     authenticate: access.authenticate,

@@ -127,7 +127,7 @@ export class Quota {
     return {
       reason: 'LIMIT_REACHED',
       message: `quota exceeded: ${this.identity} is limited to ${limit} ${what}; ${remedy}, or raise ${flag} or the limit in the permissions file`,
-      field: `${limited} of the identity`,
+      field: quotaField(limited),
       value: `more than ${limit}`,
       limit: String(limit),
       retryAfterMs,
@@ -170,4 +170,9 @@ export class Quotas {
     for (const [identity, quota] of this.#quotas) if (quota.isIdle(nowMs)) this.#quotas.delete(identity);
     this.#sweepAt = Math.max(MIN_SIZE_TO_SWEEP, 2 * this.#quotas.size);
   }
+}
+
+/** Returns the `field` of a failure at an identity's limit. */
+export function quotaField(limited: Limited): string {
+  return `${limited} of the identity`;
 }

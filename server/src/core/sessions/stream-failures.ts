@@ -1,5 +1,8 @@
 import type { Failure } from '../failure.js';
 
+/** The `field` of a failure at `--max-unary-locks`. */
+export const UNARY_LOCKS_FIELD = 'unary locks';
+
 /** The failure of new sessions and requests during shutdown. */
 export function draining(): Failure {
   return {
@@ -12,7 +15,7 @@ export function draining(): Failure {
 /** The flag that raises each limit that is not fixed. */
 const LIMIT_FLAGS: Readonly<Record<string, string>> = {
   sessions: '--max-sessions',
-  'unary locks': '--max-unary-locks',
+  [UNARY_LOCKS_FIELD]: '--max-unary-locks',
   'queued calls': '--max-queued-calls',
   'requests of the session': '--max-requests-per-session',
   'pushes without a Heartbeat': '--max-requests-per-session',

@@ -5,7 +5,7 @@ import type { AcquireRequest } from '../frames.js';
 import type { LeaseRequest } from '../model/lease-request.js';
 import { SHARED } from '../model/lock-kind.js';
 import type { RequestId, SessionId } from '../names.js';
-import { tooMany } from '../sessions/stream-failures.js';
+import { tooMany, UNARY_LOCKS_FIELD } from '../sessions/stream-failures.js';
 import { encodeTerms, type HolderTerms } from './holder-terms.js';
 import { type KeyHost, KeyOwner } from './key-owner.js';
 import { type AcquireTerms, hashesOf, type Outcome, type UnaryLock } from './unary-lock.js';
@@ -92,7 +92,7 @@ export class KeyOwners implements KeyHost {
 
   #checkLimit(): Failure | undefined {
     const { maxUnaryLocks } = this.ctx.settings;
-    return this.size < maxUnaryLocks ? undefined : tooMany('unary locks', this.size + 1, maxUnaryLocks);
+    return this.size < maxUnaryLocks ? undefined : tooMany(UNARY_LOCKS_FIELD, this.size + 1, maxUnaryLocks);
   }
 
   #newOwner(lock: UnaryLock, terms: HolderTerms): KeyOwner {

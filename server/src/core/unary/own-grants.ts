@@ -3,6 +3,8 @@ import type { Failure } from '../failure.js';
 import { invariant } from '../invariant.js';
 import type { LeaseEnds } from '../leases/lease-ends.js';
 import type { LeaseRequest } from '../model/lease-request.js';
+import { quotaField } from '../model/quotas.js';
+import { UNARY_LOCKS_FIELD } from '../sessions/stream-failures.js';
 import { KeyOwner } from './key-owner.js';
 import type { KeyOwners } from './key-owners.js';
 import type { StoredLocks } from './stored-locks.js';
@@ -94,8 +96,8 @@ export class OwnGrants {
   *#countedFor({ identity, resources: [first] }: UnaryLock, field: string | undefined): Generator<unknown> {
     if (field === 'acquire.permit.of' && first !== undefined) {
       for (const { owner } of this.ctx.resources.get(first)?.holders ?? []) yield owner;
-    } else if (field === 'unary locks') yield* this.owners.values();
-    else if (field === 'leases of the identity') {
+    } else if (field === UNARY_LOCKS_FIELD) yield* this.owners.values();
+    else if (field === quotaField('leases')) {
       for (const owner of this.owners.values()) if (owner.identity === identity) yield owner;
     }
   }

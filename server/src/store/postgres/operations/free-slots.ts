@@ -2,7 +2,7 @@ import { keyParts, slotKeys } from '../../../core/names.js';
 import type { SlotQuery, SlotsAnswer } from '../../../core/ports/index.js';
 import { connectionError } from '../connection/connection-error.js';
 import type { Row, SqlCall } from '../sql-call.js';
-import type { ResourceTurns, Turn } from './resource-turns.js';
+import type { ResourceTurn, ResourceTurns } from './resource-turns.js';
 
 /** Slot names append digits to the semaphore's name, and digits sort between '0' and ':'. */
 const TAKEN = `select string_agg(substr(name, length($2) + 1), ',') from holdfast.leases
@@ -29,7 +29,7 @@ export async function findFreeSlots(
   { ask, askUrgently }: Record<'ask' | 'askUrgently', (call: SqlCall) => Promise<readonly Row[]>>,
 ): Promise<SlotsAnswer> {
   const { name, namespace } = keyParts(semaphore);
-  let turn: Turn | undefined;
+  let turn: ResourceTurn | undefined;
   try {
     const [row] = await ask({ text: TAKEN, values: [namespace, name] });
     const taken = new Set(row?.[0]?.split(','));

@@ -3,7 +3,7 @@ import { type CallSource, type PendingCall, QUEUE_FULL } from '../call-queue.js'
 import { STEP_MS } from '../failover/database-clock.js';
 import { numbersIn, type Row } from '../sql-call.js';
 import type { Caller, Operation } from './operation.js';
-import type { ResourceTurns, Turn } from './resource-turns.js';
+import type { ResourceTurn, ResourceTurns } from './resource-turns.js';
 
 /** Maximum requests per call. Splitting lets the database run one batch while the server handles another's results. */
 const MAX_BATCH = 128;
@@ -16,7 +16,7 @@ interface Entry<Request, Answer> {
   readonly request: Request;
   readonly index: number;
   readonly answered: Answered<Answer>;
-  turn: Turn | undefined;
+  turn: ResourceTurn | undefined;
   /** How many times the database has refused the request as late. */
   tries: number;
   /** How many times another transaction had the row locked. */

@@ -2,12 +2,12 @@ import type { ResourceKey } from '../../../core/names.js';
 import { CellMap } from '../../../core/structures/cell-map.js';
 
 /** An operation's position in the queues of its resources. */
-export interface Turn {
+export interface ResourceTurn {
   readonly resources: readonly ResourceKey[];
   readonly begin: () => void;
   readonly onFollowed: (() => void) | undefined;
   /** The operations that wait for this one. */
-  followers: Turn[] | undefined;
+  followers: ResourceTurn[] | undefined;
   /** On how many of its resources this operation still waits for an earlier one. */
   waitsFor: number;
 }
@@ -18,14 +18,14 @@ export interface Turn {
  */
 export class ResourceTurns {
   /** The newest operation on each resource. */
-  readonly #last = new CellMap<ResourceKey, Turn>();
+  readonly #last = new CellMap<ResourceKey, ResourceTurn>();
 
   /**
    * Calls `begin` once all earlier operations on any of the resources have called `leave`, and `onFollowed` when a later
    * operation starts to wait for this one.
    */
-  enter(resources: readonly ResourceKey[], begin: () => void, onFollowed?: () => void): Turn {
-    const turn: Turn = { resources, begin, onFollowed, followers: undefined, waitsFor: 0 };
+  enter(resources: readonly ResourceKey[], begin: () => void, onFollowed?: () => void): ResourceTurn {
+    const turn: ResourceTurn = { resources, begin, onFollowed, followers: undefined, waitsFor: 0 };
     for (const resource of resources) {
       const before = this.#last.get(resource);
       if (before !== undefined) {
@@ -40,7 +40,7 @@ export class ResourceTurns {
     return turn;
   }
 
-  leave(turn: Turn): void {
+  leave(turn: ResourceTurn): void {
     for (const resource of turn.resources) {
       if (this.#last.get(resource) === turn) this.#last.delete(resource);
     }

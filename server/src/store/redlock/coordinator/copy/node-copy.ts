@@ -54,8 +54,9 @@ interface Written {
 }
 
 /**
- * One attempt to copy all locks to a quarantined Redis node. Each write replaces whole locks and is safe by itself, so
- * the attempt may stop, and the node may get its vote, between any two. The comments in `run` quote the claims of the
+ * One attempt to copy all locks to a quarantined Redis node. The attempt may stop between any two writes, because each
+ * replaces whole locks. The node may also get its vote there, from the timer or another complete copy. It then needs
+ * none of the missing writes, and its new record makes it refuse them. The comments in `run` quote the claims of the
  * safety argument in docs/internals/redlock-copy.md.
  */
 export class NodeCopy {
@@ -87,7 +88,8 @@ export class NodeCopy {
     // The locks of another cluster can match the key template, and must not be overwritten.
     for (const node of [target, ...sources]) await this.#survey(node);
     onStarted();
-    // "Tokens rise": the target gets every later ballot, and its window refuses the earlier tokens.
+    // "Tokens rise": the target gets every later ballot, and its window refuses the earlier tokens. That takes one
+    // window. Two more allow for clocks on opposite sides of the median, and the margin for a clock that is set back.
     const oldestUs = this.#earliestUs - (3 * windowMs + BALLOT_MARGIN_MS) * 1_000;
     // "No lease is missed": each is on a source. The scan of the target finds its ended leases, which must not return.
     for (const node of [target, ...sources]) {
@@ -95,6 +97,7 @@ export class NodeCopy {
     }
     await this.#recheck();
     // "No lease returns after a successor": the floor tells the next copy which ballots of the target are complete.
+    // Above the floor, a missing ballot shows that there was no successor. Below it, this copy may have skipped one.
     await this.#write({ floorUs: nowUs - windowMs * 1_000 });
   }
 

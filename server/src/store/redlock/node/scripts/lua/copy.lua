@@ -200,8 +200,9 @@ local function writeLock(key, leases)
   return px, maskPx
 end
 
--- A complete copy has replaced every lock, so what the copies to this tag have written bounds all expiries. A higher
--- bound may come from a wrong clock. Until then it still protects the older locks from "forget".
+-- A complete copy has replaced every lock, and only a copy can write a lock to a node without a record. So what the
+-- copies to this tag have written bounds all expiries. A higher bound may come from a wrong clock. Until the copy is
+-- complete, it still protects the older locks from "forget".
 local function updateExpiryBound(longestPx, isComplete)
   local accepted = longestPx > 0
   --#include lib/record-expiry
