@@ -6,7 +6,6 @@ const DEFAULT_INTERVAL_MS = 1_000;
 /** The pause is at least this many times as long as loads take, so a large store is polled less often. */
 const PAUSE_FACTOR = 9;
 const MAX_PAUSE_MS = 120_000;
-const DENIED_PAUSE_MS = 3_600_000;
 const RETRY_MS = 2_000;
 /** Data counts as stale when its refresh takes this much longer than twice the previous load. */
 const OVERDUE_MS = 3_000;
@@ -50,8 +49,8 @@ export function useLive<T>(
     } catch (cause) {
       const error = toApiError(cause);
       if (!signal.aborted) setSnapshot((last) => ({ ...(last.key === key && !error.isDenied ? last : empty), error }));
-      // Repeating a refused call would fill the server's log, and count towards its alert on refusals.
-      return error.isDenied ? DENIED_PAUSE_MS : RETRY_MS;
+      // Repeating a refused call would only fill the server's log.
+      return error.isDenied ? MAX_PAUSE_MS : RETRY_MS;
     }
   };
   useEffect(() => {

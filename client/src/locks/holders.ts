@@ -11,11 +11,9 @@ export interface Holder {
   readonly slot: number | undefined;
   /** The lease's id; `undefined` if it is unknown. */
   readonly leaseId?: string | undefined;
-  /** The time until the store frees the lease unless it is extended, in milliseconds; `undefined` if unknown or never. */
+  /** The time until the store frees the lease unless it is extended, in milliseconds; `undefined` if it is unknown. */
   readonly remainingMs?: number | undefined;
 }
-
-const NO_EXPIRY = 2 ** 32 - 1;
 
 /** The fields of a `CurrentHolder` message, decoded from protobuf or JSON. @internal */
 export interface WireHolder {
@@ -37,6 +35,6 @@ export function toHolder({ clientName, leaseId, remainingMs, shared, slot, token
     mode: shared ? 'shared' : 'exclusive',
     slot,
     leaseId: leaseId || undefined,
-    remainingMs: (remainingMs !== NO_EXPIRY && remainingMs) || undefined,
+    remainingMs: remainingMs || undefined,
   };
 }

@@ -1,8 +1,7 @@
-import { UnavailableError } from '../errors.js';
 import type { IntentKey } from '../once/records.js';
 import { MAX_WITHDRAWALS } from '../once/withdrawals.js';
 import { checkDatabase, type Database, isPgPool, rowsOf, run } from '../sql/database.js';
-import { adapterError, isPassingFailure, isTransient, recordsError, sqlState } from '../sql/sql-error.js';
+import { adapterError, isTransient, recordsError, sqlState } from '../sql/sql-error.js';
 import { jsonLiteral, textLiteral } from '../sql/sql-text.js';
 import { CallBatcher } from './call-batcher.js';
 
@@ -107,11 +106,7 @@ export class PoolStatements extends RecordStatements {
   /** Background withdrawals share one connection, so that a locked table leaves the others to the application. */
   readonly withdrawals: CallBatcher<Row, void> = new CallBatcher<Row, void>(
     async (rows) => {
-      const forget = `select count(holdfast_once.forget(value)) from json_array_elements(${jsonLiteral(rows)})`;
-      await this.select(forget).catch((cause: unknown) => {
-        // After a timeout, sending the rows singly would wait once for each of them.
-        throw isPassingFailure(cause) ? new UnavailableError('withdrawal timed out', { cause }) : cause;
-      });
+      await this.select(`select count(holdfast_once.forget(value)) from json_array_elements(${jsonLiteral(rows)})`);
       return [];
     },
     { inFlight: 1, waiting: MAX_WITHDRAWALS },

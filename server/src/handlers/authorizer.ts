@@ -56,10 +56,10 @@ export class Authorizer {
   }
 
   /** Fails unless the identity has the permission on every name, as node administration requires. */
-  checkGlobalPermission(identity: string, permission: Permission): Failure | undefined {
+  checkGlobalPermission(identity: string, permission: Permission, { isCounted = true } = {}): Failure | undefined {
     const permissions = this.permissions();
     if (permissions === undefined || permissions.allowsEverywhere(identity, permission)) return undefined;
-    this.onForbidden?.();
+    if (isCounted) this.onForbidden?.();
     const message = `permission denied: ${identity} needs the ${permission} permission on *; see --permissions`;
     return { reason: 'NOT_PERMITTED', message };
   }

@@ -7,7 +7,6 @@ import {
 } from '@holdfast/protocol';
 import type { Permissions } from '../access/permissions.js';
 import { grantProblem } from '../core/diagnostics/grant-problem.js';
-import type { FailureReason } from '../core/failure.js';
 import type { Quotas } from '../core/model/quotas.js';
 import type { Clock, Random, StoreNodes } from '../core/ports/index.js';
 import type { LeaseInspection } from '../core/ports/inspection.js';
@@ -107,7 +106,7 @@ export function unaryServices(
   // The console and `doctor` try `list` on every service, so its failures say nothing about the clients.
   const { list, ...recordCalls } = queueIntentCalls(common, intents);
   const services = [
-    service(AdminServiceService, notingRejections(core, queueAdminCalls(common, admin), 'NOT_PERMITTED')),
+    service(AdminServiceService, queueAdminCalls(common, admin)),
     service(LockServiceService, {
       ...notingRejections(core, queueLockCalls(common, lockHandlers({ ...common, ...settings }))),
       watch: watchers.serve,
@@ -126,14 +125,12 @@ function service<Service extends ServiceDefinition>(definition: Service, handler
 function notingRejections<Unary extends Readonly<Record<string, UnaryHandler<never, unknown>>>>(
   { recent }: Pick<ServerCoreApi, 'recent'>,
   handlers: Unary,
-  onlyReason?: FailureReason,
 ): Unary {
   const noting =
     (handler: UnaryHandler<never, unknown>): UnaryHandler<{ readonly clientName?: string }, unknown> =>
     async (request, call) => {
       const answer = await handler(request as never, call);
-      if ('failure' in answer && (onlyReason === undefined || onlyReason === answer.failure.reason))
-        recent.rejected(answer.failure, callerName(request.clientName, call));
+      if ('failure' in answer) recent.rejected(answer.failure, callerName(request.clientName, call));
       return answer;
     };
   return Object.fromEntries(Object.entries(handlers).map(([name, each]) => [name, noting(each)])) as unknown as Unary;

@@ -181,6 +181,7 @@ describe('holdfast doctor at several servers', () => {
     await post('Batch', app.token, { calls: [{ get: { key: 'a' } }, { get: { key: 'b' } }] }, 'Idempotency');
     await post('Get', app.token, { key: 'a' }, 'Idempotency');
     await post('RevokeLease', app.token, { name: 'a' }, 'Admin');
+    expect(await post('ListServers', app.token, {}, 'Admin')).to.include({ status: 403 });
     await post('GetHolders', app.token, { name: 'a' });
     const last = await runHoldfast(['--access-token', ops.token, 'doctor'], { server: server.address });
     expect(last.stdout).to.include('client "app": sent 8 forbidden requests');

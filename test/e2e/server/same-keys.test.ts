@@ -1,6 +1,6 @@
 import { credentials, type ServiceError } from '@grpc/grpc-js';
 import { type Client, connect, InvalidArgumentError, type Lease } from '@holdfast/client';
-import { AdminServiceClient, GetHoldersRequest, LockServiceClient } from '@holdfast/protocol';
+import { AdminServiceClient } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { formatFigures } from '#support/history/history.js';
@@ -236,14 +236,6 @@ describe('a server that shares Redis keys with another lock library', () => {
     expect((await runHoldfast(['doctor'], { server })).stdout).to.match(/another\s+program\s+holds\s+it/);
     expect((await runHoldfast(['explain', 'persisted'], { server })).stdout).to.include('no expiry');
     expect((await client.holders('endless'))[0]).to.include({ remainingMs: undefined });
-    const locks = new LockServiceClient(server, credentials.createInsecure());
-    const remainingMs = await new Promise((resolve) =>
-      locks.getHolders(GetHoldersRequest.create({ name: 'endless' }), (_, found) =>
-        resolve(found?.holders[0]?.remainingMs),
-      ),
-    );
-    locks.close();
-    expect(remainingMs).to.equal(2 ** 32 - 1);
   });
 });
 

@@ -41,7 +41,7 @@ async function live(options: ViewOptions, clock: SystemClock, first: Snapshot, o
     output.write(`${HOME}${lines.map((line) => `${line}${CLEAR_LINE}`).join('\n')}${CLEAR_BELOW}`);
     const pause = new Promise<'refresh'>((resolve) => clock.after(options.everyMs, () => resolve('refresh')));
     if ((await Promise.race([pause, ended])) === 'end') process.exit(0);
-    lines = await takeSnapshot(options, clock, first.sessions !== undefined).then(
+    lines = await takeSnapshot(options, clock).then(
       (snapshot) => screen(snapshot, options, clock),
       (error: Error) => [error.message.slice(0, process.stdout.columns)],
     );
@@ -65,19 +65,16 @@ function waitForQuit(): Promise<'end'> {
   });
 }
 
-/** Without `mayInspectAll`, asks only for the leases, because repeated refusals would fire an alert. */
-async function takeSnapshot(options: ViewOptions, clock: SystemClock, mayInspectAll = true): Promise<Snapshot> {
+async function takeSnapshot(options: ViewOptions, clock: SystemClock): Promise<Snapshot> {
   const deadline = (): number => clock.wallMs() + options.connectTimeoutMs;
   const unanswered: string[] = [];
   const note = (servers: readonly string[]): void => void unanswered.push(...servers);
   const leases = await allLeases(options, clock, note);
-  const [sessions, store, ungranted] = !mayInspectAll
-    ? []
-    : await Promise.all([
-        firstServer(options, (server) => listSessions(server, deadline, note)).catch(ignoreRefusal),
-        firstServer(options, (server) => listNodes(server, deadline())).catch(ignoreRefusal),
-        firstServer(options, (server) => listUngranted(server, deadline())).catch(ignoreRefusal),
-      ]);
+  const [sessions, store, ungranted] = await Promise.all([
+    firstServer(options, (server) => listSessions(server, deadline, note)).catch(ignoreRefusal),
+    firstServer(options, (server) => listNodes(server, deadline())).catch(ignoreRefusal),
+    firstServer(options, (server) => listUngranted(server, deadline())).catch(ignoreRefusal),
+  ]);
   return { leases, sessions, store, ungranted, unansweredServers: [...new Set(unanswered)] };
 }
 

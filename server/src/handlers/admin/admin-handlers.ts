@@ -104,14 +104,28 @@ class Checks {
     return (resource) => this.parts.authorizer.allows(identity, 'inspect', resource);
   }
 
-  /** A read-only call about the whole service. */
+  /**
+   * A read-only call about the whole service. The console, `explain` and `top` try these with any token and go on after
+   * a refusal, so that is reported only to the caller.
+   */
   query<In, Out>(handler: UnaryHandler<In, Out>): UnaryHandler<In, Out> {
-    return this.rateLimited(this.#everywhere('inspect', handler));
+    const { authorizer } = this.parts;
+    return this.rateLimited(
+      (request, call) =>
+        failed(authorizer.checkGlobalPermission(call.identity, 'inspect', { isCounted: false })) ??
+        handler(request, call),
+    );
   }
 
   /** An admin command on the whole service. */
   command<In extends object, Out>(name: string, handler: UnaryHandler<In, Out>): UnaryHandler<In, Out> {
-    return this.audited(name, this.#everywhere('admin', handler));
+    const { authorizer } = this.parts;
+    return this.audited(
+      name,
+      (request, call) =>
+        failed(this.#noteRefusal(authorizer.checkGlobalPermission(call.identity, 'admin'), call)) ??
+        handler(request, call),
+    );
   }
 
   rateLimited<In, Out>(handler: UnaryHandler<In, Out>): UnaryHandler<In, Out> {
@@ -138,17 +152,16 @@ class Checks {
       const { name } = request;
       const namespace = request.namespace || DEFAULT_NAMESPACE;
       const failure =
-        authorizer.checkPermission(call.identity, [permission], { namespace, name }) ??
+        this.#noteRefusal(authorizer.checkPermission(call.identity, [permission], { namespace, name }), call) ??
         checkName('namespace', namespace, MAX_LABEL_BYTES) ??
         checkName('name', name, core.settings.limits.maxNameBytes);
       return failed(failure) ?? handler(resourceKey(namespace, name), request, call);
     };
   }
 
-  #everywhere<In, Out>(permission: Permission, handler: UnaryHandler<In, Out>): UnaryHandler<In, Out> {
-    const { authorizer } = this.parts;
-    return (request, call) =>
-      failed(authorizer.checkGlobalPermission(call.identity, permission)) ?? handler(request, call);
+  #noteRefusal(failure: Failure | undefined, { identity }: CallContext): Failure | undefined {
+    if (failure !== undefined) this.parts.core.recent.rejected(failure, identity);
+    return failure;
   }
 }
 

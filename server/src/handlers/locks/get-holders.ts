@@ -38,7 +38,7 @@ export function getHolders(
   };
 }
 
-function currentHolder({ details, mode, remainingMs = Infinity, slot, token = 0n }: HolderRecord): CurrentHolder {
+function currentHolder({ details, mode, remainingMs = 0, slot, token = 0n }: HolderRecord): CurrentHolder {
   return {
     clientName: details?.clientName ?? '',
     value: details?.value ?? '',

@@ -195,7 +195,8 @@ export class ConnectionPool {
         if (opened === undefined) codes.push(connectionError(error).code);
       }
     }
-    // A SQLSTATE sorts before the code of a host that is down, such as ECONNREFUSED, and says more.
-    throw new ConnectionError(faults.join('; '), codes.sort()[0]);
+    // A host that cannot be reached may be an old primary, so its code counts only if no host has accepted the login.
+    const sqlState = codes.find((code) => /^\d/.test(code ?? ''));
+    throw new ConnectionError(faults.join('; '), sqlState ?? (codes.length === faults.length ? codes[0] : undefined));
   }
 }
