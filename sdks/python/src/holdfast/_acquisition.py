@@ -35,6 +35,8 @@ class Acquisition:
     def __init__(self, template: pb.AcquireRequest, wait: float, headers: dict[str, str]) -> None:
         self.request = pb.AcquireRequest(key=secrets.token_hex(20))
         self.request.MergeFrom(template)
+        # The fields by which extensions and the release name this lock.
+        self.identity = _identity_of(self.request)
         self.state = LeaseState(template)
         # A graceful close lets such a request finish, because it belongs to work that has begun.
         self.is_running_work = False
@@ -54,15 +56,10 @@ class Acquisition:
         """Returns what the caller gets if the client closes while this request waits."""
         return LeaseLostError("client closed: its waits have ended", how="closed")
 
-    def identity(self) -> dict[str, Any]:
-        """Returns the fields that identify the lock in every call."""
-        names = ("names", "shared_names", "permit", "namespace", "key")
-        return {field.name: value for field, value in self.request.ListFields() if field.name in names}
-
     async def run(self, transport: Transport) -> None:
         """Starts the lease or raises. Waits in this process while enough others wait for the same lock."""
         # Without its secret key, the serialized request identifies the lock, and so the local queue.
-        fields: dict[str, Any] = {**self.identity(), "key": ""}
+        fields: dict[str, Any] = {**self.identity, "key": ""}
         target = pb.ReleaseRequest(**fields).SerializeToString()
         with transport.queues.setdefault(target, Turnstile(transport.loop, WAITERS_AT_SERVER)).ticket() as turn:
             await wait(turn, self._left)
@@ -155,3 +152,8 @@ class Acquisition:
         if self._late_grants >= MAX_LATE_GRANTS and self._left == 0:
             raise UnavailableError("server unavailable: grants arrive with too little validity left; raise ttl")
         return False
+
+
+def _identity_of(request: pb.AcquireRequest) -> dict[str, Any]:
+    names = ("names", "shared_names", "permit", "namespace", "key")
+    return {field.name: value for field, value in request.ListFields() if field.name in names}

@@ -56,8 +56,8 @@ class Background:
         self._loop.call_soon(partial(_running.add, self))
         self._loop.start()
 
-    def when_dropped(self, value: object, action: Action, delay: float = 0) -> None:
-        self._loop.when_dropped(value, action, delay)
+    def when_dropped(self, value: object, action: Action, delay: float = 0) -> Action:
+        return self._loop.when_dropped(value, action, delay)
 
     def acquire(self, acquisition: Acquisition, client: object) -> None:
         end_daemon_at_exit()

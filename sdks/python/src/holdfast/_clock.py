@@ -48,7 +48,8 @@ class Stopwatch:
 
     @property
     def elapsed(self) -> float:
-        return self.until(Stopwatch())
+        by_monotonic, by_wall = monotonic() - self._monotonic, wall() - self._wall
+        return by_wall if by_wall > by_monotonic else by_monotonic
 
     def until(self, later: "Stopwatch") -> float:
         """Returns the seconds between the starts of two stopwatches."""

@@ -23,6 +23,10 @@ NONCE_BITS = 128
 # The flags and the length that precede each message of a stream.
 ENVELOPE = struct.Struct(">BI")
 END_OF_STREAM = 2
+SCALARS = (str, int)
+
+# Given options, `json.dumps` builds an encoder for each call.
+_compact_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
 def encode(call: Call, *, binary: bool = False) -> tuple[dict[str, str], bytes]:
@@ -31,7 +35,7 @@ def encode(call: Call, *, binary: bool = False) -> tuple[dict[str, str], bytes]:
     # In the body, the nonce's bits become spaces and tabs after the opening brace, which JSON ignores.
     white_space = f"{nonce:0{NONCE_BITS}b}".replace("0", " ").replace("1", "\t")
     fields = fields_of(call.request)
-    body = ("{" + white_space + json.dumps(fields, ensure_ascii=False, separators=(",", ":"))[1:]).encode()
+    body = ("{" + white_space + _compact_json(fields)[1:]).encode()
     headers = {
         **call.headers,
         "Connect-Protocol-Version": "1",
@@ -58,7 +62,7 @@ def fields_of(value: Any) -> Any:
     """Converts a request to JSON values. Several times faster than `MessageToDict`, which matters for batches."""
     if isinstance(value, Message):
         return {field.name: fields_of(member) for field, member in value.ListFields()}
-    return value if isinstance(value, str | int) else [fields_of(member) for member in value]
+    return value if isinstance(value, SCALARS) else [fields_of(member) for member in value]
 
 
 def decode(address: str, call: Call, headers: dict[str, str], response: Response) -> Any:
@@ -84,6 +88,15 @@ def decode(address: str, call: Call, headers: dict[str, str], response: Response
 
 
 def _parse(body: dict[str, Any], message_type: Any) -> Any:
+    """Spares the two most frequent answers the cost of `ParseDict`."""
+    if message_type is pb.AcquireResponse:
+        match body:
+            case {"token": str(token), "validMs": str(valid_ms), "leaseId": str(lease_id), **others}:
+                # An empty message, such as `waiting`, is no default.
+                if all(value in (0, None) for value in others.values()):
+                    return pb.AcquireResponse(lease_id=lease_id, token=int(token), valid_ms=int(valid_ms))
+    elif message_type is pb.ReleaseResponse and len(body) == 1 and body.get("outcome") == "OUTCOME_RELEASED":
+        return pb.ReleaseResponse(outcome=pb.ReleaseResponse.OUTCOME_RELEASED)
     return ParseDict(body, message_type(), ignore_unknown_fields=True)
 
 

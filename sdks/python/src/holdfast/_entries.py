@@ -31,6 +31,14 @@ class Entry(Generic[L]):
     # The one that waited for the lock. It differs if `asyncio.wait_for` or `shield` ran the call in a task of its own.
     runner: object
     interruption: Interruption | None = None
+    # Ends the watch for a block whose exit method never runs.
+    disarm: Callable[[], object] | None = None
+
+    def give_up(self) -> None:
+        """Releases the lease of a block that has ended. In this order, an interruption cannot leave the lock held."""
+        self.lease._state.give_up()
+        if self.disarm:
+            self.disarm()
 
     def belongs_to(self, owner: object) -> bool:
         return owner in (self.caller, self.runner)

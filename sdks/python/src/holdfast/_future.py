@@ -78,9 +78,9 @@ class Future(Generic[T]):
         return cast(T, self._outcome[0][0])
 
     def exception(self) -> BaseException | None:
-        if not self.block():
-            raise HoldfastError(CANNOT_WAIT)
-        return self._outcome[0][1]
+        if self._outcome or self.block():
+            return self._outcome[0][1]
+        raise HoldfastError(CANNOT_WAIT)
 
     def _settle(self, value: T | None, error: BaseException | None) -> None:
         try:
@@ -92,7 +92,7 @@ class Future(Generic[T]):
             raise
 
     def _notify(self) -> None:
-        if self._outcome:
+        if self._callbacks and self._outcome:
             for callback in self._callbacks.copy():
                 callback()
                 self._callbacks.pop(callback, None)
@@ -109,7 +109,7 @@ def awaitable(future: Future[Any]) -> asyncio.Future[None]:
     def notify() -> None:
         # The event loop may be closed by now.
         with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(lambda: None if done.done() else done.set_result(None))
+            loop.call_soon_threadsafe(_wake, done)
 
     future.add_done_callback(notify)
     done.add_done_callback(lambda _: future.remove_done_callback(notify))
@@ -118,11 +118,23 @@ def awaitable(future: Future[Any]) -> asyncio.Future[None]:
 
 async def await_done(future: Future[Any], timeout: float = math.inf) -> None:
     """Suspends an asyncio task until the future is done or the timeout has passed."""
-    done = awaitable(future)
-    try:
-        await asyncio.wait([done], timeout=None if timeout == math.inf else timeout)
-    finally:
-        done.cancel()
+    woken = awaitable(future)
+    if woken.done():
+        # A loop around this call must not starve other tasks.
+        await asyncio.sleep(0)
+    elif timeout == math.inf:
+        await woken
+    else:
+        alarm = asyncio.get_running_loop().call_later(timeout, _wake, woken)
+        try:
+            await woken
+        finally:
+            alarm.cancel()
+
+
+def _wake(waiter: asyncio.Future[None]) -> None:
+    if not waiter.done():
+        waiter.set_result(None)
 
 
 def yielding(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:

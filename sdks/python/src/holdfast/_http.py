@@ -153,8 +153,6 @@ class Connection:
             connection = self._http or self._open(call.timeout)
             if self._is_closed:
                 raise ConnectionAbortedError("the call was cancelled")
-            # The loop ends a call that takes too long.
-            connection.sock.settimeout(None)
             path = self._prefix + METHODS[type(call.request)][0]
             response = post(connection.sock, path, {**headers, **self._connection_headers}, body)
             try:
@@ -194,6 +192,8 @@ class Connection:
             self._http.sock = self._endpoint.host.connect(timeout)
             if url.scheme == "https":
                 self._http.sock = context.wrap_socket(self._http.sock, server_hostname=url.hostname)
+        # The loop ends a call that takes too long.
+        self._http.sock.settimeout(None)
         self._socket = self._http.sock
         return self._http
 

@@ -13,6 +13,7 @@ MAX_LINE_BYTES = 65_536
 MAX_HEADERS = 100
 RECEIVE_BYTES = 65_536
 STATUS_LINE = re.compile(r"HTTP/1\.([01]) +([1-9]\d\d)\b")
+BLANK_LINE = re.compile(rb"^\r*\n", re.MULTILINE)
 WITHOUT_BODY = (204, 304)
 
 
@@ -84,13 +85,20 @@ class Response:
         return self._has_more_chunks
 
     def _read_headers(self) -> dict[str, str]:
-        headers: dict[str, str] = {}
-        for _ in range(MAX_HEADERS + 1):
-            if not (line := self._read_line()):
-                return headers
-            name, _colon, value = line.partition(":")
-            headers[name.lower()] = value.strip()
-        raise HTTPException("too many headers")
+        """Decodes all lines at once, which is faster than `_read_line` for each."""
+        while True:
+            blank = BLANK_LINE.search(self._buffer)
+            *lines, partial = self._buffer[: blank.start() if blank else None].decode("latin-1").split("\n")
+            if len(lines) > MAX_HEADERS:
+                raise HTTPException("too many headers")
+            if blank:
+                break
+            if len(partial) > MAX_LINE_BYTES:
+                raise LineTooLong("line")
+            if not self._receive():
+                raise IncompleteRead(b"")
+        del self._buffer[: blank.end()]
+        return {name.lower(): value.strip() for name, _, value in [line.partition(":") for line in lines]}
 
     def _read_line(self) -> str:
         while (end := self._buffer.find(b"\n")) < 0:

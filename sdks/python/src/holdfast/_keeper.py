@@ -52,7 +52,7 @@ class Entry:
         self.state = acquisition.state
         self.acquisition = acquisition
         self.size = ENTRY_BYTES + len(json.dumps([self.state.namespace, self.state.names]))
-        self.request: Any = pb.ExtendRequest(**acquisition.identity(), ttl_ms=acquisition.request.ttl_ms)
+        self.request: Any = pb.ExtendRequest(**acquisition.identity, ttl_ms=acquisition.request.ttl_ms)
         self.failures = self.batch_refusals = 0
         # How many tries in a row were overdue.
         self.overdue_tries = 0
@@ -130,7 +130,7 @@ class Keeper:
         self._extensions.pop(entry, None)
         error = entry.state.ended.result().error
         is_lost = isinstance(error, LeaseLostError) and error.how not in ("released", "closed")
-        entry.request = pb.ReleaseRequest(**entry.acquisition.identity(), lost=is_lost and entry.state.is_granted)
+        entry.request = pb.ReleaseRequest(**entry.acquisition.identity, lost=is_lost and entry.state.is_granted)
         self._loop.clear_timer(entry)
         state, release = entry.state, partial(self._release, entry)
         if not entry.acquisition.needs_release:

@@ -69,7 +69,7 @@ class BaseLock(Generic[L]):
         if entry.block and (exit_method := entry.block.track(self, entry)):
             # If a signal handler's exception prevents the call of `__exit__`, dropping it still releases the lock.
             abandon = functools.partial(self._entries.abandon, entry)
-            background.when_dropped(exit_method, abandon, entry.block.drop_delay)
+            entry.disarm = background.when_dropped(exit_method, abandon, entry.block.drop_delay)
 
     def _add(self, entry: Entry[L]) -> None:
         """Records a request that has been answered, or raises unless it was granted."""
@@ -116,7 +116,9 @@ class Lock(BaseLock[Lease]):
         *,
         statement: Statement[Entry[Lease]] | None = None,
     ) -> None:
-        loss = self._entries.leave(statement, calling_block(), self._owner).lease._release()
+        entry = self._entries.leave(statement, calling_block(), self._owner)
+        entry.give_up()
+        loss = entry.lease._release()
         _report(loss if self._raises_loss else None, error)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
@@ -210,6 +212,7 @@ class AsyncLock(BaseLock[AsyncLease]):
         # A cancellation that only the loss caused becomes `LeaseLostError`. One from elsewhere must propagate.
         if entry.interruption and entry.interruption.stop() and isinstance(error, asyncio.CancelledError):
             error = None
+        entry.give_up()
         return self._exit(entry.lease, error)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:

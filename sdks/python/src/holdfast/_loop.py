@@ -45,7 +45,6 @@ class Trigger(weakref.ref[Any]):
     """A weak reference that is an action. Its callback can then be a native `put`, which no signal interrupts."""
 
     action: Action
-    __hash__, __eq__ = object.__hash__, object.__eq__
 
     def __call__(self) -> None:
         self.action()
@@ -69,7 +68,8 @@ class Loop:
     def __init__(self) -> None:
         self._pid = os.getpid()
         self._inbox: queue.SimpleQueue[Action] = new_queue()
-        self._triggers: set[Trigger] = set()
+        self._triggers: dict[int, Trigger] = {}
+        self._trigger_numbers = itertools.count()
         self.tasks: set[Task[Any]] = set()
         self._is_running = True
         self._now, self._last_reading = 0.0, Stopwatch()
@@ -87,17 +87,24 @@ class Loop:
     def call_soon(self, action: Action) -> None:
         self._inbox.put(action)
 
-    def when_dropped(self, value: object, action: Action, delay: float = 0) -> None:
-        """Runs an action on the loop, `delay` seconds after nothing refers to the value any more."""
+    def when_dropped(self, value: object, action: Action, delay: float = 0) -> Action:
+        """Runs an action on the loop, `delay` seconds after nothing refers to the value any more.
+
+        Returns a function that ends the watch. Dropping the value then no longer wakes the loop.
+        """
+
+        def disarm() -> None:
+            self._triggers.pop(number, None)
 
         def fire() -> None:
-            self._triggers.discard(trigger)
-            del trigger.action
-            self.set_timer(trigger, delay, action)
+            disarm()
+            self.set_timer(action, delay, action)
 
-        trigger = Trigger(value, self._inbox.put)
+        # Only `_triggers` may keep the trigger: Python calls the callback of a weak reference only while that exists.
+        number, trigger = next(self._trigger_numbers), Trigger(value, self._inbox.put)
         trigger.action = fire
-        self._triggers.add(trigger)
+        self._triggers[number] = trigger
+        return disarm
 
     def spawn(self, coroutine: Coroutine[Any, Any, T], *, is_awaited: bool = False) -> "Task[T]":
         return Task(self, coroutine, is_awaited)
@@ -161,6 +168,8 @@ class Task(Generic[T]):
         loop.call_soon(self._step)
 
     def cancel(self) -> None:
+        if self.outcome.done():
+            return
         self._loop.call_soon(lambda: None if self.outcome.done() else self._step(Cancelled()))
 
     def _wake(self) -> None:
