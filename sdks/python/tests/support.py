@@ -4,7 +4,7 @@ import sys
 import time
 from unittest import mock
 
-from holdfast import _clock
+from holdfast._runtime import clock as _clock
 
 # The gRPC or the HTTP address of a real server.
 SERVER = os.environ["TEST_SERVER"]

@@ -5,7 +5,7 @@ import unittest
 from http.client import BadStatusLine, HTTPException, IncompleteRead
 from unittest import mock
 
-from holdfast._http_message import Response, post
+from holdfast._transport.http_message import Response, post
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"

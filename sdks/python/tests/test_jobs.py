@@ -8,7 +8,9 @@ from datetime import UTC, datetime, timedelta, timezone
 from unittest import mock
 
 import holdfast
-from holdfast import _partitions, _schedule, _tick_times
+from holdfast._jobs import partitions as _partitions
+from holdfast._jobs import schedule as _schedule
+from holdfast._jobs import tick_times as _tick_times
 from support import SERVER, until
 
 

@@ -13,9 +13,9 @@ from unittest import mock
 
 import freezegun
 import holdfast
-from holdfast._clock import Stopwatch
-from holdfast._lease import LeaseState
-from holdfast._rejoining import Rejoining
+from holdfast._locks.lease import LeaseState
+from holdfast._locks.rejoining import Rejoining
+from holdfast._runtime.clock import Stopwatch
 from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 from support import SERVER, clocks, run, until
 
@@ -84,7 +84,7 @@ class Blocking(unittest.TestCase):
         program = """
 import holdfast, time
 holdfast.Client(server).lock("stalled", ttl=60).acquire()
-holdfast._clock.wall = lambda: time.time() + 3600
+holdfast._runtime.clock.wall = lambda: time.time() + 3600
 """
         self.assertRegex(run(program), "^lease lost: stalled was not extended")
 
@@ -136,8 +136,8 @@ holdfast._clock.wall = lambda: time.time() + 3600
             self.assertEqual(rejoining.delay_after(term, OSError()), 1)
 
     def test_a_block_leaves_a_failing_release_to_the_background(self):
-        outage = mock.patch("holdfast._keeper.Keeper._call", side_effect=holdfast.UnavailableError("refused"))
-        with mock.patch("holdfast._lease.RELEASE_WAIT", 3600), outage, self.client.lock("a", ttl=60):
+        outage = mock.patch("holdfast._locks.keeper.Keeper._call", side_effect=holdfast.UnavailableError("refused"))
+        with mock.patch("holdfast._locks.lease.RELEASE_WAIT", 3600), outage, self.client.lock("a", ttl=60):
             since = Stopwatch()
         self.assertLess(since.elapsed, 30)
         self.client.lock("a", wait=20).acquire()

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from unittest import mock
 
 import holdfast
-from holdfast import _entries
+from holdfast._locks import entries as _entries
 from support import SERVER, until
 
 ROUNDS = 30
@@ -54,8 +54,8 @@ class Loops(unittest.TestCase):
             stop.is_set = mock.Mock(side_effect=[False, True])
             client.run_partitions(self.name, 2, print, stop=stop)
 
-        self.enterContext(mock.patch("holdfast._partitions.PartitionWorker.pause", return_value=0))
-        self.enterContext(mock.patch("holdfast._timeline.MAX_MARGIN", 0))
+        self.enterContext(mock.patch("holdfast._jobs.partitions.PartitionWorker.pause", return_value=0))
+        self.enterContext(mock.patch("holdfast._locks.timeline.MAX_MARGIN", 0))
         for call in (
             lock(lambda: None),
             lambda: lock.acquire().release(),

@@ -8,7 +8,7 @@ from unittest import mock
 
 import holdfast
 from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, OutcomeUnknownError
-from holdfast._loop import sleep
+from holdfast._runtime.loop import sleep
 from holdfast.v1.idempotency_service_pb2 import FailRequest
 from support import SERVER, clocks
 
@@ -60,7 +60,7 @@ class Once(unittest.TestCase):
         stored = "[1234567890123456789, 0.1, 1.50, 1e22, 0.12345678901234567891, 1e400]"
         expected = [1234567890123456789, 0.1, 1.5, 1e22, Decimal("0.12345678901234567891"), Decimal("1e400")]
         # Other languages can store such numbers.
-        with mock.patch("holdfast._once.to_json", return_value=stored):
+        with mock.patch("holdfast._records.once.to_json", return_value=stored):
             self.once()
         self.assertEqual(repr(self.once().result), repr(expected))
 
@@ -72,7 +72,7 @@ class Once(unittest.TestCase):
         self.assertRegex(" ".join(logs.output), "result not recorded.*error data not recorded")
 
     def test_the_wait_covers_an_outage(self):
-        send, outage = holdfast._transport.Transport.send, []
+        send, outage = holdfast._transport.transport.Transport.send, []
 
         async def fail_first(transport, *args, **options):
             if len(outage) <= transport.patience:
@@ -80,14 +80,14 @@ class Once(unittest.TestCase):
                 raise outage[-1]
             return await send(transport, *args, **options)
 
-        self.enterContext(mock.patch("holdfast._transport.Transport.send", fail_first))
-        self.enterContext(mock.patch("holdfast._client.RECORD_RETRIES", 0))
+        self.enterContext(mock.patch("holdfast._transport.transport.Transport.send", fail_first))
+        self.enterContext(mock.patch("holdfast._client.base.RECORD_RETRIES", 0))
         self.assertRaises(holdfast.UnavailableError, self.once, wait=0)
         outage.clear()
         self.assertEqual(self.once(wait=600), Answer("paid", False))
 
     def test_the_write_of_an_outcome_persists_while_the_lease_is_valid_and_the_client_open(self):
-        call, answers = holdfast._transport.Transport.call, []
+        call, answers = holdfast._transport.transport.Transport.call, []
 
         async def ask(transport, request, **options):
             if type(request()).__name__ == "CompleteRequest":
@@ -98,20 +98,20 @@ class Once(unittest.TestCase):
             return await call(transport, request, **options)
 
         watch = mock.Mock(elapsed=0)
-        self.enterContext(mock.patch("holdfast._client.Stopwatch", return_value=watch))
-        self.enterContext(mock.patch("holdfast._transport.Transport.call", ask))
+        self.enterContext(mock.patch("holdfast._client.base.Stopwatch", return_value=watch))
+        self.enterContext(mock.patch("holdfast._transport.transport.Transport.call", ask))
         self.once()
         self.assertEqual(answers, [True, False, False])
 
     def test_a_lease_that_ends_before_the_work_leaves_the_key_free(self):
-        begin = holdfast._once.OnceCall._begin
+        begin = holdfast._records.once.OnceCall._begin
 
         async def stall(call, **options):
             record = await begin(call, **options)
             call._lease.lose("deadline", "was not extended")
             return record
 
-        with mock.patch("holdfast._once.OnceCall._begin", stall):
+        with mock.patch("holdfast._records.once.OnceCall._begin", stall):
             self.assertRaises(holdfast.LeaseLostError, self.once)
         self.assertEqual(self.once(), Answer("paid", False))
 
@@ -236,7 +236,11 @@ class AsyncOnce(unittest.IsolatedAsyncioTestCase):
                 lease.last_call = slow_network
             return call(request, lease)
 
-        call, slow_network, pay = self.client._call, holdfast._future.Future(), mock.AsyncMock(return_value="paid")
+        call, slow_network, pay = (
+            self.client._call,
+            holdfast._runtime.future.Future(),
+            mock.AsyncMock(return_value="paid"),
+        )
         with mock.patch.object(self.client, "_call", send):
             task = asyncio.create_task(self.client.once(self.key, pay))
             await asyncio.wait([task])

@@ -3,7 +3,7 @@ import unittest
 from pathlib import Path
 
 import holdfast
-from holdfast._sequencer import Grant, Protected, format_sequencer, read_sequencer
+from holdfast._locks.sequencer import Grant, Protected, format_sequencer, read_sequencer
 from holdfast.postgres import fence
 from support import SERVER
 

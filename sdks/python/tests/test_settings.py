@@ -8,7 +8,7 @@ from pathlib import Path
 from unittest import mock
 
 import holdfast
-from holdfast._proxy import is_direct
+from holdfast._transport.proxy import is_direct
 from support import GRPC_SERVER, HTTP_SERVER, PATIENCE
 
 

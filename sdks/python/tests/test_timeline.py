@@ -11,12 +11,12 @@ from types import SimpleNamespace
 from unittest import mock
 
 import holdfast
-from holdfast import _clock
-from holdfast._acquisition import Acquisition
-from holdfast._future import Future
-from holdfast._keeper import Keeper
-from holdfast._loop import Loop
-from holdfast._transport import Transport
+from holdfast._locks.acquisition import Acquisition
+from holdfast._locks.keeper import Keeper
+from holdfast._runtime import clock as _clock
+from holdfast._runtime.future import Future
+from holdfast._runtime.loop import Loop
+from holdfast._transport.transport import Transport
 from holdfast.v1 import lock_service_pb2 as pb
 from support import HTTP_SERVER
 

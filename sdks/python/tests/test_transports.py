@@ -15,7 +15,10 @@ from unittest import mock
 
 import grpc
 import holdfast
-from holdfast import _acquisition, _keeper, _overlap, _transport
+from holdfast._locks import acquisition as _acquisition
+from holdfast._locks import keeper as _keeper
+from holdfast._locks import overlap as _overlap
+from holdfast._transport import transport as _transport
 from holdfast.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, ReleaseResponse
 from support import GRPC_SERVER, HTTP_SERVER, PATIENCE, clocks, until

@@ -3,7 +3,7 @@ import threading
 import unittest
 
 import holdfast
-from holdfast._watch_state import WatchState
+from holdfast._watching.watch_state import WatchState
 from holdfast.v1.lock_service_pb2 import WatchResponse
 from support import SERVER
 

@@ -8,6 +8,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
+import { itWith, V0_12 } from '#support/releases.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { PYTHON } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
@@ -109,6 +110,26 @@ result = [answer(address, name) for address in addresses for name in ("locks.tes
     }
   });
 
+  itWith(V0_12, 'exchanges pickles with 0.12.0, which had no subpackages', async () => {
+    const prelude = `import datetime, pickle, sys
+from holdfast import *
+at, holder = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), NameHolder("ada", "", "1", 7)
+values = [Answer(1, True), CatchUp(within=60, since=at), Done(1), NotDone(), Tick(at, 1), Tls(), FinalError("no"),
+    Holder("ada", "", "1", 7, False, None, 1), NameState("a", holder, (), ()), LeaseLostError("lost")]
+others = [Client().lock("a"), AsyncClient().lock("a"), Attempt, Lease, Watch]
+`;
+    const pass = async (what: string, from: NodeJS.ProcessEnv, to: NodeJS.ProcessEnv): Promise<void> => {
+      const write = `${prelude}print(pickle.dumps(${what}).hex())`;
+      const hex = await new PythonProgram(['-c', write], { env: from }).finish();
+      // The pickle comes first, so that it has to import the package itself.
+      const read = `import pickle\ngot = pickle.loads(bytes.fromhex("${hex.trim()}"))\n${prelude}print(repr(got) == repr(${what}))`;
+      expect(await new PythonProgram(['-c', read], { env: to }).finish()).to.equal('True\n');
+    };
+    const earlier = { ...process.env, PYTHONPATH: V0_12.file('sdks/python/src') };
+    await pass('values + others', earlier, process.env);
+    await pass('values', process.env, earlier);
+  });
+
   it('has the guard schema of the TypeScript client', async () => {
     expect(await python('from holdfast.postgres import GUARD_SCHEMA as result', null)).to.equal(GUARD_SCHEMA);
   });
@@ -129,7 +150,7 @@ result = [answer(address, name) for address in addresses for name in ("locks.tes
       ...fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), 1_000),
       ...[1e21, 1e20, 1e-6, 1e-7, 0.000015, 5, keys, { '\uffff': 1, '😀': 2 }, wide(68), wide(69), wide(94)],
     ].filter((value) => value !== null);
-    const program = `from holdfast._encoding import *
+    const program = `from holdfast._records.encoding import *
 values = json.loads(given["values"], parse_int=float)
 keys = [[stored_key(key), lease_name(stored_key(key))] for key in given["keys"]]
 result = [keys, [fingerprint_of(value) for value in [*values, b"\\x00\\xff", {"file": b"", "cents": 5}]]]`;

@@ -2,9 +2,8 @@
 
 __version__ = "0.13.0"
 
-from ._catch_up import CatchUp
+from . import _pickles
 from ._client import AsyncClient, Client, Holder
-from ._endpoint import Tls
 from ._errors import (
     FinalError,
     HeldError,
@@ -17,13 +16,15 @@ from ._errors import (
     ResultMissingError,
     UnavailableError,
 )
-from ._lease import AsyncLease, Lease
-from ._lock import AsyncLock, Lock
-from ._once import Answer, Attempt, Done, NotDone
-from ._schedule import Tick
-from ._sequencer import check_sequencer
-from ._watch import AsyncWatch, Watch
-from ._watch_state import NameHolder, NameState
+from ._jobs.catch_up import CatchUp
+from ._jobs.schedule import Tick
+from ._locks.lease import AsyncLease, Lease
+from ._locks.lock import AsyncLock, Lock
+from ._locks.sequencer import check_sequencer
+from ._records.once import Answer, Attempt, Done, NotDone
+from ._transport.endpoint import Tls
+from ._watching.watch import AsyncWatch, Watch
+from ._watching.watch_state import NameHolder, NameState
 
 __all__ = [
     "Answer",
@@ -56,3 +57,6 @@ __all__ = [
     "Watch",
     "check_sequencer",
 ]
+
+_pickles.register_old_modules()
+_pickles.use_public_names(Answer, CatchUp, Done, Holder, NameHolder, NameState, NotDone, Tick, Tls)

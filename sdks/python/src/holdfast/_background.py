@@ -7,16 +7,16 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, TypeVar
 
-from ._acquisition import Acquisition
-from ._clock import Stopwatch
 from ._errors import HoldfastError
-from ._future import Action, Future, OwnThread
-from ._keeper import Keeper
-from ._lease import RELEASE_WAIT, LeaseState
-from ._loop import Cancelled, Loop, Task, wait
-from ._servers import Servers
-from ._transport import Transport
-from ._withdrawals import Withdrawals
+from ._locks.acquisition import Acquisition
+from ._locks.keeper import Keeper
+from ._locks.lease import RELEASE_WAIT, LeaseState
+from ._records.withdrawals import Withdrawals
+from ._runtime.clock import Stopwatch
+from ._runtime.future import Action, Future, OwnThread
+from ._runtime.loop import Cancelled, Loop, Task, wait
+from ._transport.servers import Servers
+from ._transport.transport import Transport
 from .v1.idempotency_service_pb2 import FailRequest
 
 T = TypeVar("T")

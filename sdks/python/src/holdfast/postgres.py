@@ -13,12 +13,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from . import _orm
-from ._clock import Duration, seconds, time_limit
 from ._errors import LeaseLostError, UnavailableError
-from ._future import OwnThread, new_queue
-from ._lease import BaseLease
-from ._loop import warn
-from ._sequencer import Grant, Names, Protected, read_sequencer
+from ._locks.lease import BaseLease
+from ._locks.sequencer import Grant, Names, Protected, read_sequencer
+from ._runtime.clock import Duration, seconds, time_limit
+from ._runtime.future import OwnThread, new_queue
+from ._runtime.loop import warn
 
 if sys.version_info >= (3, 13):
     from warnings import deprecated

@@ -1,0 +1,7 @@
+"""The blocking client, the asyncio client and what they share."""
+
+from .asynchronous import AsyncClient
+from .base import Holder
+from .blocking import Client
+
+__all__ = ["AsyncClient", "Client", "Holder"]

@@ -1,0 +1,1 @@
+"""Locks, their leases and leader election."""

@@ -1,0 +1,1 @@
+"""Clocks, futures and the background thread. Nothing here knows about locks."""

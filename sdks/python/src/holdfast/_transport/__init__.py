@@ -1,0 +1,1 @@
+"""Addresses, credentials and calls to the servers, over gRPC and HTTP."""

@@ -1,0 +1,1 @@
+"""Watches, which follow the holders of names."""
