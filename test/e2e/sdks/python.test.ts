@@ -66,7 +66,7 @@ client = holdfast.Client(sys.argv[2])`;
 
   for (const interpreter of process.env['SDK_OTHER_PYTHONS']?.split(':') ?? []) {
     it(`passes the tests that depend on the interpreter with ${basename(interpreter)}`, () =>
-      passes(['test_locks', 'test_interruptions'], {}, interpreter));
+      passes(['test_locks', 'test_interruptions', 'test_cancellation'], {}, interpreter));
   }
 
   it('runs the example, whose replicas share a job and finish a run at shutdown', async () => {

@@ -4,7 +4,6 @@ import asyncio
 import functools
 import inspect
 import math
-import sys
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from typing import Any, Literal, Self, TypeVar, overload
@@ -16,9 +15,10 @@ from .._jobs.schedule import Schedule, Skipped, Tick
 from .._jobs.scheduler import ErrorHandler, reporting_failure
 from .._locks.lease import AsyncLease
 from .._locks.lock import AsyncLock, refuse_deferred
-from .._locks.rejoining import Rejoining, is_from_cancelled_group, pauses
+from .._locks.rejoining import Rejoining, is_loss_of, pauses
 from .._locks.stopping import StoppableAcquisition, cancelled_by
 from .._records.once import Answer, Attempt, Done, Host, NotDone, OnceCall
+from .._runtime.cancellation import Cancellations
 from .._runtime.clock import Duration, milliseconds
 from .._runtime.future import Future, await_done, awaitable, may_block, yielding
 from .._watching.watch import AsyncWatch
@@ -79,25 +79,18 @@ class AsyncClient(BaseClient[AsyncLock]):
         lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         if stop:
             lock._acquisition_type = functools.partial(StoppableAcquisition, stop)
-        task = asyncio.current_task()
-        assert task is not None
-        earlier_cancels, rejoining = task.cancelling(), Rejoining(on_error)
+        rejoining = Rejoining(on_error)
         while not (stop and stop.is_set()):
-            lease = None
+            lease, cancellations = None, Cancellations()
             try:
                 async with lock as lease, cancelled_by(stop):
                     rejoining.begin_term()
                     return await lead(lease)
             except Exception as error:
-                # The cleanup of `lead` may have raised this error in place of a cancellation. Before 3.13 the count is
-                # no proof: a failed `TaskGroup` can leave its own cancellation counted, which breaks later timeouts.
-                is_counted = task.cancelling() > earlier_cancels
-                if is_counted and (sys.version_info >= (3, 13) or is_from_cancelled_group(error)):
+                if cancellations.have_caused(error, in_doubt=not is_loss_of(lease, error)):
                     raise
-                is_cancelled = is_counted and not isinstance(error, ExceptionGroup)
-                delay = rejoining.delay_after(lease, error, is_cancelled=is_cancelled)
-                while task.cancelling() > earlier_cancels:
-                    task.uncancel()
+                delay = rejoining.delay_after(lease, error)
+                cancellations.clear()
                 for pause in pauses(delay, closing := self._background().closing, stop):
                     await await_done(closing, pause)
         return None

@@ -18,6 +18,7 @@ from .._locks.lock import Lock, refuse_deferred
 from .._locks.rejoining import Rejoining, pauses
 from .._locks.stopping import StoppableAcquisition
 from .._records.once import Answer, Attempt, Done, Host, NotDone, OnceCall
+from .._runtime.cancellation import replaces_exit
 from .._runtime.clock import Duration, milliseconds, time_limit
 from .._runtime.future import Future
 from .._watching.watch import Watch
@@ -87,8 +88,7 @@ class Client(BaseClient[Lock]):
             except Exception as error:
                 # The cleanup of `lead` has raised this error in place of a signal handler's. `raise from` is
                 # deliberate, as around a library that calls `sys.exit`.
-                replaced = None if error.__suppress_context__ else error.__context__
-                if isinstance(replaced, KeyboardInterrupt | SystemExit) and _is_main_thread():
+                if replaces_exit(error) and not error.__suppress_context__ and _is_main_thread():
                     raise
                 for pause in pauses(rejoining.delay_after(lease, error), closing := self._background().closing, stop):
                     closing.block(pause)

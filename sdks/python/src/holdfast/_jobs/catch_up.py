@@ -4,12 +4,10 @@ A tick is owed until it has a finished record, its window has passed or a newer 
 the run lock, so that it can step in for a replica that fails.
 """
 
-import asyncio
 import contextlib
 import functools
 import math
 import os
-import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -18,9 +16,10 @@ from typing import Any, Literal, TypeAlias
 from .._background import closed_error
 from .._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, OutcomeUnknownError, UnavailableError
 from .._locks.lease import BaseLease, LeaseState, RecordedRun
-from .._locks.lock import BaseLock, _current_task
+from .._locks.lock import BaseLock
 from .._records.encoding import storable_message
 from .._records.once import FINISHED, MAX_MESSAGE_BYTES, STOPPED_EARLY
+from .._runtime.cancellation import Cancellations, replaces_exit
 from .._runtime.clock import Duration, Stopwatch, milliseconds
 from .._runtime.future import Future
 from .._runtime.loop import warn
@@ -172,7 +171,7 @@ class OwedTick:
         self._is_behind_own_run = False
         # The run lock of the latest run, if that run was interrupted and this call may repeat it.
         self._interrupted: BaseLease | None = None
-        self._earlier_cancels = _cancels()
+        self._cancellations = Cancellations()
 
     async def run(self) -> Tick[Any]:
         schedule, job = self._schedule, self._job
@@ -223,17 +222,14 @@ class OwedTick:
 
     def _is_cancelled(self, error: Exception) -> bool:
         """Whether the work has raised this error in place of a cancellation."""
-        # Before 3.13, a failed `TaskGroup` can leave its own cancellation counted.
-        if sys.version_info < (3, 13) and isinstance(error, ExceptionGroup):
-            return False
-        return _cancels() > self._earlier_cancels or isinstance(error.__context__, KeyboardInterrupt | SystemExit)
+        return self._cancellations.have_caused(error) or replaces_exit(error)
 
     async def _run_while_owed(self) -> Tick[Any]:
         outage: HoldfastError | None = None
         since, backoff = Stopwatch(), RETRY_INTERVAL
         while True:
             await self._pause(min(RETRY_INTERVAL, self._left) if outage else 0)
-            is_over = self._left <= 0
+            is_over, self._cancellations = self._left <= 0, Cancellations()
             try:
                 if tick := await self._try(is_over):
                     return tick
@@ -394,12 +390,6 @@ class OwedTick:
             f"outcome unknown: the tick of {self._job.name} at {self._schedule.at.isoformat()} {what}. "
             f"Check whether its work was done, and settle the key {self._key}"
         )
-
-
-def _cancels() -> int:
-    """Returns the number of pending requests to cancel the current task, if there is one."""
-    task = _current_task()
-    return task.cancelling() if isinstance(task, asyncio.Task) else 0
 
 
 class OwedAcquisition(TickAcquisition):

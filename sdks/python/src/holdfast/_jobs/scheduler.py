@@ -14,6 +14,7 @@ from urllib.parse import quote
 
 from .._background import Background, end_daemon_at_exit
 from .._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
+from .._runtime.cancellation import replaces_exit
 from .._runtime.clock import Duration, Stopwatch, milliseconds
 from .._runtime.loop import log, warn
 from .catch_up import CatchUp, CatchUpCall, JobHost, tick_key
@@ -131,7 +132,7 @@ class Scheduler:
         except Exception as error:
             self._skipped.decide(is_handled=True)
             # The work has raised this error in place of a signal handler's.
-            if isinstance(error.__context__, KeyboardInterrupt | SystemExit) and _is_main_thread():
+            if replaces_exit(error) and _is_main_thread():
                 raise
             self.report(error, tick.at)
         finally:

@@ -10,6 +10,7 @@ from typing import Any, Generic, ParamSpec, TypeVar
 
 from .._background import Background, end_daemon_at_exit
 from .._errors import HeldError, HoldfastError
+from .._runtime.cancellation import current_task
 from .._runtime.clock import Duration, time_limit
 from .._runtime.future import awaitable, refuse_while_finalizing
 from .._transport.tracing import trace_headers
@@ -153,13 +154,6 @@ class Lock(BaseLock[Lease]):
             raise
 
 
-def _current_task() -> object:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:
-        return None
-
-
 def _as_async(method: F) -> F:
     """Marks a method that returns a coroutine, so that `inspect` and mocks take it for an async function."""
     if sys.version_info >= (3, 12):
@@ -182,17 +176,17 @@ class AsyncLock(BaseLock[AsyncLease]):
     @_as_async
     def acquire(self, *, wait: Duration | None = None) -> Coroutine[Any, Any, AsyncLease]:
         """Waits for the lock, or raises `HeldError`. A loss cancels nothing, so check the lease."""
-        return self._acquire(wait, None, _current_task())
+        return self._acquire(wait, None, current_task())
 
     @_as_async
     def try_acquire(self) -> Coroutine[Any, Any, AsyncLease | None]:
         """Takes the lock without waiting, or returns `None` if it is held. An outage raises `UnavailableError`."""
-        return self._try_acquire(_current_task())
+        return self._try_acquire(current_task())
 
     @_as_async
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases what this task acquired last. Raises `LeaseLostError` if the lease was lost before."""
-        return self._release(_current_task())
+        return self._release(current_task())
 
     async def __aenter__(self) -> AsyncLease:
         return await self._acquire(None, calling_block(), None)
