@@ -124,15 +124,15 @@ type owedTick struct {
 	records records
 	// waiting ends with the caller's context, at Shutdown, and when a call for a newer tick takes this one's place.
 	waiting context.Context
-	// withdrawn has the leases of this call's withdrawn attempts. A tick can be owed for longer than a withdrawal lasts.
-	withdrawn                       map[string]*Lease
+	// withdrawn has this call's withdrawals, by lease id. A tick can be owed for longer than a withdrawal lasts.
+	withdrawn                       map[string]unary.Protobuf
 	hasAskedForTickLock, hasStarted bool
 	// wasInterrupted is set if the latest run gets no outcome.
 	wasInterrupted, isBehindOwnRun bool
 }
 
 func (t *tickCall) owed(tick Tick) *owedTick {
-	o := &owedTick{tickCall: *t, withdrawn: map[string]*Lease{}}
+	o := &owedTick{tickCall: *t, withdrawn: map[string]unary.Protobuf{}}
 	if o.tick = tick; tick.Every > 0 {
 		o.next = tick.At.Add(tick.Every)
 	}
@@ -275,27 +275,16 @@ func (o *owedTick) try(ctx context.Context, isOver bool) (TickOutcome, error) {
 	return o.attempt(uncancelled{ctx}, lease, keyLease)
 }
 
-// beginOrWithdraw begins without a takeover, after deleting a record that this call has left behind.
-func (o *owedTick) beginOrWithdraw(ctx context.Context, keyLease *Lease) (record, error) {
-	known, err := o.records.begin(ctx, keyLease, false)
-	if abandoned := o.withdrawn[known.LeaseID]; abandoned != nil {
-		if _, err = o.records.fail(ctx, abandoned, nil); err == nil {
-			known, err = o.records.begin(ctx, keyLease, false)
-		}
-	}
-	if err != nil {
-		o.withdraw(ctx, keyLease)
-	}
-	return known, err
-}
-
 func (o *owedTick) withdraw(ctx context.Context, keyLease *Lease) {
-	o.withdrawn[keyLease.id] = keyLease
+	o.withdrawn[keyLease.id] = o.records.requestFor(keyLease)
 	o.records.withdraw(ctx, keyLease)
 }
 
 func (o *owedTick) attempt(ctx context.Context, lease, keyLease *Lease) (TickOutcome, error) {
-	known, err := o.beginOrWithdraw(ctx, keyLease)
+	known, err := o.records.beginAfresh(ctx, keyLease, o.withdrawn)
+	if err != nil {
+		o.withdraw(ctx, keyLease)
+	}
 	hasCreated := known.State == stateNew
 	if err == nil && known.State == stateUnknown && o.mayRetry() {
 		known, err = o.records.begin(ctx, keyLease, true)

@@ -186,7 +186,7 @@ func (o onceCall[T]) attempt(caller context.Context, lease *Lease) (none Answer[
 // beginOrWithdraw records that this attempt has begun, and deletes that record again if the work will not be called.
 // It never takes over an earlier attempt's record, so it cannot erase the trace of work that may have been done.
 func (o onceCall[T]) beginOrWithdraw(caller context.Context, lease *Lease) (record, error) {
-	known, err := o.begin(uncancelled{caller}, lease, false)
+	known, err := o.beginAfresh(uncancelled{caller}, lease, nil)
 	if err == nil && known.State == stateNew {
 		// The process may have stalled since the grant.
 		if err = lease.Err(); err == nil {

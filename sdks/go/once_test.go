@@ -57,7 +57,8 @@ func TestCloseDoesNotRepeatAnUnansweredWithdrawal(t *testing.T) {
 	}})
 	f.withdrawals.pending = []*withdrawal{{request: records{client: f.Client}.requestFor(&Lease{})}}
 	f.Close()
-	if tries.Load() > 1 {
+	eventually(t, "the last try", func() bool { return tries.Load() > 0 })
+	if tries.Load() != 1 {
 		t.Fatalf("Close made %d tries", tries.Load())
 	}
 }

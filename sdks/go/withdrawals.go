@@ -27,6 +27,7 @@ type withdrawals struct {
 }
 
 type withdrawal struct {
+	leaseID                string
 	request                unary.Protobuf
 	added                  time.Time
 	isAcknowledged, isDone bool
@@ -36,9 +37,10 @@ type withdrawal struct {
 // work or sent a takeover, and must never be used again.
 func (r records) withdraw(ctx context.Context, lease *Lease) {
 	queue := &r.client.withdrawals
+	entry := &withdrawal{leaseID: lease.id, request: r.requestFor(lease), added: time.Now()}
 	queue.Lock()
 	if len(queue.pending) < maxWithdrawals {
-		queue.pending = append(queue.pending, &withdrawal{request: r.requestFor(lease), added: time.Now()})
+		queue.pending = append(queue.pending, entry)
 	}
 	if !queue.isRunning {
 		queue.isRunning = true
@@ -49,6 +51,37 @@ func (r records) withdraw(ctx context.Context, lease *Lease) {
 	ctx, cancel := context.WithTimeout(ctx, releaseWait)
 	defer cancel()
 	r.fail(ctx, lease, nil)
+}
+
+// beginAfresh begins without a takeover. If the record is that of an attempt which this client has withdrawn, it
+// completes that withdrawal first. older has withdrawals, by lease id, that may have left the client's queue.
+func (r records) beginAfresh(ctx context.Context, lease *Lease, older map[string]unary.Protobuf) (record, error) {
+	known, err := r.begin(ctx, lease, false)
+	if known.State != stateUnknown {
+		return known, err
+	}
+	request := older[known.LeaseID]
+	if request == nil {
+		request = r.client.withdrawals.find(known.LeaseID)
+	}
+	if request == nil {
+		return known, nil
+	} else if err := r.call(ctx, "Fail", request, &unary.Protobuf{}); err != nil {
+		return record{}, err
+	}
+	return r.begin(ctx, lease, false)
+}
+
+// find returns the request that withdraws the attempt under this lease, or nil if none is pending.
+func (q *withdrawals) find(leaseID string) unary.Protobuf {
+	q.Lock()
+	defer q.Unlock()
+	for _, w := range q.pending {
+		if w.leaseID == leaseID {
+			return w.request
+		}
+	}
+	return nil
 }
 
 func (c *Client) repeatWithdrawals() {

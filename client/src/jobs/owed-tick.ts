@@ -226,11 +226,11 @@ export class OwedTick<T> {
     return await this.#runAndRecord(lease, keyLease, id);
   }
 
-  /** Begins without a takeover, after deleting a record that this call has left behind. */
+  /** Begins without a takeover, after deleting a record that this client has left behind. */
   async #beginOrWithdraw(id: IntentAttempt): Promise<IntentRecord> {
     try {
       const record = await this.#begin(id, false);
-      const abandoned = this.#withdrawn.get(record.attemptId);
+      const abandoned = this.#withdrawn.get(record.attemptId) ?? this.host.withdrawals.find(record.attemptId);
       if (abandoned === undefined) return record;
       await this.host.records().fail(abandoned, undefined);
       return await this.#begin(id, false);

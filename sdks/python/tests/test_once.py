@@ -1,16 +1,18 @@
 import asyncio
+import itertools
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from unittest import mock
 
 import holdfast
 from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, OutcomeUnknownError
-from holdfast._runtime.loop import sleep
+from holdfast._runtime.loop import sleep, wait
+from holdfast._transport.transport import Transport
 from holdfast.v1.idempotency_service_pb2 import FailRequest
-from support import SERVER, clocks
+from support import SERVER, clocks, until
 
 
 class Once(unittest.TestCase):
@@ -72,7 +74,7 @@ class Once(unittest.TestCase):
         self.assertRegex(" ".join(logs.output), "result not recorded.*error data not recorded")
 
     def test_the_wait_covers_an_outage(self):
-        send, outage = holdfast._transport.transport.Transport.send, []
+        send, outage = Transport.send, []
 
         async def fail_first(transport, *args, **options):
             if len(outage) <= transport.patience:
@@ -87,7 +89,7 @@ class Once(unittest.TestCase):
         self.assertEqual(self.once(wait=600), Answer("paid", False))
 
     def test_the_write_of_an_outcome_persists_while_the_lease_is_valid_and_the_client_open(self):
-        call, answers = holdfast._transport.transport.Transport.call, []
+        call, answers = Transport.call, []
 
         async def ask(transport, request, **options):
             if type(request()).__name__ == "CompleteRequest":
@@ -114,6 +116,39 @@ class Once(unittest.TestCase):
         with mock.patch("holdfast._records.once.OnceCall._begin", stall):
             self.assertRaises(holdfast.LeaseLostError, self.once)
         self.assertEqual(self.once(), Answer("paid", False))
+
+    def test_close_frees_a_key_whose_begin_is_in_flight(self):
+        async def lose_the_answer(transport, route, request, *args, **options):
+            response = await send(transport, route, request, *args, **options)
+            if type(request).__name__ == "BeginRequest":
+                begins.append(request)
+                await wait(closing._background().closing)
+                # A slow `Begin` can reach the store as late as this.
+                await sleep(0.1)
+                await send(transport, route, request, *args, **options)
+                if not is_answered:
+                    raise holdfast.UnavailableError("no answer")
+            return response
+
+        def pay(client):
+            return client.once(self.key, self.pay).result
+
+        def bill(client):
+            return client.run_scheduled(self.key, self.pay, at=at, catch_up=catch_up).result
+
+        send, at = Transport.send, datetime.now(UTC) - timedelta(minutes=1)
+        catch_up = holdfast.CatchUp(within=3600, since=datetime.fromtimestamp(1, UTC))
+        for call, is_answered in itertools.product((pay, bill), (True, False)):
+            with self.subTest(call.__name__, is_answered=is_answered):
+                self.key, closing, begins = str(uuid.uuid4()), holdfast.Client(SERVER), []
+                self.pay.reset_mock()
+                with mock.patch.object(Transport, "send", lose_the_answer), ThreadPoolExecutor(1) as pool:
+                    outcome = pool.submit(call, closing)
+                    until(begins.__len__)
+                    closing.close()
+                self.assertIsInstance(outcome.exception(), holdfast.HoldfastError)
+                self.assertEqual((len(begins), self.pay.call_count), (1, 0))
+                self.assertEqual(call(self.client), "paid")
 
     def test_a_result_near_the_limit_is_kept_although_it_grows_in_a_json_request(self):
         self.once(lambda _: '"' * 30_000)

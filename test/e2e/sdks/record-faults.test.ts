@@ -120,8 +120,8 @@ describe('every SDK, when calls on records fail,', () => {
   const fromBeginOn = (number: number) => (number < BEGIN ? undefined : { ...DENIED, isApplied: number === BEGIN });
 
   /** Returns a step of `once` and one of a job, each with the key of its record. */
-  function steps(name: string, rest: { ifUnknown?: 'retry' } = {}): readonly (readonly [string, Step])[] {
-    const at = Date.now();
+  function steps(name: string, options: { ifUnknown?: 'retry'; at?: number } = {}): readonly (readonly [string, Step])[] {
+    const { at = Date.now(), ...rest } = options;
     return [
       [name, { step: 'once', key: name, ...rest }],
       [tickKey(name, at), { step: 'tick', name, at, tolerance: 1, within: 600, ...rest }],
@@ -167,7 +167,30 @@ describe('every SDK, when calls on records fail,', () => {
         if (kind === 'once')
           await eventually(PATIENCE_MS, `${sdk} to repeat`, () => lastMs > startMs + 5_000 || undefined);
       }));
+
+    it(`completes the withdrawal of an attempt of ${kind} before its retry`, () =>
+      withEachSdk(async (sdk) => {
+        const { refuse, worker } = await proxied(sdk);
+        const [, step] = steps(`${sdk}/overtaking`, { at: Date.now() - 60_000 })[index] as [string, Step];
+        refuse(fromBeginOn);
+        await worker.does(step, 'refused');
+        // The first try of the withdrawal fails meanwhile, and the retry comes before the second.
+        await sleep(100);
+        refuse(ignore);
+        await worker.does(step, successOf(step));
+      }));
   }
+
+  it('keeps the record of another attempt at a key that it is withdrawing from (S7)', () =>
+    withEachSdk(async (sdk) => {
+      const { refuse, worker } = await proxied(sdk);
+      const step = { step: 'once', key: `${sdk}/foreign` } as const;
+      await crash(step.key);
+      refuse(fromBeginOn);
+      await worker.does(step, 'refused');
+      refuse(ignore);
+      await worker.does(step, 'unknown');
+    }));
 
   it('tries a withdrawal for the last time when it closes', () =>
     withEachSdk(async (sdk) => {

@@ -17,7 +17,7 @@ from ._runtime.future import Action, Future, OwnThread
 from ._runtime.loop import Cancelled, Loop, Task, wait
 from ._transport.servers import Servers
 from ._transport.transport import Transport
-from .v1.idempotency_service_pb2 import FailRequest
+from .v1.idempotency_service_pb2 import FailRequest, IntentAttempt
 
 T = TypeVar("T")
 
@@ -84,6 +84,9 @@ class Background:
     def withdraw(self, request: FailRequest) -> None:
         self._loop.call_soon(partial(self._withdrawals.add, request))
 
+    def find_withdrawn(self, lease_id: str) -> IntentAttempt | None:
+        return self._withdrawals.find(lease_id)
+
     def close(self, grace: float) -> None:
         """Ends the waits, and after `grace` all leases."""
         if not self._is_closed:
@@ -114,6 +117,9 @@ class Background:
             elif grace > 0:
                 state.ask_to_stop()
             else:
+                if attempt := state.claim_attempt():
+                    # The release waits for `last_call`, and `_drain` for the release.
+                    state.last_call = self._loop.spawn(self._withdrawals.try_after(state.last_call, attempt)).outcome
                 state.lose("closed", "ended because the client closed")
         self._is_closed = grace == 0
         self._loop.spawn(self._drain() if self._is_closed else self._close_after(grace))

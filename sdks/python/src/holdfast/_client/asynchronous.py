@@ -243,7 +243,7 @@ class AsyncClient(BaseClient[AsyncLock]):
                 result = await result
             return refuse_deferred(result)
 
-        host = Host(self._namespace, self.name, self._call, self._withdraw, _result_of, invoke)
+        host = Host(self._namespace, self.name, self._call, self._withdraw, self._find_withdrawn, _result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:

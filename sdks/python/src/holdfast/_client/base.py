@@ -31,7 +31,7 @@ from .._transport.servers import DEFAULT_SERVER, Servers, addresses_of
 from .._transport.transport import Transport
 from .._watching.watch import Feed
 from ..v1 import lock_service_pb2 as pb
-from ..v1.idempotency_service_pb2 import CompleteRequest, FailRequest, IntentAttempt
+from ..v1.idempotency_service_pb2 import BeginRequest, CompleteRequest, FailRequest, IntentAttempt
 from . import environment
 
 B = TypeVar("B", bound=BaseLock[Any])
@@ -232,10 +232,16 @@ class BaseClient(Generic[B]):
                 return since.elapsed < limit and not background._is_closed
             return since.elapsed < retry_for
 
+        def next_try() -> Any:
+            # The withdrawal at `close` waits for a `Begin` to end.
+            if isinstance(request, BeginRequest) and background._is_closed:
+                raise closed_error()
+            return request
+
         async def call(transport: Transport) -> Any:
             if after:
                 await wait_for(after)
-            return await transport.call(lambda: request, persist=persist, token_wait=retry_for if is_outcome else 0)
+            return await transport.call(next_try, persist=persist, token_wait=retry_for if is_outcome else 0)
 
         outcome = background.submit(call).outcome
         if lease:
@@ -253,6 +259,9 @@ class BaseClient(Generic[B]):
             if begin := lease.last_call:
                 begin.add_done_callback(functools.partial(self._background().withdraw, request))
             self._call(request, lease)
+
+    def _find_withdrawn(self, lease_id: str) -> IntentAttempt | None:
+        return self._background().find_withdrawn(lease_id)
 
     def _get_holders(self, name: str) -> Future[pb.GetHoldersResponse]:
         refuse_while_finalizing()
@@ -286,7 +295,7 @@ class BaseClient(Generic[B]):
         return self._tick_times.setdefault((os.getpid(), *times), TickTimes(*times))
 
     def _job_host(self) -> JobHost:
-        closing, hooks = self._background().closing, (self._withdraw, self._wait_for, self._hold)
+        closing, hooks = self._background().closing, (self._withdraw, self._find_withdrawn, self._wait_for, self._hold)
         return JobHost(self._namespace, self.name, closing, self.lock, self._call, *hooks, self._job_runners)
 
     def _scheduler(self, name: str, work: object, *options: Any) -> Scheduler:

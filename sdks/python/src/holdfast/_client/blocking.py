@@ -235,7 +235,7 @@ class Client(BaseClient[Lock]):
             return refuse_deferred(function(attempt))
 
         _check_blocking(work)
-        host = Host(self._namespace, self.name, self._call, self._withdraw, result_of, invoke)
+        host = Host(self._namespace, self.name, self._call, self._withdraw, self._find_withdrawn, result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:

@@ -74,6 +74,7 @@ class JobHost:
     # Starts a call, which outlasts a cancellation of its caller.
     send: Callable[..., Future[Any]]
     withdraw: Callable[[pb.IntentAttempt, LeaseState], None]
+    find_withdrawn: Callable[[str], pb.IntentAttempt | None]
     wait: Callable[[Future[Any], float], Awaitable[object]]
     hold: Callable[[Any, Callable[[Any], Awaitable[Any]]], Awaitable[Any]]
     # The one call that may request the locks and run the work, by process and job.
@@ -326,10 +327,14 @@ class OwedTick:
 
         record, is_takeover = None, False
         try:
+            state.unstarted.append(attempt)
             first = await begin(False)
-            if abandoned := self._withdrawn.get(first.lease_id):
+            if abandoned := self._withdrawn.get(first.lease_id) or host.find_withdrawn(first.lease_id):
                 await self._call.result_of(send(pb.FailRequest(attempt=abandoned)))
                 first = await begin(False)
+            # Once the client is closing, no run starts, so the attempt stays with `close`.
+            if first.state not in FINISHED and (host.closing.done() or not state.claim_attempt()):
+                raise closed_error()
             is_takeover = first.state == pb.Intent.STATE_UNKNOWN and self._may_retry
             record = await begin(True) if is_takeover else first
             self._has_started = record.state == pb.Intent.STATE_NEW and self._left > 0 and lease.remaining > 0

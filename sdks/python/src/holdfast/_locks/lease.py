@@ -12,6 +12,7 @@ from .._errors import HoldfastError, LeaseLostError, LossCause, UnavailableError
 from .._runtime.clock import Duration, Stopwatch, seconds
 from .._runtime.future import Future, await_done, may_block
 from .._runtime.loop import log
+from ..v1.idempotency_service_pb2 import IntentAttempt
 from ..v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 from .sequencer import Grant, format_sequencer
 from .timeline import abort_margin
@@ -90,6 +91,8 @@ class LeaseState:
         self.runs = _current_runs.get()
         # A call that the release waits for, because the next holder must see its effect.
         self.last_call: Future[Any] | None = None
+        # For the lease of an idempotency key: the attempt that `close` must withdraw. See `claim_attempt`.
+        self.unstarted: list[IntentAttempt] = []
         # Resolves when the application releases the lease or leaves its block, whether or not it was lost before.
         self.given_up: Future[None] = Future()
         # Resolves at the grant, or at the end if there was none.
@@ -177,6 +180,13 @@ class LeaseState:
         if not self.is_inherited:
             self.remaining()
             self.end(self._error("released", "was released"))
+
+    def claim_attempt(self) -> IntentAttempt | None:
+        """Gives the unstarted attempt to the first who asks: its caller, to go on, or `close`, to withdraw it."""
+        try:
+            return self.unstarted.pop()
+        except IndexError:
+            return None
 
     def ask_to_stop(self) -> None:
         self.should_stop.set_result()

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from types import FunctionType
 from typing import Any, Generic, TypeVar
 
+from .._background import closed_error
 from .._errors import (
     FinalError,
     HoldfastError,
@@ -79,6 +80,7 @@ class Host:
     # Takes the request, the lease or `None`, and optionally `retry_for` in seconds.
     send: Callable[..., Future[Any]]
     withdraw: Callable[[pb.IntentAttempt, LeaseState], None]
+    find_withdrawn: Callable[[str], pb.IntentAttempt | None]
     result_of: Callable[[Future[Any]], Awaitable[Any]]
     invoke: Callable[[Callable[[Any], Any], Any], Awaitable[Any]]
 
@@ -155,9 +157,16 @@ class OnceCall:
         It never takes over an earlier attempt's record, so it cannot erase the trace of work that may have been done.
         """
         try:
+            lease._state.unstarted.append(self._id)
             record = await self._begin(take_over=False)
+            # A retry can arrive before the withdrawal of this client's earlier attempt.
+            if abandoned := self._host.find_withdrawn(record.lease_id):
+                await self._call(pb.FailRequest(attempt=abandoned))
+                record = await self._begin(take_over=False)
             if record.state == pb.Intent.STATE_NEW:
                 lease.check()
+            if not lease._state.claim_attempt() and record.state not in FINISHED:
+                raise closed_error()
             return record
         except KeyReusedError:
             raise

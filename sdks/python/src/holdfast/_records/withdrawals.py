@@ -1,12 +1,14 @@
 """Deletes the records of abandoned attempts, which would report an unknown outcome for work that never began."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from .._errors import HoldfastError
 from .._runtime.clock import Stopwatch
+from .._runtime.future import Future
 from .._runtime.loop import sleep, wait
 from .._transport.transport import Transport
-from ..v1.idempotency_service_pb2 import FailRequest
+from ..v1.idempotency_service_pb2 import FailRequest, IntentAttempt
 
 MAX_ENTRIES = 10_000
 RETRY_FOR = 300.0
@@ -39,6 +41,17 @@ class Withdrawals:
         if not self._is_running:
             self._is_running = True
             self._transport.loop.spawn(self._run())
+
+    def find(self, lease_id: str) -> IntentAttempt | None:
+        """Returns the attempt under this lease if its withdrawal is pending. Any thread may call this."""
+        entry = self._entries.get(lease_id)
+        return entry.request.attempt if entry else None
+
+    async def try_after(self, begin: Future[Any] | None, attempt: IntentAttempt) -> None:
+        """Withdraws an attempt of a client that is closing, once its `Begin` has ended."""
+        if begin:
+            await wait(begin)
+        await self._try(Entry(FailRequest(attempt=attempt), Stopwatch()))
 
     async def finish(self) -> None:
         """Makes a last try for each withdrawal, until one fails or is late."""
