@@ -19,6 +19,8 @@ const (
 	// A call that was shorter than this, and met no obstacle, simply came too late.
 	minOutage = time.Second
 	noOutcome = "was begun, but recorded no outcome"
+	// A refused token is retried this long. After as long without a refusal, the next one is a new fault.
+	refusalRetries = 30 * time.Second
 )
 
 // CatchUp makes a job record its ticks at the server, and run a tick that an outage or a deploy has delayed.
@@ -178,6 +180,7 @@ func (o *owedTick) await(ctx context.Context) (outcome TickOutcome, err error) {
 
 func (o *owedTick) runWhileOwed(ctx context.Context) (TickOutcome, error) {
 	var obstacle error
+	var firstRefusal, lastRefusal *instant
 	started, backoff := o.now(), owedRetryInterval
 	for ctx.Err() == nil && o.draining.Err() == nil {
 		isOver := o.left() == 0
@@ -192,6 +195,15 @@ func (o *owedTick) runWhileOwed(ctx context.Context) (TickOutcome, error) {
 			return TickRan, err
 		case outcome != "":
 			return outcome, nil
+		case isRefusedToken(err):
+			now := o.now()
+			if lastRefusal == nil || now.Since(*lastRefusal) > refusalRetries {
+				firstRefusal = &now
+			}
+			if lastRefusal = &now; now.Since(*firstRefusal) >= refusalRetries {
+				return "", err
+			}
+			fallthrough
 		case errors.Is(err, ErrUnavailable), errors.Is(err, ErrLost), errors.Is(err, ErrInProgress):
 			obstacle = err
 			sleep(o.waiting, shorter(owedRetryInterval, o.left()))
@@ -210,10 +222,17 @@ func (o *owedTick) runWhileOwed(ctx context.Context) (TickOutcome, error) {
 	return "", ErrClosed
 }
 
+func isRefusedToken(err error) bool {
+	var failure *Error
+	return errors.As(err, &failure) && failure.kind == ErrRefused && failure.Reason == "UNAUTHENTICATED"
+}
+
 // giveUp reports a tick that is no longer owed. A wait also runs out while a store grants nothing, so only the refusal
 // of a request without a wait shows an overlap.
 func (o *owedTick) giveUp(ctx context.Context, obstacle error, waited time.Duration) (TickOutcome, error) {
-	if obstacle != nil {
+	if isRefusedToken(obstacle) {
+		return "", obstacle
+	} else if obstacle != nil {
 		return "", causedBy(obstacle, ErrUnavailable, "tick missed")
 	} else if o.isBehindOwnRun {
 		return TickOverlap, nil

@@ -203,3 +203,20 @@ func TestShutdownWaitsForATickThatIsBeingClaimed(t *testing.T) {
 	}
 	expect(t, <-<-shutDown, nil)
 }
+
+func TestAnOwedTickRetriesARefusedTokenFor30Seconds(t *testing.T) {
+	// The second refusal is a new fault, so the fourth is the last.
+	seconds := []time.Duration{60, 100, 129, 130, 9000}
+	var f *fixture
+	var tries atomic.Int32
+	f = start(t, map[string]http.HandlerFunc{"Get": func(w http.ResponseWriter, r *http.Request) {
+		f.wall.Store(int64(seconds[tries.Add(1)-1] * time.Second))
+		reply(401, failure("unauthenticated", "UNAUTHENTICATED", "holdfast"))(w, r)
+	}})
+	f.wall.Store(int64(time.Minute))
+	tick := Tick{At: time.Unix(60, 0), CatchUp: &CatchUp{Within: time.Hour, Since: time.Unix(1, 0)}}
+	_, err := f.RunScheduled(context.Background(), "job", tick, idle)
+	if !isRefusedToken(err) || tries.Load() != 4 {
+		t.Fatalf("got %v after %d tries", err, tries.Load())
+	}
+}

@@ -32,6 +32,14 @@ const MAX_BACKOFF_MS = 30_000;
 const RECORD_CHECK_MS = 5_000;
 /** A call that was shorter than this, and met no obstacle, simply came too late. */
 const MIN_OUTAGE_MS = 1_000;
+/** How long a refusal that may pass is retried. After as long without one, the next refusal is a new fault. */
+const REFUSAL_MS = 30_000;
+
+/** @internal */
+export interface RunTickOptions extends JobOptions, Pick<TickOptions, 'signal'> {
+  /** Set by `holdfast tick`, whose scheduler should learn of a refused token at once. */
+  readonly failsOnRefusedToken?: boolean;
+}
 
 /** Thrown by `holdfast tick` if its command could not start. The tick gets no outcome, and stays owed. @internal */
 export class NotStartedError extends Error {}
@@ -66,12 +74,14 @@ export class OwedTick<T> {
   /** Set from the start of the function. The call then ends with the run, unless the run is to be repeated. */
   #hasStarted = false;
   #backoffMs = RETRY_MS;
+  #firstRefusalMs = -Infinity;
+  #lastRefusalMs = -Infinity;
 
   constructor(
     private readonly host: JobHost,
     private readonly name: string,
     private readonly atMs: number,
-    private readonly options: TickOptions & { readonly catchUp: CatchUp },
+    private readonly options: TickOptions & RunTickOptions & { readonly catchUp: CatchUp },
     private readonly fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
   ) {
     this.#at = new Date(atMs);
@@ -138,14 +148,27 @@ export class OwedTick<T> {
     const { signal } = this.#waiting;
     if (signal.aborted && error === signal.reason) return;
     if (this.options.signal?.aborted || this.host.closing.aborted) return;
-    if (!(error instanceof HoldfastError && (error.retryable || error instanceof LeaseLostError))) throw error;
+    if (!(error instanceof HoldfastError)) throw error;
+    if (this.#mayPass(error)) {
+      const nowMs = this.host.clock.nowMs();
+      if (nowMs - this.#lastRefusalMs > REFUSAL_MS) this.#firstRefusalMs = nowMs;
+      this.#lastRefusalMs = nowMs;
+      if (nowMs - this.#firstRefusalMs >= REFUSAL_MS) throw error;
+    } else if (!error.retryable && error.code !== 'LEASE_LOST') throw error;
     this.#obstacle = error;
     await pause(this.host, Math.min(RETRY_MS, this.#leftMs()), signal);
+  }
+
+  /** Whether a refusal may come from a token's rotation or a proxy's missing route. A proxy gives no reason. */
+  #mayPass({ code, reason }: HoldfastError): boolean {
+    if (reason !== undefined && reason !== 'UNAUTHENTICATED') return false;
+    return code === 'REFUSED' || (code === 'ACCESS_DENIED' && !this.options.failsOnRefusedToken);
   }
 
   /** A wait also runs out while a store grants nothing, so only the refusal of a request without one shows an overlap. */
   async #giveUp(waitedMs: number): Promise<TickOutcome<T>> {
     let cause = this.#obstacle instanceof WaitTimeoutError ? undefined : this.#obstacle;
+    if (cause !== undefined && this.#mayPass(cause)) throw cause;
     if (cause === undefined) {
       if (this.host.jobs.running.has(this.name)) return this.#skip('overlap');
       try {

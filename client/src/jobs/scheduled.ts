@@ -3,13 +3,12 @@ import { checkInteger, checkName, checkSignal, checkWork, invalid } from '../arg
 import type { Lease } from '../locks/lease.js';
 import { unlessLostAtRelease } from '../locks/under-lease.js';
 import type { JobHost } from './host.js';
-import { OwedTick } from './owed-tick.js';
+import { OwedTick, type RunTickOptions } from './owed-tick.js';
 import { withPermissionLines } from './permission-lines.js';
 import {
   checkCatchUp,
   checkSchedule,
   isRecorded,
-  type JobOptions,
   MAX_PERIOD_MS,
   TICK_OPTIONS,
   type TickOptions,
@@ -62,7 +61,7 @@ export async function runTick<T>(
   name: string,
   atMs: number,
   nextMs: number,
-  options: JobOptions & Pick<TickOptions, 'signal'>,
+  options: RunTickOptions,
   fn: (lease: Lease, at: Date) => T | PromiseLike<T>,
 ): Promise<TickOutcome<T>> {
   let hasRun = false;

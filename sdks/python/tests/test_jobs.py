@@ -39,6 +39,21 @@ class Jobs(unittest.TestCase):
         with mock.patch.object(_schedule.Schedule, "now_ms", side_effect=[1000, 1000, 1000, 21_001]):
             self.assertEqual(self.tick(self.fail, at=datetime.fromtimestamp(1, UTC)).reason, "late")
 
+    def test_an_owed_tick_retries_a_refused_token_for_30_seconds(self):
+        async def refuse(*_):
+            watch.elapsed = seconds.pop(0)
+            raise refusal
+
+        # The second refusal is a new fault, so the fourth is the last.
+        seconds, watch, refusal = [0, 40, 69, 70], mock.Mock(), holdfast.HoldfastError("unknown token")
+        refusal.reason = "UNAUTHENTICATED"
+        self.enterContext(mock.patch("holdfast._jobs.catch_up.Stopwatch", return_value=watch))
+        self.enterContext(mock.patch("holdfast._jobs.catch_up.CatchUpCall.read", refuse))
+        catch_up = holdfast.CatchUp(within=3600, since=datetime.fromtimestamp(1, UTC))
+        with self.assertRaises(holdfast.HoldfastError) as raised:
+            self.tick(self.fail, at=datetime.now(UTC), catch_up=catch_up)
+        self.assertEqual((raised.exception, seconds), (refusal, []))
+
     def test_invalid_schedules_and_partitions_are_refused(self):
         now = datetime.now(UTC)
         for options in ({}, {"at": datetime.now()}, {"at": now, "every": 1}, {"every": 1, "tolerance": 0.1}):

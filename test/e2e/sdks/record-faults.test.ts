@@ -8,6 +8,7 @@ import { type Client, connect } from '@holdfast/client';
 import { ErrorInfo, Status } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
+import { runHoldfast } from '#support/holdfast-command.js';
 import { type Sdk, usesHttp } from '#support/sdks/clients.js';
 import type { Step } from '#support/sdks/protocol.js';
 import { Worker, withEachSdk } from '#support/sdks/worker.js';
@@ -19,6 +20,8 @@ const TOKEN = { reason: 'UNAUTHENTICATED', code: status.UNAUTHENTICATED, http: 4
 const DENIED = { reason: 'NOT_PERMITTED', code: status.PERMISSION_DENIED, http: 403 };
 const NO_STORE = { reason: 'STORE_UNAVAILABLE', code: status.UNAVAILABLE, http: 503 };
 const NO_ROUTE = { reason: '', code: status.UNIMPLEMENTED, http: 404 };
+const LOST = { reason: 'LEASE_LOST', code: status.FAILED_PRECONDITION, http: 400 };
+const NOT_KEPT = { reason: 'INTENTS_NOT_KEPT', code: status.FAILED_PRECONDITION, http: 400 };
 /** The number of a step's `Begin` among its calls on records. It follows the lookup. */
 const BEGIN = 2;
 
@@ -28,6 +31,7 @@ type Decide = (path: string | undefined) => Refusal | undefined;
 
 const ignore = (): undefined => undefined;
 const successOf = ({ step }: Step): 'ran' | 'ok' => (step === 'tick' ? 'ran' : 'ok');
+const owedTick = (name: string, within = 600): Step => ({ step: 'tick', name, at: Date.now(), tolerance: 1, within });
 const infoOf = ({ reason }: Refusal): Buffer =>
   Buffer.from(ErrorInfo.encode({ reason, domain: 'holdfast', metadata: {} }).finish());
 
@@ -109,7 +113,7 @@ describe('every SDK, when calls on records fail,', () => {
     const refuse = (next: typeof rule): void => {
       [calls, rule] = [0, next];
     };
-    return { worker, refuse };
+    return { address, worker, refuse };
   }
 
   const hasRecord = async (key: string): Promise<boolean> =>
@@ -120,7 +124,10 @@ describe('every SDK, when calls on records fail,', () => {
   const fromBeginOn = (number: number) => (number < BEGIN ? undefined : { ...DENIED, isApplied: number === BEGIN });
 
   /** Returns a step of `once` and one of a job, each with the key of its record. */
-  function steps(name: string, options: { ifUnknown?: 'retry'; at?: number } = {}): readonly (readonly [string, Step])[] {
+  function steps(
+    name: string,
+    options: { ifUnknown?: 'retry'; at?: number } = {},
+  ): readonly (readonly [string, Step])[] {
     const { at = Date.now(), ...rest } = options;
     return [
       [name, { step: 'once', key: name, ...rest }],
@@ -139,6 +146,46 @@ describe('every SDK, when calls on records fail,', () => {
         }
       }
     }));
+
+  it('runs an owed tick after a refused token, a lost route or a lost lease', () =>
+    withEachSdk(async (sdk) => {
+      const { refuse, worker } = await proxied(sdk);
+      const faults = [
+        [TOKEN, 1],
+        [NO_ROUTE, 1],
+        [TOKEN, BEGIN],
+        [NO_ROUTE, BEGIN],
+        [LOST, BEGIN],
+      ] as const;
+      for (const [index, [refusal, from]] of faults.entries()) {
+        refuse((number) => (number >= from && number < from + 2 ? refusal : undefined));
+        await worker.does(owedTick(`${sdk}/owed/${index}`), 'ran');
+      }
+    }));
+
+  it('reports a refused token at the end of the window, and a final refusal at once', () =>
+    withEachSdk(async (sdk) => {
+      const { refuse, worker } = await proxied(sdk);
+      for (const refusal of [DENIED, NOT_KEPT]) {
+        refuse((number) => (number === 1 ? refusal : undefined));
+        await worker.does(owedTick(`${sdk}/${refusal.reason}`), 'refused');
+      }
+      refuse(() => TOKEN);
+      await worker.does(owedTick(`${sdk}/refused`, 3), 'refused');
+    }));
+
+  it('differs from holdfast tick, which reports a refused token at once', async () => {
+    const { address, refuse } = await proxied('typescript');
+    const command = ['tick', 'command', '--at', new Date().toISOString(), '--within', '1h', '--since', '2026-01-01'];
+    for (const [refusal, code] of [
+      [TOKEN, 77],
+      [NO_ROUTE, 0],
+    ] as const) {
+      // The second call asks another server.
+      refuse((number) => (number <= 2 ? refusal : undefined));
+      expect(await runHoldfast([...command, '--', 'true'], { server: address })).to.include({ code });
+    }
+  });
 
   it('uses another server if one has lost its records', () =>
     withEachSdk(async (sdk) => {

@@ -5,7 +5,7 @@ import { connectInProcess } from '@holdfast/client/in-process';
 import { InProcessServer } from '@holdfast/server/in-process';
 import { expect } from 'chai';
 import { pageText } from '#support/markdown-blocks.js';
-import { UnavailableError } from '../../../client/src/errors.js';
+import { AccessDeniedError, HoldfastError, UnavailableError } from '../../../client/src/errors.js';
 import { NotStartedError } from '../../../client/src/jobs/owed-tick.js';
 import { parseTickKey, tickKey } from '../../../client/src/jobs/tick-key.js';
 import { Network } from '../../../testing/src/network.js';
@@ -87,6 +87,50 @@ describe('a job', () => {
       expect({ tookMs: await passing(5_000, closing), open }).to.deep.equal({ tookMs: 2_500, open: 0 });
     });
 
+    describe('and a fault before its function', () => {
+      const token = new AccessDeniedError('unknown token', { reason: 'UNAUTHENTICATED' });
+      const noRoute = new HoldfastError('REFUSED', 'server too old', false);
+      const lost = new HoldfastError('LEASE_LOST', 'not held', false, { reason: 'LEASE_LOST' });
+
+      /** Returns the fate of a tick whose `Begin` fails as `faultAt` says, and after how many seconds it was known. */
+      async function fate(faultAt: (seconds: number) => Error | false, options = {}): Promise<readonly unknown[]> {
+        const { client } = await replica();
+        const records = client.serverRecords as NonNullable<Client['serverRecords']>;
+        const [begin, startMs] = [records.begin.bind(records), clock.wallMs()];
+        const seconds = (): number => Math.round((clock.wallMs() - startMs) / 1_000);
+        records.begin = (...given) => {
+          const fault = faultAt(seconds());
+          return fault ? Promise.reject(fault) : begin(...given);
+        };
+        const ended = client.runTick('job', startMs, Infinity, { catchUp: CATCH_UP, ...options }, work).then(
+          ({ ran }) => [ran, seconds()],
+          (error) => [error.code, seconds()],
+        );
+        return await passing(11 * MINUTE, ended);
+      }
+
+      it('retries a refused token or a missing route for 30 s, within the window', async () => {
+        for (const error of [token, noRoute]) {
+          expect(await fate((seconds) => seconds < 29 && error)).to.deep.equal([true, 29]);
+          expect(await fate(() => error)).to.deep.equal([error.code, 30]);
+          expect(await fate(() => error, { catchUp: { ...CATCH_UP, withinMs: 20_000 } })).to.deep.equal([
+            error.code,
+            20,
+          ]);
+        }
+      });
+
+      it('retries a lost lease for longer, and gives a later refusal its own 30 s', async () => {
+        expect(await fate((seconds) => (seconds > 5 && seconds < 90 ? lost : token))).to.deep.equal([token.code, 120]);
+      });
+
+      it('reports other refusals at once', async () => {
+        const denied = new AccessDeniedError('no', { reason: 'NOT_PERMITTED' });
+        const notKept = new HoldfastError('REFUSED', 'no', false, { reason: 'INTENTS_NOT_KEPT' });
+        for (const error of [denied, notKept]) expect(await fate(() => error)).to.deep.equal([error.code, 0]);
+      });
+    });
+
     it('keeps the unknown outcome of a run whose retry does not start', async () => {
       const { client } = await replica();
       const at = ago(5 * MINUTE);
@@ -105,7 +149,8 @@ describe('a job', () => {
       const outcomes = await passing(2_000, Promise.all([tick(ada.client, { at }), tick(ben.client, { at })]));
       expect(outcomes).to.have.members(['ran', 'claimed']);
       await clock.advance(2 * MINUTE);
-      expect(await tick((await replica()).client, { at })).to.equal('claimed');
+      const { client } = await replica();
+      expect(await tick(client, { at })).to.equal('claimed');
       expect([runs, warnings]).to.deep.equal([[at.getTime()], []]);
     });
 

@@ -1,5 +1,5 @@
 import { type Client, HoldfastError, type Lease, OutcomeUnknownError } from '../../index.js';
-import { NotStartedError } from '../../jobs/owed-tick.js';
+import { NotStartedError, type RunTickOptions } from '../../jobs/owed-tick.js';
 import type { CatchUp } from '../../jobs/schedule-options.js';
 import { tickKey } from '../../jobs/tick-key.js';
 import type { TickSpan } from '../../jobs/tick-times.js';
@@ -101,7 +101,8 @@ class TickCall {
     if (startMs - atMs > Math.min(SUSPICIOUS_DELAY_MS, catchUp.withinMs)) {
       this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${REMEDY}`);
     }
-    const terms = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal: this.interruption.abort.signal };
+    const { signal } = this.interruption.abort;
+    const terms: RunTickOptions = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal, failsOnRefusedToken: true };
     const [tick] = await Promise.allSettled([
       this.client.runTick(name, atMs, nextMs, terms, (lease) => this.#work(lease, atMs)),
     ]);

@@ -76,6 +76,18 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     test: 'keeps the unknown outcome of a run whose retry does not start',
   },
   {
+    id: 'owed-tick-refusal',
+    title: 'an owed tick outlasts a brief refusal',
+    edits: [{ file: OWED, original: 'if (this.#mayPass(error))', replacement: 'if (false)' }],
+    test: 'retries a refused token or a missing route for 30 s, within the window',
+  },
+  {
+    id: 'owed-tick-lost-at-begin',
+    title: 'an owed tick outlasts the answer LEASE_LOST',
+    edits: [{ file: OWED, original: "error.code !== 'LEASE_LOST'", replacement: '!(error instanceof LeaseLostError)' }],
+    test: 'retries a lost lease for longer, and gives a later refusal its own 30 s',
+  },
+  {
     id: 'partition-until-return',
     title: 'a partition passes on only after its function has returned',
     edits: [

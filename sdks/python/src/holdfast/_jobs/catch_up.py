@@ -36,6 +36,8 @@ MAX_BACKOFF = 30.0
 POLL_INTERVAL = 0.1
 # A call that was shorter than this, and met no obstacle, simply came too late.
 MIN_OUTAGE = 1.0
+# How long a refused token is retried. After as long without a refusal, the next one is a new fault.
+REFUSAL_RETRIES = 30.0
 NO_OUTCOME = "was begun, but recorded no outcome"
 
 
@@ -228,6 +230,7 @@ class OwedTick:
     async def _run_while_owed(self) -> Tick[Any]:
         outage: HoldfastError | None = None
         since, backoff = Stopwatch(), RETRY_INTERVAL
+        first_refusal = last_refusal = -math.inf
         while True:
             await self._pause(min(RETRY_INTERVAL, self._left) if outage else 0)
             is_over, self._cancellations = self._left <= 0, Cancellations()
@@ -241,6 +244,12 @@ class OwedTick:
                     backoff = min(2 * backoff, MAX_BACKOFF)
                 elif isinstance(error, HeldError | InProgressError | LeaseLostError | UnavailableError):
                     outage = None if isinstance(error, HeldError) else error
+                elif isinstance(error, HoldfastError) and error.reason == "UNAUTHENTICATED":
+                    if (now := since.elapsed) - last_refusal > REFUSAL_RETRIES:
+                        first_refusal = now
+                    outage, last_refusal = error, now
+                    if now - first_refusal >= REFUSAL_RETRIES:
+                        raise
                 else:
                     raise
             if is_over:
@@ -259,6 +268,8 @@ class OwedTick:
 
     async def _give_up(self, outage: HoldfastError | None, waited: float) -> Tick[Any]:
         """A wait also runs out while a store grants nothing, so only a refusal without a wait shows an overlap."""
+        if outage and outage.reason == "UNAUTHENTICATED":
+            raise outage
         if outage is None:
             if self._is_behind_own_run:
                 return self._skip("overlap")
