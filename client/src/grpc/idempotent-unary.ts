@@ -65,7 +65,7 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
     const identify = (body: unknown = fingerprintOf(call.request)): object => ({
       fingerprint: requestMembers({ headers: {}, url: method.path }, { body }),
       [FINGERPRINT_DEFAULTS]: (name: string) =>
-        options.fingerprint ? [] : defaultsOf(method, name.replace(/^body\./, ''), call.request),
+        options.fingerprint ? [] : defaultsOf(method, name.replace(/^body\./, ''), call.request, body),
     });
     const request = { request: call, key, headers: call.metadata.getMap(), signal, identify };
     let returned: Response | undefined;

@@ -11,7 +11,7 @@ const ZEROS = ['', 0, false, null, [], {}, Buffer.alloc(0), new Uint8Array(), ..
 /** Starts the name of a property that stands for the choice of a `oneof`. */
 const CHOICE = 'oneof ';
 
-/** Returns a request as a fingerprint. */
+/** Returns a request as a fingerprint. Call it once: in google-protobuf, reading a map changes the message. */
 export function fingerprintOf(request: unknown): unknown {
   const choices = hiddenChoices(request, CHOICE).map((name) => [name, '']);
   const fields = comparable(request);
@@ -54,13 +54,18 @@ function comparable(value: unknown): unknown {
 }
 
 /** Returns the values of a request's field that a handler cannot tell from a field that was not sent. */
-export function defaultsOf(method: UnaryMethod<unknown>, field: string, request: unknown): readonly unknown[] {
+export function defaultsOf(
+  method: UnaryMethod<unknown>,
+  field: string,
+  request: unknown,
+  fingerprint: unknown,
+): readonly unknown[] {
   const decode = (bytes: Uint8Array = Buffer.alloc(0)): object => Object(method.requestDeserialize?.(bytes));
   const read = (message: object): Readonly<Record<string, unknown>> => Object(comparable(message));
   try {
     const empty = read(decode());
     if (Object.hasOwn(empty, field)) return empty[field] === undefined ? [] : [empty[field]];
-    const isSent = Object.hasOwn(Object(fingerprintOf(request)), field);
+    const isSent = Object.hasOwn(Object(fingerprint), field);
     // The records of earlier releases name no choices.
     if (field.startsWith(CHOICE)) return isSent ? [''] : [];
     // A known field that an empty message lacks has presence. In protobuf-es 1, the test below would miss a `oneof`.
