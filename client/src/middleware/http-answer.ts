@@ -22,8 +22,8 @@ export interface OutgoingResponse {
   readonly raw?: string | Buffer;
 }
 
-/** Stands for the answer of a handler that has sent an error status itself, and returned nothing. */
-export class SentRefusal implements HttpAnswer {
+/** Stands for the answer of a handler that has sent an error status, a redirect or 202 itself, and returned nothing. */
+export class SentAnswer implements HttpAnswer {
   constructor(readonly status: number) {}
 }
 
@@ -41,7 +41,7 @@ export const JSON_TYPE = 'application/json; charset=utf-8';
  * throw: the record says that the result is missing, and why.
  */
 export function encodeAnswer(answer: unknown, maxBytes = MAX_TRANSACTIONAL_BYTES): IntentResult {
-  if (answer instanceof SentRefusal) return { missing: `the handler sent the status ${answer.status} itself` };
+  if (answer instanceof SentAnswer) return { missing: `the handler sent the status ${answer.status} itself` };
   const mistake = mistakeOf(answer);
   if (mistake !== undefined) return { missing: mistake };
   const encoded = encodeResult(recordable(answer as HttpAnswer | undefined), maxBytes);

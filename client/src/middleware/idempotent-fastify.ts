@@ -10,6 +10,7 @@ import { type HttpRequest, parsedContent } from './request-fingerprint.js';
 /** The part of a Fastify reply that the adapter uses. */
 export interface FastifyReplyLike {
   statusCode: number;
+  readonly raw?: { readonly headersSent?: boolean };
   header(name: string, value: string): unknown;
   send(body?: unknown): unknown;
 }
@@ -28,7 +29,17 @@ export function idempotentFastify<Request extends HttpRequest, Scope = Attempt>(
 ): <Reply extends FastifyReplyLike>(request: Request, reply: Reply) => Promise<Reply> {
   const route = new IdempotentRoute(client, options, handler, parsedContent);
   return async (request, reply) => {
-    const { headers, status, json, raw } = await route.answer(request, request, () => reply.statusCode);
+    // While an async hook delays a response, nothing on the reply shows that the handler has sent it.
+    const { send } = reply;
+    let hasSent = false;
+    reply.send = (body) => {
+      hasSent = true;
+      return send.call(reply, body);
+    };
+    const responseNow = () => ({ status: reply.statusCode, isSent: hasSent || reply.raw?.headersSent });
+    const { headers, status, json, raw } = await route.answer(request, request, responseNow).finally(() => {
+      reply.send = send;
+    });
     reply.statusCode = status;
     for (const [name, value] of Object.entries(headers)) reply.header(name, value);
     reply.send(raw ?? json);

@@ -42,8 +42,11 @@ export function idempotentHono<Context extends HonoContextLike, Scope = Attempt>
     const { req } = context;
     const { pathname, search } = new URL(req.url);
     const http = { headers: req.header(), method: req.method, url: pathname + search };
-    const statusNow = (): number => (context.finalized && context.res?.status) || 200;
-    const { headers, status, json, raw } = await route.answer(http, context, statusNow);
+    const responseNow = () => ({
+      status: (context.finalized && context.res?.status) || 200,
+      isSent: context.finalized,
+    });
+    const { headers, status, json, raw } = await route.answer(http, context, responseNow);
     const body = raw ?? JSON.stringify(json) ?? null;
     return context.newResponse?.(body, status, headers) ?? new Response(body, { status, headers });
   };

@@ -11,7 +11,7 @@ import {
   mistakeOf,
   type OutgoingResponse,
   responseOf,
-  SentRefusal,
+  SentAnswer,
   unknownPropertyOf,
 } from './http-answer.js';
 import { checkCallbacks, IdempotentCalls, type KeyOptions, type Runner } from './idempotent-calls.js';
@@ -44,6 +44,11 @@ export type IdempotentHandler<Request, Scope> = (
   scope: Scope,
 ) => HttpAnswer | PromiseLike<HttpAnswer>;
 
+interface ResponseState {
+  readonly status: number;
+  readonly isSent: boolean | undefined;
+}
+
 /**
  * What the Express, Fastify and Hono adapters share: an HTTP route that honors `Idempotency-Key`. It runs the handler
  * through `once`, which records the response and replays it to retries. A fingerprint of the method, path and body
@@ -71,10 +76,10 @@ export class IdempotentRoute<Request, Scope> {
   }
 
   /**
-   * Runs the handler once per caller and key. Rejects with the handler's own errors. `statusNow` reads the status of the
+   * Runs the handler once per caller and key. Rejects with the handler's own errors. `responseNow` reads the
    * framework's response, which the handler may be able to reach.
    */
-  async answer(http: HttpRequest, request: Request, statusNow: () => number): Promise<OutgoingResponse> {
+  async answer(http: HttpRequest, request: Request, responseNow: () => ResponseState): Promise<OutgoingResponse> {
     const header = http.headers['idempotency-key'];
     const key = header === undefined ? undefined : (readIdempotencyKey(String(header)) ?? '');
     if (!this.#calls.accepts(key)) return this.#refuse(header === undefined ? KEY_MISSING : KEY_MALFORMED, request);
@@ -83,10 +88,10 @@ export class IdempotentRoute<Request, Scope> {
       const keyed = { request, key, headers: http.headers, identify };
       let returned: HttpAnswer | undefined;
       const { result, replayed } = await this.#calls.run(keyed, async (scope) => {
-        const statusBefore = statusNow();
+        const before = responseNow();
         returned = await this.handler(request, scope);
         // No result would be replayed as a success, and an error would let a retry repeat the work.
-        if (statusNow() >= 400 && statusNow() !== statusBefore) returned ??= new SentRefusal(statusNow());
+        if (deniesSuccess(before, responseNow())) returned ??= new SentAnswer(responseNow().status);
         return returned;
       });
       const mistake = mistakeOf(result);
@@ -124,6 +129,12 @@ export class IdempotentRoute<Request, Scope> {
     };
     return { status, headers, raw: JSON.stringify(errorBody ? await errorBody(problem, request) : problem) };
   }
+}
+
+/** Whether the handler has used the framework's response to say that the work failed or is not complete. */
+function deniesSuccess(before: ResponseState, { isSent, status }: ResponseState): boolean {
+  if (status >= 400) return status !== before.status;
+  return isSent === true && !before.isSent && (status === 202 || status >= 300);
 }
 
 /** Whether the handler returned another response than the one that its transaction recorded. */

@@ -10,6 +10,7 @@ import { type HttpRequest, parsedContent } from './request-fingerprint.js';
 /** The part of an Express or `node:http` response that the adapter uses. */
 export interface HttpResponse {
   statusCode: number;
+  readonly headersSent?: boolean;
   setHeader(name: string, value: string): unknown;
   end(body?: string | Uint8Array): unknown;
   json?(body: unknown): unknown;
@@ -32,7 +33,8 @@ export function idempotent<Request extends HttpRequest, Scope = Attempt>(
   const route = new IdempotentRoute(client, options, handler, parsedContent);
   return async (request, response, next) => {
     try {
-      const { headers, status, json, raw } = await route.answer(request, request, () => response.statusCode);
+      const responseNow = () => ({ status: response.statusCode, isSent: response.headersSent });
+      const { headers, status, json, raw } = await route.answer(request, request, responseNow);
       response.statusCode = status;
       for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
       if (json !== undefined && response.json !== undefined) response.json(json);

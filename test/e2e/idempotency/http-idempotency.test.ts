@@ -1,11 +1,13 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Client, connect, idempotent, idempotentFastify, idempotentHono } from '@holdfast/client';
 import { guardedTransaction, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import express from 'express';
-import fastify, { type FastifyRequest } from 'fastify';
+import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
 import { type Context, Hono } from 'hono';
 import pg from 'pg';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
@@ -18,6 +20,7 @@ describe('Idempotency-Key in a web application', () => {
   let database: TestDatabase;
   let pool: pg.Pool;
   let client: Client;
+  const app = express();
   let web: Server;
   let url: string;
   /** Blocks the handler while set. */
@@ -36,7 +39,6 @@ describe('Idempotency-Key in a web application', () => {
       caller: (request: express.Request) => request.get('User') ?? 'anybody',
       documentation: 'https://pay.example/idempotency',
     };
-    const app = express();
     const payment = idempotent(client, options, async (request: express.Request, attempt) => {
       entered();
       await held;
@@ -114,6 +116,76 @@ describe('Idempotency-Key in a web application', () => {
     const app = new Hono().post('/', decline);
     const send = () => app.request('/', { method: 'POST', headers: { 'Idempotency-Key': 'declined' } });
     expect([(await send()).status, (await send()).status]).to.deep.equal([402, 500]);
+  });
+
+  it('never replays a redirect or 202 that a handler sent itself as 200', async () => {
+    const options = { caller: () => 'shop', waitMs: PATIENCE_MS };
+    let plan = { status: 0, sends: false, returns: false };
+    let runs = 0;
+    const handle = (set: (status: number) => unknown, send: () => unknown) => {
+      runs += 1;
+      set(plan.status);
+      if (plan.sends) send();
+      return (plan.returns ? { status: plan.status } : undefined) as never;
+    };
+    app.post(
+      '/sent',
+      idempotent(client, options, ({ res }: express.Request) =>
+        handle(
+          (status) => res?.status(status),
+          () => res?.end(),
+        ),
+      ),
+      (_error: Error, _request: unknown, _response: unknown, _next: unknown) => undefined,
+    );
+    const hono = new Hono().post(
+      '/',
+      idempotentHono(client, options, (context: Context) =>
+        handle(
+          (status) => context.status(status as 200),
+          () => Object.assign(context, { res: context.body(null) }),
+        ),
+      ),
+    );
+    let reply: FastifyReply;
+    const withHook = fastify()
+      .addHook('onRequest', async (_, given) => {
+        reply = given;
+      })
+      .addHook('onSend', () => nextTurn())
+      .post(
+        '/',
+        idempotentFastify(client, options, () =>
+          handle(
+            (status) => reply.code(status),
+            () => reply.send(),
+          ),
+        ),
+      );
+    const frameworks: Record<
+      string,
+      (request: { method: 'POST'; headers: Record<string, string> }) => Promise<number>
+    > = {
+      express: async (request) => (await fetch(`${url}/sent`, { ...request, redirect: 'manual' })).status,
+      fastify: async (request) => (await withHook.inject({ ...request, url: '/' })).statusCode,
+      hono: async (request) => (await hono.request('/', request)).status,
+    };
+    for (const [name, send] of Object.entries(frameworks)) {
+      for (const [status, sends, returns, replay] of [
+        [303, true, false, 500],
+        [202, true, false, 500],
+        [201, true, false, 200],
+        [204, true, false, 200],
+        [202, false, false, 200],
+        [303, true, true, 303],
+      ] as const) {
+        [plan, runs] = [{ status, sends, returns }, 0];
+        const request = { method: 'POST', headers: { 'Idempotency-Key': randomUUID() } } as const;
+        const first = await send(request);
+        if (replay !== 200) expect(first, name).to.equal(status);
+        expect([await send(request), runs], `${name} ${JSON.stringify(plan)}`).to.deep.equal([replay, 1]);
+      }
+    }
   });
 
   it('refuses a missing or invalid key with 400', async () => {

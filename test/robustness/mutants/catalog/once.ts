@@ -230,9 +230,27 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     id: 'once-sent-refusal',
     title: 'a refusal that a handler sent is not replayed as a success',
     edits: [
-      { file: 'client/src/middleware/idempotent-route.ts', original: 'statusNow() >= 400', replacement: 'false' },
+      { file: 'client/src/middleware/idempotent-route.ts', original: 'status !== before.status', replacement: 'false' },
     ],
     test: 'neither repeats a handler that sent a refusal itself, nor replays a success',
+  },
+  {
+    id: 'once-sent-redirect',
+    title: 'a redirect that a handler sent is not replayed as a success',
+    edits: [{ file: 'client/src/middleware/idempotent-route.ts', original: 'status >= 300', replacement: 'false' }],
+    test: 'never replays a redirect or 202 that a handler sent itself as 200',
+  },
+  {
+    id: 'once-oneof-read-once',
+    title: 'the choices of a request are read before its maps',
+    edits: [
+      {
+        file: 'client/src/grpc/requests.ts',
+        original: 'Object(fingerprint)',
+        replacement: 'Object(fingerprintOf(request))',
+      },
+    ],
+    test: 'matches the records of 0.11.0 and 0.12.0',
   },
   {
     id: 'once-oneof',
