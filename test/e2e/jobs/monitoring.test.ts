@@ -25,7 +25,14 @@ describe('monitoring jobs', () => {
       return { namespace: 'default', key: tickKey(name, longAgo.getTime() - earlierMs), ...attempt, ...fields };
     };
     const failed = { state: 'failed', finishedAt: longAgo, failure: { message: 'no database' } };
+    const done = { state: 'done', finishedAt: longAgo, result: {} };
+    const aheadMs = -100 * 3_600_000;
     const records = [
+      ...Array.from({ length: 60 }, (_, index) => tick('ahead-failing', done, aheadMs + index)),
+      tick('ahead-failing', failed),
+      tick('ahead-only', failed, aheadMs),
+      tick('ahead-working', failed, aheadMs),
+      tick('ahead-working', { ...done, finishedAt: new Date() }),
       tick('billing', failed),
       tick('crashed', { state: 'unknown' }),
       tick('slow', { state: 'done', finishedAt: new Date(), result: {} }),
@@ -59,6 +66,12 @@ describe('monitoring jobs', () => {
     expect(settled.code).to.equal(0);
     const checks = [check('slow'), check('crashed'), check('crashed', '2d'), check('missing')];
     expect(await Promise.all(checks)).to.deep.equal([0, 80, 0, 80]);
+  });
+
+  it('is not misled by the records of future ticks', async () => {
+    expect(await Promise.all([check('ahead-working'), check('ahead-failing')])).to.deep.equal([0, 80]);
+    const { stdout } = await holdfast('doctor');
+    expect(stdout.match(/(?<=job )ahead-\w+/g)).to.deep.equal(['ahead-failing', 'ahead-only']);
   });
 
   it("recovers after the guide's rerun of a failed night", async () => {

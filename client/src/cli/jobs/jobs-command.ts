@@ -88,9 +88,11 @@ class JobHistory {
   }
 
   async hasSucceeded(name: string, sinceMs: number): Promise<boolean> {
-    for await (const { begunAt, finishedAt, key, state } of this.#runs(jobPrefix(name))) {
-      if (finishedAt !== undefined && finishedAt.getTime() < sinceMs) break;
-      if (state !== 'done') continue;
+    for await (const { at, begunAt, finishedAt, key, state } of this.#runs(jobPrefix(name))) {
+      const isOld = finishedAt !== undefined && finishedAt.getTime() < sinceMs;
+      // A tick that ran before its time, on a wrong clock, is listed before ticks that ran later.
+      if (isOld && at.getTime() < sinceMs) break;
+      if (isOld || state !== 'done') continue;
       if (begunAt.getTime() >= sinceMs) return true;
       // Only a settled tick has a result. It finished when the operator settled it, which says nothing about the run.
       const result = (await this.records.lookUp({ namespace: this.namespace, key })).intent?.result;
