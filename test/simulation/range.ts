@@ -22,6 +22,8 @@ const PREFER_SOURCES = [
   '--conditions',
   '@holdfast/source',
 ];
+/** Range-wide minimums need this many seeds, because some seeds allow almost no grants during faults. */
+export const MIN_SEEDS_FOR_TOTALS = 60;
 /** Leaves CPU for tests that run in parallel. */
 const MOST_PROCESSES = 4;
 

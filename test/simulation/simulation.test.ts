@@ -1,11 +1,11 @@
 import { expect } from 'chai';
 import { FIRST_SEED } from '#support/first-seed.js';
 import { reportOf, traceOf } from './failure.js';
-import { runRange, type Summary } from './range.js';
+import { MIN_SEEDS_FOR_TOTALS, runRange, type Summary } from './range.js';
 import { runSeed, systemOf } from './systems.js';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 60);
-/** Ends the range early. */
+/** Ends the range early, but not before it has enough seeds for the totals. */
 const MINUTES = process.env['SEED_MINUTES'];
 const REPLAY = process.env['SEED'];
 
@@ -14,8 +14,6 @@ const LEAST_GRANTS = 200;
 const LEAST_FAULTS = 5;
 /** Applies to a whole range. Without it, a server that refuses everything during faults would pass. */
 const LEAST_SHARE_UNDER_FAULTS = 0.5;
-/** Range-wide minimums need this many seeds, because some seeds allow almost no grants during faults. */
-const MIN_SEEDS_FOR_TOTALS = 60;
 
 class Broken extends Error {
   constructor(readonly summary: Summary) {
@@ -55,7 +53,7 @@ describe('simulation: real servers, stores and clients under injected faults', (
       const { seed } = error.summary;
       throw new Error(await reportOf(await runSeed(seed), (play) => runSeed(seed, play)));
     }
-    expect(seeds).to.be.within(MINUTES ? 1 : SEEDS, SEEDS);
+    expect(seeds).to.be.within(MINUTES ? Math.min(MIN_SEEDS_FOR_TOTALS, SEEDS) : SEEDS, SEEDS);
     expect(writes).to.be.greaterThan(grants / 2);
     const floor = seeds >= MIN_SEEDS_FOR_TOTALS ? LEAST_SHARE_UNDER_FAULTS * LEAST_GRANTS * seeds : 0;
     expect(underFaults, 'grants under faults').to.be.at.least(floor);

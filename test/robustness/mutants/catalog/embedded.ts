@@ -1,6 +1,11 @@
 import { type Edit, lines, type Mutant } from '../mutant.js';
 
 const DEFERRED_LOG = 'server/src/store/embedded/log/deferred-log.ts';
+const WITHOUT_PAUSE: Edit = {
+  file: 'server/src/store/embedded/embedded-store.ts',
+  original: 'paused ?? entryProblem(request)',
+  replacement: 'entryProblem(request)',
+};
 
 /** A mutant of `--defer-flush`. */
 function deferring(id: string, title: string, edit: Edit, more: Omit<Mutant, 'id' | 'title' | 'edits'>): Mutant {
@@ -90,16 +95,12 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
     tests: ['test/stores/embedded/embedded-directory.test.ts'],
     test: 'is locked by one process until it exits for any reason (G2)',
   },
-  deferring(
-    'deferred-pause',
-    'nothing is granted for the longest TTL after a crash',
-    {
-      file: 'server/src/store/embedded/embedded-store.ts',
-      original: 'paused ?? entryProblem(request)',
-      replacement: 'entryProblem(request)',
-    },
-    { test: 'ends all leases after a crash and pauses without the option (S1, S4)' },
-  ),
+  deferring('deferred-pause', 'nothing is granted for the longest TTL after a crash', WITHOUT_PAUSE, {
+    test: 'ends all leases after a crash and pauses without the option (S1, S4)',
+  }),
+  deferring('deferred-pause-simulated', 'the simulation notices a grant during the pause', WITHOUT_PAUSE, {
+    tests: ['test/simulation/deferring.test.ts'],
+  }),
   deferring(
     'deferred-limits-first',
     'the limits are flushed before a grant relies on them',
