@@ -112,7 +112,7 @@ COUNTS_EXACTLY = sys.version_info >= (3, 13)
 TABLE = [
     *((name, shape, cancels, cancels) for name, shape in SHAPES.items() for cancels in (False, True)),
     ("ignored cancellation", lambda step: after_ignoring(step, fail), True, True),
-    # The two limits that docs/guides/python.md states.
+    # The two limits that docs/reference/client-limits.md states.
     ("ignored group", lambda step: after_ignoring(group(step), fail), False, not COUNTS_EXACTLY),
     ("group that is failing", lambda step: group(fail, with_cleanup(fail_in_cleanup, step)), True, COUNTS_EXACTLY),
 ]
