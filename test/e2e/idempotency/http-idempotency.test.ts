@@ -167,7 +167,7 @@ describe('Idempotency-Key in a web application', () => {
       (request: { method: 'POST'; headers: Record<string, string> }) => Promise<number>
     > = {
       express: async (request) => (await fetch(`${url}/sent`, { ...request, redirect: 'manual' })).status,
-      fastify: async (request) => (await withHook.inject({ ...request, url: '/' })).statusCode,
+      fastify: (request) => withHook.inject({ ...request, url: '/' }).then(({ statusCode }) => statusCode),
       hono: async (request) => (await hono.request('/', request)).status,
     };
     for (const [name, send] of Object.entries(frameworks)) {

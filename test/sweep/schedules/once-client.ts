@@ -42,7 +42,9 @@ export function onceClient(run: Run, route: Route): Promise<Client> {
       if (route.isCut || index === withoutRecords) return reject(BROKEN);
       if (run.world.nowMs < refusal.untilMs) return reject(refusal.error);
       const server = serverAt(index);
-      const methods = request.calls.map(({ call }) => call?.$case);
+      const methods = request.calls.map(({ call }) =>
+        call?.$case === 'begin' && call.value.takeOver ? 'begin takeover' : call?.$case,
+      );
       const end = (): void => reject(BROKEN);
       const fault = run.choose(`${who} > ${server.clock.name} record ${methods}`, REQUEST_FAULTS);
       run.world.after(breaks(fault) ? 0 : deadline - clock.wallMs(), end);

@@ -1,7 +1,7 @@
 import { Route } from './client.js';
 import { onceClient } from './once-client.js';
 import { Oracle } from './oracle.js';
-import { Payment } from './payment.js';
+import { KEY_LOCK, Payment } from './payment.js';
 import { RETRY_MS, Run, type Schedule } from './run.js';
 import { type Engines, KINDS, PAYMENTS, PLANS, type Scenario, STORES, TRAITS } from './scenarios.js';
 import { type Backend, LOW_TTL_MS, revoke, type Server, Servers } from './servers.js';
@@ -86,6 +86,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
       run.isArmed = true;
     };
     if (api === 'once') {
+      run.events.set('revoke-key', () => revoke(servers.at(1), KEY_LOCK, { now: true }));
       const payer = await onceClient(run, route);
       await takeTurn();
       for (const work of PAYMENTS[plan as keyof typeof PAYMENTS]) await payment.call(payer, work, trait === 'lookup');

@@ -135,8 +135,12 @@ export function isAlive({ clock }: Host): boolean {
 }
 
 /** Does what `holdfast revoke` does without `--now`. */
-export async function revoke({ clock, core, id, store }: Server, resource: ResourceKey): Promise<void> {
+export async function revoke(
+  { clock, core, id, store }: Server,
+  resource: ResourceKey,
+  { now = false } = {},
+): Promise<void> {
   const reports = { receivesPeerMessages: () => true, reportInternalError: ignore, reportOldServer: ignore };
   const directory = new LeaseDirectory(core, new Replicas({ serverId: id, peers: core.peers, clock, ...reports }));
-  await new Revoker(core, store.nodes, directory, clock).revoke(resource, false);
+  await new Revoker(core, store.nodes, directory, clock).revoke(resource, now);
 }

@@ -46,6 +46,11 @@ const MIXED: readonly Cast[] = [
 const LATECOMERS: Cast = ['unary/balancer/brief', 'session/2/later', 'session/1/later'];
 const PAYERS: readonly Cast[] = [['once/1/again'], ['once/1/decline']];
 const RIVAL_PAYERS: Cast = ['once/12/late/lookup', 'once/21/pay'];
+const BRIEF_RIVALS: readonly Cast[] = [
+  ['once/1/pay', 'once/2/pay'],
+  ['once/1/pay', 'once/2/pay/lookup'],
+  ['once/1/decline', 'once/2/pay/lookup'],
+];
 const WITH_RECORDS: readonly Store[] = ['embedded', 'postgres'];
 const ON_RECORD = /record|intents|works/;
 
@@ -167,6 +172,16 @@ export const SWEEPS: readonly Sweep[] = [
     each(['embedded'], ['lock'], [['once/1/pay']]),
     { among: /pause-/, at: /begin/ },
     near(1, FAULT),
+  ),
+  sweep('once: a rival, and a payer that loses its lease', each(WITH_RECORDS, ['lock'], BRIEF_RIVALS), {
+    among: /away-A|revoke-key/,
+    at: /A > .* record (begin|complete|fail)|A works/,
+  }),
+  sweep(
+    'once: a lease that ends during a takeover',
+    each(WITH_RECORDS, ['lock'], [['once/1/late/lookup']]),
+    { among: /away-A|revoke-key/, at: /takeover/ },
+    near(1, /delay|hold/),
   ),
   sweep('once: one server without its records', each(['postgres'], ['lock'], [['once/12/pay']]), {
     among: /lone-fault/,

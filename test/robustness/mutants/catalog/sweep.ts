@@ -19,6 +19,7 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'the procedure wrong-addresses': ['record-left-early'],
 };
 
+const ONCE = 'client/src/once/once.ts';
 const TESTS = ['test/sweep/schedules.test.ts', 'test/sweep/redis-procedures.test.ts'];
 
 /** The mutants that are listed with no other test. */
@@ -61,6 +62,41 @@ const OWN: readonly Mutant[] = [
     ],
     tests: TESTS,
     test: 'mixed clients',
+  },
+  {
+    id: 'sweep-once-result',
+    title: 'a replay has the recorded result',
+    edits: [{ file: 'client/src/once/server-records.ts', original: 'intent.result ?? ', replacement: '' }],
+    tests: TESTS,
+    test: 'once: a rival, and a payer that loses its lease',
+  },
+  {
+    id: 'sweep-once-overtaken',
+    title: 'an attempt that was overtaken answers with the result of the winner',
+    edits: [{ file: ONCE, original: 'return isRecorded ?', replacement: 'return true ?' }],
+    tests: TESTS,
+    test: 'once: a rival, and a payer that loses its lease',
+  },
+  {
+    id: 'sweep-once-overtaken-failure',
+    title: 'a final error counts only if it was recorded',
+    edits: [{ file: ONCE, original: 'if (!isRecorded) return', replacement: 'if (false) return' }],
+    tests: TESTS,
+    test: 'once: a rival, and a payer that loses its lease',
+  },
+  {
+    id: 'sweep-once-lost-takeover',
+    title: 'a takeover that has lost its lease keeps the record',
+    edits: [{ file: ONCE, original: 'if (isFirstAttempt && ', replacement: 'if (' }],
+    tests: TESTS,
+    test: 'once: a lease that ends during a takeover',
+  },
+  {
+    id: 'sweep-once-lost-lease',
+    title: 'work does not start after the loss of its lease',
+    edits: [{ file: ONCE, original: 'grant.\n      lease.assertHeld();', replacement: 'grant.' }],
+    tests: TESTS,
+    test: 'once: a lease that ends during a takeover',
   },
 ];
 
