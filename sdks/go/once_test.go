@@ -62,3 +62,36 @@ func TestCloseDoesNotRepeatAnUnansweredWithdrawal(t *testing.T) {
 		t.Fatalf("Close made %d tries", tries.Load())
 	}
 }
+
+func TestCloseWithdrawsAnAttemptDuringItsBegin(t *testing.T) {
+	begun, withdrawn, ended := make(chan bool, 100), make(chan bool), make(chan error)
+	var tries atomic.Int32
+	f := start(t, map[string]http.HandlerFunc{
+		"Begin": func(w http.ResponseWriter, r *http.Request) {
+			begun <- true
+			select {
+			case <-withdrawn:
+				reply(200, `{"intent":{"state":"STATE_UNKNOWN"}}`)(w, r)
+			case <-r.Context().Done():
+			}
+		},
+		"Fail": func(w http.ResponseWriter, r *http.Request) {
+			// Begin gets its answer while Close waits for this one.
+			if tries.Add(1) == 1 {
+				close(withdrawn)
+				silence(w, r)
+			}
+			w.Header().Set("Content-Type", "application/proto")
+		},
+	})
+	go func() {
+		intent := Intent[int]{Key: "a", IfUnknown: func(*Lease) (int, bool, error) { panic("the attempt went on") }}
+		_, err := Once(context.Background(), f.Client, intent, func(*Lease) (int, error) { panic("the work ran") })
+		ended <- err
+	}()
+	<-begun
+	f.Close()
+	if tries.Load() == 0 || <-ended == nil {
+		t.Fatal("Close did not withdraw the attempt")
+	}
+}

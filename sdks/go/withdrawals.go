@@ -24,6 +24,8 @@ type withdrawals struct {
 	sync.Mutex
 	pending   []*withdrawal
 	isRunning bool
+	// beginning is the set of *withdrawal for the attempts whose first Begin is in flight. Only Close sends them.
+	beginning sync.Map
 }
 
 type withdrawal struct {
@@ -56,7 +58,7 @@ func (r records) withdraw(ctx context.Context, lease *Lease) {
 // beginAfresh begins without a takeover. If the record is that of an attempt which this client has withdrawn, it
 // completes that withdrawal first. older has withdrawals, by lease id, that may have left the client's queue.
 func (r records) beginAfresh(ctx context.Context, lease *Lease, older map[string]unary.Protobuf) (record, error) {
-	known, err := r.begin(ctx, lease, false)
+	known, err := r.beginUnlessClosed(ctx, lease)
 	if known.State != stateUnknown {
 		return known, err
 	}
@@ -69,7 +71,19 @@ func (r records) beginAfresh(ctx context.Context, lease *Lease, older map[string
 	} else if err := r.call(ctx, "Fail", request, &unary.Protobuf{}); err != nil {
 		return record{}, err
 	}
-	return r.begin(ctx, lease, false)
+	return r.beginUnlessClosed(ctx, lease)
+}
+
+// beginUnlessClosed fails if Close may have withdrawn the attempt, which then must neither work nor take over.
+func (r records) beginUnlessClosed(ctx context.Context, lease *Lease) (record, error) {
+	entry := &withdrawal{request: r.requestFor(lease)}
+	r.client.withdrawals.beginning.Store(entry, nil)
+	known, err := r.begin(ctx, lease, false)
+	r.client.withdrawals.beginning.Delete(entry)
+	if err == nil && !known.isFinished() && r.client.closing.Err() != nil {
+		return record{}, errLostByClose
+	}
+	return known, err
 }
 
 // find returns the request that withdraws the attempt under this lease, or nil if none is pending.
@@ -115,8 +129,13 @@ func (q *withdrawals) prune() (kept []*withdrawal) {
 
 // finishWithdrawals makes a last try for each pending withdrawal, until one fails.
 func (c *Client) finishWithdrawals() {
+	var pending []*withdrawal
+	c.withdrawals.beginning.Range(func(entry, _ any) bool {
+		pending = append(pending, entry.(*withdrawal))
+		return true
+	})
 	c.withdrawals.Lock()
-	pending := c.withdrawals.pending
+	pending = append(pending, c.withdrawals.pending...)
 	c.withdrawals.Unlock()
 	for _, w := range pending {
 		ctx, cancel := context.WithTimeout(c.closed, lastTryWait)

@@ -237,6 +237,7 @@ export class OwedTick<T> {
     if (this.#leftMs() <= 0) return undefined;
     let record = await this.#beginOrWithdraw(id);
     // A record that is taken over must stay: it is the only trace of a run that may have had an effect.
+    if (record.state === 'unknown' && this.#withdrawn.has(id.attemptId)) return undefined;
     this.#mayDelete = record.state === 'new';
     if (record.state === 'unknown' && this.#mayRetry()) record = await this.#begin(id, true);
     if (record.state === 'done' || record.state === 'failed') return this.#skip('claimed');
@@ -251,6 +252,8 @@ export class OwedTick<T> {
 
   /** Begins without a takeover, after deleting a record that this client has left behind. */
   async #beginOrWithdraw(id: IntentAttempt): Promise<IntentRecord> {
+    // A close can end before the answer arrives.
+    const stopWatching = whenAborted(this.host.closing, () => void this.#withdraw(id));
     try {
       const record = await this.#begin(id, false);
       const abandoned = this.#withdrawn.get(record.attemptId) ?? this.host.withdrawals.find(record.attemptId);
@@ -260,6 +263,8 @@ export class OwedTick<T> {
     } catch (error) {
       void this.#withdraw(id);
       throw error;
+    } finally {
+      stopWatching();
     }
   }
 

@@ -87,6 +87,25 @@ describe('a job', () => {
       expect({ tookMs: await passing(5_000, closing), open }).to.deep.equal({ tookMs: 2_500, open: 0 });
     });
 
+    it('frees only its own record if it closes during Begin (S7)', async () => {
+      const next = await replica();
+      for (const hasCrashed of [false, true]) {
+        const [{ client }, at] = [await replica(), ago(MINUTE)];
+        const key = tickKey('job', at.getTime());
+        if (hasCrashed)
+          await passing(1_000, client.once(key, {}, () => Promise.reject(new Error('crash'))).catch(String));
+        const records = client.serverRecords as NonNullable<Client['serverRecords']>;
+        const begin = records.begin.bind(records);
+        // After a crash, the answer comes while the client could still take the record over.
+        const answered = new Promise<void>((resolve) => hasCrashed && clock.after(1_500, resolve));
+        records.begin = (...given) => begin(...given).finally(() => answered);
+        void tick(client, { at, catchUp: RETRY });
+        await clock.advance(1_000);
+        await passing(10_000, client.close({ finishWithinMs: 2_000 }));
+        expect(await passing(MINUTE, tick(next.client, { at }))).to.equal(hasCrashed ? 'OUTCOME_UNKNOWN' : 'ran');
+      }
+    });
+
     describe('and a fault before its function', () => {
       const token = new AccessDeniedError('unknown token', { reason: 'UNAUTHENTICATED' });
       const noRoute = new HoldfastError('REFUSED', 'server too old', false);

@@ -88,6 +88,18 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     test: 'retries a lost lease for longer, and gives a later refusal its own 30 s',
   },
   {
+    id: 'owed-tick-close',
+    title: 'a close withdraws an attempt whose Begin is in flight',
+    edits: [{ file: OWED, original: '() => void this.#withdraw(id)', replacement: '() => undefined' }],
+    test: 'frees only its own record if it closes during Begin (S7)',
+  },
+  {
+    id: 'owed-tick-withdrawn-takeover',
+    title: 'a withdrawn attempt takes no record over',
+    edits: [{ file: OWED, original: 'this.#withdrawn.has(id.attemptId)', replacement: 'false' }],
+    test: 'frees only its own record if it closes during Begin (S7)',
+  },
+  {
     id: 'partition-until-return',
     title: 'a partition passes on only after its function has returned',
     edits: [
