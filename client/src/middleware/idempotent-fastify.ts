@@ -37,9 +37,7 @@ export function idempotentFastify<Request extends HttpRequest, Scope = Attempt>(
       return send.call(reply, body);
     };
     const responseNow = () => ({ status: reply.statusCode, isSent: hasSent || reply.raw?.headersSent });
-    const { headers, status, json, raw } = await route.answer(request, request, responseNow).finally(() => {
-      reply.send = send;
-    });
+    const { headers, status, json, raw } = await route.answer(request, request, responseNow);
     reply.statusCode = status;
     for (const [name, value] of Object.entries(headers)) reply.header(name, value);
     reply.send(raw ?? json);

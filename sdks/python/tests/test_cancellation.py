@@ -112,6 +112,7 @@ COUNTS_EXACTLY = sys.version_info >= (3, 13)
 TABLE = [
     *((name, shape, cancels, cancels) for name, shape in SHAPES.items() for cancels in (False, True)),
     ("ignored cancellation", lambda step: after_ignoring(step, fail), True, True),
+    ("timeout in a second group", lambda step: after_ignoring(group(step), group(block=time_out)), False, False),
     # The two limits that docs/reference/client-limits.md states.
     ("ignored group", lambda step: after_ignoring(group(step), fail), False, not COUNTS_EXACTLY),
     ("group that is failing", lambda step: group(fail, with_cleanup(fail_in_cleanup, step)), True, COUNTS_EXACTLY),
@@ -195,8 +196,13 @@ class FailedOrCancelled(unittest.IsolatedAsyncioTestCase):
                 with contextlib.suppress(ExceptionGroup):
                     await group(fail)()
                 term._state.lose("expired", "has expired")
-                term.check()
+                try:
+                    if is_waiting:
+                        await asyncio.Event().wait()
+                finally:
+                    term.check()
 
-        terms = []
-        await self.client.campaign(str(uuid.uuid4()), lead)
-        self.assertEqual((len(terms), asyncio.current_task().cancelling()), (2, 0))
+        for is_waiting in (False, True):
+            terms = []
+            await self.client.campaign(str(uuid.uuid4()), lead)
+            self.assertEqual((len(terms), asyncio.current_task().cancelling()), (2, 0), is_waiting)

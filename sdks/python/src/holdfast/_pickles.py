@@ -12,6 +12,7 @@ OLD_MODULES = {
     "_lock": "_locks.lock",
     "_once": "_records.once",
     "_schedule": "_jobs.schedule",
+    "_sequencer": "_locks.sequencer",
     "_servers": "_transport.servers",
     "_watch": "_watching.watch",
     "_watch_state": "_watching.watch_state",

@@ -44,11 +44,15 @@ class Cancellations:
         origin: BaseException | None = error
         pending: list[BaseException | None] = [error]
         seen = {id(self._earlier_error)}
+        timed_out: set[int] = set()
         while pending:
             if (link := pending.pop()) is None or id(link) in seen:
                 continue
             seen.add(id(link))
-            shows_cancellation |= isinstance(link, asyncio.CancelledError)
+            # A timeout cancels the work too, and so does the loss for which a caller passes `in_doubt=False`.
+            if isinstance(link, TimeoutError):
+                timed_out.add(id(link.__context__))
+            shows_cancellation |= in_doubt and isinstance(link, asyncio.CancelledError) and id(link) not in timed_out
             if link is origin and not (is_from_group := isinstance(link, BaseExceptionGroup)):
                 origin = link.__cause__
             if isinstance(link, BaseExceptionGroup):
