@@ -6,7 +6,7 @@ import type { ServerProcess } from '#support/server-process.js';
 import { Actor } from '#support/workers/actor.js';
 import type { ResourceEvent, Write } from '#support/workers/resource-protocol.js';
 import type { WorkerCommand, WorkerEvent } from '#support/workers/worker-protocol.js';
-import { listNodes } from '../../client/src/transport/admin-calls.js';
+import { listNodes } from '../../client/src/cli/calls/admin-calls.js';
 import { STORES } from './stores.js';
 
 export type Worker = Actor<WorkerCommand, WorkerEvent>;

@@ -176,10 +176,16 @@ export const LAYERS: readonly Layer[] = [
     packages: ['node:', 'node-cron'],
   },
   {
+    path: 'client/src/cli/calls',
+    layers: inClient('errors.ts', 'session', 'transport'),
+    packages: ['@bufbuild/protobuf', '@grpc/grpc-js', '@holdfast/protocol'],
+  },
+  {
     path: 'client/src/cli',
     layers: inClient(
       '.',
       'arguments',
+      'cli/calls',
       'errors.ts',
       'jobs',
       'once',

@@ -1,6 +1,6 @@
 import { HeldLease, HeldLease_SessionState, WatchResponse } from '@holdfast/protocol';
 import { expect } from 'chai';
-import { type LeaseDiff, LeaseWatchState } from '../../../client/src/transport/lease-watch-state.js';
+import { type LeaseDiff, LeaseWatchState } from '../../../client/src/cli/calls/lease-watch-state.js';
 import { type NameState, NameWatchState } from '../../../client/src/watching/name-watch-state.js';
 
 /** Builds a watch update: a holder's token and value, or only a token for a free name. */

@@ -1,9 +1,9 @@
 import { HoldfastError } from '../../errors.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import type { ListedNode } from '../../transport/admin-calls.js';
-import { type AdminCommand, type AdminResult, listNodes, sendAdminCommand } from '../../transport/admin-calls.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import type { ListedNode } from '../calls/admin-calls.js';
+import { type AdminCommand, type AdminResult, listNodes, sendAdminCommand } from '../calls/admin-calls.js';
 import { roughDuration } from '../duration.js';
 import { runningKeyHint, runningKeyLock } from '../explain/related-leases.js';
 import { firstServer } from '../first-server.js';

@@ -1,8 +1,8 @@
 import { HoldfastError, UnavailableError } from '../../errors.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import { type ListedNodes, listNodes } from '../../transport/admin-calls.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { type ListedNodes, listNodes } from '../calls/admin-calls.js';
 import { durationText } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { firstServer } from '../first-server.js';

@@ -1,7 +1,7 @@
-import type { NamedLease } from '../../transport/admin-calls.js';
 import { type Definition, defineCommand } from '../args/definition.js';
 import { readName } from '../args/names.js';
 import { requireYes, UsageError } from '../args/usage-error.js';
+import type { NamedLease } from '../calls/admin-calls.js';
 
 export const revoke: Definition = defineCommand({
   name: 'revoke',

@@ -1,16 +1,16 @@
 import { HoldfastError } from '../../errors.js';
 import { GroupNames } from '../../jobs/partition-group.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import { type ListedNodes, listNodes } from '../../transport/admin-calls.js';
 import type { Destination } from '../../transport/admin-client.js';
+import type { Io } from '../args/definition.js';
+import type { ServerOptions } from '../args/global-flags.js';
+import { type ListedNodes, listNodes } from '../calls/admin-calls.js';
 import {
   type EndedLease,
   explainResource,
   type ResourceExplanation,
   type ResourceHistory,
-} from '../../transport/resource-explanation.js';
-import type { Io } from '../args/definition.js';
-import type { ServerOptions } from '../args/global-flags.js';
+} from '../calls/resource-explanation.js';
 import { roughDuration } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { firstServer } from '../first-server.js';

@@ -1,6 +1,6 @@
-import type { ListedNodes } from '../../transport/admin-calls.js';
-import type { ListedLease } from '../../transport/lease-listing.js';
-import type { ListedWaiter, NodeLock, ResourceExplanation } from '../../transport/resource-explanation.js';
+import type { ListedNodes } from '../calls/admin-calls.js';
+import type { ListedLease } from '../calls/lease-listing.js';
+import type { ListedWaiter, NodeLock, ResourceExplanation } from '../calls/resource-explanation.js';
 import { roughDuration } from '../duration.js';
 import { DEFAULT_NAMESPACE, deadlockLine } from '../ls/list-command.js';
 import { escaped, quoted } from '../output/escape.js';

@@ -4,7 +4,7 @@
  * owns, whose value is the worker's id. docs/internals/jobs.md has the rules.
  */
 import { digestOf, GroupNames, shareOf } from '../../jobs/partition-group.js';
-import type { ListedLease } from '../../transport/lease-listing.js';
+import type { ListedLease } from '../calls/lease-listing.js';
 
 /** To recover a list `0` to `n - 1` from its digest, every `n` up to this is tried. All 10,000 would take seconds. */
 const SMALL_COUNTS = 512;

@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../errors.js';
 import { leaseName } from '../../once/once.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import type { ListedLease } from '../../transport/lease-listing.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import type { ListedLease } from '../calls/lease-listing.js';
 import { NoServerError } from '../errors.js';
 import { leasePages } from '../ls/list-command.js';
 import { shellWord } from '../output/shell-word.js';

@@ -1,8 +1,8 @@
 import { createReadStream } from 'node:fs';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import { type ImportOutcome, IntentTransfer } from '../../transport/intent-transfer.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { type ImportOutcome, IntentTransfer } from '../calls/intent-transfer.js';
 import { EXIT } from '../exit-codes.js';
 import { firstServer } from '../first-server.js';
 import { quoted } from '../output/escape.js';

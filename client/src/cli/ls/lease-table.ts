@@ -1,4 +1,4 @@
-import type { ListedLease } from '../../transport/lease-listing.js';
+import type { ListedLease } from '../calls/lease-listing.js';
 import { roughDuration } from '../duration.js';
 import { escaped } from '../output/escape.js';
 import { type Column, TextTable } from '../output/text-table.js';

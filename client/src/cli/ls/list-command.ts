@@ -1,10 +1,10 @@
 import { type DeadlockWait, UnavailableError } from '../../errors.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { checkAccess } from '../../settings/access-options.js';
-import { type ListedLease, listLeases } from '../../transport/lease-listing.js';
-import type { OnUnanswered } from '../../transport/server-listing.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { type ListedLease, listLeases } from '../calls/lease-listing.js';
+import type { OnUnanswered } from '../calls/server-listing.js';
 import { durationText } from '../duration.js';
 import { NoServerError } from '../errors.js';
 import { escaped, quoted } from '../output/escape.js';

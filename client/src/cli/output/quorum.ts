@@ -1,4 +1,4 @@
-import type { ListedNode, ListedNodes } from '../../transport/admin-calls.js';
+import type { ListedNode, ListedNodes } from '../calls/admin-calls.js';
 import { escaped } from './escape.js';
 
 /** A store node's state for display. `admitted` means that it votes on grants, unless it is `full` (out of memory). */

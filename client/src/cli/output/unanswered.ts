@@ -1,4 +1,4 @@
-import type { OnUnanswered } from '../../transport/server-listing.js';
+import type { OnUnanswered } from '../calls/server-listing.js';
 import { escaped } from './escape.js';
 import type { Logger } from './logger.js';
 

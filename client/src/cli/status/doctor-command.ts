@@ -1,10 +1,10 @@
 import { withoutStrayCharacters } from '../../arguments/stray-characters.js';
 import { HoldfastError, UnavailableError } from '../../errors.js';
 import { SystemClock } from '../../runtime/system-clock.js';
-import { diagnose, type Symptom } from '../../transport/diagnosis.js';
-import { listSessions } from '../../transport/session-listing.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { diagnose, type Symptom } from '../calls/diagnosis.js';
+import { listSessions } from '../calls/session-listing.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';
 import { findRecordProblems } from './record-findings.js';

@@ -3,8 +3,8 @@ import { HoldfastError } from '../../errors.js';
 import { parseTickKey, TICK_KEY_PREFIX } from '../../jobs/tick-key.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { AdminClient, type Destination } from '../../transport/admin-client.js';
-import type { Symptom } from '../../transport/diagnosis.js';
-import { listIntentsAfter } from '../../transport/intent-listing.js';
+import type { Symptom } from '../calls/diagnosis.js';
+import { listIntentsAfter } from '../calls/intent-listing.js';
 import { PAGE_SIZE, readRuns } from '../jobs/job-runs.js';
 import { shellWord } from '../output/shell-word.js';
 

@@ -1,7 +1,7 @@
 import { SystemClock } from '../../runtime/system-clock.js';
-import { type ListedServer, listServers } from '../../transport/server-listing.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { type ListedServer, listServers } from '../calls/server-listing.js';
 import { roughDuration } from '../duration.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';

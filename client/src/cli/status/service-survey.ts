@@ -3,9 +3,9 @@ import { SystemClock } from '../../runtime/system-clock.js';
 import { checkAccess } from '../../settings/access-options.js';
 import { AddressRotation } from '../../transport/address-rotation.js';
 import type { Destination } from '../../transport/admin-client.js';
-import type { Symptom } from '../../transport/diagnosis.js';
-import { type ListedServer, listServers } from '../../transport/server-listing.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import type { Symptom } from '../calls/diagnosis.js';
+import { type ListedServer, listServers } from '../calls/server-listing.js';
 
 /** Connections per address. With this many, a random balancer hides one of three servers in under 0.5% of the runs. */
 const CONNECTIONS = 16;

@@ -1,7 +1,7 @@
 import { SystemClock } from '../../runtime/system-clock.js';
-import { type ListedSession, listSessions } from '../../transport/session-listing.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
+import { type ListedSession, listSessions } from '../calls/session-listing.js';
 import { roughDuration } from '../duration.js';
 import { firstServer } from '../first-server.js';
 import { escaped } from '../output/escape.js';

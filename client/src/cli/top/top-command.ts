@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../errors.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import { listNodes, listUngranted } from '../../transport/admin-calls.js';
-import { listSessions } from '../../transport/session-listing.js';
 import type { Io } from '../args/definition.js';
+import { listNodes, listUngranted } from '../calls/admin-calls.js';
+import { listSessions } from '../calls/session-listing.js';
 import { firstServer } from '../first-server.js';
 import { leaseJson } from '../ls/list-command.js';
 import type { Output } from '../output/stdout.js';

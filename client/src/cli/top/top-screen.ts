@@ -1,6 +1,6 @@
-import type { ListedNodes } from '../../transport/admin-calls.js';
-import type { ListedLease } from '../../transport/lease-listing.js';
-import type { ListedSession } from '../../transport/session-listing.js';
+import type { ListedNodes } from '../calls/admin-calls.js';
+import type { ListedLease } from '../calls/lease-listing.js';
+import type { ListedSession } from '../calls/session-listing.js';
 import { LeaseTable } from '../ls/lease-table.js';
 import { deadlockLine } from '../ls/list-command.js';
 import { escaped } from '../output/escape.js';

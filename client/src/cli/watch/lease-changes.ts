@@ -1,4 +1,4 @@
-import type { ListedLease } from '../../transport/lease-listing.js';
+import type { ListedLease } from '../calls/lease-listing.js';
 import { roughDuration } from '../duration.js';
 import { escaped, quoted } from '../output/escape.js';
 

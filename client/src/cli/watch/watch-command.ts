@@ -1,10 +1,10 @@
 import { HoldfastError, UnavailableError } from '../../errors.js';
 import { type Client, connect } from '../../index.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
-import type { ListedLease } from '../../transport/lease-listing.js';
-import { LeaseWatchState } from '../../transport/lease-watch-state.js';
-import type { OnUnanswered } from '../../transport/server-listing.js';
 import type { Io } from '../args/definition.js';
+import type { ListedLease } from '../calls/lease-listing.js';
+import { LeaseWatchState } from '../calls/lease-watch-state.js';
+import type { OnUnanswered } from '../calls/server-listing.js';
 import { NoServerError } from '../errors.js';
 import { DEFAULT_NAMESPACE, type ListOptions, leaseJson, leasePages } from '../ls/list-command.js';
 import { openSession } from '../open-session.js';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
+import type { ResourceExplanation } from '../../../../../client/src/cli/calls/resource-explanation.js';
 import { explanationLines } from '../../../../../client/src/cli/explain/explain-text.js';
-import type { ResourceExplanation } from '../../../../../client/src/transport/resource-explanation.js';
 
 const WALL_MS = Date.UTC(2026, 11, 21, 2);
 

@@ -1,8 +1,8 @@
 import { expect } from 'chai';
+import type { ListedLease } from '../../../../../client/src/cli/calls/lease-listing.js';
 import { groupReport } from '../../../../../client/src/cli/explain/group-report.js';
 import { groupLines } from '../../../../../client/src/cli/explain/group-text.js';
 import { digestOf } from '../../../../../client/src/jobs/partition-group.js';
-import type { ListedLease } from '../../../../../client/src/transport/lease-listing.js';
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index));
 

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { AdminRig } from '#support/admin-rig.js';
 import { hash, type ManualClient } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
-import { listed as fromWire } from '../../../../../client/src/transport/lease-listing.js';
+import { listed as fromWire } from '../../../../../client/src/cli/calls/lease-listing.js';
 import { OrderedKeys } from '../../../../../server/src/core/structures/cell-map.js';
 
 /** All pages of a listing, and how many there were. */

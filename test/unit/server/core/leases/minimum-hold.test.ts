@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
-import { listed as fromWire } from '../../../../../client/src/transport/lease-listing.js';
+import { listed as fromWire } from '../../../../../client/src/cli/calls/lease-listing.js';
 
 const LEAST_MS = 20_000;
 

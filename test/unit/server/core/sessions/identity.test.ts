@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, hash, request } from '#support/core-rig.js';
-import { listed as fromWire } from '../../../../../client/src/transport/lease-listing.js';
+import { listed as fromWire } from '../../../../../client/src/cli/calls/lease-listing.js';
 
 describe('a session with an identity', () => {
   it('cannot be resumed by another identity even with its secret, and labels its leases', async () => {

@@ -1,6 +1,6 @@
 import { type ListNodesResponse, type ListWaitsResponse, type NodeInfo, NodeInfo_State } from '@holdfast/protocol';
-import { HoldfastError, UnavailableError } from '../errors.js';
-import { type AdminCall, AdminClient, type Destination } from './admin-client.js';
+import { HoldfastError, UnavailableError } from '../../errors.js';
+import { type AdminCall, AdminClient, type Destination } from '../../transport/admin-client.js';
 
 /**
  * One node of a server's store, such as a Redis instance, as `holdfast ls --nodes` shows it. An `admitted` node votes

@@ -7,10 +7,10 @@ import {
   ImportResponse,
   ImportResponse_Outcome as Outcome,
 } from '@holdfast/protocol';
-import { HoldfastError, UnavailableError } from '../errors.js';
-import type { Clock } from '../session/ports.js';
-import { AdminClient, type Destination } from './admin-client.js';
-import { type ServerIntent, serverIntent, wireIntent } from './intent-calls.js';
+import { HoldfastError, UnavailableError } from '../../errors.js';
+import type { Clock } from '../../session/ports.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
+import { type ServerIntent, serverIntent, wireIntent } from '../../transport/intent-calls.js';
 
 /**
  * `present`: the store has this record already. `conflict`: it keeps another record for the key. `expired`: too old.

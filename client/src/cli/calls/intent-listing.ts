@@ -1,6 +1,6 @@
 import { IdempotencyServiceService, type ListRequest, type ListResponse } from '@holdfast/protocol';
-import type { AdminClient } from './admin-client.js';
-import { type ServerIntent, serverIntent } from './intent-calls.js';
+import type { AdminClient } from '../../transport/admin-client.js';
+import { type ServerIntent, serverIntent } from '../../transport/intent-calls.js';
 
 /** Lists the next records of all namespaces, without a session or retries. Returns none only at the end. */
 export async function listIntentsAfter(

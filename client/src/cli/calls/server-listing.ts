@@ -1,5 +1,5 @@
 import { type ListServersResponse, type ServerInfo, ServerInfo_State } from '@holdfast/protocol';
-import { AdminClient, type Destination } from './admin-client.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
 
 /** One of the servers that share a store. */
 export interface ListedServer extends Omit<ServerInfo, 'state' | 'uptimeMs'> {

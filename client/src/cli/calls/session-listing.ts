@@ -1,5 +1,5 @@
 import type { ListSessionsResponse, SessionInfo } from '@holdfast/protocol';
-import { AdminClient, type Destination } from './admin-client.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
 import type { OnUnanswered } from './server-listing.js';
 
 /** One session as a server sees it. Durations in milliseconds. */

@@ -5,7 +5,7 @@ import {
   NodeLock_State,
   type WaiterInfo,
 } from '@holdfast/protocol';
-import { AdminClient, type Destination } from './admin-client.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
 import { type ListedLease, listed, wallMsOf } from './lease-listing.js';
 
 /** What `holdfast explain` shows of a resource: its holders, waiters and store state. Durations are in milliseconds. */

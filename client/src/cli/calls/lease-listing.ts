@@ -5,8 +5,8 @@ import {
   type ListLeasesResponse,
   LockMode,
 } from '@holdfast/protocol';
-import { type DeadlockWait, UnavailableError } from '../errors.js';
-import { type AdminCall, AdminClient, type Destination } from './admin-client.js';
+import { type DeadlockWait, UnavailableError } from '../../errors.js';
+import { type AdminCall, AdminClient, type Destination } from '../../transport/admin-client.js';
 import type { OnUnanswered } from './server-listing.js';
 
 /** Which leases to list. */

@@ -1,5 +1,5 @@
 import { type DiagnoseResponse, Symptom_Severity, type Symptom as WireSymptom } from '@holdfast/protocol';
-import { AdminClient, type Destination } from './admin-client.js';
+import { AdminClient, type Destination } from '../../transport/admin-client.js';
 
 /** A finding of `holdfast doctor`. */
 export interface Symptom {
