@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+import math
 import threading
 import unittest
 import uuid
@@ -13,10 +14,11 @@ from unittest import mock
 
 import freezegun
 import holdfast
+from holdfast._client.base import holders_of
 from holdfast._locks.lease import LeaseState
 from holdfast._locks.rejoining import Rejoining
 from holdfast._runtime.clock import Stopwatch
-from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
+from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse, GetHoldersResponse
 from support import SERVER, clocks, run, until
 
 
@@ -497,3 +499,9 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
                 await asyncio.Event().wait()
 
         await self.assert_lost_in_a_task_group(job())
+
+
+class Holders(unittest.TestCase):
+    def test_a_foreign_lock_without_an_expiry_is_not_about_to_expire(self):
+        response = GetHoldersResponse(holders=[{}, {"remaining_ms": 500}, {"token": 7}])
+        self.assertEqual([holder.remaining for holder in holders_of(response)], [math.inf, 0.5, 0])

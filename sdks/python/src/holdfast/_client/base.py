@@ -373,7 +373,8 @@ def holders_of(response: pb.GetHoldersResponse) -> list[Holder]:
             token=holder.token,
             shared=holder.shared,
             slot=holder.slot if holder.HasField("slot") else None,
-            remaining=holder.remaining_ms / 1000,
+            # Only another program's lock has no token, and only such a lock can lack an expiry.
+            remaining=holder.remaining_ms / 1000 if holder.remaining_ms or holder.token else math.inf,
         )
         for holder in response.holders
     ]
