@@ -27,6 +27,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .DELETE_ON_ERROR:
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload test-upgrades queue lint-python lint-go
+.PHONY: lint-java fix-java
 .PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench bench-outages bench-sentinel capacity demo payments pack dist release clean
 
 ##@ Build and run
@@ -98,7 +99,7 @@ test-e2e: queue ## run servers, clients, commands, examples and upgrades as real
 test-console: queue ## drive the web console in Chromium
 test-robustness: queue ## run short loads with faults, and a selection of the incidents
 test-packaging: queue ## pack the npm packages, and use them outside the checkout
-test-sdks: queue ## test the Python and Go SDKs, also against real servers; installs their toolchains
+test-sdks: queue ## test the Python, Go and Java SDKs, also against real servers; installs their toolchains
 
 # The groups of one make command share a queue, which keeps the cores busy.
 queue: tools build
@@ -177,6 +178,12 @@ lint-python: $(INSTALLED) ## run ruff and mypy, and check the stubs; installs th
 lint-go: $(INSTALLED) ## run gofmt and go vet, and check the stubs and the API; installs the same toolchains
 	@scripts/tools/with-sdks scripts/checks/check-go
 
+lint-java: ## check the format and the API, and run Error Prone and NullAway; installs a JDK and Maven
+	@scripts/tools/with-java scripts/checks/check-java
+
+fix-java: ### format the Java code
+	@scripts/tools/with-java scripts/checks/check-java --fix
+
 fix: $(INSTALLED) ## apply the automatic fixes of Biome and Buf
 	@$(BIN)/biome check --write .
 	@$(BIN)/buf format -w proto
@@ -225,4 +232,4 @@ release: $(INSTALLED) ### build the same for the tag that is checked out, in bui
 	@scripts/releases/release
 
 clean: ### remove what was built and installed; data directories stay
-	rm -rf build */dist node_modules
+	rm -rf build */dist sdks/java/target sdks/java/*/target node_modules

@@ -1,7 +1,9 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
-import { Worker, withEachSdk } from '#support/sdks/worker.js';
+import { eachSdkWith, Worker } from '#support/sdks/worker.js';
+
+const withEachSdk = eachSdkWith('preferFirst');
 
 describe('every SDK that prefers the first server', function () {
   this.timeout(3 * PATIENCE_MS);

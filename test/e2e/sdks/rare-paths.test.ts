@@ -6,12 +6,12 @@ import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { Http2Proxy } from '#support/http2-proxy.js';
-import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
+import { SDKS, type Sdk, sdksWith, usesHttp } from '#support/sdks/clients.js';
 import { turnsIn } from '#support/sdks/turns.js';
 import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import type { ServerProcess } from '#support/server-process.js';
 
-const WITH_SESSION = SDKS.filter((sdk) => sdk === 'typescript' || sdk === 'go-grpc');
+const WITH_SESSION = sdksWith('session');
 const isPython = (sdk: Sdk): boolean => /^(python|asyncio)/.test(sdk);
 
 describe('every SDK, on a rare path,', () => {

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { CertificateAuthority } from '#support/certificate-authority.js';
-import { usesHttp } from '#support/sdks/clients.js';
+import { has, usesHttp } from '#support/sdks/clients.js';
 import type { Job } from '#support/sdks/protocol.js';
 import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { runServer, type ServerProcess, startServer } from '#support/server-process.js';
@@ -84,7 +84,7 @@ describe('every SDK, with mutual TLS and tokens,', () => {
     try {
       await withEachSdk((sdk) => {
         const worker = new Worker(sdk, [server], { ...job, names: [sdk], ca: other.file });
-        return worker.ends(sdk === 'typescript' || sdk === 'go-grpc' ? 'refused' : 'unavailable');
+        return worker.ends(has(sdk, 'session') ? 'refused' : 'unavailable');
       });
     } finally {
       other.remove();

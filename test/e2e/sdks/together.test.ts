@@ -7,9 +7,9 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { endPool } from '#support/postgres/postgres-server.js';
-import { PROGRAMS, SDKS, SDKS_AND_RELEASED, type Sdk } from '#support/sdks/clients.js';
+import { SDKS, SDKS_AND_RELEASED, type Sdk, sdksWith } from '#support/sdks/clients.js';
 import type { Job, OnceStep, TickStep } from '#support/sdks/protocol.js';
-import { type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { type Endpoint, eachSdkWith, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { startServer } from '#support/server-process.js';
 import { storedKey } from '../../../client/src/once/key.js';
 import { leaseName } from '../../../client/src/once/once.js';
@@ -99,7 +99,8 @@ describe('every SDK, together with the others,', function () {
       await withEachSdk(async (sdk) => {
         const receiver = await ready(sdk);
         for (const wanted of [`sent/${sdk}`, { name: `slots/${sdk}`, of: 2, permits: 2 }]) {
-          const sent = await client.using(wanted, ({ name, sequencer }) => ({ name, sequencer }));
+          const isSemaphore = typeof wanted !== 'string';
+          const sent = await client.using(wanted, ({ name, sequencer }) => ({ name, sequencer, isSemaphore }));
           const write = { step: 'write', database: deployment.database.url, namespace, ...sent } as const;
           await receiver.does(write, 'ok');
           await client.using(wanted, async (successor) => {
@@ -111,7 +112,22 @@ describe('every SDK, together with the others,', function () {
       });
     });
 
-    it('lets a leader rejoin after the guard has refused its term, but not after another error', async () => {
+    it('writes for the sequencer of a Java holder, and refuses it once a successor has written', async () => {
+      const receivers = await withEachSdk((sdk) => ready(sdk));
+      const write = { step: 'write', database: deployment.database.url, namespace } as const;
+      const name = "from Java: it's {é😀}?";
+      for (const size of [{}, { permits: 2, weight: 2 }]) {
+        const sender = start('java', { names: [name], ...size });
+        const { sequencer } = await sender.next('held');
+        const sent = { ...write, name, sequencer, isSemaphore: 'permits' in size };
+        await awaitAll(receivers.map((receiver) => receiver.does(sent, 'ok')));
+        await sender.finish();
+        await start('java', { names: [name], ...size }).does(write, 'ok');
+        await awaitAll(receivers.map((receiver) => receiver.does(sent, 'lost')));
+      }
+    });
+
+    it('lets a leader rejoin after the guard has refused its term, but after another error only in Java', async () => {
       await withEachSdk(async (sdk) => {
         const name = `leader/${sdk}`;
         const write = { step: 'write', database: deployment.database.url } as const;
@@ -122,17 +138,24 @@ describe('every SDK, together with the others,', function () {
         worker.send({ ...write, escapes: true });
         expect(BigInt((await worker.next('held')).token) > first).to.equal(true);
         await worker.does(write, 'ok');
-        worker.send({ step: 'once', key: name, work: 'fail', escapes: true });
-        await worker.ends('failed');
+        if (sdk === 'java') {
+          worker.send({ step: 'lock', name: '', escapes: true });
+          await worker.next('held');
+          expect(worker.output).to.contain(`campaign for ${name} failed`);
+        } else {
+          worker.send({ step: 'once', key: name, work: 'fail', escapes: true });
+          await worker.ends('failed');
+        }
       });
     });
   });
 
   describe('with a scheduled job,', () => {
+    const withEachSdk = eachSdkWith('jobs');
     const tick = (name: string, at = Date.now()): TickStep => ({ step: 'tick', name, at, tolerance: 28 });
 
     it('runs each tick once, also beside the last release, and skips an overlap and a late tick', async () => {
-      const workers = await awaitAll(SDKS_AND_RELEASED.map((sdk) => ready(sdk)));
+      const workers = await awaitAll(sdksWith('jobs', SDKS_AND_RELEASED).map((sdk) => ready(sdk)));
       for (const first of workers) {
         const step = tick(`first/${first.sdk}`);
         await first.does(step, 'ran');
@@ -187,6 +210,7 @@ describe('every SDK, together with the others,', function () {
   });
 
   describe('with a job that catches up,', () => {
+    const [sdks, withEachSdk] = [sdksWith('jobs'), eachSdkWith('jobs')];
     const owed = (name: string, agoMs = 60_000): TickStep => ({
       step: 'tick',
       name: `owed@${name}`,
@@ -254,7 +278,7 @@ describe('every SDK, together with the others,', function () {
 
     it('leaves a crashed run unknown for every language, until one retries it', async () => {
       await withEachSdk(async (sdk) => {
-        const [victim, worker] = (await awaitAll([ready(sdk), ready(SDKS.at(SDKS.indexOf(sdk) - 1) as Sdk)])) as [
+        const [victim, worker] = (await awaitAll([ready(sdk), ready(sdks.at(sdks.indexOf(sdk) - 1) as Sdk)])) as [
           Worker,
           Worker,
         ];
@@ -288,7 +312,7 @@ describe('every SDK, together with the others,', function () {
 
   describe('with partitions,', () => {
     it('shares a group evenly, also with the last release, and takes over from workers that end', async () => {
-      const sdks = SDKS_AND_RELEASED.filter((sdk) => !PROGRAMS[sdk].lacksPartitions);
+      const sdks = sdksWith('partitions', SDKS_AND_RELEASED);
       const partitions = 2 * sdks.length;
       const workers = sdks.map((sdk) => start(sdk, { command: 'partitions', names: ['outbox'], partitions, ttl: 8 }));
       const settle = (): Promise<true> =>
@@ -314,13 +338,14 @@ describe('every SDK, together with the others,', function () {
   });
 
   describe('with idempotency keys,', () => {
+    const withEachSdk = eachSdkWith('records');
     /** Work that fails shows that it ran. */
     const retry = (key: string, rest?: Partial<OnceStep>): OnceStep => ({ step: 'once', key, work: 'fail', ...rest });
 
     // This test comes first, because the next one would fill doctor's list with other clients.
     it('lets doctor name a client whose keys keep being refused', async () => {
       await client.once('taken', { fingerprint: 1 }, () => 1);
-      for (const [index, sdk] of SDKS.entries()) {
+      for (const [index, sdk] of sdksWith('records').entries()) {
         const worker = start(sdk, { command: 'steps', name: `reuser-${sdk}` });
         await worker.next('started');
         // Doctor names only the worst clients, so each is refused more often than the previous one.

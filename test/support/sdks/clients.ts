@@ -12,13 +12,16 @@ function required(variable: string): string {
   return value;
 }
 
+/** What only some clients have. `records` are those of `once`. */
+export type Capability = 'session' | 'jobs' | 'records' | 'partitions' | 'preferFirst';
+
 /** How to start a client's worker. */
 interface WorkerProgram {
   /** The job is appended as the last argument. */
   readonly command: readonly [string, ...string[]];
   readonly env?: NodeJS.ProcessEnv;
   readonly transport: 'grpc' | 'http';
-  readonly lacksPartitions?: true;
+  readonly lacks: readonly Capability[];
 }
 
 const node = [process.execPath, join(BUILT_WORKERS, 'worker.mjs')] as const;
@@ -26,12 +29,19 @@ const python = [PYTHON, join(ROOT, 'test/e2e/sdks/workers/worker.py')] as const;
 
 /** The clients that must pass every scenario. */
 const CURRENT = {
-  typescript: { command: node, env: { CLIENT_DIST: join(ROOT, 'client/dist') }, transport: 'grpc' },
-  python: { command: python, transport: 'grpc' },
-  'python-http': { command: python, transport: 'http' },
-  asyncio: { command: python, transport: 'grpc' },
-  go: { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'http', lacksPartitions: true },
-  'go-grpc': { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'grpc', lacksPartitions: true },
+  typescript: { command: node, env: { CLIENT_DIST: join(ROOT, 'client/dist') }, transport: 'grpc', lacks: [] },
+  python: { command: python, transport: 'grpc', lacks: ['session'] },
+  'python-http': { command: python, transport: 'http', lacks: ['session'] },
+  asyncio: { command: python, transport: 'grpc', lacks: ['session'] },
+  go: { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'http', lacks: ['session', 'partitions'] },
+  'go-grpc': { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'grpc', lacks: ['partitions'] },
+  java: {
+    command: ['java', `@${join(ROOT, 'build/java/worker.args')}`],
+    // Java 17 decodes its arguments and encodes its output by the locale.
+    env: { LC_ALL: 'C.UTF-8' },
+    transport: 'grpc',
+    lacks: ['jobs', 'records', 'partitions', 'preferFirst'],
+  },
 } satisfies Record<string, WorkerProgram>;
 
 /** The same workers with the clients of earlier releases, which must work beside the current ones. */
@@ -51,4 +61,7 @@ export const PROGRAMS: Readonly<Record<Sdk, WorkerProgram>> = { ...CURRENT, ...R
 export const SDKS = (process.env['SDKS']?.split(',') ?? Object.keys(CURRENT)) as readonly Sdk[];
 export const SDKS_AND_RELEASED = Object.keys(PROGRAMS) as readonly Sdk[];
 
+export const has = (sdk: Sdk, capability: Capability): boolean => !PROGRAMS[sdk].lacks.includes(capability);
+export const sdksWith = (capability: Capability, among = SDKS): readonly Sdk[] =>
+  among.filter((sdk) => has(sdk, capability));
 export const usesHttp = (sdk: Sdk): boolean => PROGRAMS[sdk].transport === 'http';

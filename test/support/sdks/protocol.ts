@@ -49,6 +49,7 @@ export interface WriteStep {
   readonly database: string;
   /** Writes for the sender of this sequencer, which must hold `name`, instead of under the worker's lease. */
   readonly sequencer?: string;
+  readonly isSemaphore?: boolean;
   readonly name?: string;
   readonly namespace?: string;
 }
@@ -140,6 +141,7 @@ export interface WorkerEvent {
   readonly name: string;
   readonly token: string;
   readonly leaseId: string;
+  readonly sequencer: string;
   readonly slots: readonly number[];
   readonly trustedAt: number;
   readonly at: number;

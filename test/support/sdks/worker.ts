@@ -1,7 +1,7 @@
 import { Child } from '../child.js';
 import { awaitAll, eventually, PATIENCE_MS } from '../deadline.js';
 import { TcpProxy } from '../tcp-proxy.js';
-import { PROGRAMS, SDKS, type Sdk, usesHttp } from './clients.js';
+import { type Capability, PROGRAMS, SDKS, type Sdk, sdksWith, usesHttp } from './clients.js';
 import type { BackgroundStep, FullJob, Job, Outcome, Step, WorkerEvent } from './protocol.js';
 
 export { PYTHON } from './clients.js';
@@ -119,4 +119,9 @@ export class Worker {
 /** Runs a scenario for all SDKs at once. */
 export function withEachSdk<Result>(scenario: (sdk: Sdk) => Promise<Result>): Promise<Result[]> {
   return awaitAll(SDKS.map(scenario));
+}
+
+/** Returns a `withEachSdk` for the SDKs that have a capability. */
+export function eachSdkWith(capability: Capability): typeof withEachSdk {
+  return (scenario) => awaitAll(sdksWith(capability).map(scenario));
 }

@@ -1,0 +1,112 @@
+package holdfast.client;
+
+import static holdfast.client.internal.session.Moment.SECOND;
+
+import holdfast.client.internal.transport.EventLoop;
+import java.lang.System.Logger.Level;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/** Runs the terms of a campaign, one after the other, on a thread of its own. */
+final class Election implements Campaign {
+    private static final long FIRST_PAUSE = SECOND;
+    private static final long MAX_PAUSE = 30 * SECOND;
+    /** Bounds the search in a chain of causes, which can be circular. */
+    private static final int MAX_CAUSES = 32;
+
+    private final String name;
+    private final Supplier<Acquisition> join;
+    private final Leader leader;
+    private final Thread thread;
+    private final CompletableFuture<Boolean> resigned = new CompletableFuture<>();
+    private final Future<?> stopping;
+    private final CompletableFuture<Boolean> ended = new CompletableFuture<>();
+    private volatile @Nullable Acquisition candidacy;
+    private long backoff = FIRST_PAUSE;
+
+    Election(String name, Supplier<Acquisition> join, Leader leader, CompletableFuture<?> clientShutdown) {
+        this.name = name;
+        this.join = join;
+        this.leader = leader;
+        stopping = CompletableFuture.anyOf(resigned, clientShutdown);
+        thread = new Thread(this::run, "holdfast-campaign-" + name);
+        thread.setDaemon(false);
+    }
+
+    void start() {
+        thread.start();
+    }
+
+    @Override
+    public void close() {
+        resigned.complete(true);
+        stopIfResigned();
+        if (!Thread.currentThread().equals(thread)) {
+            Futures.awaitUninterruptibly(ended, SessionLease.RELEASE_WAIT);
+        }
+    }
+
+    private void stopIfResigned() {
+        Acquisition current = candidacy;
+        if (current != null && resigned.isDone()) {
+            current.loop.execute(current::askToStop);
+        }
+    }
+
+    private void run() {
+        while (!stopping.isDone()) {
+            Futures.awaitUninterruptibly(stopping, serveTerm());
+            // A flag that the leader has left set would fail every later wait.
+            Thread.interrupted();
+        }
+        ended.complete(true);
+    }
+
+    /** Waits for a term and serves it. Returns the pause before the next one. */
+    private long serveTerm() {
+        try {
+            Acquisition next = join.get();
+            candidacy = next;
+            stopIfResigned();
+            try (Lease term = next.await()) {
+                if (!stopping.isDone()) {
+                    lead(term);
+                }
+            }
+            backoff = FIRST_PAUSE;
+            return FIRST_PAUSE;
+        } catch (Exception | Error failure) {
+            return pauseAfter(failure);
+        }
+    }
+
+    private void lead(Lease term) throws Exception {
+        long start = System.nanoTime();
+        try {
+            leader.lead(term);
+        } finally {
+            if (System.nanoTime() - start >= MAX_PAUSE) {
+                backoff = FIRST_PAUSE;
+            }
+        }
+    }
+
+    private long pauseAfter(Throwable failure) {
+        if (failure instanceof ClientClosedException && stopping.isDone()) {
+            return 0;
+        }
+        Throwable cause = failure;
+        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++, cause = cause.getCause()) {
+            if (cause instanceof LeaseLostException) {
+                EventLoop.LOG.log(Level.WARNING, "term of " + name + " ended: " + cause.getMessage());
+                return FIRST_PAUSE;
+            }
+        }
+        long pause = backoff;
+        backoff = Math.min(2 * backoff, MAX_PAUSE);
+        EventLoop.LOG.log(Level.ERROR, "campaign for " + name + " failed; pausing " + pause / SECOND + " s", failure);
+        return pause;
+    }
+}

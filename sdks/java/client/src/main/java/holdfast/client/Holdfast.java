@@ -1,0 +1,77 @@
+package holdfast.client;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+
+/**
+ * A client of Holdfast. It is thread-safe and connects on first use. Share one per process.
+ *
+ * <pre>{@code
+ * try (Lease lease = client.acquire("orders/42")) {
+ *     pay(lease.token());
+ * }
+ * }</pre>
+ *
+ * <p>Calls that reach a server can throw {@link UnavailableException}, {@link RefusedException},
+ * {@link ClientClosedException} and {@link WaitInterruptedException}.
+ */
+public interface Holdfast extends AutoCloseable {
+    /** Returns a builder that reads no environment variables unless it is told to. */
+    static HoldfastBuilder builder() {
+        return new HoldfastBuilder();
+    }
+
+    /** Returns a client that is configured by the {@link HoldfastBuilder#fromEnv environment}. */
+    static Holdfast fromEnv() {
+        return builder().fromEnv().build();
+    }
+
+    /** Takes an exclusive lock, as {@link #acquire(Request)} does. */
+    default Lease acquire(String name) {
+        return acquire(Request.exclusive(name));
+    }
+
+    /**
+     * Takes a lock, and waits up to 30 seconds unless the request has another wait. Locks are not reentrant.
+     *
+     * @throws LockHeldException if the lock is still held when the wait ends
+     */
+    Lease acquire(Request request);
+
+    /** Takes an exclusive lock if it is free. */
+    default Optional<Lease> tryAcquire(String name) {
+        return tryAcquire(Request.exclusive(name));
+    }
+
+    /**
+     * Takes a lock if it is free, and waits only if the request has a wait.
+     *
+     * @return nothing if the lock is held. An outage throws instead.
+     */
+    Optional<Lease> tryAcquire(Request request);
+
+    /** Joins the leader election for a name, as {@link #campaign(Request, Campaign.Leader)} does. */
+    default Campaign campaign(String name, Campaign.Leader leader) {
+        return campaign(Request.exclusive(name), leader);
+    }
+
+    /** Joins a leader election and returns at once. The request's wait is ignored. */
+    Campaign campaign(Request request, Campaign.Leader leader);
+
+    /** Returns up to 1,000 holders of a name. The answer can be outdated when it arrives. */
+    List<Holder> holders(String name);
+
+    /**
+     * Closes the client once its leases are closed. This ends all waits and asks every holder to
+     * {@link Lease#awaitStop stop}. Only a thread that acquired a lease which is still held gets further locks. Leases
+     * that outlast the grace period are lost and released. An interrupt does not shorten the wait.
+     *
+     * @return false if a lease outlasted the grace period
+     */
+    boolean shutdown(Duration grace);
+
+    /** Ends all leases and waits at once, and gives the servers five seconds to confirm the releases. */
+    @Override
+    void close();
+}

@@ -1,0 +1,241 @@
+package holdfast.client;
+
+import static holdfast.client.internal.session.Moment.SECOND;
+import static java.util.Objects.requireNonNull;
+
+import holdfast.client.internal.session.Deadline;
+import holdfast.client.internal.transport.EventLoop;
+import holdfast.client.internal.wire.Granted;
+import holdfast.client.internal.wire.Released;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
+import org.jspecify.annotations.Nullable;
+
+/** The state of a lease, which the application's threads and the loop share without a lock. */
+final class SessionLease implements Lease {
+    static final long RELEASE_WAIT = 5 * SECOND;
+
+    /** These change together, so that no extension revives a lease that some thread has seen as lost. */
+    private record State(Deadline deadline, @Nullable LossCause end) {}
+
+    final long margin;
+    /** What has prevented an extension since the last one. */
+    volatile @Nullable String obstacle;
+
+    private final Acquisition acquisition;
+    private final Granted grant;
+    private final AtomicReference<State> state;
+    /** The listeners for a stop, and null once they have been called. */
+    private final AtomicReference<@Nullable List<Runnable>> listeners = new AtomicReference<>(List.of());
+
+    private final CompletableFuture<Boolean> stopped = new CompletableFuture<>();
+    /** Completes with whether the answer to the release has revealed a loss. */
+    private final CompletableFuture<Boolean> released = new CompletableFuture<>();
+
+    private final AtomicBoolean isClosed = new AtomicBoolean();
+    private volatile boolean isRevoked;
+
+    SessionLease(Acquisition acquisition, Granted grant, Deadline deadline, long margin) {
+        this.acquisition = acquisition;
+        this.grant = grant;
+        this.margin = margin;
+        state = new AtomicReference<>(new State(deadline, null));
+    }
+
+    @Override
+    public String id() {
+        return grant.getLeaseId();
+    }
+
+    @Override
+    public String namespace() {
+        return acquisition.namespace;
+    }
+
+    @Override
+    public Request request() {
+        return acquisition.request;
+    }
+
+    @Override
+    public Duration ttl() {
+        return Duration.ofMillis(grant.getTtlMs());
+    }
+
+    @Override
+    public List<Integer> slots() {
+        if (grant.hasSlots()) {
+            return List.copyOf(grant.getSlots().getIndexesList());
+        }
+        return grant.hasSlot() ? List.of(grant.getSlot()) : List.of();
+    }
+
+    @Override
+    public long token() {
+        check();
+        return grant.getTokens(0);
+    }
+
+    @Override
+    public String sequencer() {
+        return Sequencer.of(this).format();
+    }
+
+    @Override
+    public boolean isHeld() {
+        return current().end() == null;
+    }
+
+    @Override
+    public void check() {
+        LossCause how = current().end();
+        if (how != null) {
+            throw new LeaseLostException(explain(how), how, null);
+        }
+    }
+
+    @Override
+    public boolean isRevoked() {
+        return isRevoked;
+    }
+
+    @Override
+    public boolean awaitStop(Duration timeout) {
+        long nanos = Arguments.waitNanos("timeout", timeout);
+        return !isHeld() || Futures.await(stopped, nanos) || !isHeld();
+    }
+
+    @Override
+    public void onStop(Runnable listener) {
+        requireNonNull(listener, "listener");
+        while (true) {
+            List<Runnable> before = listeners.get();
+            if (before == null) {
+                listener.run();
+                return;
+            }
+            var after = new ArrayList<>(before);
+            after.add(listener);
+            if (listeners.compareAndSet(before, after)) {
+                return;
+            }
+        }
+    }
+
+    @Override
+    public void close() {
+        if (isClosed.getAndSet(true)) {
+            return;
+        }
+        LossCause how = end(LossCause.RELEASED);
+        stopped.complete(true);
+        if (how != LossCause.RELEASED) {
+            // The work has stopped, so the release need not wait for the margin.
+            acquisition.loop.execute(() -> acquisition.release(how));
+        }
+        Futures.awaitUninterruptibly(released, RELEASE_WAIT);
+        if (how != LossCause.RELEASED) {
+            throw new LeaseLostException(explain(how), how, null);
+        }
+        if (released.getNow(false)) {
+            throw new LeaseLostException(explain(LossCause.EXPIRED), LossCause.EXPIRED, null);
+        }
+    }
+
+    @Override
+    public String toString() {
+        return "lease on " + request();
+    }
+
+    /** Returns how long the lease stays held without an extension, which is positive until it has ended. */
+    long remaining() {
+        State now = current();
+        return now.end() != null ? 0 : Math.max(1, now.deadline().remaining(EventLoop.now()) - margin);
+    }
+
+    /** Reads the clocks, and ends the lease if its time is up. */
+    private State current() {
+        while (true) {
+            State seen = requireNonNull(state.get());
+            if (seen.end() != null || seen.deadline().remaining(EventLoop.now()) > margin) {
+                return seen;
+            }
+            tryToEnd(seen, isRevoked ? LossCause.REVOKED : LossCause.DEADLINE);
+        }
+    }
+
+    /** Ends the lease, and returns the cause that came first. */
+    LossCause end(LossCause how) {
+        while (true) {
+            State seen = current();
+            if (seen.end() != null) {
+                return seen.end();
+            }
+            tryToEnd(seen, how);
+        }
+    }
+
+    private void tryToEnd(State seen, LossCause how) {
+        if (state.compareAndSet(seen, new State(seen.deadline(), how))) {
+            acquisition.loop.execute(() -> acquisition.onEnded(how));
+        }
+    }
+
+    void extend(Deadline deadline) {
+        State seen = current();
+        if (seen.end() == null && state.compareAndSet(seen, new State(deadline, null))) {
+            obstacle = null;
+        }
+    }
+
+    void revoke() {
+        isRevoked = true;
+        signalStop();
+    }
+
+    void signalStop() {
+        if (current().end() == LossCause.RELEASED) {
+            return;
+        }
+        List<Runnable> waiting = listeners.getAndSet(null);
+        stopped.complete(true);
+        if (waiting != null) {
+            waiting.forEach(acquisition.loop::callListener);
+        }
+    }
+
+    void onReleased(Released.Outcome outcome) {
+        // If the answer comes after the deadline, the lease may have run out only after the work.
+        boolean isTimely = current().deadline().remaining(EventLoop.now()) > 0;
+        boolean revealsLoss = outcome == Released.Outcome.OUTCOME_EXPIRED && isTimely;
+        released.complete(revealsLoss);
+        if (revealsLoss && current().end() == LossCause.RELEASED) {
+            acquisition.loop.warn(explain(LossCause.EXPIRED), null);
+        }
+    }
+
+    String explain(LossCause how) {
+        String cause = switch (how) {
+            case DEADLINE -> explainDeadline();
+            case EXPIRED, DISPLACED -> "is no longer held at the server";
+            case REVOKED -> "was revoked by an operator";
+            case RELEASED -> "was used after its release";
+            case CLOSED -> "was still held when the client closed";
+        };
+        return "lease lost: " + request() + " " + cause;
+    }
+
+    private String explainDeadline() {
+        String known = obstacle;
+        if (known != null) {
+            return "was not extended in time (" + known + ")";
+        }
+        return request().terms.hasMaxHoldMs()
+                ? "reached its maximum hold, or got no extension in time"
+                : "was not extended in time (no answer, a stall of this process, or the server's --max-hold)";
+    }
+}

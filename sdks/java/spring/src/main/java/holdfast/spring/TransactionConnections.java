@@ -1,0 +1,60 @@
+package holdfast.spring;
+
+import java.sql.Connection;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+
+/** Finds the connection of the current transaction, and never borrows one from a pool. */
+final class TransactionConnections {
+    private TransactionConnections() {}
+
+    /** Without a data source, the thread must have a transaction on exactly one. */
+    static Connection find(@Nullable DataSource wanted) {
+        Collection<?> keys = wanted == null
+                ? TransactionSynchronizationManager.getResourceMap().keySet()
+                : List.of(wanted);
+        var found = new ArrayList<ConnectionHolder>();
+        for (Object key : List.copyOf(keys)) {
+            if (key instanceof DataSource source
+                    && TransactionSynchronizationManager.getResource(source) instanceof ConnectionHolder holder
+                    && isTransactional(source, holder)) {
+                found.add(holder);
+            }
+        }
+        if (found.size() != 1) {
+            throw new IllegalTransactionStateException(
+                    found.isEmpty()
+                            ? "no connection to fence: use a JDBC or JPA transaction manager of the data source that you write to"
+                            : "several transactions to fence: choose one with HoldfastTransactions.on(dataSource)");
+        }
+        return found.get(0).getConnection();
+    }
+
+    /**
+     * JdbcTemplate also binds the connections of other data sources to a transaction that will never commit them. Those
+     * are synchronized but not active. JPA's connection is neither, and that of a JDBC transaction is both.
+     */
+    private static boolean isTransactional(DataSource source, ConnectionHolder holder) {
+        return !holder.isSynchronizedWithTransaction() || new Probe(source).isActive();
+    }
+
+    /** Spring tells only a transaction manager whether a connection is active. */
+    private static final class Probe extends DataSourceTransactionManager {
+        private static final long serialVersionUID = 1;
+
+        Probe(DataSource source) {
+            super(source);
+        }
+
+        boolean isActive() {
+            return isExistingTransaction(doGetTransaction());
+        }
+    }
+}

@@ -1,0 +1,5 @@
+/** Holdfast for Spring Boot. Inject {@link holdfast.client.Holdfast} and {@link holdfast.spring.HoldfastTransactions}. */
+@NullMarked
+package holdfast.spring;
+
+import org.jspecify.annotations.NullMarked;
