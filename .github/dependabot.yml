@@ -36,6 +36,21 @@ updates:
     ignore:
       - dependency-name: holdfast*
 
+  # The client's jar contains gRPC, Netty and protobuf, so their security fixes reach users only through a release.
+  - package-ecosystem: maven
+    directories: [/sdks/java, /examples/spring-counter, /test/support/java]
+    schedule:
+      interval: weekly
+    groups:
+      java:
+        patterns: ['*']
+    ignore:
+      - dependency-name: '*'
+        update-types: [version-update:semver-major]
+      - dependency-name: holdfast:*
+      # Later versions need Java 21.
+      - dependency-name: com.google.errorprone:error_prone_core
+
   - package-ecosystem: pip
     directory: /sdks/python
     schedule:

@@ -50,14 +50,15 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - name: Cache the builds of Go and of releases
+      - name: Cache the builds of Go and of releases, and Maven's downloads
         uses: actions/cache@v5
         with:
           path: |
             ~/.cache/go-build
             ~/go/pkg/mod
+            ~/.m2/repository
             ~/.cache/holdfast/releases
-          key: ${{ matrix.suite }}-${{ inputs.image }}-${{ hashFiles('scripts/releases/releases.txt', 'scripts/tools/*', '**/go.sum') }}
+          key: ${{ matrix.suite }}-${{ inputs.image }}-${{ hashFiles('scripts/releases/releases.txt', 'scripts/tools/*', '**/go.sum', '**/pom.xml') }}
       - run: .ci/list ${{ inputs.list }} ${{ matrix.suite }}
       - name: Keep the histories of failed runs
         if: failure()

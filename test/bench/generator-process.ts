@@ -1,13 +1,13 @@
 import { Child } from '../support/child.js';
 import { DRIVERS, type DriverName } from './generator/drivers.js';
 import type { Job, Measurement, Report } from './generator/job.js';
-import { GENERATOR_MAIN, GO_GENERATOR, PYTHON, PYTHON_GENERATOR, PYTHON_SDK } from './project-files.js';
+import { GENERATOR_MAIN, GO_GENERATOR, JAVA, JAVA_DRIVERS, PYTHON, PYTHON_GENERATOR, PYTHON_SDK } from './project-files.js';
 import { stopped } from './systems/children.js';
 
 /** Time allowed for a job beyond the durations of its window, which includes the operations that it counts. */
 const SLACK_MS = 300_000;
 
-/** A load generator in a process of its own, in Node.js, Go or Python. Runs one job at a time. */
+/** A load generator in a process of its own, in Node.js, Go, Java or Python. Runs one job at a time. */
 export class GeneratorProcess {
   readonly #child: Child;
   readonly #lines: string[] = [];
@@ -49,5 +49,6 @@ export class GeneratorProcess {
 
 function commandOf(driver: DriverName): readonly [string, ...string[]] {
   if (driver in DRIVERS) return [process.execPath, GENERATOR_MAIN];
+  if (driver.startsWith('java-')) return [JAVA, `@${JAVA_DRIVERS}/${driver}.args`];
   return driver.startsWith('python-') ? [PYTHON, PYTHON_GENERATOR] : [GO_GENERATOR];
 }

@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { commitText, machineText } from '../support/machine.js';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { provideRedis } from '../support/provide-redis.js';
-import { CONDA_TOOLS, GO_BUILD, PYTHON } from './project-files.js';
+import { CONDA_TOOLS, GO_BUILD, JAVA_BUILD, PYTHON } from './project-files.js';
 import { publish } from './report/publish.js';
 import { figuresTable } from './report/tables.js';
 import { ALL_ROWS } from './rows/all-rows.js';
@@ -50,7 +50,8 @@ async function bench(): Promise<void> {
 
 /** Installs the other systems where necessary, and returns their versions. */
 function providePeers(): string {
-  if (spawnSync(GO_BUILD, { stdio: 'inherit' }).status !== 0) throw new Error(`${GO_BUILD} failed`);
+  for (const build of [GO_BUILD, JAVA_BUILD]) {
+if (spawnSync(build, { stdio: 'inherit' }).status !== 0) throw new Error(`${build} failed`);}
   const stores = Object.entries({ Redis: provideRedis(), PostgreSQL: providePostgres() }).map(([name, presence]) => {
     if (presence.kind === 'missing') throw new Error(presence.why);
     return `${name} ${presence.version}`;

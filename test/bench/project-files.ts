@@ -18,6 +18,10 @@ export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');
 export const PYTHON_SDK = join(ROOT, 'sdks/python/src');
 /** `CONDA_TOOLS` provides this program. */
 export const PYTHON = join(ROOT, 'build/conda/python/bin/python');
+/** Provides the program below, and its argument file for each driver in the folder. */
+export const JAVA_BUILD = join(ROOT, 'test/bench/java/build');
+export const JAVA = join(ROOT, 'build/conda/java/bin/java');
+export const JAVA_DRIVERS = join(ROOT, '.tools/bench/java');
 /** Provides the three programs below. */
 export const GO_BUILD = join(ROOT, 'test/bench/go/build');
 export const GO_GENERATOR = join(ROOT, '.tools/bench/bin/generator');

@@ -40,6 +40,7 @@ const INTEGRATION: readonly Part[] = [
   part('e2e/sdks/scenarios', { titles: /on PostgreSQL,(?!.*500 waiters)/, needs: 'sdks' }),
   part('e2e/sdks/record-faults', { needs: 'sdks' }),
   part('e2e/sdks/{go-modules,python}', { titles: /race detector|all its own|TypeScript client/, needs: 'sdks' }),
+  part('e2e/sdks/java', { titles: /basic setup/, needs: 'sdks' }),
   part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
   ...Object.values(SEED_RANGES).map((first) =>
     part('simulation/simulation', { env: { SEEDS: '4', FIRST_SEED: String(first) } }),
@@ -77,7 +78,7 @@ const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=long queue', te
 
 export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Record<string, Suite>>>> = {
   merge: {
-    lint: { command: 'make --keep-going --jobs --output-sync lint lint-python lint-go', tests: [part('queue/lists')] },
+    lint: { command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java', tests: [part('queue/lists')] },
     test: { command: 'make test', tests: GROUPS.default },
     integration: { command: 'queue', tests: INTEGRATION, reads: MANUAL },
   },
@@ -122,7 +123,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     upgrades: withAllReleases(...stores, ...e2e),
     'sdk-upgrades': withAllReleases(...sdks),
     'previous-server': {
-      command: 'SDKS=go,go-grpc SERVER_PROGRAM=$PWD/build/releases/$previous/server/dist/main.js queue',
+      command: 'SDKS=go,go-grpc,java SERVER_PROGRAM=$PWD/build/releases/$previous/server/dist/main.js queue',
       tests: filterFiles([part('e2e/sdks/*', { titles: /every SDK/, needs: 'sdks' })], (file) =>
         mentions(file, /\(.every SDK/),
       ),

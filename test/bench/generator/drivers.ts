@@ -20,4 +20,7 @@ type GoDriver = 'etcd-transaction' | 'etcd-mutex' | 'go-grpc' | 'go-http' | 'una
 /** The drivers of `python/generator.py`. */
 type PythonDriver = 'python-sdk' | 'python-redis';
 
-export type DriverName = keyof typeof DRIVERS | GoDriver | PythonDriver;
+/** The drivers of `java/bench`. */
+type JavaDriver = 'java-sdk' | 'java-jetcd' | 'java-redisson';
+
+export type DriverName = keyof typeof DRIVERS | GoDriver | PythonDriver | JavaDriver;

@@ -25,6 +25,8 @@ export interface LockLoad {
   readonly perSecond?: number;
   /** Further clients that each extend one short lease, and report its loss. Not every driver has them. */
   readonly holders?: number;
+  /** After the window, a Java generator holds this many locks to measure their heap. */
+  readonly weighedLeases?: number;
 }
 
 export type Load =
@@ -32,7 +34,7 @@ export type Load =
   /** Runs idempotent calls through one client, each with a new key. */
   | { readonly kind: 'once'; readonly inFlight: number };
 
-/** One line of a generator's standard input. `go/generator` and `python/generator.py` read the same JSON. */
+/** One line of a generator's standard input. The generators in Go, Java and Python read the same JSON. */
 export interface Job {
   readonly target: string;
   readonly load: Load;
@@ -52,6 +54,8 @@ export interface Measurement {
   readonly heldShare?: number;
   /** With `holders`, how many of them lost their leases. */
   readonly leasesLost?: number;
+  /** With `weighedLeases`, the client's heap for each. */
+  readonly leaseBytes?: number;
 }
 
 /** One line of a generator's standard output. A generator that fails exits. */

@@ -14,6 +14,7 @@ const COLUMNS: readonly (readonly [keyof Figures, string, ((value: number, all: 
   ['storeMicros', 'Store µs'],
   ['generatorMicros', 'Generator µs'],
   ['busy', 'Generator busy', percent],
+  ['leaseBytes', 'Heap bytes per lease'],
   ['firstGrantMs', 'First lock ms'],
   ['idleMegabytes', 'Idle MB'],
 ];

@@ -22,6 +22,7 @@ import {
   ETCD,
   ETCD_MUTEX,
   EVERY_STORE,
+  JAVA_CLIENTS,
   NODE_REDLOCK,
   POSTGRES,
   POSTGRES_REPLICAS,
@@ -165,6 +166,29 @@ export const ALL_ROWS: readonly Row[] = [
     warmUpOperations: SHORT_WARM_UP,
     load: locks(32, 1, { sharedNames: 1 }),
     contestants: [withGoDriver(POSTGRES_REPLICAS), withGoDriver(REDIS_REPLICAS), ETCD_MUTEX],
+  }),
+  loadRow({
+    name: 'java',
+    description:
+      '64 threads on Java 17 share one client, and each locks its own name. The embedded store, PostgreSQL and etcd ' +
+      'flush each grant. Redis keeps it only in memory: on five nodes for Holdfast, and on one for Redisson.',
+    warmUpOperations: BATCHED_WARM_UP,
+    load: locks(1, 64),
+    contestants: JAVA_CLIENTS,
+  }),
+  loadRow({
+    name: 'java-one-thread',
+    description:
+      'One Java thread acquires and releases one name. After each measurement it holds 1,000 locks, between two ' +
+      'readings of the live heap.',
+    load: locks(1, 1, { weighedLeases: 1_000 }),
+    contestants: JAVA_CLIENTS,
+  }),
+  loadRow({
+    name: 'java-hot-name',
+    description: '64 Java threads of one client take turns on one name.',
+    load: locks(1, 64, { sharedNames: 1 }),
+    contestants: JAVA_CLIENTS,
   }),
   loadRow({
     name: 'unary-64',

@@ -44,6 +44,12 @@ export const UNARY_POSTGRES = contestant('Holdfast, PostgreSQL, HTTP', 'unary-ht
 export const ETCD = contestant('etcd, transaction', 'etcd-transaction', etcd(1));
 export const ETCD_MUTEX = contestant('etcd, mutex', 'etcd-mutex', etcd(1));
 
+export const JAVA_CLIENTS = [
+  ...EVERY_STORE.map(({ label, system }) => contestant(label, 'java-sdk', system)),
+  contestant('jetcd', 'java-jetcd', etcd(1)),
+  contestant('Redisson, fenced lock', 'java-redisson', (testbed) => redisNodes(testbed, 1)),
+];
+
 export const NODE_REDLOCK = contestant('node-redlock', 'node-redlock', redisNodes);
 export const REDIS_SEMAPHORE = contestant('redis-semaphore', 'redis-semaphore', redisNodes);
 export const ADVISORY_LOCKS = contestant('advisory locks', 'advisory-pool', postgres);

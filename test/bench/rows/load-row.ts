@@ -118,7 +118,7 @@ async function measureRound(
 }
 
 /** Returns the load for a warm-up: at full speed, and without holders, whose losses it would not report. */
-function warmUpLoad({ perSecond: _rate, holders: _holders, ...load }: LockLoad): LockLoad {
+function warmUpLoad({ perSecond: _rate, holders: _holders, weighedLeases: _leases, ...load }: LockLoad): LockLoad {
   return load;
 }
 

@@ -19,6 +19,7 @@ export interface Figures {
   readonly generatorMicros?: number;
   /** The share of the time in which the generator's event loop was busy. */
   readonly busy?: number;
+  readonly leaseBytes?: number;
   readonly firstGrantMs?: number;
   readonly idleMegabytes?: number;
 }

@@ -59,7 +59,7 @@ describe('the image, run as its configuration says', function () {
   after(() => buildah('rm', container));
 
   it('has the checksum that the release lists, like every other file', async () => {
-    expect((await runIn(DIST, 'sha256sum', '--check', 'SHA256SUMS')).split('\n')).to.have.length(12);
+    expect((await runIn(DIST, 'sha256sum', '--check', 'SHA256SUMS')).split('\n')).to.have.length(13);
   });
 
   it('has the native modules of its architecture, and a volume that its user owns', async () => {

@@ -23,6 +23,7 @@ import io.netty.handler.ssl.IdentityCipherSuiteFilter;
 import io.netty.handler.ssl.JdkSslContext;
 import io.netty.handler.ssl.NotSslRecordException;
 import java.io.IOException;
+import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.SocketAddress;
@@ -120,7 +121,7 @@ public final class Dialer {
                 ClientFrame.newBuilder()
                         .setOpen(Open.getDefaultInstance())
                         .build()
-                        .toByteArray();
+                        .writeTo(OutputStream.nullOutputStream());
                 SessionResponse.newBuilder()
                         .addFramesBuilder()
                         .getOpenedBuilder()

@@ -1,0 +1,157 @@
+package e2e;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import holdfast.client.Holdfast;
+import holdfast.client.Lease;
+import holdfast.spring.HoldfastAutoConfiguration;
+import holdfast.spring.HoldfastProperties;
+import holdfast.spring.HoldfastTransactions;
+import holdfast.spring.HoldfastTransactionsAutoConfiguration;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+
+class AutoConfigurationTest extends Fixture {
+    private static final String FILES = System.getenv("TEST_FILES");
+
+    private final ApplicationContextRunner bare = new ApplicationContextRunner()
+            .withConfiguration(AutoConfigurations.of(
+                    HoldfastAutoConfiguration.class,
+                    HoldfastTransactionsAutoConfiguration.class,
+                    SslAutoConfiguration.class));
+    private final ApplicationContextRunner runner = bare.withPropertyValues("holdfast.server=" + SERVER);
+
+    @Test
+    void readsTheCommandsVariables() {
+        Map<String, Object> variables = Map.of(
+                "HOLDFAST_SERVER",
+                System.getenv("TEST_SECURE_SERVER"),
+                "HOLDFAST_NAMESPACE",
+                "shop",
+                "HOLDFAST_ACCESS_TOKEN",
+                "",
+                "HOLDFAST_ACCESS_TOKEN_FILE",
+                FILES + "/token",
+                "HOLDFAST_CA",
+                FILES + "/ca.pem",
+                "HOLDFAST_CLIENT_CERT",
+                FILES + "/sec1.pem",
+                "HOLDFAST_CLIENT_KEY",
+                FILES + "/sec1.key",
+                "HOLDFAST_TLS_SERVER_NAME",
+                "holdfast",
+                "HOLDFAST_SERVER_PORT",
+                "set by Kubernetes");
+        var source = new SystemEnvironmentPropertySource("systemEnvironment", variables);
+        bare.withInitializer(
+                        context -> context.getEnvironment().getPropertySources().replace(source.getName(), source))
+                .run(context -> {
+                    try (Lease lease = context.getBean(Holdfast.class).acquire(name)) {
+                        assertThat(lease.namespace()).isEqualTo("shop");
+                    }
+                });
+    }
+
+    @Test
+    void usesAnSslBundleAndHidesItsToken() throws IOException {
+        String token = Files.readString(Path.of(FILES, "token"));
+        String bundle = "spring.ssl.bundle.pem.locks.";
+        bare.withPropertyValues(
+                        "holdfast.server=" + System.getenv("TEST_SECURE_SERVER"),
+                        "holdfast.ssl-bundle=locks",
+                        "holdfast.access-token=" + token,
+                        bundle + "truststore.certificate=file:" + FILES + "/ca.pem",
+                        bundle + "keystore.certificate=file:" + FILES + "/pkcs1.pem",
+                        bundle + "keystore.private-key=file:" + FILES + "/pkcs1.key")
+                .run(context -> {
+                    context.getBean(Holdfast.class).acquire(name).close();
+                    assertThat(context.getBean(HoldfastProperties.class).toString())
+                            .doesNotContain(token);
+                });
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"servers=a:1", "namespace=${MISSING}", "client-cert=a.pem", "ssl-bundle=missing"})
+    void aMistakeFailsTheStart(String property) {
+        runner.withPropertyValues("holdfast." + property)
+                .run(context -> assertThat(context).hasFailed());
+    }
+
+    @Test
+    void yieldsToTheApplication() {
+        runner.withPropertyValues("holdfast.enabled=false")
+                .run(context -> assertThat(context).doesNotHaveBean(Holdfast.class));
+        runner.withClassLoader(new FilteredClassLoader(ConnectionHolder.class))
+                .run(context ->
+                        assertThat(context).hasSingleBean(Holdfast.class).doesNotHaveBean(HoldfastTransactions.class));
+        runner.withBean(Holdfast.class, () -> client)
+                .run(context ->
+                        assertThat(context).hasSingleBean(Holdfast.class).hasSingleBean(HoldfastTransactions.class));
+        runner.withBean("own", HoldfastTransactions.class, () -> new HoldfastTransactions(client))
+                .run(context -> assertThat(context).hasSingleBean(HoldfastTransactions.class));
+    }
+
+    @Test
+    void aPausedContextKeepsItsClient() {
+        runner.run(context -> {
+            context.stop();
+            context.start();
+            context.getBean(Holdfast.class).acquire(name).close();
+        });
+    }
+
+    @Test
+    void drainsAfterOtherLifecyclesAndBeforeBeansAreDestroyed() {
+        var events = new CopyOnWriteArrayList<String>();
+        var scheduler = new SmartLifecycle() {
+            @Override
+            public void start() {}
+
+            @Override
+            public void stop() {
+                events.add("scheduler saw a holder: " + client.tryAcquire(name).isEmpty());
+            }
+
+            @Override
+            public boolean isRunning() {
+                return true;
+            }
+
+            @Override
+            public int getPhase() {
+                return 0;
+            }
+        };
+        runner.withBean(Holdfast.class, () -> client)
+                .withBean(SmartLifecycle.class, () -> scheduler)
+                .withBean(DisposableBean.class, () -> () -> events.add("pool closed"))
+                .run(context -> {
+                    var job = inThread(() -> {
+                        try (Lease lease = client.acquire(name)) {
+                            events.add("job started");
+                            lease.awaitStop(PATIENCE);
+                            Thread.sleep(1_000);
+                            return events.add("job ended");
+                        }
+                    });
+                    eventually(() -> !events.isEmpty());
+                    context.close();
+                    job.get();
+                });
+        assertThat(events).containsExactly("job started", "scheduler saw a holder: true", "job ended", "pool closed");
+    }
+}

@@ -1,0 +1,89 @@
+package e2e;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import holdfast.client.Holdfast;
+import holdfast.client.HoldfastBuilder;
+import holdfast.client.Lease;
+import holdfast.client.RefusedException;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class ConnectionTest extends Fixture {
+    private static final String SECURE_SERVER = System.getenv("TEST_SECURE_SERVER");
+    private static final Path FILES = Path.of(System.getenv("TEST_FILES"));
+
+    private static HoldfastBuilder secure(String kindOfKey) {
+        return Holdfast.builder()
+                .servers(SECURE_SERVER)
+                .ca(FILES.resolve("ca.pem"))
+                .accessTokenFile(FILES.resolve("token"))
+                .clientCertificate(FILES.resolve(kindOfKey + ".pem"), FILES.resolve(kindOfKey + ".key"));
+    }
+
+    @Test
+    void connectsOnFirstUseAndResolvesItsNameForEachAttempt() throws Exception {
+        Relay first = own(new Relay(SERVER, "127.0.0.2", 0));
+        Relay second = own(new Relay(SERVER, "127.0.0.3", first.port()));
+        Path hosts = Files.writeString(Path.of(System.getProperty("jdk.net.hosts.file")), "127.0.0.2 moving.test");
+        Holdfast moving = connect("moving.test:" + first.port());
+        client.acquire(name).close();
+        assertThat(first.connections).hasValue(0);
+        try (Lease lease = moving.acquire(name)) {
+            assertThat(moving.holders(name)).hasSize(1);
+            Files.writeString(hosts, "127.0.0.2 moving.test\n127.0.0.3 moving.test");
+            first.cut();
+            eventually(() -> second.connections.get() > 0);
+            first.close();
+            assertThat(moving.holders(name).get(0).token()).isEqualTo(lease.token());
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"pkcs1", "sec1"})
+    void acceptsTraditionalKeys(String kind) throws IOException {
+        assertThat(Files.readString(FILES.resolve(kind + ".key"))).containsPattern("BEGIN (RSA|EC) PRIVATE");
+        own(secure(kind).build()).acquire(name).close();
+    }
+
+    @Test
+    void verifiesTheServersName() {
+        own(secure("sec1").tlsServerName("holdfast").build()).acquire(name).close();
+        Holdfast misled = own(secure("sec1").tlsServerName("other.test").build());
+        assertThatThrownBy(() -> misled.acquire(name))
+                .isInstanceOf(RefusedException.class)
+                .hasMessageContaining("not trusted");
+    }
+
+    @Test
+    void rereadsItsTokenFile(@TempDir Path folder) throws IOException {
+        Path file = Files.writeString(folder.resolve("token"), "outdated");
+        Holdfast rotating = own(secure("sec1").accessTokenFile(file).build());
+        assertThatThrownBy(() -> rotating.acquire(name)).isInstanceOf(RefusedException.class);
+        Files.writeString(file, Files.readString(FILES.resolve("token")));
+        rotating.acquire(name).close();
+    }
+
+    @Test
+    void asksAFailingTokenSupplierAgainAndOutsideTheSessionThread() throws IOException {
+        String token = Files.readString(FILES.resolve("token"));
+        var threads = new CopyOnWriteArrayList<String>();
+        Supplier<String> supplier = () -> {
+            threads.add(Thread.currentThread().getName());
+            if (threads.size() == 1) {
+                throw new IllegalStateException("no token yet");
+            }
+            return token;
+        };
+        own(secure("sec1").accessToken(supplier).build()).acquire(name).close();
+        assertThat(threads).hasSizeGreaterThan(1).allMatch(thread -> thread.startsWith("holdfast-connect"));
+    }
+}
