@@ -1,7 +1,15 @@
 import { Child } from '../support/child.js';
 import { DRIVERS, type DriverName } from './generator/drivers.js';
 import type { Job, Measurement, Report } from './generator/job.js';
-import { GENERATOR_MAIN, GO_GENERATOR, JAVA, JAVA_DRIVERS, PYTHON, PYTHON_GENERATOR, PYTHON_SDK } from './project-files.js';
+import {
+  GENERATOR_MAIN,
+  GO_GENERATOR,
+  JAVA,
+  JAVA_DRIVERS,
+  PYTHON,
+  PYTHON_GENERATOR,
+  PYTHON_SDK,
+} from './project-files.js';
 import { stopped } from './systems/children.js';
 
 /** Time allowed for a job beyond the durations of its window, which includes the operations that it counts. */

@@ -51,7 +51,8 @@ async function bench(): Promise<void> {
 /** Installs the other systems where necessary, and returns their versions. */
 function providePeers(): string {
   for (const build of [GO_BUILD, JAVA_BUILD]) {
-if (spawnSync(build, { stdio: 'inherit' }).status !== 0) throw new Error(`${build} failed`);}
+    if (spawnSync(build, { stdio: 'inherit' }).status !== 0) throw new Error(`${build} failed`);
+  }
   const stores = Object.entries({ Redis: provideRedis(), PostgreSQL: providePostgres() }).map(([name, presence]) => {
     if (presence.kind === 'missing') throw new Error(presence.why);
     return `${name} ${presence.version}`;

@@ -78,7 +78,10 @@ const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=long queue', te
 
 export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Record<string, Suite>>>> = {
   merge: {
-    lint: { command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java', tests: [part('queue/lists')] },
+    lint: {
+      command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java',
+      tests: [part('queue/lists')],
+    },
     test: { command: 'make test', tests: GROUPS.default },
     integration: { command: 'queue', tests: INTEGRATION, reads: MANUAL },
   },

@@ -89,6 +89,10 @@
                 <exclude>android/**</exclude>
                 <exclude>javax/**</exclude>
                 <exclude>org/**</exclude>
+                <!-- These parts are unused, and have further licences. -->
+                <exclude>com/google/thirdparty/**</exclude>
+                <exclude>io/netty/handler/codec/compression/**</exclude>
+                <exclude>io/netty/handler/codec/http/websocketx/**</exclude>
               </excludes>
             </filter>
             <filter>

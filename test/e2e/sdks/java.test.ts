@@ -41,7 +41,9 @@ describe('the Java SDK', function () {
     tls = await ProxyTls.create();
     writeCredentials(tls);
     await deployment.start();
-    const secure = deployment.own(await startServer({ args: [...tls.serverFlags, '--tls-client-ca', tls.authority.file] }));
+    const secure = deployment.own(
+      await startServer({ args: [...tls.serverFlags, '--tls-client-ca', tls.authority.file] }),
+    );
     await installGuard(deployment.database.client);
     await deployment.database.client.query('create table tally (id text primary key, total int)');
     env = {
@@ -66,9 +68,16 @@ describe('the Java SDK', function () {
     const files = tests.map((test) => `${SOURCES}/e2e/${test}.java`);
     await outputOf([...javac, ...classpath, '-sourcepath', SOURCES, '-d', classes, ...files]);
     const resolver = [`-Djdk.net.hosts.file=${classes}/hosts`, '-Dsun.net.inetaddr.ttl=0'];
-    const launcher = ['org.junit.platform.console.ConsoleLauncher', 'execute', '--fail-if-no-tests', '--disable-ansi-colors'];
+    const launcher = [
+      'org.junit.platform.console.ConsoleLauncher',
+      'execute',
+      '--fail-if-no-tests',
+      '--disable-ansi-colors',
+    ];
     const selection = ['--config=junit.jupiter.execution.timeout.default=2m', ...tests.map((test) => `-c=e2e.${test}`)];
-    const report = await outputOf([...java, ...QUICK_JVM, ...resolver, ...classpath, ...launcher, ...selection], { env });
+    const report = await outputOf([...java, ...QUICK_JVM, ...resolver, ...classpath, ...launcher, ...selection], {
+      env,
+    });
     for (const [line] of report.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
   }
 
@@ -80,13 +89,15 @@ describe('the Java SDK', function () {
 
     it('has no class, service or dependency that could meet one of the application', async () => {
       const files = (await outputOf(['jar', '--list', '--file', CLIENT_JAR])).split('\n');
-      const own = /\/$|^holdfast\/client\/.*\.class$|^META-INF\/(MANIFEST|LICENSE|NOTICE|licenses|services\/holdfast\.client)/;
+      const own =
+        /\/$|^holdfast\/client\/.*\.class$|^META-INF\/(MANIFEST|LICENSE|NOTICE|licenses|services\/holdfast\.client)/;
       expect(files.filter((file) => !own.test(file))).to.deep.equal([]);
       const classes = files.flatMap((file) => /^holdfast\/client\/[\w$]+(?=\.class)/.exec(file) ?? []);
       const api = (await outputOf(['javap', '-protected', '-cp', CLIENT_JAR, ...classes])).match(/^public .*?^}/gms);
       expect(api?.join()).to.contain('tryAcquire').and.not.contain('.internal.');
       const pom = readFileSync(join(ROOT, 'sdks/java/client/target/released.pom'), 'utf8');
-      for (const [dependency] of pom.matchAll(/<dependency>.*?<\/dependency>/gs)) expect(dependency).to.match(/<scope>(test|provided)/);
+      for (const [dependency] of pom.matchAll(/<dependency>.*?<\/dependency>/gs))
+        expect(dependency).to.match(/<scope>(test|provided)/);
     });
 
     it('describes its properties for editors', async () => {
@@ -99,18 +110,28 @@ describe('the Java SDK', function () {
 
     it('keeps the rules of leases, campaigns, connections and the guard', () => junit(CLIENT_TESTS));
 
-    it('keeps the rules of transactions and shutdown in Spring', async () => junit(SPRING_TESTS, [await libraries('boot')]));
+    it('keeps the rules of transactions and shutdown in Spring', async () =>
+      junit(SPRING_TESTS, [await libraries('boot')]));
   });
 
-  it('keeps concurrent JPA increments only in the orders that the guide recommends', async () => junit(['IncrementsTest'], [await libraries('boot')]));
+  it('keeps concurrent JPA increments only in the orders that the guide recommends', async () =>
+    junit(['IncrementsTest'], [await libraries('boot')]));
 
-  it('works with Spring Boot 3.5', async () => junit([...SPRING_TESTS, 'IncrementsTest'], [await libraries('boot', '-Dboot.version=3.5.16')]));
+  it('works with Spring Boot 3.5', async () =>
+    junit([...SPRING_TESTS, 'IncrementsTest'], [await libraries('boot', '-Dboot.version=3.5.16')]));
 
   it('works on the newest Java, with virtual threads and without Unsafe', async () =>
     junit([...CLIENT_TESTS, 'VirtualThreadTest'], [], [await newestJava(), '--sun-misc-unsafe-memory-access=deny']));
 
-  for (const [grpc, protobuf] of [['1.60.0', '3.25.1'], ['1.85.1', '4.26.1'], ['1.85.1', '4.36.2']]) {
+  for (const [grpc, protobuf] of [
+    ['1.60.0', '3.25.1'],
+    ['1.85.1', '4.26.1'],
+    ['1.85.1', '4.36.2'],
+  ]) {
     it(`works beside gRPC ${grpc} and protobuf ${protobuf}`, async () =>
-      junit(['CoexistenceTest'], [await libraries('grpc', `-Dgrpc.version=${grpc}`, `-Dprotobuf.version=${protobuf}`)]));
+      junit(
+        ['CoexistenceTest'],
+        [await libraries('grpc', `-Dgrpc.version=${grpc}`, `-Dprotobuf.version=${protobuf}`)],
+      ));
   }
 });

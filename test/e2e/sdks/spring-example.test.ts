@@ -66,7 +66,8 @@ describe('the Spring example, built from the release archive, with three replica
     // The two repositories share their downloads, but Holdfast comes only from the archive.
     const [repository, shared] = [join(home, '.m2/repository'), join(homedir(), '.m2/repository')];
     mkdirSync(shared, { recursive: true });
-    for (const group of readdirSync(shared)) if (group !== 'holdfast') symlinkSync(join(shared, group), join(repository, group));
+    for (const group of readdirSync(shared))
+      if (group !== 'holdfast') symlinkSync(join(shared, group), join(repository, group));
     for (const path of ['pom.xml', 'src']) cpSync(join(ROOT, EXAMPLE, path), join(home, path), { recursive: true });
     writeFileSync(join(home, 'src/main/java/counter/Guide.java'), GUIDE_BEAN);
     await outputOf([...MAVEN, '--quiet', `-Dmaven.repo.local=${repository}`, 'package'], { cwd: home });
@@ -101,7 +102,14 @@ describe('the Spring example, built from the release archive, with three replica
       HOLDFAST_ACCESS_TOKEN: tls.clientOptions.token,
       SPRING_DATASOURCE_URL: `${jdbcUrl(deployment.database.url)}&ApplicationName=${name}`,
     };
-    const command = [java, ...QUICK_JVM, '-jar', 'target/counter-1.jar', '--server.address=127.0.0.1', '--server.port=0'];
+    const command = [
+      java,
+      ...QUICK_JVM,
+      '-jar',
+      'target/counter-1.jar',
+      '--server.address=127.0.0.1',
+      '--server.port=0',
+    ];
     const child = new Child([...command, ...flags], { cwd: home, env });
     children.push(child);
     return child;
@@ -162,7 +170,9 @@ describe('the Spring example, built from the release archive, with three replica
   });
 
   it("runs the guide's other snippets together, and ends its term at SIGTERM", async () => {
-    await query(`create table orders as select 42 as id, 'new' as state; select holdfast_guard.require_guard('orders')`);
+    await query(
+      `create table orders as select 42 as id, 'new' as state; select holdfast_guard.require_guard('orders')`,
+    );
     const child = launch('java', 'guide', '--spring.profiles.active=guide');
     const printed = /fencing token \d+.*accounts\/7, accounts\/9.*on gpus.*shipped.*on relay/s;
     await child.until('the snippets', () => printed.test(child.output) || undefined, 3 * PATIENCE_MS);

@@ -6,7 +6,6 @@ import com.google.gson.Gson;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.lang.management.ManagementFactory;
-import java.lang.ref.Reference;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
@@ -66,7 +65,11 @@ final class Generator {
                     generator.lockers.add(client.call());
                 }
             }
-            report("measured", generator.measure(job.load(), job.window()));
+            var figures = new HashMap<>(generator.measure(job.load(), job.window()));
+            if (job.load().weighedLeases() > 0) {
+                figures.put("leaseBytes", generator.weigh(job.load().weighedLeases()));
+            }
+            report("measured", figures);
         }
     }
 
@@ -79,14 +82,9 @@ final class Generator {
         report("window-closed", Map.of());
         Collections.sort(latencies);
         int count = latencies.size();
-        var figures = new HashMap<>(Map.of(
+        return Map.of(
                 "perSecond", count / elapsedMs * 1_000, "p50Ms", latencies.get(count / 2), "p99Ms", latencies.get((int)
-                        (count * 0.99))));
-        if (load.weighedLeases() > 0) {
-            figures.put("leaseBytes", weigh(load.weighedLeases()));
-        }
-        Reference.reachabilityFence(latencies);
-        return figures;
+                        (count * 0.99)));
     }
 
     /** Takes at least this many locks, for at least this long. Returns the milliseconds that each took. */

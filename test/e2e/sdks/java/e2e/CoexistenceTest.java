@@ -1,5 +1,6 @@
 package e2e;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import com.google.protobuf.Any;
@@ -31,7 +32,7 @@ class CoexistenceTest extends Fixture {
         own(channel::shutdownNow);
         try (Lease lease = client.acquire(name)) {
             Empty answer = ClientCalls.blockingUnaryCall(channel, getHolders, CallOptions.DEFAULT, request);
-            assertThat(answer.toByteString().toStringUtf8()).contains(lease.id());
+            assertThat(answer.toByteArray()).containsSequence(lease.id().getBytes(UTF_8));
         }
     }
 }

@@ -37,7 +37,7 @@ final class Arguments {
 
     static List<String> names(String... names) {
         require(requireNonNull(names, "names").length > 0, "names", "give at least one");
-        return Arrays.stream(names).map(name -> name("name", name)).distinct().toList();
+        return Arrays.stream(names).map(name -> text("name", name)).distinct().toList();
     }
 
     /** Returns the nanoseconds of a wait, which may be zero or endless. */

@@ -46,7 +46,7 @@ public final class Request {
     private static Acquire.Builder claim(String... names) {
         var terms = Acquire.newBuilder();
         Arguments.names(names)
-                .forEach(name -> terms.addResources(ResourceClaim.newBuilder().setName(name)));
+                .forEach(name -> terms.addResources(ResourceClaim.newBuilder().setName(Arguments.name("name", name))));
         return terms;
     }
 
