@@ -76,7 +76,10 @@ describe('the Spring example, built from the release archive, with three replica
   before(async () => {
     home = mkdtempSync(join(tmpdir(), 'holdfast-spring-'));
     tls = await ProxyTls.create();
-    deployment = new Deployment({ store: 'postgres', args: [...tls.serverFlags, '--default-ttl', '8s'] });
+    deployment = new Deployment({
+      store: 'postgres',
+      args: [...tls.serverFlags, '--default-ttl', '8s', '--metrics-listen', 'off'],
+    });
     await build();
     await (await deployment.start()).addServers([{}, {}, {}]);
     const addresses = [...deployment.addresses];
