@@ -179,10 +179,13 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'java-one-thread',
     description:
-      'One Java thread acquires and releases one name. After each measurement it holds 1,000 locks, between two ' +
-      'readings of the live heap.',
-    load: locks(1, 1, { weighedLeases: 1_000 }),
-    contestants: JAVA_CLIENTS,
+      'One Java thread acquires and releases one name. After each measurement on the embedded store, it holds ' +
+      '1,000 locks between two readings of the live heap.',
+    warmUpOperations: SHORT_WARM_UP,
+    load: locks(1, 1),
+    contestants: JAVA_CLIENTS.map((each) =>
+      each.system === embedded ? { ...each, load: locks(1, 1, { weighedLeases: 1_000 }) } : each,
+    ),
   }),
   loadRow({
     name: 'java-hot-name',
