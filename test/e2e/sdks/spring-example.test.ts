@@ -76,11 +76,13 @@ describe('the Spring example, built from the release archive, with three replica
   before(async () => {
     home = mkdtempSync(join(tmpdir(), 'holdfast-spring-'));
     tls = await ProxyTls.create();
+    await build();
+  });
+  beforeEach(async () => {
     deployment = new Deployment({
       store: 'postgres',
       args: [...tls.serverFlags, '--default-ttl', '8s', '--metrics-listen', 'off'],
     });
-    await build();
     await (await deployment.start()).addServers([{}, {}, {}]);
     const addresses = [...deployment.addresses];
     const roundRobin = (blocksOf(PROXIES, pageText(PROXIES)).find(({ language }) => language === 'nginx')?.text ?? '')
@@ -90,9 +92,11 @@ describe('the Spring example, built from the release archive, with three replica
     balancer = deployment.own(await startNginx(tls.withPaths(roundRobin))).address;
     await query(pageText('docs/reference/guard-schema.sql') + pageText(`${EXAMPLE}/schema.sql`));
   });
-  afterEach(() => Promise.all(children.splice(0).map((child) => child.kill())));
-  after(async () => {
+  afterEach(async () => {
+    await Promise.all(children.splice(0).map((child) => child.kill()));
     await deployment.stop();
+  });
+  after(() => {
     tls.authority.remove();
     rmSync(home, { recursive: true });
   });
@@ -138,9 +142,9 @@ describe('the Spring example, built from the release archive, with three replica
   }
 
   async function progress(...services: readonly Service[]): Promise<void> {
-    for (const { name, totals } of services) {
+    for (const { child, name, totals } of services) {
       const goal = totals.length + 10;
-      await eventually(PATIENCE_MS, `increments at ${name}`, () => totals.length >= goal || undefined);
+      await eventually(PATIENCE_MS, `increments at ${name}`, () => totals.length >= goal || undefined).catch((error) => expect.fail(`${error}\n${child.output.replace(/^\s+at .*\n/gm, '').slice(-4_000)}`));
     }
   }
 

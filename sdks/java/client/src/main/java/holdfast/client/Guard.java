@@ -20,7 +20,7 @@ import org.jspecify.annotations.Nullable;
  * or a pause between two, exceeds a limit, which is the lease's TTL by default.
  *
  * <p>Every method throws {@link LeaseLostException} if the database has seen a greater token, and
- * {@link UnavailableException} if an earlier transaction outlasts three times the limit or the TTL, whichever is longer.
+ * {@link UnavailableException} if an earlier transaction outlasts three times the longer of the limit and the TTL.
  * <b>Roll back after any exception.</b>
  */
 public final class Guard {
@@ -54,7 +54,7 @@ public final class Guard {
         pass(connection, Sequencer.of(lease), Arguments.positiveMillis("limit", limit));
     }
 
-    /** Fences for the sender of a sequencer, which is {@link Sequencer#check checked}. The limit is at most a minute. */
+    /** Fences for the sender of a {@link Sequencer#check checked} sequencer. The limit is at most a minute. */
     public static void fence(Connection connection, @Nullable String sequencer, Protected resource) {
         Sequencer terms = Sequencer.check(sequencer, resource);
         pass(connection, terms, terms.ttlMs);

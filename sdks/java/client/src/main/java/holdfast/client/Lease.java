@@ -58,7 +58,7 @@ public interface Lease extends AutoCloseable {
     boolean awaitStop(Duration timeout);
 
     /**
-     * Calls a listener once when the work {@link #awaitStop should stop}, unless the lease is closed first. The listener
+     * Calls a listener once when the work {@link #awaitStop should stop}, unless the lease is closed first. It
      * runs on a small pool of the client and should not block. If the work should stop already, it runs in this call.
      */
     void onStop(Runnable listener);

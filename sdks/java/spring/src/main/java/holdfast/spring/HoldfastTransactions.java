@@ -22,8 +22,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * Ties leases to the current Spring transaction. <b>Load entities only after these calls</b>, because an entity that
  * was loaded earlier keeps its old state.
  *
- * <p>Without a transaction, they throw an {@link IllegalTransactionStateException}. A failed fence rolls the transaction
- * back, even if its exception is caught.
+ * <p>Without a transaction, they throw an {@link IllegalTransactionStateException}. A failed fence forces a
+ * rollback, even if its exception is caught.
  */
 public class HoldfastTransactions {
     private final Holdfast client;

@@ -31,7 +31,7 @@ final class TransactionConnections {
         if (found.size() != 1) {
             throw new IllegalTransactionStateException(
                     found.isEmpty()
-                            ? "no connection to fence: use a JDBC or JPA transaction manager of the data source that you write to"
+                            ? "no connection to fence: use a JDBC or JPA transaction manager of this data source"
                             : "several transactions to fence: choose one with HoldfastTransactions.on(dataSource)");
         }
         return found.get(0).getConnection();

@@ -1,4 +1,4 @@
-/** Holdfast for Spring Boot. Inject {@link holdfast.client.Holdfast} and {@link holdfast.spring.HoldfastTransactions}. */
+/** With Spring Boot, inject {@link holdfast.client.Holdfast} and {@link holdfast.spring.HoldfastTransactions}. */
 @NullMarked
 package holdfast.spring;
 
