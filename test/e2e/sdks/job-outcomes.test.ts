@@ -6,11 +6,13 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { pageText } from '#support/markdown-blocks.js';
-import { SDKS, usesHttp } from '#support/sdks/clients.js';
+import { sdksWith, usesHttp } from '#support/sdks/clients.js';
 import type { Act, Outcome, RunStep } from '#support/sdks/protocol.js';
 import { type Endpoint, proxyFor, Worker } from '#support/sdks/worker.js';
 import type { TcpProxy } from '#support/tcp-proxy.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
+
+const SDKS = sdksWith('jobs');
 
 type Row = readonly [ending: string, meanwhile: string, record: string, answer: string, retry: string];
 

@@ -11,9 +11,11 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { type Sdk, usesHttp } from '#support/sdks/clients.js';
 import type { Step } from '#support/sdks/protocol.js';
-import { Worker, withEachSdk } from '#support/sdks/worker.js';
+import { eachSdkWith, Worker } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
+
+const withEachSdk = eachSdkWith('records');
 
 const INFO_TYPE = 'google.rpc.ErrorInfo';
 const TOKEN = { reason: 'UNAUTHENTICATED', code: status.UNAUTHENTICATED, http: 401 };

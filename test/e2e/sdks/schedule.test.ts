@@ -7,12 +7,15 @@ import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { V0_6 } from '#support/releases.js';
-import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
+import { type Sdk, sdksWith, usesHttp } from '#support/sdks/clients.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
-import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { addressFor, type Endpoint, eachSdkWith, proxyFor, Worker } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
+
+const SDKS = sdksWith('jobs');
+const withEachSdk = eachSdkWith('jobs');
 
 type Options = Partial<ScheduleStep>;
 

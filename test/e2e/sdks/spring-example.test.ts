@@ -144,7 +144,9 @@ describe('the Spring example, built from the release archive, with three replica
   async function progress(...services: readonly Service[]): Promise<void> {
     for (const { child, name, totals } of services) {
       const goal = totals.length + 10;
-      await eventually(PATIENCE_MS, `increments at ${name}`, () => totals.length >= goal || undefined).catch((error) => expect.fail(`${error}\n${child.output.replace(/^\s+at .*\n/gm, '').slice(-4_000)}`));
+      await eventually(PATIENCE_MS, `increments at ${name}`, () => totals.length >= goal || undefined).catch((error) =>
+        expect.fail(`${error}\n${child.output.replace(/^\s+at .*\n/gm, '').slice(-4_000)}`),
+      );
     }
   }
 
