@@ -15,7 +15,7 @@ const IDLE_CORES = 0.5;
 const MIN_PROCESSES = JOBS || availableParallelism();
 const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
 const SAMPLE_MS = 3_000;
-const WITH_SDKS = '../scripts/tools/with-sdks';
+const WITH_SDKS = ['../scripts/tools/with-sdks', '../scripts/tools/with-java'];
 const TIMED = /\(timed\)/;
 const SUMMARY = /^(\d+) passed, (\d+) failed$/;
 const DURATION = /^DURATION (\S+) (\S+)$/;
@@ -62,7 +62,7 @@ function runMocha({ part, files }: Batch, kind: 'timed' | 'untimed'): Promise<vo
   // A batch may have only timed tests, or only tests for releases that are not selected. But titles must match.
   if (part.titles === undefined || kind === 'timed') mocha.push('--no-fail-zero');
   const name = files.length > 3 ? `${files[0]} and ${files.length - 1} more` : files.join(' ');
-  return execute(name, part.needs === 'sdks' ? [WITH_SDKS, ...mocha] : mocha, part);
+  return execute(name, part.needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, part);
 }
 
 /** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
@@ -70,7 +70,7 @@ async function prepare(batches: readonly Batch[], ready: Set<Prerequisite>): Pro
   const needed = batches.flatMap(({ part }) => part.needs ?? []);
   if (needed.length > 0) await execute('the releases', ['../scripts/releases/build-releases']);
   ready.add('releases');
-  if (needed.includes('sdks')) await execute('the SDKs', [WITH_SDKS, '../scripts/compile/build-sdk-workers']);
+  if (needed.includes('sdks')) await execute('the SDKs', [...WITH_SDKS, '../scripts/compile/build-sdk-workers']);
   ready.add('sdks');
 }
 

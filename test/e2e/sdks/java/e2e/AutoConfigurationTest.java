@@ -85,10 +85,25 @@ class AutoConfigurationTest extends Fixture {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"servers=a:1", "namespace=${MISSING}", "client-cert=a.pem", "ssl-bundle=missing"})
+    @ValueSource(
+            strings = {
+                "servers=a:1",
+                "server=",
+                "namespace=",
+                "namespace=${MISSING}",
+                "client-cert=a.pem",
+                "ssl-bundle=missing"
+            })
     void aMistakeFailsTheStart(String property) {
         runner.withPropertyValues("holdfast." + property)
                 .run(context -> assertThat(context).hasFailed());
+    }
+
+    @Test
+    void anHttpAddressAloneFailsTheStart() {
+        String http = "HOLDFAST_HTTP_SERVER=localhost:7422";
+        bare.withPropertyValues(http).run(context -> assertThat(context).hasFailed());
+        runner.withPropertyValues(http).run(context -> assertThat(context).hasNotFailed());
     }
 
     @Test

@@ -7,11 +7,17 @@ import holdfast.client.Holdfast;
 import holdfast.client.HoldfastBuilder;
 import holdfast.client.Lease;
 import holdfast.client.RefusedException;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Supplier;
+import java.util.logging.Level;
+import java.util.logging.Logger;
+import java.util.logging.SimpleFormatter;
+import java.util.logging.StreamHandler;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -52,6 +58,26 @@ class ConnectionTest extends Fixture {
     void acceptsTraditionalKeys(String kind) throws IOException {
         assertThat(Files.readString(FILES.resolve(kind + ".key"))).containsPattern("BEGIN (RSA|EC) PRIVATE");
         own(secure(kind).build()).acquire(name).close();
+    }
+
+    @Test
+    void debugLogsShowNeitherTheTokenNorFrames() throws IOException {
+        var text = new ByteArrayOutputStream();
+        var handler = new StreamHandler(text, new SimpleFormatter());
+        handler.setLevel(Level.ALL);
+        Logger logger = Logger.getLogger("holdfast");
+        logger.setLevel(Level.ALL);
+        logger.addHandler(handler);
+        try (Holdfast logged = secure("sec1").build()) {
+            logged.acquire(name).close();
+        } finally {
+            logger.setLevel(null);
+            logger.removeHandler(handler);
+            handler.close();
+        }
+        assertThat(text.toString(StandardCharsets.UTF_8))
+                .isNotEmpty()
+                .doesNotContain(Files.readString(FILES.resolve("token")), "OUTBOUND");
     }
 
     @Test

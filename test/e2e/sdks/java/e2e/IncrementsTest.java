@@ -1,9 +1,11 @@
 package e2e;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import holdfast.client.Guard;
 import holdfast.client.Lease;
+import holdfast.client.LossCause;
 import holdfast.spring.HoldfastTransactions;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManager;
@@ -22,6 +24,7 @@ import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.support.TransactionTemplate;
 
@@ -98,6 +101,40 @@ class IncrementsTest extends Fixture {
             increment();
         };
         assertThat(countKept("lockUntilCompletion", work)).isEqualTo(INCREMENTS);
+    }
+
+    @Test
+    void aLockThatEndsDuringTheDeferredWritesPreventsTheCommit() throws Exception {
+        var jdbc = context.getBean(JdbcTemplate.class);
+        jdbc.update("insert into tally values (?, 0)", name);
+        Connection blocker = own(context.getBean(DataSource.class).getConnection());
+        blocker.setAutoCommit(false);
+        own(blocker.createStatement()).execute("update tally set total = 100 where id = '" + name + "'");
+        assertLost(
+                LossCause.DEADLINE,
+                () -> context.getBean(TransactionTemplate.class).executeWithoutResult(status -> {
+                    Lease lease = transactions.lockUntilCompletion(doomed());
+                    increment();
+                    var unused = inThread(() -> {
+                        lease.awaitStop(PATIENCE);
+                        blocker.commit();
+                        return null;
+                    });
+                }));
+        assertThat(jdbc.queryForObject("select total from tally where id = ?", Integer.class, name))
+                .isEqualTo(100);
+    }
+
+    @Test
+    void aDeferredWriteFailsWithSpringsException() {
+        context.getBean(JdbcTemplate.class).update("insert into tally values (?, 0)", name);
+        var duplicate = new Tally();
+        duplicate.id = name;
+        assertThatThrownBy(() -> context.getBean(TransactionTemplate.class).executeWithoutResult(status -> {
+                    transactions.lockUntilCompletion(name);
+                    entities.persist(duplicate);
+                }))
+                .isInstanceOf(DataIntegrityViolationException.class);
     }
 
     @Test

@@ -77,10 +77,30 @@ class TransactionsTest extends Fixture {
     }
 
     @Test
+    void aNestedRollbackPreventsTheCommitOnlyIfItUndoesTheFence() {
+        Lease lease = own(client.acquire(name));
+        var nested = new TransactionTemplate(new DataSourceTransactionManager(source));
+        nested.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
+        Runnable fenceTooLate = () -> nested.executeWithoutResult(status -> {
+            transactions.fence(lease);
+            status.setRollbackOnly();
+        });
+        assertThatThrownBy(() -> writeAfter(fenceTooLate)).hasMessageContaining("fence rolled back");
+        assertThat(isWritten()).isFalse();
+        writeAfter(() -> {
+            transactions.fence(lease);
+            nested.executeWithoutResult(status -> status.setRollbackOnly());
+        });
+        assertThat(isWritten()).isTrue();
+    }
+
+    @Test
     void neverGuessesAmongDataSources() {
         Lease lease = own(client.acquire(name));
         inNewTransaction(new DriverManagerDataSource(DATABASE), () -> {
             assertThatThrownBy(() -> writeAfter(() -> transactions.fence(lease)))
+                    .hasMessageContaining("several transactions");
+            assertThatThrownBy(() -> writeAfter(() -> transactions.on(source).lockUntilCompletion(name + "/inner")))
                     .hasMessageContaining("several transactions");
             writeAfter(() -> {
                 transactions.on(source).fence(lease);

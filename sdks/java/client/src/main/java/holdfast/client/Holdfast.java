@@ -63,7 +63,7 @@ public interface Holdfast extends AutoCloseable {
     List<Holder> holders(String name);
 
     /**
-     * Closes the client once its leases are closed. This ends all waits and asks every holder to
+     * Closes the client once its leases are closed. This ends the waits of threads without a lease, and asks every holder to
      * {@link Lease#awaitStop stop}. Only a thread that acquired a lease which is still held gets further locks. Leases
      * that outlast the grace period are lost and released. An interrupt does not shorten the wait.
      *

@@ -78,7 +78,10 @@ public final class Request {
         return new Request(terms.toBuilder().setTtlMs(Arguments.positiveMillis("ttl", ttl)), waitNanos);
     }
 
-    /** Sets how long to wait for the lock. While no server answers, a call can take five seconds longer. */
+    /**
+     * Sets how long to wait for the lock. While no server answers, a call can take five seconds longer. The time in
+     * which the first call loads classes does not count.
+     */
     public Request waitUpTo(Duration wait) {
         return new Request(terms.toBuilder(), Arguments.waitNanos("waitUpTo", wait));
     }

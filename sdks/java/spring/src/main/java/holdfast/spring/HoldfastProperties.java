@@ -18,8 +18,8 @@ import org.springframework.boot.ssl.SslBundles;
 import org.springframework.util.StringUtils;
 
 /**
- * The {@code holdfast.*} properties. Their names match the variables of the {@code holdfast} command, and an empty text
- * counts as unset. An unknown property is an error, because a misspelt server or namespace would split the locks.
+ * The {@code holdfast.*} properties. Their names match the variables of the {@code holdfast} command. An unknown
+ * property is an error, and so is an empty server or namespace, because falling back to a default would split the locks.
  *
  * @param enabled Whether to create a client.
  * @param server Addresses (host:port) of a balancer, or of servers that share a store.
@@ -61,15 +61,15 @@ public record HoldfastProperties(
         require(
                 given(clientCert).isEmpty() == given(clientKey).isEmpty(),
                 "client-cert: set it together with client-key");
+        // An empty variable hides the value in the application's file.
+        require(!server.isEmpty(), "server: it is empty");
+        require(namespace == null || !namespace.isEmpty(), "namespace: it is empty");
         // Boot keeps a placeholder that it cannot resolve, which would become a namespace of its own.
         require(namespace == null || !namespace.contains("${"), "namespace: it has an unresolved placeholder");
     }
 
     HoldfastBuilder toBuilder(Supplier<SslBundles> bundles) {
-        HoldfastBuilder builder = Holdfast.builder();
-        if (!server.isEmpty()) {
-            builder.servers(server.toArray(String[]::new));
-        }
+        HoldfastBuilder builder = Holdfast.builder().servers(server.toArray(String[]::new));
         given(namespace).ifPresent(builder::namespace);
         given(clientName).ifPresent(builder::clientName);
         given(accessToken).ifPresent(builder::accessToken);

@@ -11,12 +11,16 @@ import holdfast.client.Request;
 import java.sql.Connection;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.HashSet;
+import java.util.Set;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /**
  * Ties leases to the current Spring transaction. <b>Load entities only after these calls</b>, because an entity that
@@ -26,6 +30,10 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * rollback, even if its exception is caught.
  */
 public class HoldfastTransactions {
+    private static final boolean HAS_JPA = Stream.of(
+                    "jakarta.persistence.EntityManager", "org.springframework.orm.jpa.EntityManagerHolder")
+            .allMatch(name -> ClassUtils.isPresent(name, HoldfastTransactions.class.getClassLoader()));
+
     private final Holdfast client;
     private final @Nullable DataSource dataSource;
 
@@ -81,6 +89,10 @@ public class HoldfastTransactions {
     public Lease lockUntilCompletion(Request request) {
         requireNonNull(request, "request");
         requireTransaction();
+        if (TransactionConnections.list(null).size() > 1) {
+            throw new IllegalTransactionStateException(
+                    "several transactions: the lock would end with the innermost, so acquire it before them");
+        }
         for (var each : TransactionSynchronizationManager.getSynchronizations()) {
             if (each instanceof HeldLock held && held.client().equals(client) && held.overlaps(request)) {
                 return held.reuseFor(request);
@@ -95,6 +107,7 @@ public class HoldfastTransactions {
         requireTransaction();
         try {
             fence.accept(TransactionConnections.find(dataSource));
+            TransactionSynchronizationManager.registerSynchronization(new SavepointWatch());
         } catch (RuntimeException failure) {
             // The transaction is intact if no SQL was sent, or if the driver has autosave=always.
             TransactionSynchronizationManager.registerSynchronization(new Veto(failure));
@@ -117,6 +130,25 @@ public class HoldfastTransactions {
         }
     }
 
+    /** Prevents the commit after a rollback to a savepoint from before the fence, which has undone the fence. */
+    private static final class SavepointWatch implements TransactionSynchronization {
+        private final Set<Object> later = new HashSet<>();
+
+        @Override
+        public void savepoint(Object savepoint) {
+            later.add(savepoint);
+        }
+
+        @Override
+        public void savepointRollback(Object savepoint) {
+            if (!later.contains(savepoint)) {
+                var failure = new IllegalTransactionStateException(
+                        "fence rolled back: call it before any nested transaction");
+                TransactionSynchronizationManager.registerSynchronization(new Veto(failure));
+            }
+        }
+    }
+
     private record HeldLock(Holdfast client, Request request, Lease lease) implements TransactionSynchronization {
         boolean overlaps(Request other) {
             return !Collections.disjoint(request.names(), other.names());
@@ -136,6 +168,10 @@ public class HoldfastTransactions {
 
         @Override
         public void beforeCommit(boolean isReadOnly) {
+            // JPA would write after this check, and a write can wait for a row until the lease has ended.
+            if (HAS_JPA && !isReadOnly) {
+                JpaWrites.flush();
+            }
             lease.check();
         }
 

@@ -17,6 +17,18 @@ final class TransactionConnections {
 
     /** Without a data source, the thread must have a transaction on exactly one. */
     static Connection find(@Nullable DataSource wanted) {
+        List<ConnectionHolder> found = list(wanted);
+        if (found.size() != 1) {
+            throw new IllegalTransactionStateException(
+                    found.isEmpty()
+                            ? "no connection to fence: use a JDBC or JPA transaction manager of this data source"
+                            : "several transactions to fence: choose one with HoldfastTransactions.on(dataSource)");
+        }
+        return found.get(0).getConnection();
+    }
+
+    /** Lists the thread's transactions on a data source, or on all. */
+    static List<ConnectionHolder> list(@Nullable DataSource wanted) {
         Collection<?> keys = wanted == null
                 ? TransactionSynchronizationManager.getResourceMap().keySet()
                 : List.of(wanted);
@@ -28,13 +40,7 @@ final class TransactionConnections {
                 found.add(holder);
             }
         }
-        if (found.size() != 1) {
-            throw new IllegalTransactionStateException(
-                    found.isEmpty()
-                            ? "no connection to fence: use a JDBC or JPA transaction manager of this data source"
-                            : "several transactions to fence: choose one with HoldfastTransactions.on(dataSource)");
-        }
-        return found.get(0).getConnection();
+        return found;
     }
 
     /**

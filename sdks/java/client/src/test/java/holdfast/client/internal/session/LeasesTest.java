@@ -2,6 +2,7 @@ package holdfast.client.internal.session;
 
 import static holdfast.client.internal.session.Moment.MILLISECOND;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import holdfast.client.internal.wire.Acquire;
 import holdfast.client.internal.wire.ClientFrame;
@@ -84,6 +85,18 @@ class LeasesTest extends VirtualWorld {
         server().say(frame(heartbeat.getId()).setHeldListRequested(HeldListRequested.getDefaultInstance()));
         assertThat(server().last().getHeldList().getRequestIdsList())
                 .isEqualTo(held.stream().map(Caller::id).toList());
+    }
+
+    @Test
+    void aRequestRestartsHeartbeatsThatCouldNotBePlanned() {
+        hold(terms("a"));
+        pass(4_000);
+        isOutOfMemory = true;
+        assertThatThrownBy(() -> pass(1_000)).hasMessage("out of memory");
+        isOutOfMemory = false;
+        hold(terms("b"));
+        pass(5_000);
+        assertThat(server().last().getHeartbeat().getHeldCount()).isEqualTo(2);
     }
 
     @Test

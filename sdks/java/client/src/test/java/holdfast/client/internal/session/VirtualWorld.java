@@ -39,6 +39,7 @@ abstract class VirtualWorld implements Ports {
 
     final List<Server> dialed = new ArrayList<>();
     final List<String> warnings = new ArrayList<>();
+    boolean isOutOfMemory;
     final Opened.Builder opened = Opened.newBuilder()
             .setProtocolVersion(1)
             .setHeartbeatIntervalMs(5_000)
@@ -76,6 +77,9 @@ abstract class VirtualWorld implements Ports {
 
     @Override
     public Runnable schedule(long delay, Runnable action) {
+        if (isOutOfMemory) {
+            throw new IllegalStateException("out of memory");
+        }
         var task = new Task(clock + Math.max(0, delay), planned++, action);
         tasks.add(task);
         return () -> tasks.remove(task);
