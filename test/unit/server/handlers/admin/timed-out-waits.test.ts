@@ -112,7 +112,9 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
       await fail(undefined, 2_000);
       const [first, ...rest] = await report();
       expect(first).to.deep.include({ subject: 'store', cause: 'past_outage', preventsGrants: false, servers: [] });
-      expect(first?.finding).to.match(/^granted nothing for 4 s.* ended 2 s ago.*: refused the connection$/);
+      expect(first?.finding).to.match(
+        /^granted nothing for 4 s.* ended 2 s ago.*: refused the connection; at its end: is quarantined$/,
+      );
       expect(rest).to.deep.equal([]);
       timeOut();
       await pass(590_000);
