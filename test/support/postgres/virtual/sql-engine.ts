@@ -19,6 +19,8 @@ const STAND_INS: readonly SqlEdit[] = [
   [/\(select oid from pg_database .*?\(\)\)|'holdfast.leases'::regclass::oid/g, '1'],
   [/\brandom\(\)/g, '1'],
   [/pg_(try_advisory_lock|advisory_unlock)\(/g, 'public.$1('],
+  // A prepared statement has one command, and the engine already runs at this level.
+  [/^set transaction isolation level read committed;/g, ''],
   // The order of a batch's answers would depend on the plan, and so on earlier runs.
   [/string_agg\(entry::text, ' '/g, '$& order by entry'],
   // Loading contents must fire no trigger.
