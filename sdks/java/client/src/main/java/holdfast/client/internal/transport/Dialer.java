@@ -23,7 +23,6 @@ import io.netty.handler.ssl.IdentityCipherSuiteFilter;
 import io.netty.handler.ssl.JdkSslContext;
 import io.netty.handler.ssl.NotSslRecordException;
 import io.netty.util.internal.logging.InternalLoggerFactory;
-import io.netty.util.internal.logging.JdkLoggerFactory;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.net.InetAddress;
@@ -35,8 +34,6 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
-import java.util.logging.Level;
-import java.util.logging.Logger;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 import org.jspecify.annotations.Nullable;
@@ -52,14 +49,8 @@ public final class Dialer {
     /** gRPC and the JDK report an HTTP/1 listener only as text. */
     private static final Pattern WRONG_PORT = Pattern.compile("was not SETTINGS|no_application_protocol|Failed ALPN");
 
-    /** Its debug records show access tokens and the secrets of leases. Boot resets levels, but keeps a filter. */
-    private static final Logger FRAME_LOG =
-            Logger.getLogger(NettyChannelBuilder.class.getPackageName() + ".NettyClientHandler");
-
     static {
-        // Otherwise this private copy of Netty would log past the filter, through the application's SLF4J.
-        InternalLoggerFactory.setDefaultFactory(JdkLoggerFactory.INSTANCE);
-        FRAME_LOG.setFilter(entry -> entry.getLevel().intValue() >= Level.INFO.intValue());
+        InternalLoggerFactory.setDefaultFactory(new NettyLoggers());
     }
 
     final EventLoop loop;
