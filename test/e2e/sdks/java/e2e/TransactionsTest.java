@@ -77,6 +77,15 @@ class TransactionsTest extends Fixture {
     }
 
     @Test
+    void aCaughtFenceOfTheWrongDataSourceStillRollsBack() {
+        Lease lease = own(client.acquire(name));
+        var misled = transactions.on(new DriverManagerDataSource(DATABASE));
+        assertThatThrownBy(() -> writeAfter(() -> assertThatThrownBy(() -> misled.fence(lease))))
+                .hasMessageContaining("no connection to fence");
+        assertThat(isWritten()).isFalse();
+    }
+
+    @Test
     void aNestedRollbackPreventsTheCommitOnlyIfItUndoesTheFence() {
         Lease lease = own(client.acquire(name));
         var nested = new TransactionTemplate(new DataSourceTransactionManager(source));

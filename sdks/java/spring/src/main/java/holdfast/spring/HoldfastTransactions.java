@@ -18,6 +18,7 @@ import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
@@ -126,7 +127,10 @@ public class HoldfastTransactions {
     private record Veto(RuntimeException failure) implements TransactionSynchronization {
         @Override
         public void beforeCommit(boolean isReadOnly) {
-            throw failure;
+            // Spring takes a TransactionException for a failed commit. It skips the rollback, and its cleanup commits.
+            throw failure instanceof TransactionException
+                    ? new IllegalStateException(failure.getMessage(), failure)
+                    : failure;
         }
     }
 
