@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { commitText, machineText } from '../support/machine.js';
+import { commitText, setupText } from '../support/machine.js';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { provideRedis } from '../support/provide-redis.js';
 import { CONDA_TOOLS, GO_BUILD, JAVA_BUILD, PYTHON } from './project-files.js';
@@ -31,7 +31,7 @@ async function bench(): Promise<void> {
     const names = ALL_ROWS.map(({ name }) => name).join(', ');
     throw new Error(`nothing to measure: BENCH_ROWS and BENCH_SYSTEMS match no system in the rows ${names}`);
   }
-  const setup = `${machineText()} (servers with \`${NODE_FLAG}\`), ${providePeers()}`;
+  const setup = `${setupText()} (servers with \`${NODE_FLAG}\`), ${providePeers()}`;
   const failed: string[] = [];
   for (const { row, contestants } of chosen) {
     process.stdout.write(`\n${row.name}, from second ${Math.round(process.uptime())}\n`);

@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process';
-import { statfsSync } from 'node:fs';
+import { readFileSync, statfsSync } from 'node:fs';
 import { cpus, release, totalmem, type } from 'node:os';
+import { join } from 'node:path';
 import { ROOT } from './project-root.js';
 
 /** File system names by statfs magic number. */
@@ -12,12 +13,13 @@ const FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'tmpfs'],
 ]);
 
-/** Describes the hardware, the kernel and Node.js. */
-export function machineText(): string {
+/** Describes the version of Holdfast, the hardware, the kernel and Node.js. */
+export function setupText(): string {
   const processors = cpus();
   const { type: fileSystem } = statfsSync(ROOT);
+  const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
   return [
-    `${processors.length} × ${processors[0]?.model.trim() ?? 'unknown processor'}`,
+    `Holdfast ${version} on ${processors.length} × ${processors[0]?.model.trim() ?? 'unknown processor'}`,
     `${Math.round(totalmem() / 1e9)} GB`,
     `${type()} ${release()}`,
     FILE_SYSTEMS.get(fileSystem) ?? `file system 0x${fileSystem.toString(16)}`,

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
-import { machineText } from '../../support/machine.js';
+import { setupText } from '../../support/machine.js';
 import { CAPACITY, GO_BUILD } from '../project-files.js';
 import { withSection, wrapped } from '../report/publish.js';
 import { numberText } from '../report/results.js';
@@ -104,7 +104,7 @@ async function measureTable(name: string): Promise<void> {
   }
   if (!publishes) return;
   const date = new Date().toISOString().slice(0, 10);
-  const setup = `Measured on ${date}: ${machineText()}, load average up to ${Math.ceil(Math.max(...loads))}.`;
+  const setup = `Measured on ${date}: ${setupText()}, load average up to ${Math.ceil(Math.max(...loads))}.`;
   const text = `${markdownTable(['', ...table.head], lines)}\n\n${wrapped(setup)}`;
   await writeFile(CAPACITY, withSection(await readFile(CAPACITY, 'utf8'), name, text, 'make capacity'));
 }

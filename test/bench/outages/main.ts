@@ -2,10 +2,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { setTimeout as elapsed } from 'node:timers/promises';
-import { commitText, machineText } from '../../support/machine.js';
+import { commitText, setupText } from '../../support/machine.js';
 import { PREVIOUS_RELEASE } from '../../support/releases.js';
 import { times } from '../generator/driver.js';
-import { DOCUMENT, OUTAGES_FILE, OUTAGES_PAGE } from '../project-files.js';
+import { OUTAGES_FILE, OUTAGES_PAGE } from '../project-files.js';
 import { withSection, wrapped } from '../report/publish.js';
 import { markdownTable } from '../report/tables.js';
 import { cleanUpOnExit } from '../systems/children.js';
@@ -46,23 +46,19 @@ function publish(name: string, result: Result): void {
   writeFileSync(OUTAGES_FILE, `{\n${entries.join(',\n')}\n}\n`);
 
   const lines = ROWS.map((row) => [row, ...COLUMNS.map((column) => cellText(column, saved[`${row}, current`]))]);
-  const all = Object.values(readResults());
+  const all = ROWS.flatMap((row) => saved[`${row}, current`] ?? []);
   const origin =
     `Measured with ${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
     `${Math.max(...all.map(({ load }) => load))}.`;
   const table = markdownTable(['', ...COLUMNS.map(({ title }) => title)], lines);
-  writeSection(OUTAGES_PAGE, `${table}\n\n${wrapped(origin)}`);
-  writeSection(DOCUMENT, regressionsText(saved));
-}
-
-function writeSection(page: string, text: string): void {
-  writeFileSync(page, withSection(readFileSync(page, 'utf8'), 'outages', text, 'make bench-outages'));
+  const page = readFileSync(OUTAGES_PAGE, 'utf8');
+  writeFileSync(OUTAGES_PAGE, withSection(page, 'outages', `${table}\n\n${wrapped(origin)}`, 'make bench-outages'));
 }
 
 cleanUpOnExit();
 const queue = CELLS.filter((cell) => new RegExp(process.env['OUTAGES'] ?? '').test(nameOf(cell)));
 if (queue.length === 0) throw new Error(`nothing to measure: OUTAGES matches none of\n${CELLS.map(nameOf).join('\n')}`);
-const setup = { date: new Date().toISOString().slice(0, 10), commit: commitText(), machine: machineText() };
+const setup = { date: new Date().toISOString().slice(0, 10), commit: commitText(), machine: setupText() };
 await times(AT_A_TIME, async (lane) => {
   await elapsed(lane * STAGGER_MS);
   for (let cell = queue.shift(); cell !== undefined; cell = queue.shift()) {
