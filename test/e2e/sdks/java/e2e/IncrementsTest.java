@@ -14,6 +14,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Collections;
+import java.util.List;
 import java.util.concurrent.Executors;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
@@ -26,6 +27,9 @@ import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Measures the guide's table of increments with JPA and HikariCP. The wrong orders show that the right ones matter. */
@@ -135,6 +139,27 @@ class IncrementsTest extends Fixture {
                     entities.persist(duplicate);
                 }))
                 .isInstanceOf(DataIntegrityViolationException.class);
+    }
+
+    @Test
+    void aCaughtFenceRollsBackAnOuterJpaOrJdbcTransaction() {
+        var source = context.getBean(DataSource.class);
+        var jdbc = new JdbcTemplate(source);
+        var plain = new TransactionTemplate(new DataSourceTransactionManager(source));
+        var inner = new TransactionTemplate(new DataSourceTransactionManager(new DriverManagerDataSource(DATABASE)));
+        Lease lease = client.acquire(name);
+        lease.close();
+        Runnable fence = () ->
+                inner.executeWithoutResult(status -> transactions.on(source).fence(lease));
+        for (var outer : List.of(context.getBean(TransactionTemplate.class), plain)) {
+            assertThatThrownBy(() -> outer.executeWithoutResult(status -> {
+                        assertLost(LossCause.RELEASED, fence);
+                        jdbc.update("insert into tally values (?, 0)", name);
+                    }))
+                    .isInstanceOf(UnexpectedRollbackException.class);
+            assertThat(jdbc.queryForList("select id from tally where id = ?", name))
+                    .isEmpty();
+        }
     }
 
     @Test

@@ -17,6 +17,7 @@ import java.util.function.Consumer;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionException;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -112,7 +113,18 @@ public class HoldfastTransactions {
         } catch (RuntimeException failure) {
             // The transaction is intact if no SQL was sent, or if the driver has autosave=always.
             TransactionSynchronizationManager.registerSynchronization(new Veto(failure));
+            // The veto reaches only the innermost transaction, which may belong to another data source.
+            if (dataSource != null && TransactionConnections.list(null).size() > 1) {
+                TransactionConnections.list(dataSource).forEach(HoldfastTransactions::setRollbackOnly);
+            }
             throw failure;
+        }
+    }
+
+    private static void setRollbackOnly(ConnectionHolder connection) {
+        connection.setRollbackOnly();
+        if (HAS_JPA) {
+            JpaWrites.setRollbackOnly(connection);
         }
     }
 

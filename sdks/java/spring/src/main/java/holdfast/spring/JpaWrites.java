@@ -2,14 +2,27 @@ package holdfast.spring;
 
 import java.util.Map;
 import org.springframework.dao.support.DataAccessUtils;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** Sends the writes that JPA defers until the commit. Use this class only if the application has JPA. */
+/** Sends or discards the writes of JPA transactions. Use this class only if the application has JPA. */
 final class JpaWrites {
     private JpaWrites() {}
+
+    /** Marks the JPA transaction of a connection, because its manager ignores a mark on the connection. */
+    static void setRollbackOnly(ConnectionHolder connection) {
+        Map.copyOf(TransactionSynchronizationManager.getResourceMap()).forEach((factory, resource) -> {
+            if (factory instanceof EntityManagerFactoryInfo info
+                    && TransactionConnections.list(info.getDataSource()).contains(connection)
+                    && resource instanceof EntityManagerHolder holder
+                    && holder.getEntityManager().isJoinedToTransaction()) {
+                holder.getEntityManager().getTransaction().setRollbackOnly();
+            }
+        });
+    }
 
     static void flush() {
         Map.copyOf(TransactionSynchronizationManager.getResourceMap()).forEach(JpaWrites::flush);
