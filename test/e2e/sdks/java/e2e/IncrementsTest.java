@@ -32,7 +32,7 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Measures the guide's table of increments with JPA and HikariCP. The wrong orders show that the right ones matter. */
+/** Counts concurrent increments with JPA and HikariCP. The wrong orders show that the right ones matter. */
 class IncrementsTest extends Fixture {
     private static final int INCREMENTS = 200;
     private static ConfigurableApplicationContext context;
