@@ -257,7 +257,7 @@ export class OwedTick<T> {
     try {
       const record = await this.#begin(id, false);
       const abandoned = this.#withdrawn.get(record.attemptId) ?? this.host.withdrawals.find(record.attemptId);
-      if (abandoned === undefined) return record;
+      if (abandoned === undefined || abandoned === id) return record;
       await this.host.records().fail(abandoned, undefined);
       return await this.#begin(id, false);
     } catch (error) {

@@ -106,6 +106,22 @@ describe('a job', () => {
       }
     });
 
+    it('does not begin again if it closes during Begin', async () => {
+      const [{ client }, next, at] = [await replica(), await replica(), ago(MINUTE)];
+      const records = client.serverRecords as NonNullable<Client['serverRecords']>;
+      const begin = records.begin.bind(records);
+      let begins = 0;
+      records.begin = (...given) => {
+        begins += 1;
+        return begin(...given).finally(() => new Promise<void>((resolve) => clock.after(1_500, resolve)));
+      };
+      void tick(client, { at });
+      await clock.advance(1_000);
+      await passing(10_000, client.close({ finishWithinMs: 5_000 }));
+      expect(begins).to.equal(1);
+      expect(await passing(MINUTE, tick(next.client, { at }))).to.equal('ran');
+    });
+
     describe('and a fault before its function', () => {
       const token = new AccessDeniedError('unknown token', { reason: 'UNAUTHENTICATED' });
       const noRoute = new HoldfastError('REFUSED', 'server too old', false);
