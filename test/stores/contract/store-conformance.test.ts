@@ -47,7 +47,8 @@ describe('store guarantees under random operations', function () {
 
   it('control: detects a disk that loses acknowledged writes', async () => {
     const { report } = await explore(DEFAULT_RUNS, IN_MEMORY, async () => new FuzzedInMemory('lying'));
-    expect(report).to.include('instead of');
+    // The seed decides which consequence shows first: a wrong answer or a repeated token.
+    expect(report).to.match(/instead of|^token \d+ after \d+$/m);
   });
 });
 
