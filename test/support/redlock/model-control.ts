@@ -22,7 +22,7 @@ import {
 import { copyStateOf, runCopyStep } from './model-copy.js';
 import { BALLOT_PREFIX, BOOKKEEPING, nowUs, type ScriptContext, stampOf, status } from './script-context.js';
 
-const EXAMPLES = 3;
+export const EXAMPLES = 3;
 const REACHABILITY_TTL_MS = 5_000;
 
 /** Runs one control command atomically. The reply has the node's status after the command. */
