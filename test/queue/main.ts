@@ -2,7 +2,7 @@
 // afterwards, alone. Prints each result as it arrives, then the failures, then one line: `N passed, N failed`.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { availableParallelism, cpus } from 'node:os';
+import { availableParallelism, cpus, uptime } from 'node:os';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Batch, durationKey, planBatches, recordDurations } from './batches.js';
@@ -15,6 +15,8 @@ const IDLE_CORES = 0.5;
 const MIN_PROCESSES = JOBS || availableParallelism();
 const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
 const SAMPLE_MS = 3_000;
+/** Servers on PostgreSQL pause their grants after a larger jump. */
+const CLOCK_JUMP_MS = 100;
 const WITH_SDKS = ['../scripts/tools/with-sdks', '../scripts/tools/with-java'];
 const TIMED = /\(timed\)/;
 const SUMMARY = /^(\d+) passed, (\d+) failed$/;
@@ -25,6 +27,7 @@ interface Run {
   readonly name: string;
   readonly child: ChildProcess;
   readonly lines: string[];
+  readonly clockJumpsMs: number[];
   passed: number;
   failed: number;
   hasEnded: boolean;
@@ -35,7 +38,7 @@ const durations: Record<string, number> = {};
 
 async function execute(name: string, [program = '', ...args]: readonly string[], part?: Part): Promise<void> {
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...part?.env } });
-  const run: Run = { name, child, lines: [], passed: 0, failed: 0, hasEnded: false };
+  const run: Run = { name, child, lines: [], clockJumpsMs: [], passed: 0, failed: 0, hasEnded: false };
   const label = `[${runs.push(run)}]`;
   console.log(`${label} == ${name}`);
   const take = (line: string): void => {
@@ -81,6 +84,18 @@ async function measureIdleCores(): Promise<number> {
   return (idleMs() - before) / SAMPLE_MS;
 }
 
+/** Records when the machine's clock jumps ahead, because that can fail the running tests. */
+async function watchClock(): Promise<never> {
+  for (;;) {
+    // The readings of the uptime enclose those of the clock, so that a delay between them is not taken for a jump.
+    const [startSeconds, startMs] = [uptime(), Date.now()];
+    await sleep(1_000, undefined, { ref: false });
+    const jumpMs = Math.round(Date.now() - startMs - (uptime() - startSeconds) * 1_000);
+    if (jumpMs <= CLOCK_JUMP_MS) continue;
+    for (const run of runs.filter(({ hasEnded }) => !hasEnded)) run.clockJumpsMs.push(jumpMs);
+  }
+}
+
 async function runQueue(batches: readonly Batch[]): Promise<void> {
   const waiting = new Set(batches);
   const running = new Set<Promise<unknown>>();
@@ -105,9 +120,10 @@ async function runQueue(batches: readonly Batch[]): Promise<void> {
 }
 
 function report(): void {
-  for (const { name, lines } of runs.filter(({ failed }) => failed > 0)) {
+  for (const { name, lines, clockJumpsMs } of runs.filter(({ failed }) => failed > 0)) {
     const first = lines.findIndex((line) => /^ +\d+ failing$/.test(line));
     console.log(['', `Failures in ${name}:`, ...lines.slice(first < 0 ? -20 : first)].join('\n'));
+    for (const ms of clockJumpsMs) console.log(`The machine's clock jumped ahead by ${ms} ms during these tests.`);
   }
   const total = (count: 'passed' | 'failed'): number => runs.reduce((sum, run) => sum + run[count], 0);
   const failed = total('failed') || (total('passed') === 0 ? 1 : 0);
@@ -131,6 +147,7 @@ const parts = process.argv.slice(2).flatMap((name) => {
 });
 process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
 const batches = planBatches(parts);
+void watchClock();
 await runQueue(batches);
 for (const batch of batches) {
   const files = batch.files.filter((file) => mentions(file, TIMED));
