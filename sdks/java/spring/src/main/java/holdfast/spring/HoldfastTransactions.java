@@ -29,7 +29,8 @@ import org.springframework.util.ClassUtils;
  * was loaded earlier keeps its old state.
  *
  * <p>Without a transaction, they throw an {@link IllegalTransactionStateException}. A failed fence forces a
- * rollback, even if its exception is caught.
+ * rollback, even if its exception is caught. Fence a transaction before you begin one on another data source.
+ * Otherwise it can commit after a failed or undone fence.
  */
 public class HoldfastTransactions {
     private static final boolean HAS_JPA = Stream.of(
