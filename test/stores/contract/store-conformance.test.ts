@@ -6,9 +6,10 @@ import { PlayedRedlock } from './played-redlock.js';
 import { StoreFuzzer } from './store-fuzzer.js';
 
 const DEFAULT_RUNS = 600;
+const DEFAULT_SEED = 20_261_122;
 /** Override these for long runs, or to reproduce a failure. */
 const RUNS = Number(process.env['CONFORMANCE_RUNS'] ?? DEFAULT_RUNS);
-const SEED = Number(process.env['CONFORMANCE_SEED'] ?? 20_261_122);
+const SEED = Number(process.env['CONFORMANCE_SEED'] ?? DEFAULT_SEED);
 
 type Weights = Readonly<Record<StoreChoice['kind'], number>>;
 
@@ -46,9 +47,8 @@ describe('store guarantees under random operations', function () {
   });
 
   it('control: detects a disk that loses acknowledged writes', async () => {
-    const { report } = await explore(DEFAULT_RUNS, IN_MEMORY, async () => new FuzzedInMemory('lying'));
-    // The seed decides which consequence shows first: a wrong answer or a repeated token.
-    expect(report).to.match(/instead of|^token \d+ after \d+$/m);
+    const { report } = await explore(DEFAULT_RUNS, IN_MEMORY, async () => new FuzzedInMemory('lying'), DEFAULT_SEED);
+    expect(report).to.include('instead of');
   });
 });
 
@@ -73,6 +73,7 @@ async function explore(
   runs: number,
   weights: Weights,
   open: () => Promise<FuzzedStore & { cleanUp?(): Promise<void> }>,
+  seed = SEED,
 ): Promise<{ readonly report: string; readonly seen: ReadonlyMap<string, number> }> {
   const seen = new Map<string, number>();
   const property = fc.asyncProperty(sequencesOf(weights), async (choices) => {
@@ -85,10 +86,10 @@ async function explore(
     }
     for (const [what, count] of player.seen) seen.set(what, (seen.get(what) ?? 0) + count);
   });
-  const details = await fc.check(property, { numRuns: runs, seed: SEED });
+  const details = await fc.check(property, { numRuns: runs, seed });
   if (!details.failed) return { report: '', seen };
   const { errorInstance, numRuns, numShrinks, counterexample } = details;
   const story = errorInstance instanceof Error ? errorInstance.message : String(errorInstance);
-  const found = `CONFORMANCE_SEED=${SEED}, found by sequence ${numRuns}, made shorter ${numShrinks} times`;
+  const found = `CONFORMANCE_SEED=${seed}, found by sequence ${numRuns}, made shorter ${numShrinks} times`;
   return { report: [found, JSON.stringify(counterexample), story].join('\n'), seen };
 }
