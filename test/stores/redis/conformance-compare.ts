@@ -36,6 +36,7 @@ export function keysDifference(model: Keys, real: Keys): string | undefined {
 function withReaderIndexes(model: Answer, real: Answer): Answer {
   if (model?.kind !== 'done' || model.outcome.kind !== 'census') return model;
   if (real?.kind !== 'done' || real.outcome.kind !== 'census') return model;
+  // An index may have no lock: `forget` leaves it to expire.
   const indexes = real.outcome.found.filter((key) => key.endsWith(' r'));
   return { ...model, outcome: { kind: 'census', found: [...model.outcome.found, ...indexes].slice(0, EXAMPLES) } };
 }

@@ -7,8 +7,10 @@ const DEFAULT_SEED = 20_261_122;
 /** Overridable, for long runs and for reproducing a failure. */
 const RUNS = Number(process.env['CONFORMANCE_RUNS'] ?? DEFAULT_RUNS);
 const SEED = Number(process.env['CONFORMANCE_SEED'] ?? DEFAULT_SEED);
+/** Only the default seed is known to reach the rare outcomes often enough within `RUNS` sequences. */
+const SEQUENCES = SEED === DEFAULT_SEED ? RUNS : Math.max(RUNS, 5 * DEFAULT_RUNS);
 const RULES: readonly ScriptRule[] = ['ballots', 'owner of a release', 'adoption swap', 'membership', 'window'];
-const BOUND_MS = 120_000 + RUNS * 200;
+const BOUND_MS = 120_000 + SEQUENCES * 200;
 
 describe('the model of a node and a real Redis', function () {
   this.timeout(BOUND_MS);
@@ -19,7 +21,7 @@ describe('the model of a node and a real Redis', function () {
   after(() => bench?.stop());
 
   it('give the same replies and store the same keys', async () => {
-    const { report, seen } = await bench.compare(RUNS, SEED);
+    const { report, seen } = await bench.compare(SEQUENCES, SEED);
     expect(report).to.equal('');
     if (RUNS < DEFAULT_RUNS) return;
     for (const what of EVERYTHING) expect(seen.get(what) ?? 0, what).to.be.greaterThan(RUNS / 100);
