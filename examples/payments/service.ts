@@ -126,7 +126,7 @@ async function transfer(tx: Transaction, payer: string, payee: string, cents: nu
 
 const app = express();
 app.use(authenticate);
-const routeOptions = { records: postgresRecords(pool), caller: userOf, waitMs: 5_000 };
+const routeOptions = { records: postgresRecords(pool), requireCompletion: true, caller: userOf, waitMs: 5_000 };
 app.post('/payments', express.json(), idempotent(client, routeOptions, pay));
 app.get('/balance', async (request, response) => {
   const [account] = await db

@@ -47,7 +47,7 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
     {
       encodeBeforeCommit: (response) => encodeResponseBeforeCommit(method, response),
       encode: (response, maxBytes) => encodeResponse(method, response, maxBytes),
-      onMissingCompletion: () => calls.warn('HOLDFAST_COMPLETION_MISSING'),
+      isSuccess: () => true,
     },
   );
   // A call without a key runs again when it is retried, so it is not repeatable.

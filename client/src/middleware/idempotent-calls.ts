@@ -1,5 +1,6 @@
 import { checkBoolean, invalid } from '../arguments/validation.js';
 import { callerKey } from '../once/key.js';
+import { checkRequireCompletion } from '../once/options.js';
 import { RESULT_FORMAT, type ResultFormat } from '../once/result.js';
 import { randomId } from '../runtime/system-random.js';
 
@@ -43,7 +44,8 @@ const WARNINGS = {
     'Return a stable user id, and move existing records with renameCallers()',
   HOLDFAST_COMPLETION_MISSING:
     'completion missing: a handler succeeded without attempt.transaction or attempt.complete, so a crash can repeat ' +
-    'its work. Use one of them, or set `ifUnknown` for external work',
+    'its work, and a rollback counts as done. Use one of them and set `requireCompletion`, or set `ifUnknown` for ' +
+    'external work',
   HOLDFAST_PROPERTY_IGNORED: 'property ignored: a handler returned more than { status, headers, body }',
   HOLDFAST_RESPONSE_IGNORED:
     'response ignored: a handler changed its response after the commit, and the committed one was sent. ' +
@@ -60,14 +62,16 @@ export class IdempotentCalls<Request, Scope, Answer> {
     private readonly runner: Runner<Scope, Answer>,
     private readonly options: KeyOptions<Request> & { readonly waitMs?: number | undefined },
     adapterOptions: readonly string[],
-    format: ResultFormat,
+    format: Omit<ResultFormat, 'onMissingCompletion'>,
   ) {
     const { caller, keyRequired = true, fingerprint, waitMs = 0, ...rest } = options;
     if (caller === undefined) throw invalid('caller', caller, 'a function');
     checkCallbacks({ caller, fingerprint });
     checkBoolean('keyRequired', keyRequired);
+    checkRequireCompletion(rest);
     for (const name of adapterOptions) Reflect.deleteProperty(rest, name);
-    this.#onceOptions = { ...rest, waitMs, [RESULT_FORMAT]: format };
+    const onMissingCompletion = (): void => this.warn('HOLDFAST_COMPLETION_MISSING');
+    this.#onceOptions = { ...rest, waitMs, [RESULT_FORMAT]: { ...format, onMissingCompletion } };
   }
 
   /** Whether a request with this key, or without one, may run. */

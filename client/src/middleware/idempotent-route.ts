@@ -69,9 +69,7 @@ export class IdempotentRoute<Request, Scope> {
     this.#calls = new IdempotentCalls(runner, options, ['documentation', 'errorBody'], {
       encodeBeforeCommit: encodeAnswerBeforeCommit,
       encode: encodeAnswer,
-      onMissingCompletion: (answer) => {
-        if (((answer as HttpAnswer | undefined)?.status ?? 200) < 400) this.#calls.warn('HOLDFAST_COMPLETION_MISSING');
-      },
+      isSuccess: (answer) => !(Object(answer).status >= 400),
     });
   }
 

@@ -11,6 +11,7 @@ import {
   type PooledClient,
   type TransactionOptions,
 } from '../sql/transaction.js';
+import type { Step } from '../sql/transaction-scope.js';
 import type { IntentAttempt, IntentRecords, IntentResult, TransactionalRecords } from './records.js';
 import { encodeResult, type ResultFormat } from './result.js';
 
@@ -20,6 +21,8 @@ interface Completion {
   readonly recorded: IntentResult;
   /** The transaction's state if Holdfast commits it; `undefined` if the application does. */
   readonly managed: ManagedTransaction | undefined;
+  /** The completion's place in that transaction. */
+  readonly step: Step | undefined;
   /** Whether the transaction is known to have committed. Otherwise only the record can tell. */
   isCommitted: () => boolean;
   error?: unknown;
@@ -38,6 +41,7 @@ export class Attempt {
   /** The signal of the latest transaction. */
   #signal: AbortSignal | undefined;
   readonly #completions: Completion[] = [];
+  #hasUsedTransaction = false;
 
   /** Attempts come from `Client.once`. @internal */
   constructor(
@@ -77,6 +81,7 @@ export class Attempt {
     // Throws early if the record store cannot write in the work's transaction.
     this.#transactional();
     checkWork('work', work, 'a function that does the work');
+    this.#hasUsedTransaction = true;
     // Runs once a connection is free, because the lease may be lost during that wait. It adds no SQL statements.
     const opening = (): readonly string[] => {
       this.lease.assertHeld();
@@ -86,7 +91,7 @@ export class Attempt {
     return await inTransaction(pool, { ...options, signal: this.#signal }, opening, async (transaction, managed) => {
       if (!this.#isTransactional) managed.cancellation.disable();
       const result = await work(transaction);
-      const isCompleted = this.#completions.some((completion) => completion.managed === managed);
+      const isCompleted = this.#completions.some((each) => each.managed === managed && !each.step?.isUndone);
       return isCompleted ? result : await this.complete(transaction, result);
     });
   }
@@ -101,7 +106,7 @@ export class Attempt {
     const records = this.#transactional();
     const recorded = this.#format?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
     const managed = managedTransaction(transaction);
-    const completion: Completion = { result, recorded, managed, isCommitted: () => false };
+    const completion: Completion = { result, recorded, managed, step: managed?.markStep(), isCommitted: () => false };
     this.#completions.push(completion);
     try {
       completion.isCommitted = await records.completeWithin(transaction, this.#id, recorded);
@@ -115,6 +120,11 @@ export class Attempt {
   /** @internal */
   get completions(): readonly Completion[] {
     return this.#completions;
+  }
+
+  /** Whether the work has called `transaction`. Without a completion, that call has failed or still runs. @internal */
+  get hasUsedTransaction(): boolean {
+    return this.#hasUsedTransaction;
   }
 
   /** The error with which the record refused a transaction, even if the work caught it. @internal */

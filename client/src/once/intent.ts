@@ -1,4 +1,4 @@
-import { FinalError, KeyReusedError, ResultMissingError } from '../errors.js';
+import { FinalError, KeyReusedError, OutcomeUnknownError, ResultMissingError } from '../errors.js';
 import { Fingerprint } from './fingerprint.js';
 import { storedKey } from './key.js';
 import type { OnceAnswer } from './options.js';
@@ -18,6 +18,12 @@ export const FINGERPRINT_DEFAULTS = Symbol.for('@holdfast/client.fingerprint-def
 export const ON_REPLAY = Symbol('on-replay');
 
 export const KEY_REUSED_ADVICE = "check the first request's outcome, because a new key would run the work again";
+
+/**
+ * The stored message for work that broke `requireCompletion`. The record counts as failed, because clients without that
+ * option would repeat the work of an unfinished one. Replays recognise this exact text.
+ */
+export const COMPLETION_MISSING = 'outcome unknown: the work returned without a completion, and may have committed';
 
 /**
  * The operation that one call stands for: its idempotency key, and the fingerprint (a hash) of its request. Reads the
@@ -72,6 +78,7 @@ export class Intent {
     const details = { resource: this.key };
     if (record.state === 'failed') {
       const { json, message } = record.failure;
+      if (message === COMPLETION_MISSING) throw new OutcomeUnknownError(message, record.begunAt, details);
       throw new FinalError(message, decodeJson(json), { ...details, replayed: true });
     }
     const { finishedAt, result } = record;

@@ -20,9 +20,15 @@ import { unlessAborted } from '../runtime/abort-watch.js';
 import type { Clock } from '../session/ports.js';
 import { isOutage } from '../sql/sql-error.js';
 import { Attempt, isTransactional } from './attempt.js';
-import { type FinishedRecord, Intent, isFinished } from './intent.js';
+import { COMPLETION_MISSING, type FinishedRecord, Intent, isFinished } from './intent.js';
 import { markLeaving, watchNestedCalls } from './nothing-done.js';
-import type { KeyLeaseOptions, OnceAnswer, OnceOptions, Verdict } from './options.js';
+import {
+  checkRequireCompletion,
+  type KeyLeaseOptions,
+  type OnceAnswer,
+  type OnceOptions,
+  type Verdict,
+} from './options.js';
 import { DEFAULT_WAIT_MS, OutageWait } from './outage-wait.js';
 import { outcomeWait } from './outcome-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentRecords, IntentResult } from './records.js';
@@ -56,12 +62,18 @@ const ONCE_OPTIONS: OptionKeys<OnceOptions<unknown>> = {
   records: true,
   fingerprint: true,
   ifUnknown: true,
+  requireCompletion: true,
   waitMs: true,
   ttlMs: true,
   maxHoldMs: true,
   signal: true,
   under: true,
 };
+
+const COMPLETE =
+  'Call attempt.complete(tx, result) in the transaction that does the work, or set `ifUnknown` for external work';
+const COMPLETE_ALWAYS = 'Call attempt.complete(tx, result) before every success, and throw after a rollback';
+const AWAIT_TRANSACTION = 'Await attempt.transaction and let its error through, or throw a FinalError';
 
 /**
  * Implements `Client.once`: runs `work` for an idempotency key and records the outcome, which later calls replay. Each
@@ -78,6 +90,7 @@ export async function once<Result>(
   if (typeof records?.begin !== 'function') throw invalid('records', records, 'a record store: postgresRecords(pool)');
   if (ifUnknown !== undefined && typeof ifUnknown !== 'function' && ifUnknown !== 'fail' && ifUnknown !== 'retry')
     throw invalid('ifUnknown', ifUnknown, "'fail', 'retry' or a function");
+  checkRequireCompletion({ ...options, records });
   checkWork('fn', work, 'a function that does the work');
   try {
     return await new OnceCall(host, key, { ...options, records }, work).run();
@@ -264,19 +277,35 @@ class OnceCall<Result> {
     }
     // A completion is a call of `attempt.complete`, which writes the result in the work's own transaction.
     const [completion, another] = attempt.completions;
-    if (completion === undefined) {
-      const answer = await this.#complete(attempt.lease, id, result, false);
-      if (!this.#isTransactional) return answer;
-      if (this.#format === undefined) throw this.#missingCompletion();
-      this.#format.onMissingCompletion(result);
-      return answer;
-    }
+    if (completion === undefined) return this.#finishWithoutCompletion(attempt, id, result);
     // Unless the only completion is known to have committed, only the record can tell what happened.
     if (another === undefined && completion.isCommitted())
       return this.#intent.answer(completion.recorded, completion.result);
     const record = await this.#intent.find();
     if (isFinished(record)) return this.#answer(record, attempt);
     throw record?.attemptId === id.attemptId ? this.#notCommitted() : this.#overtaken(record);
+  }
+
+  /** Transactional work that returns without a completion may have committed, rolled back or done nothing. */
+  async #finishWithoutCompletion(attempt: Attempt, id: IntentAttempt, result: Result): Promise<OnceAnswer<Result>> {
+    const { lease } = attempt;
+    const format = this.#format;
+    if (!this.#isTransactional || format?.isSuccess(result) === false) return this.#complete(lease, id, result, false);
+    if (this.options.requireCompletion) {
+      const failure = { message: COMPLETION_MISSING, json: undefined };
+      // The error of an outage would invite a retry, and hide the mistake.
+      const isOwner = await this.#records.fail(id, failure, outcomeWait(this.host, lease)).catch(() => true);
+      if (!isOwner) return this.#replayWinner();
+      throw this.#missingCompletion('may have committed or rolled back, so every retry fails', COMPLETE_ALWAYS);
+    }
+    if (format === undefined && attempt.hasUsedTransaction) {
+      const error = this.#missingCompletion('is not done, so a retry runs it again', AWAIT_TRANSACTION);
+      return this.#handleError(error, attempt, id);
+    }
+    const answer = await this.#complete(lease, id, result, false);
+    if (format === undefined) throw this.#missingCompletion('is recorded as done, even if it rolled back', COMPLETE);
+    format.onMissingCompletion();
+    return answer;
   }
 
   /** An error alone does not tell what happened: the connection may have broken during a commit. */
@@ -366,11 +395,8 @@ class OnceCall<Result> {
     return new NothingDoneError(text, { resource: this.#key });
   }
 
-  #missingCompletion(): Error {
-    return new TypeError(
-      `completion missing: ${this.#key} is done and recorded, but not atomically. Call attempt.complete(tx, result) ` +
-        'in the transaction that does the work, or set `ifUnknown` for external work',
-    );
+  #missingCompletion(state: string, remedy: string): Error {
+    return new TypeError(`completion missing: the work of ${this.#key} ${state}. ${remedy}`);
   }
 }
 

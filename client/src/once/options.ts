@@ -1,6 +1,7 @@
+import { checkBoolean, invalid } from '../arguments/validation.js';
 import type { Lease } from '../locks/lease.js';
 import type { AsJson } from './as-json.js';
-import type { Attempt } from './attempt.js';
+import { type Attempt, isTransactional } from './attempt.js';
 import type { IntentRecords } from './records.js';
 
 /** The options of `Client.once` that apply to acquiring the key's lease. */
@@ -33,8 +34,20 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
     | 'retry'
     | ((attempt: Attempt) => Verdict<Result> | PromiseLike<Verdict<Result>>)
     | undefined;
+  /**
+   * Makes a success without `attempt.complete` or `attempt.transaction` an error, also for every retry, and does not run
+   * the work again. Set it with an ORM, whose rollbacks Holdfast cannot see. Needs `records`, and no `ifUnknown`.
+   */
+  readonly requireCompletion?: boolean | undefined;
   /** How long to wait before the work, for a running attempt or through an outage, in milliseconds. Default: 30,000. */
   readonly waitMs?: number | undefined;
+}
+
+/** Refuses `requireCompletion` for work that is not purely transactional. @internal */
+export function checkRequireCompletion({ ifUnknown, records, requireCompletion = false }: OnceOptions<unknown>): void {
+  checkBoolean('requireCompletion', requireCompletion);
+  if (!requireCompletion || (ifUnknown === undefined && isTransactional(Object(records)))) return;
+  throw invalid('requireCompletion', true, 'set only with `records: postgresRecords(…)`, and without `ifUnknown`');
 }
 
 /** The outcome of an earlier attempt, as `ifUnknown` found it. Any other shape is an error. */

@@ -12,8 +12,10 @@ export interface ResultFormat {
   encodeBeforeCommit(result: unknown): IntentResult;
   /** Encodes the result of work that cannot be undone. Never throws. */
   encode(result: unknown, maxBytes: number): IntentResult;
-  /** Replaces the error for transactional work that returned without a completion. */
-  onMissingCompletion(result: unknown): void;
+  /** Whether a result tells the caller that the work was done. */
+  isSuccess(result: unknown): boolean;
+  /** Replaces the error for transactional work that succeeded without a completion, unless one is required. */
+  onMissingCompletion(): void;
 }
 
 export function resultFormatOf(options: object): ResultFormat | undefined {

@@ -1,12 +1,13 @@
 import { refuseGenerator } from '../arguments/generator-work.js';
 import { kindsOf, readSequencer, type SequencerOptions } from '../arguments/sequencer.js';
 import { checkSignal, throwIfAborted } from '../arguments/validation.js';
-import { InvalidArgumentError, UnavailableError } from '../errors.js';
+import { InvalidArgumentError, LeaseLostError, UnavailableError } from '../errors.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { OPTIONAL_CONNECTION_CHECK } from '../sql/connection-check.js';
 import { callVerified, type Database, installSchema, run } from '../sql/database.js';
+import { succeedsWithin } from '../sql/interrupt.js';
 import { sqlState, staleError } from '../sql/sql-error.js';
-import { textLiteral } from '../sql/sql-text.js';
+import { raising, textLiteral } from '../sql/sql-text.js';
 import {
   inTransaction,
   managedTransaction,
@@ -60,10 +61,12 @@ interface Limits {
 const NO_LIMITS: Limits = { before: [], after: [] };
 /** A frozen predecessor can use up its limit twice: in a statement, and in the pause after it. */
 const WAIT_FACTOR = 3;
+const FAIL_TRANSACTION = raising('holdfast: lease lost, so this transaction cannot commit', 'true', 'HF001');
+const FAIL_WITHIN_MS = 5_000;
 
 /**
- * Checks a lease's fencing token in the transaction that `database` is in. If a later holder has already used a greater
- * token, the transaction fails and cannot commit. Call this before reading the data you are going to change.
+ * Checks a lease's fencing token in the transaction that `database` is in. If the lease has ended, or a later holder has
+ * used a greater token, the transaction fails and cannot commit. Call this before reading the data that you will change.
  *
  * Other guarded transactions on the same names wait until this one ends. If this process freezes, PostgreSQL ends the
  * transaction after `withinMs`.
@@ -74,10 +77,23 @@ const WAIT_FACTOR = 3;
  * only checked before and after the wait.
  *
  * @throws InvalidArgumentError before any SQL if a sequencer is malformed, is a reader's or is for another lock.
- * @throws LeaseLostError if the guard has seen a greater token.
+ * @throws LeaseLostError if the lease has ended, or the guard has seen a greater token.
  * @throws UnavailableError if an earlier transaction outlasts three times the TTL, or `withinMs` if that is longer.
  */
 export async function fence(database: Database, lease: Fence | string, options: FenceOptions = {}): Promise<void> {
+  try {
+    await passFence(database, lease, options);
+  } catch (error) {
+    // Unless the database has refused the token itself, a caller that catches the error could still commit.
+    if (error instanceof LeaseLostError && sqlState(error) !== 'HF001') {
+      // A statement that outlasts this wait is still ahead of the commit on its connection.
+      await succeedsWithin(FAIL_WITHIN_MS, (async () => await run(database, FAIL_TRANSACTION))());
+    }
+    throw error;
+  }
+}
+
+async function passFence(database: Database, lease: Fence | string, options: FenceOptions): Promise<void> {
   const { held, namespace } = resolveFence(lease, options);
   const managed = managedTransaction(database);
   if (managed === undefined) throwIfAborted(options.signal);

@@ -186,7 +186,7 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
       const encoded =
         resultFormatOf(options)?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
       // `inTransaction` sends these statements together with the commit.
-      transaction.completions.push(this.#seal(id, encoded));
+      transaction.completions.push({ statement: this.#seal(id, encoded) });
       answer = () => intent.answer(encoded, result);
     };
     try {
@@ -217,7 +217,7 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
         this.pool,
         { isolation: 'read committed' },
         () => [],
-        (_, { completions }) => completions.push(seal),
+        (_, { completions }) => completions.push({ statement: seal }),
       );
     } catch (sealError) {
       if (sealError instanceof LeaseLostError) return undefined;

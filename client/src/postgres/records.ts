@@ -126,8 +126,9 @@ export class PostgresRecords implements TransactionalRecords {
     // If Holdfast manages the transaction, the statement is sent with the commit, and the commit's outcome is known.
     const managed = managedTransaction(transaction);
     if (managed !== undefined) {
-      managed.completions.push(`select ${complete}`);
-      return () => managed.isCommitted;
+      const step = managed.markStep();
+      managed.completions.push({ statement: `select ${complete}`, step });
+      return () => managed.isCommitted && !step.isUndone;
     }
     await markTransaction(transaction, {});
     await callVerified(transaction, complete).catch((error: unknown) => {

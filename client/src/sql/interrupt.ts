@@ -61,7 +61,8 @@ export async function interrupt(client: PgClient): Promise<boolean> {
   return false;
 }
 
-function succeedsWithin(limitMs: number, pending: PromiseLike<unknown>): Promise<boolean> {
+/** Waits for at most `limitMs`, and never rejects. */
+export function succeedsWithin(limitMs: number, pending: PromiseLike<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     // After a stall of this process, the timer runs before the answer is read.
     const timer = CLOCK.after(limitMs, () => CLOCK.atTurnEnd(() => resolve(false)));

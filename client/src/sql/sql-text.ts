@@ -9,9 +9,9 @@ export function jsonLiteral(value: unknown): string {
   return `convert_from(decode('${Buffer.from(JSON.stringify(value)).toString('base64')}', 'base64'), 'UTF8')::json`;
 }
 
-/** Builds a statement that fails with SQLSTATE HF003 if `condition` holds. The message must not have quotes. */
-export function raising(message: string, condition = 'true'): string {
-  const block = `begin if ${condition} then raise exception '${message}' using errcode = 'HF003'; end if; end`;
+/** Builds a statement that fails with the SQLSTATE `code` if `condition` holds. The message must not have quotes. */
+export function raising(message: string, condition = 'true', code = 'HF003'): string {
+  const block = `begin if ${condition} then raise exception '${message}' using errcode = '${code}'; end if; end`;
   return `do '${block.replaceAll("'", "''")}'`;
 }
 

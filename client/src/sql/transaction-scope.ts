@@ -3,12 +3,12 @@ import { OpenCursors } from './open-cursors.js';
 import { raising, splitStatements } from './sql-text.js';
 
 /** A cheap first test, so that most queries need not be split into statements. */
-const KEYWORD = /\b(?:begin|start|commit|end|rollback|abort|prepare)\b/i;
+const KEYWORD = /\b(?:begin|start|commit|end|rollback|abort|prepare|savepoint)\b/i;
 const CONTROL = /^(?:begin|start|commit|end|abort|prepare transaction|rollback(?!(?: work| transaction)? to\b))\b/;
 const BEGIN = /^(?:begin|start)(?: work| transaction)?( [a-z ,]+)?$/;
 const COMMIT = /^(?:commit|end)(?: work| transaction)?$/;
 const ROLLBACK = /^(?:rollback|abort)(?: work| transaction)?$/;
-const SAVEPOINT = 'savepoint holdfast_nested';
+const SAVEPOINT = /^(rollback(?: work| transaction)? to (?:savepoint )?|savepoint )(.+)$/;
 /** A statement that is sent in place of a refused one. It raises an error, which fails the whole transaction. */
 const REFUSAL = raising(
   'transaction control refused: Holdfast commits when the work returns. ' +
@@ -23,6 +23,11 @@ interface Query {
   handleError?(error: Error): void;
 }
 
+/** A point in a transaction. It is undone when the work rolls back to an earlier savepoint. */
+export interface Step {
+  isUndone: boolean;
+}
+
 /**
  * Wraps the pg client that the application's callback gets in a transaction that Holdfast commits. The work must commit
  * together with its idempotency record or fencing check. So a nested transaction becomes a savepoint, any other commit
@@ -32,7 +37,12 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
   /** The client to pass to the application. */
   readonly client: Client;
   readonly cursors = new OpenCursors();
+  readonly #steps: Step[] = [];
+  /** The number of steps that precede each savepoint, by its name. */
+  readonly #savepoints = new Map<string, number>();
+  #nestedCount = 0;
   #isNested = false;
+  #isMismatched = false;
   #isOpen = true;
   #isCancelled = false;
 
@@ -54,6 +64,17 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     const wasOpen = this.#isOpen;
     this.#isOpen = false;
     return wasOpen;
+  }
+
+  /** Whether a `ROLLBACK` may have been meant for a nested transaction, although it has ended the whole one. */
+  get isMismatched(): boolean {
+    return this.#isMismatched;
+  }
+
+  markStep(): Step {
+    const step = { isUndone: false };
+    this.#steps.push(step);
+    return step;
   }
 
   /** Like `close`, for work that is still running. */
@@ -79,19 +100,50 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     const { text = '', callback } = typeof query === 'string' ? { text: query, callback: undefined } : query;
     if (typeof query !== 'string') this.cursors.add(query);
     const rewritten = KEYWORD.test(text) ? this.#rewrite(text) : text;
+    if (rewritten === REFUSAL) this.#isMismatched = true;
+    if (rewritten === `release ${this.#savepoint}`) return this.#release(rewritten, [...rest, callback]);
     const replacement = typeof query === 'string' ? rewritten : { text: rewritten, callback };
     return Reflect.apply(this.connection.query, this.connection, [rewritten === text ? query : replacement, ...rest]);
+  }
+
+  /** Each nested transaction has its own savepoint, so that one that failed to begin cannot undo earlier work. */
+  get #savepoint(): string {
+    return `savepoint holdfast_nested_${this.#nestedCount}`;
+  }
+
+  /** Commits a nested transaction. If that fails, it stays open for the `ROLLBACK` that libraries send next. */
+  #release(text: string, parameters: readonly unknown[]): unknown {
+    const released = Promise.resolve(this.connection.query(text)).catch((error: unknown) => {
+      if (this.#isOpen) this.#isNested = true;
+      else this.#isMismatched = true;
+      throw error;
+    });
+    const callback = parameters.find((each) => typeof each === 'function');
+    if (callback === undefined) return released;
+    return void released.then(callback.bind(undefined, null), callback.bind(undefined));
+  }
+
+  /** Notes a statement that sets a savepoint or rolls back to one, and returns that statement. */
+  #follow(statement: string): string {
+    const [, verb, name] = SAVEPOINT.exec(statement) ?? [];
+    if (name === undefined || this.#steps.length === 0) return statement;
+    if (verb === 'savepoint ') this.#savepoints.set(name, this.#steps.length);
+    else for (const step of this.#steps.slice(this.#savepoints.get(name))) step.isUndone = true;
+    return statement;
   }
 
   #rewrite(text: string): string {
     const statements = splitStatements(text);
     const control = statements.find((statement) => CONTROL.test(statement));
-    if (control === undefined) return text;
+    if (control === undefined) {
+      for (const statement of statements) this.#follow(statement);
+      return text;
+    }
     if (statements.length > 1) return REFUSAL;
     if (this.#isNested) {
       if (!COMMIT.test(control) && !ROLLBACK.test(control)) return REFUSAL;
       this.#isNested = false;
-      return COMMIT.test(control) ? `release ${SAVEPOINT}` : `rollback to ${SAVEPOINT}`;
+      return COMMIT.test(control) ? `release ${this.#savepoint}` : this.#follow(`rollback to ${this.#savepoint}`);
     }
     if (ROLLBACK.test(control)) {
       this.#isOpen = false;
@@ -100,8 +152,10 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     const begin = BEGIN.exec(control);
     if (begin === null) return REFUSAL;
     this.#isNested = true;
+    this.#nestedCount += 1;
+    const savepoint = this.#follow(this.#savepoint);
     // `begin[1]` has the modes that follow BEGIN, such as an isolation level.
-    return begin[1] === undefined ? SAVEPOINT : `set transaction${begin[1]}; ${SAVEPOINT}`;
+    return begin[1] === undefined ? savepoint : `set transaction${begin[1]}; ${savepoint}`;
   }
 }
 

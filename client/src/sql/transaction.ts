@@ -6,7 +6,7 @@ import { beginWithConnectionCheck } from './connection-check.js';
 import { type Database, run } from './database.js';
 import { connectUnlessAborted, interrupt } from './interrupt.js';
 import { adapterError, isConnectionLoss, sqlState, staleError } from './sql-error.js';
-import { TransactionScope } from './transaction-scope.js';
+import { type Step, TransactionScope } from './transaction-scope.js';
 
 const ISOLATION_LEVELS = ['read committed', 'repeatable read', 'serializable'] as const;
 /** Lets Holdfast's SQL functions tell a transaction from autocommit. */
@@ -53,8 +53,9 @@ export interface ManagedTransaction {
   isCommitted: boolean;
   commitError?: unknown;
   /** Statements that record the work's outcome for its idempotency key. They are sent together with the commit. */
-  readonly completions: string[];
+  readonly completions: { readonly statement: string; readonly step?: Step }[];
   readonly cancellation: Cancellation;
+  markStep(): Step;
 }
 
 const MANAGED = new WeakMap<object, ManagedTransaction>();
@@ -92,7 +93,12 @@ export async function inTransaction<Client extends PooledClient, Result>(
     scope.cancel();
     interrupt(client).then(release, () => release(false));
   });
-  const transaction: ManagedTransaction = { isCommitted: false, completions: [], cancellation };
+  const transaction: ManagedTransaction = {
+    isCommitted: false,
+    completions: [],
+    cancellation,
+    markStep: () => scope.markStep(),
+  };
   try {
     cancellation.watch(options.signal);
     const opened = await beginWithConnectionCheck(pool, begin, opening(), (statements) => {
@@ -108,6 +114,7 @@ export async function inTransaction<Client extends PooledClient, Result>(
     // `close` refuses further queries from the work, and returns false if the work has already rolled back.
     if (scope.close()) await commit(client, transaction);
     else if (transaction.completions.length > 0) throw new Error('the transaction was rolled back by the work');
+    else if (scope.isMismatched) throw new Error('the transaction was rolled back, because a nested one failed');
     return result;
   } catch (error) {
     cancellation.throwIfCancelled();
@@ -143,8 +150,12 @@ async function runTogether(client: PooledClient, statements: readonly string[]):
 }
 
 async function commit(client: PooledClient, transaction: ManagedTransaction): Promise<void> {
+  const completions = transaction.completions.filter(({ step }) => !step?.isUndone).map(({ statement }) => statement);
+  // The rest of the work would commit without a record, and a retry would repeat it.
+  if (completions.length === 0 && transaction.completions.length > 0)
+    throw new Error('the transaction was rolled back, because a nested one failed after attempt.complete');
   try {
-    const result = await runTogether(client, [...transaction.completions, 'commit']);
+    const result = await runTogether(client, [...completions, 'commit']);
     // PostgreSQL answers the commit of a failed transaction with this tag instead of an error.
     transaction.isCommitted = (result as { command?: string } | undefined)?.command !== 'ROLLBACK';
   } catch (error) {

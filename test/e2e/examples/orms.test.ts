@@ -1,6 +1,7 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { LeaseLostError, UnavailableError } from '@holdfast/client';
 import { HoldfastModule, Locked } from '@holdfast/client/nestjs';
@@ -17,25 +18,26 @@ import {
 import { Injectable, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { expect } from 'chai';
-import { pageText } from '#support/markdown-blocks.js';
+import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { errorOf, type Ledger, startLedger } from '#support/postgres/ledger.js';
+import { type Adapter, type Transactions, testTransactionErrors } from '#support/postgres/transaction-errors.js';
 import { ROOT } from '#support/project-root.js';
 import { run } from '#support/snippets.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { LIBRARIES } from './orms/libraries.js';
 
-type Adapter = (text: string) => PromiseLike<unknown>;
-
 /** A library, connected through the adapters of the guide. */
-interface Connected {
-  readonly adapter: Adapter;
+interface Connected extends Transactions {
   readonly mistakes: readonly Database[];
-  transaction(work: (adapter: Adapter) => Promise<unknown>): Promise<unknown>;
   close(): Promise<void>;
 }
 
 const FOLDER = join(ROOT, 'build/orms');
 const TABLE = [...pageText('docs/guides/orms.md').matchAll(/^\| (.+? \d.*?)(?:, \[.*)? \| `(.*)` \| `(.*)` \|$/gm)];
+const SET_UP = blocksOf('', pageText('docs/guides/orms.md')).find(({ language }) => language === 'sql')?.text;
+const ORDERS = `create table orders (id int primary key, state text not null); insert into orders values (1, 'open');
+  create table order_lines (id serial primary key, order_id int not null references orders)`;
+const INSERT_LINE = 'insert into order_lines (order_id) values (1)';
 const fileOf = (name: string): string => join(FOLDER, `with-${name.replace(/\W+/g, '-')}.ts`);
 const { dependencies } = JSON.parse(readFileSync(join(ROOT, 'test/e2e/examples/orms/package.json'), 'utf8'));
 const INSTALLED = Object.entries(LIBRARIES).filter(([, { onlyWith }]) => !onlyWith || onlyWith in dependencies);
@@ -72,7 +74,7 @@ async function install(): Promise<void> {
     cp package-lock.json node_modules/.installed-lock.json
     ${prisma} node_modules/.bin/prisma generate --no-hints`,
   );
-  for (const [name, { close, imports, mistakes, open, transaction }] of INSTALLED) {
+  for (const [name, { close, imports, mistakes, nested, open, transaction }] of INSTALLED) {
     const [, , outside, inside] = TABLE.find((row) => row[1] === name) ?? [];
     writeFileSync(
       fileOf(name),
@@ -83,7 +85,9 @@ async function install(): Promise<void> {
         const adapter: Database = ${outside};
         const mistakes: (object | ((text: string) => unknown))[] = [${Object.keys(mistakes).join(', ')}];
         const transaction = (work: (adapter: Database) => Promise<unknown>) => ${transaction}((tx) => work(${inside}));
-        return { adapter, mistakes, transaction, close: () => ${close} };
+        const nested = (client: import('pg').PoolClient, work: (adapter: Database) => Promise<unknown>) =>
+          ${nested === undefined ? 'undefined' : `${nested}((tx) => work(${inside}))`};
+        return { db, adapter, mistakes, transaction, nested, close: () => ${close} };
       }`,
     );
   }
@@ -110,7 +114,7 @@ describe('the ORM guide', () => {
     );
   });
 
-  for (const [name, { mistakes }] of INSTALLED) {
+  for (const [name, { mistakes, nested }] of INSTALLED) {
     describe(name, () => {
       let proxy: TcpProxy;
       let db: Connected;
@@ -127,8 +131,49 @@ describe('the ORM guide', () => {
         await ledger.pool.query('drop schema if exists holdfast_guard, holdfast_once cascade');
         await installGuard(db.adapter);
         await installRecords(db.adapter);
+        await ledger.pool.query(`drop table if exists orders, order_lines; ${ORDERS}; ${SET_UP}`);
       });
       after(() => db.close().finally(() => proxy.stop()));
+
+      testTransactionErrors(() => [ledger, db], nested !== undefined);
+
+      it("refuses the statement that a parallel step sends after the rollback, with the guide's set-up", async () => {
+        let late: Promise<unknown> | undefined;
+        const failing = db.transaction(async (tx) => {
+          await fence(tx, leaseOf(1n));
+          const first = tx('select 1').then(() => expect.fail());
+          late = errorOf(Promise.resolve(tx('select pg_sleep(0.1)')).then(() => tx(INSERT_LINE)));
+          await Promise.all([first, late]);
+        });
+        await errorOf(failing);
+        const error = inspect(await late, { depth: 5 });
+        if (/Drizzle|TypeORM/.test(name)) expect(error).to.include('unguarded write');
+        expect((await ledger.pool.query('table order_lines')).rows).to.deep.equal([]);
+      });
+
+      if (name === 'Prisma 6, 7') {
+        it("refuses a nested write after Prisma's timeout, with the guide's set-up", async () => {
+          const prisma = Reflect.get(db, 'db');
+          const order = { where: { id: 1 }, data: { state: 'paid', lines: { create: {} } } };
+          const blocker = await ledger.pool.connect();
+          await blocker.query('begin; select from orders for update');
+          let updating: Promise<unknown> | undefined;
+          const paying = prisma.$transaction(
+            async (tx: typeof prisma) => {
+              await fence((text) => tx.$queryRawUnsafe(text), leaseOf(1n));
+              updating = errorOf(tx.order.update(order));
+              // Prisma's timer was set earlier, so it fires first, and queues the rollback behind the blocked update.
+              await sleep(2_000);
+              await blocker.query('commit').finally(() => blocker.release());
+              await updating;
+            },
+            { timeout: 2_000 },
+          );
+          await errorOf(paying);
+          expect(inspect(await updating, { depth: 5 })).to.include('unguarded write');
+          expect((await ledger.pool.query('table order_lines')).rows).to.deep.equal([]);
+        });
+      }
 
       it('refuses a stale token, and a guard outside the transaction', async () => {
         const write = (token: bigint) =>
@@ -169,7 +214,7 @@ describe('the ORM guide', () => {
       it('commits the work and its record together, and replays the result', async () => {
         const result = { snake_case: key, text: '{"a":1}' };
         const pay = (fails: boolean) =>
-          ledger.client.once(key, { records: postgresRecords(db.adapter) }, (attempt) =>
+          ledger.client.once(key, { records: postgresRecords(db.adapter), requireCompletion: true }, (attempt) =>
             db.transaction(async (tx) => {
               await tx(insert('paid'));
               await attempt.complete(tx, result);
@@ -196,9 +241,11 @@ describe('the ORM guide', () => {
         }
       });
 
-      it('reports a database that is down as unavailable', async () => {
-        await proxy.stop();
-        expect(await errorOf(replay(db.adapter))).to.be.instanceOf(UnavailableError);
+      describe('with a database that is down', () => {
+        it('reports it as unavailable', async () => {
+          await proxy.stop();
+          expect(await errorOf(replay(db.adapter))).to.be.instanceOf(UnavailableError);
+        });
       });
     });
   }

@@ -6,7 +6,7 @@ import * as grpc from '@grpc/grpc-js';
 import { fromJSON } from '@grpc/proto-loader';
 import * as holdfast from '@holdfast/client';
 import { grpcStatusOf, idempotentUnary, unary } from '@holdfast/client/grpc';
-import { fence, installGuard, installRecords, postgresOnce } from '@holdfast/client/postgres';
+import { fence, installGuard, installRecords, postgresOnce, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
 import { Child } from '#support/child.js';
@@ -113,6 +113,15 @@ describe('a gRPC handler', () => {
     await eventually(PATIENCE_MS, 'a call in time', () => pay({ id: 'late' }, {}, 200).then(() => signals.get('late')));
     for (const id of ['cancel', 'late']) await eventually(PATIENCE_MS, id, () => signals.get(id)?.aborted || undefined);
     expect(signals.get('answer')?.aborted).to.equal(false);
+  });
+
+  it('fails a call and its retries if a required completion is missing', async () => {
+    let runs = 0;
+    const strict = { ...byField, records: postgresRecords(pool), requireCompletion: true };
+    handler = idempotentUnary(client, strict, () => ({ cents: String(++runs) }));
+    const request = { id: randomUUID() };
+    expect([(await pay(request)).code, (await pay(request)).code, runs]).to.deep.equal(['INTERNAL', 'INTERNAL', 1]);
+    expect(String(errors.at(-2))).to.include('completion missing');
   });
 
   it("answers each of Holdfast's errors with the documented status, and reveals no holder", async () => {

@@ -172,6 +172,26 @@ describe('requests and responses of idempotent routes', () => {
     return [inExpress(idempotent(runner, options, handler)), inFastify, poster((init) => hono.request('/', init))];
   };
 
+  const WITHOUT_COMPLETION = [
+    { requireCompletion: true, answer: undefined, sent: 500 },
+    { requireCompletion: true, answer: { status: 303 }, sent: 500 },
+    { requireCompletion: true, answer: { status: 402 }, sent: 402 },
+    { requireCompletion: undefined, answer: { status: 200 }, sent: 200 },
+  ];
+  for (const { requireCompletion, answer, sent } of WITHOUT_COMPLETION) {
+    it(`sends ${sent} for ${JSON.stringify({ requireCompletion, answer })} without a completion`, async () => {
+      let runs = 0;
+      const options = { caller, records: postgresRecords(ledger.pool), requireCompletion };
+      const handler = (): HttpAnswer => {
+        runs += 1;
+        return answer as HttpAnswer;
+      };
+      const posts = inEach(ledger.client, options, handler);
+      for (const post of posts) expect([(await post()).status, (await post()).status]).to.deep.equal([sent, sent]);
+      expect(runs).to.equal(posts.length);
+    });
+  }
+
   it('sends and replays a Headers object, inside and outside a transaction', async () => {
     const headers = new Headers([
       ['Location', '/payments/7'],

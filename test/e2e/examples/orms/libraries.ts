@@ -6,6 +6,8 @@ interface Library {
   readonly open: string;
   /** A function that runs a callback in a transaction. */
   readonly transaction: string;
+  /** A function that runs a callback in a transaction on the pg connection `client`, if the library can. */
+  readonly nested?: string;
   readonly close: string;
   readonly imports: string;
   /** Wrong arguments for `postgresRecords`, each with a part of its error. */
@@ -51,6 +53,7 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
       "import { sql } from 'drizzle-orm'; import { drizzle } from 'drizzle-orm/node-postgres'; import pg from 'pg';",
     open: `drizzle(${POOL})`,
     transaction: 'db.transaction',
+    nested: 'drizzle(client).transaction',
     close: 'db.$client.end()',
     mistakes: { db: 'adapter missing', [`(text) => db.execute(${tagged('sql')})`]: 'as a parameter' },
   },
@@ -61,6 +64,9 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
       plugins: [new kysely.ParseJSONResultsPlugin(), new kysely.CamelCasePlugin()],
     })`,
     transaction: 'db.transaction().execute',
+    nested: `new kysely.Kysely({
+      dialect: new kysely.PostgresDialect({ pool: { connect: async () => client, end: async () => {} } }),
+    }).transaction().execute`,
     close: 'db.destroy()',
     mistakes: { db: 'adapter missing', '(text) => sql.raw(text)': 'must execute its statement' },
   },
@@ -68,6 +74,7 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     imports: "import knex from 'knex';",
     open: "knex({ client: 'pg', connection: url, log: { warn: () => {} } })",
     transaction: 'db.transaction',
+    nested: '((work: (tx: knex.Knex) => Promise<unknown>) => db.transaction(work, { connection: client }))',
     close: 'db.destroy()',
     mistakes: { db: 'adapter missing', '(text) => { db.raw(text); }': 'returned nothing' },
   },

@@ -4,6 +4,8 @@ const ONCE = 'client/src/once/once.ts';
 const INTENT = 'client/src/once/intent.ts';
 const RECORDS = 'client/src/postgres/records.ts';
 const STATEMENTS = 'client/src/postgres/record-statements.ts';
+const SCOPE = 'client/src/sql/transaction-scope.ts';
+const ERRORS_TEST = 'test/stores/postgres/transaction-errors.test.ts';
 const SCHEMA = 'client/src/postgres/records-schema.ts';
 
 /** Lets a takeover begin a finished record again. */
@@ -263,7 +265,55 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'once-early-commit',
     title: 'the work cannot commit without its record',
-    edits: [{ file: 'client/src/sql/transaction-scope.ts', original: 'KEYWORD.test(text)', replacement: 'false' }],
+    edits: [{ file: SCOPE, original: 'KEYWORD.test(text)', replacement: 'false' }],
     test: 'commits nothing if the work ends the transaction',
+  },
+  {
+    id: 'once-required-completion',
+    title: 'work without a required completion is not done',
+    edits: [{ file: ONCE, original: 'if (this.options.requireCompletion)', replacement: 'if (false)' }],
+    tests: [ERRORS_TEST],
+    test: 'if the work rolls back without a completion',
+  },
+  {
+    id: 'once-failed-transaction',
+    title: 'work whose transaction has failed is not done',
+    edits: [{ file: ONCE, original: 'attempt.hasUsedTransaction', replacement: 'false' }],
+    tests: [ERRORS_TEST],
+    test: 'runs the work again if it has caught the failure of attempt.transaction',
+  },
+  {
+    id: 'fence-known-loss',
+    title: 'a caught refusal of the guard cannot commit',
+    edits: [
+      {
+        file: 'client/src/postgres/guard.ts',
+        original: 'await run(database, FAIL_TRANSACTION)',
+        replacement: 'undefined',
+      },
+    ],
+    tests: [ERRORS_TEST],
+    test: 'commits nothing if the client has lost the lease',
+  },
+  {
+    id: 'nested-failed-commit',
+    title: 'the rollback after a failed nested commit keeps the outer work',
+    edits: [{ file: SCOPE, original: 'if (this.#isOpen) this.#isNested = true;', replacement: 'if (this.#isOpen) {}' }],
+    tests: [ERRORS_TEST],
+    test: 'returns after a failed nested commit',
+  },
+  {
+    id: 'nested-completion',
+    title: 'a nested rollback undoes its completion',
+    edits: [{ file: SCOPE, original: 'step.isUndone = true', replacement: 'step.isUndone = false' }],
+    tests: [ERRORS_TEST],
+    test: 'does not record a completion that was rolled back',
+  },
+  {
+    id: 'nested-own-savepoint',
+    title: 'a nested rollback undoes no earlier work',
+    edits: [{ file: SCOPE, original: 'this.#nestedCount += 1;', replacement: '' }],
+    tests: [ERRORS_TEST],
+    test: 'fails after a nested transaction that cannot begin',
   },
 ];

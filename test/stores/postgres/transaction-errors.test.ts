@@ -1,0 +1,138 @@
+import { randomUUID } from 'node:crypto';
+import { type Attempt, InvalidArgumentError, idempotent, LeaseLostError } from '@holdfast/client';
+import { fence, fencedTransaction, guard, installGuard, postgresRecords } from '@holdfast/client/postgres';
+import { expect } from 'chai';
+import type pg from 'pg';
+import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
+import { type Transactions, testTransactionErrors } from '#support/postgres/transaction-errors.js';
+
+const nested: Transactions['nested'] = async (client, work) => {
+  try {
+    await client.query('begin');
+    await work((text) => client.query(text));
+    await client.query('commit');
+  } catch (error) {
+    await client.query('rollback');
+    throw error;
+  }
+};
+
+describe('errors in a transaction of pg', () => {
+  let ledger: Ledger;
+  let key: string;
+  const db: Transactions = {
+    adapter: (text) => ledger.pool.query(text),
+    transaction: async (work) => {
+      const client = await ledger.pool.connect();
+      await nested(client, work).finally(() => client.release());
+    },
+    nested,
+  };
+  const once = (work: (attempt: Attempt) => unknown, options = {}) =>
+    ledger.client.once(key, { records: postgresRecords(ledger.pool), ...options }, work);
+  /** Sends statements whose errors the work ignores. `fail` is a syntax error. */
+  const paying = (...statements: readonly string[]) =>
+    ledger.client.using(key, (lease) =>
+      fencedTransaction(ledger.pool, lease, async (tx) => {
+        for (const text of statements) await (text === 'pay' ? pay(tx, key) : tx.query(text)).catch(() => undefined);
+      }),
+    );
+
+  before(async () => {
+    ledger = await startLedger();
+    await installGuard(ledger.pool);
+  });
+  beforeEach(() => {
+    key = randomUUID();
+  });
+  after(() => ledger.stop());
+
+  testTransactionErrors(() => [ledger, db], true);
+
+  it('runs the work again if it has caught the failure of attempt.transaction', async () => {
+    const failing = (tx: pg.PoolClient) => pay(tx, key).then(() => tx.query('select 1 / 0'));
+    const first = once((attempt) => attempt.transaction(ledger.pool, failing).catch(() => 'failed'));
+    expect(String(await errorOf(first))).to.match(/^TypeError: completion missing: .* is not done/);
+    expect(await once((attempt) => attempt.transaction(ledger.pool, (tx) => pay(tx, key)))).to.include({
+      replayed: false,
+    });
+    expect(await ledger.paid(key)).to.equal(1);
+  });
+
+  it('records external work whose attempt.transaction has failed', async () => {
+    const work = (attempt: Attempt) => attempt.transaction(ledger.pool, () => expect.fail()).catch(() => 'sent');
+    for (const replayed of [false, true])
+      expect(await once(work, { ifUnknown: 'fail' })).to.deep.equal({ result: 'sent', replayed });
+  });
+
+  it('refuses requireCompletion beside ifUnknown, and without records in the database', async () => {
+    for (const others of [
+      { records: postgresRecords(ledger.pool), ifUnknown: 'fail' },
+      { records: undefined },
+    ] as const) {
+      const options = { requireCompletion: true, ...others };
+      expect(await errorOf(once(() => expect.fail(), options))).to.include({ field: 'requireCompletion' });
+      const route = () => idempotent(ledger.client, { ...options, caller: () => 'ann' }, () => ({}));
+      expect(route).to.throw(InvalidArgumentError, 'requireCompletion');
+    }
+  });
+
+  const SEQUENCES: Record<string, readonly [outcome: string, paid: number, ...statements: string[]]> = {
+    'a deliberate rollback': ['returns', 0, 'pay', 'rollback'],
+    'a failed nested commit': ['returns', 1, 'pay', 'begin', 'select 1 / 0', 'commit', 'rollback'],
+    'a deliberate rollback after that': ['returns', 0, 'pay', 'begin', 'fail', 'commit', 'rollback', 'rollback'],
+    'a nested transaction that cannot begin': ['fails', 0, 'begin', 'rollback', 'pay', 'fail', 'begin', 'rollback'],
+    'two nested transactions at once': ['fails', 0, 'pay', 'begin', 'begin', 'rollback', 'commit', 'rollback'],
+  };
+  for (const [name, [outcome, paid, ...statements]] of Object.entries(SEQUENCES)) {
+    it(`${outcome} after ${name}`, async () => {
+      if (outcome === 'fails') expect(String(await errorOf(paying(...statements)))).to.include('was rolled back');
+      else await paying(...statements);
+      expect(await ledger.paid(key)).to.equal(paid);
+    });
+  }
+
+  it('reports a failed nested commit to a callback, and if the rollback was sent before its answer', async () => {
+    const run = (end: (tx: pg.PoolClient) => Promise<unknown>) =>
+      ledger.client.using(key, (lease) =>
+        fencedTransaction(ledger.pool, lease, async (tx) => {
+          await pay(tx, key);
+          await tx.query('begin');
+          await errorOf(tx.query('fail'));
+          return await end(tx);
+        }),
+      );
+    await errorOf(run((tx) => Promise.allSettled([tx.query('commit'), tx.query('rollback')])));
+    const error = await run(
+      (tx) => new Promise((end) => tx.query('commit', (e) => tx.query('rollback', () => end(e)))),
+    );
+    expect(error).to.include({ code: '25P02' });
+    expect(await ledger.paid(key)).to.equal(1);
+  });
+
+  it("drops a completion at a rollback to the work's own savepoint", async () => {
+    const answer = await once((attempt) =>
+      attempt.transaction(ledger.pool, async (tx) => {
+        await tx.query('savepoint a');
+        await attempt.complete(tx, 'paid');
+        await tx.query('savepoint b; rollback to savepoint a');
+        return 'declined';
+      }),
+    );
+    expect(answer.result).to.equal('declined');
+  });
+
+  it('leaves the transaction alone in the deprecated guard', async () => {
+    const lease = await ledger.client.using(key, (held) => held);
+    await db.transaction(async (tx) => {
+      await tx(`insert into ledger (key) values ('${key}')`);
+      await errorOf(guard(tx, lease));
+    });
+    expect(await ledger.paid(key)).to.equal(1);
+  });
+
+  it('throws the loss if the database does not answer', async () => {
+    const lease = await ledger.client.using(key, (held) => held);
+    expect(await errorOf(fence(() => new Promise(() => undefined), lease))).to.be.instanceOf(LeaseLostError);
+  });
+});
