@@ -46,9 +46,10 @@ begin
 end
 $block$;
 
--- Returns the records of these keys. PL/pgSQL caches plans made while the table was small, so keys are looked up one
--- by one, here and below: a join would keep scanning the whole table.
-create or replace function holdfast_once.find(wanted json) returns json language plpgsql as $function$
+-- Returns the records of these keys. PL/pgSQL caches plans made while the table was small, so scans are disabled, and
+-- keys are looked up one by one, here and below: a join would keep reading the whole table.
+create or replace function holdfast_once.find(wanted json) returns json
+language plpgsql set enable_seqscan = off as $function$
 begin
   return (select coalesce(json_agg(found_one) filter (where found_one is not null), '[]') from (
     select (
@@ -61,7 +62,8 @@ $function$;
 
 -- Inserts and returns records for new keys; resume() handles the others. Work in this database cannot outlast an
 -- insert that a crash undoes, so such inserts do not wait for the disk.
-create or replace function holdfast_once.begin(wanted json, durable boolean) returns json language plpgsql as $function$
+create or replace function holdfast_once.begin(wanted json, durable boolean) returns json
+language plpgsql set enable_seqscan = off as $function$
 declare
   answer json;
 begin
@@ -86,7 +88,8 @@ end
 $function$;
 
 -- Begins an attempt on an existing record. Waits for an earlier attempt whose transaction is about to end.
-create or replace function holdfast_once.resume(wanted json, take_over boolean) returns json language plpgsql as $function$
+create or replace function holdfast_once.resume(wanted json, take_over boolean) returns json
+language plpgsql set enable_seqscan = off as $function$
 declare
   w holdfast_once.intents := json_populate_record(null::holdfast_once.intents, wanted);
   expiry constant timestamptz := clock_timestamp() + (wanted ->> 'keep')::interval;
@@ -120,7 +123,8 @@ end
 $function$;
 
 -- Records the outcome of an attempt. Returns false if the attempt no longer owns the record.
-create or replace function holdfast_once.finish(wanted json, keep interval) returns boolean language plpgsql as $function$
+create or replace function holdfast_once.finish(wanted json, keep interval) returns boolean
+language plpgsql set enable_seqscan = off as $function$
 declare
   w holdfast_once.intents := json_populate_record(null::holdfast_once.intents, wanted);
 begin
@@ -170,7 +174,8 @@ $function$;
 
 -- Starts an attempt without a lease. Returns false if another one is running or has just finished. This only avoids
 -- wasted work: seal() decides which attempt commits.
-create or replace function holdfast_once.claim(ns text, k text) returns boolean language plpgsql as $function$
+create or replace function holdfast_once.claim(ns text, k text) returns boolean
+language plpgsql set enable_seqscan = off as $function$
 declare
   ignored text;
 begin
@@ -185,8 +190,9 @@ begin
   if current_setting('transaction_isolation') = 'serializable' then
     return true;
   end if;
-  return not exists (select from holdfast_once.intents i
-    where i.namespace = ns and i.key = k and i.state <> 'begun' and i.expires_at > clock_timestamp());
+  -- With the expiry in the where clause, the planner could use that index instead of the key.
+  return (select i.state <> 'begun' and i.expires_at > clock_timestamp() from holdfast_once.intents i
+    where i.namespace = ns and i.key = k) is not true;
 end
 $function$;
 
@@ -219,7 +225,8 @@ end
 $function$;
 
 -- Forgets an attempt that has done nothing.
-create or replace function holdfast_once.forget(wanted json) returns boolean language sql as $function$
+create or replace function holdfast_once.forget(wanted json) returns boolean
+language sql set enable_seqscan = off as $function$
   with forgotten as (
     delete from holdfast_once.intents i
     where i.namespace = wanted ->> 'namespace' and i.key = wanted ->> 'key' and i.attempt = (wanted ->> 'attempt')::uuid
@@ -230,7 +237,8 @@ create or replace function holdfast_once.forget(wanted json) returns boolean lan
 $function$;
 
 -- Deletes a batch of expired records, skipping those that another transaction has locked.
-create or replace function holdfast_once.purge(most int) returns bigint language sql as $function$
+create or replace function holdfast_once.purge(most int) returns bigint
+language sql set enable_seqscan = off as $function$
   with deleted as (
     delete from holdfast_once.intents where ctid = any(array(
       select ctid from holdfast_once.intents where expires_at <= now() order by expires_at limit most for update skip locked

@@ -52,9 +52,8 @@ begin
           session_id = coalesce(b.session_id, session_ids[1]), client_name = coalesce(b.client_name, client_names[1])
         from unnest(namespaces, names, hashes, lease_ids, session_ids, client_names, ttls, covers) with ordinality
           b(namespace, name, hash, lease_id, session_id, client_name, ttl_ms, cover_ms, entry)
-        where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
+        where l.namespace = any (array[coalesce(b.namespace, namespaces[1])]) and l.name = b.name
           and l.expires_at <= holdfast.checked_time()
-          and b.entry between 1 and 1000000 -- Makes the planner use the key.
           and age(l.xmax) > horizon -- No running transaction has touched the row.
         returning b.entry, 'granted', null::integer, l.token, null::uuid, null, null, null::double precision,
           null::double precision;
@@ -76,7 +75,7 @@ begin
     insert into holdfast.leases (namespace, name)
       select c.namespace, c.name
       from unnest(namespaces, names) c(namespace, name)
-      where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
+      where not exists (select from holdfast.leases l where (l.namespace, l.name) = (c.namespace, c.name) offset 0)
       order by 1, 2
       on conflict do nothing;
     exit when not found;
@@ -89,7 +88,7 @@ begin
         select b.*, l.ctid as place
         from unnest(namespaces, names, hashes, lease_ids, session_ids, client_names, ttls, covers) with ordinality
           b(namespace, name, hash, lease_id, session_id, client_name, ttl_ms, cover_ms, entry)
-        join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where l.expires_at <= holdfast.checked_time()
         for update of l skip locked
       ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
@@ -110,9 +109,10 @@ begin
   end if;
 
   if had_wants and answered > 0 then
-    delete from holdfast.wants w using unnest(namespaces, names, hashes) b(namespace, name, hash), holdfast.leases l
-      where w.namespace = b.namespace and w.name = b.name and w.server = acquire.server
-        and l.namespace = b.namespace and l.name = b.name and l.hash = b.hash;
+    delete from holdfast.wants w using unnest(namespaces, names, hashes) b(namespace, name, hash)
+      where w.namespace = any (array[b.namespace]) and w.name = b.name and (w.server = acquire.server) is true
+        and exists (
+          select from holdfast.leases l where (l.namespace, l.name, l.hash) = (b.namespace, b.name, b.hash) offset 0);
   end if;
 
   -- Reports who holds the other names, and records that this server waits for them.
@@ -123,7 +123,7 @@ begin
           l.hash = b.hash or l.hash = any (b.earlier::uuid[]) as own
         from unnest(namespaces, names, hashes, earlier, waits) with ordinality
           b(namespace, name, hash, earlier, waits, entry)
-        join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where l.expires_at > clock_timestamp()
       ), wanted as (
         insert into holdfast.wants as w (namespace, name, server, until)
@@ -184,7 +184,7 @@ begin
   insert into holdfast.leases (namespace, name)
     select c.namespace, c.name
     from unnest(namespaces, names) c(namespace, name)
-    where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
+    where not exists (select from holdfast.leases l where (l.namespace, l.name) = (c.namespace, c.name) offset 0)
     order by 1, 2
     on conflict do nothing;
   for n in 1..cardinality(sizes) loop
@@ -200,7 +200,7 @@ begin
           case when l.token > 0 then l.token
             else coalesce((select f.token from holdfast.floors f where f.namespace = l.namespace), 0) end as token
         from unnest(claimed_namespaces, claimed_names) c(namespace, name)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+        join holdfast.leases l on l.namespace = any (array[c.namespace]) and l.name = c.name
         where l.expires_at <= holdfast.checked_time() or l.hash = any (own)
         for update of l skip locked
       ) l;
@@ -211,7 +211,7 @@ begin
           extract(epoch from now - l.granted_at)::double precision * 1000,
           extract(epoch from l.expires_at - now)::double precision * 1000
         from unnest(claimed_namespaces, claimed_names) with ordinality c(namespace, name, claim)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+        join holdfast.leases l on l.namespace = any (array[c.namespace]) and l.name = c.name
         where l.expires_at > now and (l.hash = any (own)) is not true
         order by c.claim limit 1;
       if waits[n] then
@@ -234,7 +234,8 @@ begin
       from unnest(locked.places) f(place)
       where l.ctid = f.place;
       delete from holdfast.wants w using unnest(claimed_namespaces, claimed_names) c(namespace, name)
-        where w.namespace = c.namespace and w.name = c.name and w.server = acquire_together.server;
+        where w.namespace = any (array[c.namespace]) and w.name = c.name
+          and (w.server = acquire_together.server) is true;
       return query select n::bigint, 'granted', 1, granted, hashes[n], null, null,
         null::double precision, null::double precision;
     end if;
@@ -275,7 +276,7 @@ begin
         ) with ordinality b(
           namespace, name, from_hash, from_token, hash, lease_id, session_id, client_name, ttl_ms, cover_ms, entry
         )
-        join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where l.hash = b.from_hash and l.token = b.from_token
         for update of l skip locked
       ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
@@ -302,7 +303,7 @@ begin
       select b.entry, 'lost', l.token, true, false
       from unnest(namespaces, names, from_hashes, from_tokens, hashes) with ordinality
         b(namespace, name, from_hash, from_token, hash, entry)
-      left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+      left join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
       where (l.hash = b.from_hash and l.token = b.from_token) is not true
         and (hindrance = 0 or l.hash is distinct from b.hash);
   end if;

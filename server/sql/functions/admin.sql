@@ -33,7 +33,7 @@ begin
     ends := least(ends, now + (select s.longest_ms from holdfast.state s) * interval '1 ms');
     update holdfast.leases l set expires_at = ends where l.namespace = namespaces[entries] and l.name = names[entries];
     update holdfast.shares s set expires_at = ends
-      where s.namespace = namespaces[entries] and s.name = names[entries] and s.expires_at > ends;
+      where s.namespace = namespaces[entries] and s.name = names[entries] and (s.expires_at > ends) is true;
     return query select false, extract(epoch from ends - now)::double precision * 1000;
   end if;
 end

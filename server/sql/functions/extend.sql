@@ -31,9 +31,8 @@ begin
         l.expires_at, least(begun, latest_start) + coalesce(b.cover_ms, covers[1]) * interval '1 ms')
     from unnest(namespaces, names, hashes, tokens, covers) with ordinality
       b(namespace, name, hash, token, cover_ms, entry)
-    where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
+    where l.namespace = any (array[coalesce(b.namespace, namespaces[1])]) and l.name = b.name
       and l.hash = b.hash and l.token = b.token and l.expires_at > begun
-      and b.entry between 1 and 1000000 -- Makes the planner use the key.
       and age(l.xmax) > horizon -- No running transaction has touched the row.
     returning b.entry, 'renewed';
   get diagnostics answered = row_count;
@@ -47,7 +46,7 @@ begin
         select b.entry, b.cover_ms, l.ctid as place
         from unnest(namespaces, names, hashes, tokens, covers) with ordinality
           b(namespace, name, hash, token, cover_ms, entry)
-        join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where l.hash = b.hash and l.token = b.token
           and l.xmin <> pg_current_xact_id()::xid -- Skips the rows that the fast path has written.
         for update of l skip locked
@@ -63,7 +62,7 @@ begin
       return query
         select b.entry, 'lost'
         from unnest(namespaces, names, hashes, tokens) with ordinality b(namespace, name, hash, token, entry)
-        left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        left join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where (l.hash = b.hash and l.token = b.token and l.expires_at > clock_timestamp()) is not true;
     end if;
   end if;
@@ -142,7 +141,7 @@ begin
     return query
       select b.bid, 'lost', b.token
       from unnest(bids, namespaces, names, presented, tokens, hashes) b(bid, namespace, name, presented, token, hash)
-      left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+      left join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
       where (l.token = b.token and (l.hash = b.hash or l.hash = any (b.presented::uuid[]))
         and l.expires_at > clock_timestamp()) is not true or b.bid = any (withheld);
   end if;

@@ -283,9 +283,9 @@ as $function$
   select holdfast.renew_retention(keep_ms, false);
   select a.entry::integer, 'found', r.*
   from unnest(namespaces, keys) with ordinality as a (namespace, key, entry)
-  join holdfast.intents i on i.namespace = a.namespace and i.key = a.key
+  join holdfast.intents i on i.namespace = any (array[a.namespace]) and i.key = a.key
   cross join lateral holdfast.intent_row(i) r
-  where i.finished_at is null or i.finished_at > (select holdfast.retention_start(keep_ms))
+  where (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
 $function$;
 
 -- Of an outcome, a listing has only the kind and a command's exit code, because results can be large.
@@ -297,34 +297,40 @@ create or replace function holdfast.list_intents(
   entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
   token numeric, identity text, client_name text, finished_ms double precision, outcome text
 )
-language sql volatile
+language plpgsql volatile
+set plan_cache_mode = force_custom_plan
 set enable_seqscan = off
-set enable_hashjoin = off
-set enable_mergejoin = off
+set enable_sort = off
 set jit = off
 as $function$
-  select holdfast.renew_retention(keep_ms, false);
-  select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
-    r.finished_ms,
-    json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
-      '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
-    ))::text
-  -- One branch runs. With a single one, the plan for any value of "unfinished" would read the finished records too.
-  from (
-    (select i from holdfast.intents i
-      where unfinished and i.finished_at is null and (i.namespace, i.key) > (after_namespace, after_key)
-        and (only_namespace = '' or i.namespace = only_namespace) and starts_with(i.key, key_prefix)
-      order by i.namespace, i.key limit most)
-    union all
-    (select i from holdfast.intents i
-      where not unfinished and (i.namespace, i.key) > (after_namespace, after_key)
-        and (only_namespace = '' or i.namespace = only_namespace and i.key >= key_prefix)
-        and starts_with(i.key, key_prefix)
-        and (i.finished_at is null or i.finished_at > (select holdfast.retention_start(keep_ms)))
-      order by i.namespace, i.key limit most)
-  ) page
-  cross join lateral holdfast.intent_row(page.i) r
-  order by (page.i).namespace, (page.i).key
+#variable_conflict use_column
+declare
+  pattern constant text := regexp_replace(key_prefix, '([!%_])', e'!\\1', 'g') || '%';
+  space text collate "C" := coalesce(nullif(only_namespace, ''), after_namespace);
+  listed integer;
+begin
+  perform holdfast.renew_retention(keep_ms, false);
+  -- The keys with a prefix are one range of the index in each namespace. Only a plan for these values reads just that
+  -- range, and uses the index of unfinished records.
+  while space >= after_namespace and most > 0 loop
+    return query
+      select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
+        r.finished_ms,
+        json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
+          '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
+        ))::text
+      from holdfast.intents i cross join lateral holdfast.intent_row(i) r
+      where i.namespace = space and i.key like pattern escape '!' and (space <> after_namespace or i.key > after_key)
+        and (not unfinished or i.finished_at is null)
+        and (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
+      order by i.key limit most;
+    get diagnostics listed = row_count;
+    most := most - listed;
+    exit when only_namespace <> '';
+    select i.namespace into space from holdfast.intents i
+      where i.namespace > space and (not unfinished or i.finished_at is null) order by i.namespace limit 1;
+  end loop;
+end
 $function$;
 
 -- Begins and withdraws a record in the empty namespace, which no client can use, and rolls that back. The commit still
@@ -372,7 +378,7 @@ begin
           select from holdfast.migrations m join holdfast.migrations earlier on earlier.applied_at < m.applied_at
           where m.version = 24 and statement_timestamp() - m.applied_at between interval '-1 day' and interval '1 day')
       order by e.finished_at limit most for update skip locked
-    ) as e where i.namespace = e.namespace and i.key = e.key returning 1
+    ) as e where i.namespace = any (array[e.namespace]) and i.key = e.key returning 1
   )
   select count(*) into forgotten from deleted;
   return forgotten;

@@ -26,7 +26,7 @@ as $function$
 declare
   delivers constant boolean[] := array(
     select (b.presented::uuid[])[1] = b.hash and not exists (
-      select from holdfast.leases l where l.namespace = b.namespace and l.name = b.name and l.hash = b.hash)
+      select from holdfast.leases l where (l.namespace, l.name, l.hash) = (b.namespace, b.name, b.hash) offset 0)
     from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
     order by b.place);
 begin
@@ -49,7 +49,8 @@ set jit = off
 as $function$
 declare
   delivers constant boolean[] := array(
-    select (b.presented::uuid[])[1] = b.hash and not exists (select from holdfast.shares s where s.hash = b.hash)
+    select (b.presented::uuid[])[1] = b.hash
+      and not exists (select from holdfast.shares s where s.hash = b.hash offset 0)
     from unnest(namespaces, names, presented, hashes) with ordinality b(namespace, name, presented, hash, place)
     order by b.place);
 begin

@@ -1,8 +1,6 @@
 -- Read locks. Each reader has a row in holdfast.shares. The name's row in holdfast.leases has a hash of zeros, and
 -- expires with the last reader, so writers need to check only that row. A reader is valid only while both rows are.
---
--- No call may visit all readers of a name. Plans are cached, often while the table is empty, so each statement must
--- have only one usable index. The other conditions are therefore wrapped in "(...) is true".
+-- No call may visit all readers of a name. See "Idioms" in ../README.md.
 
 -- Locks the rows of the names. Returns the names, with null for each that had no row: such a row can appear at any
 -- moment, and the caller's later statements must not act on it.
@@ -19,8 +17,8 @@ declare
   locked constant text[] := array(
     select array[l.namespace, l.name]::text from holdfast.leases l
     join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
-    order by l.namespace, l.name for update of l);
+      on l.namespace = any (array[c.namespace]) and l.name = c.name
+    order by c.namespace collate "C", c.name collate "C" for update of l);
 begin
   return array(
     select case when array[c.namespace, c.name]::text = any (locked) then c.name end
@@ -86,7 +84,7 @@ begin
   insert into holdfast.leases (namespace, name)
     select c.namespace, c.name
     from unnest(namespaces, names) c(namespace, name)
-    where not exists (select from holdfast.leases l where l.namespace = c.namespace and l.name = c.name)
+    where not exists (select from holdfast.leases l where (l.namespace, l.name) = (c.namespace, c.name) offset 0)
     order by 1, 2
     on conflict do nothing;
   -- A writer's row stays unlocked, so that its extension never waits. It counts as held for the whole call, and so
@@ -94,9 +92,9 @@ begin
   locked := array(
     select array[l.namespace, l.name]::text from holdfast.leases l
     join (select distinct c.namespace, c.name from unnest(namespaces, names) c(namespace, name)) c
-      on l.namespace = c.namespace and l.name = c.name
+      on l.namespace = any (array[c.namespace]) and l.name = c.name
     where l.hash = readers or l.expires_at <= holdfast.checked_time()
-    order by l.namespace, l.name for update of l);
+    order by c.namespace collate "C", c.name collate "C" for update of l);
   now := clock_timestamp();
   checked := least(now, holdfast.checked_time());
   for n in 1..cardinality(sizes) loop
@@ -106,7 +104,7 @@ begin
     -- Finds the first name that a writer holds.
     select c.claim, l.* into other
       from unnest(c_namespaces, c_names) with ordinality c(namespace, name, claim)
-      left join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
+      left join holdfast.leases l on l.namespace = any (array[c.namespace]) and l.name = c.name
       where (l.expires_at > now and l.hash is distinct from readers)
         or array[c.namespace, c.name]::text <> all (locked)
       order by c.claim limit 1;
@@ -128,8 +126,9 @@ begin
       from holdfast.shares s
       where s.hash = any (own) and (s.expires_at > now and exists (
         select from unnest(c_namespaces, c_names) c(namespace, name)
-        join holdfast.leases l on l.namespace = c.namespace and l.name = c.name
-        where c.namespace = s.namespace and c.name = s.name and l.hash = readers and l.expires_at > now)) is true
+        join holdfast.leases l on l.namespace = s.namespace and l.name = s.name
+        where c.namespace = s.namespace and c.name = s.name and l.hash = readers and l.expires_at > now
+        offset 0)) is true
       group by s.token, s.hash having count(*) = sizes[n] limit 1;
     if found then
       return query select n::bigint, 'mine', 1, mine.token, mine.hash, null, null,
@@ -149,7 +148,7 @@ begin
         (extract(epoch from now) * 1000000)::bigint)
       into granted
       from unnest(c_namespaces, c_names) c(namespace, name)
-      join holdfast.leases l on l.namespace = c.namespace and l.name = c.name;
+      join holdfast.leases l on l.namespace = any (array[c.namespace]) and l.name = c.name;
     insert into holdfast.shares
         (namespace, name, token, hash, expires_at, lease_id, session_id, client_name, ttl_ms, granted_at)
       select c.namespace, c.name, granted, hashes[n], now + covers[n] * interval '1 ms',
@@ -162,9 +161,9 @@ begin
         now + covers[n] * interval '1 ms'),
       lease_id = lease_ids[n], session_id = session_ids[n], client_name = client_names[n]
     from unnest(c_namespaces, c_names) c(namespace, name)
-    where l.namespace = c.namespace and l.name = c.name;
+    where l.namespace = any (array[c.namespace]) and l.name = c.name;
     delete from holdfast.wants w using unnest(c_namespaces, c_names) c(namespace, name)
-      where w.namespace = c.namespace and w.name = c.name and w.server = acquire_shared.server;
+      where w.namespace = any (array[c.namespace]) and w.name = c.name and (w.server = acquire_shared.server) is true;
     return query select n::bigint, 'granted', 1, granted, hashes[n], null, null,
       null::double precision, null::double precision;
   end loop;
@@ -200,8 +199,8 @@ begin
         expires_at = greatest(s.expires_at, least(now, latest_start) + b.cover_ms * interval '1 ms')
       from unnest(namespaces, names, hashes, tokens, covers) with ordinality
         b(namespace, name, hash, token, cover_ms, entry)
-      join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
-      where s.hash = b.hash and l.hash = readers and l.expires_at > now
+      join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
+      where s.hash = any (array[b.hash]) and l.hash = readers and l.expires_at > now
         and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
       returning b.entry
     )
@@ -214,7 +213,7 @@ begin
   )
   update holdfast.leases l set expires_at = greatest(l.expires_at, o.ends)
     from latest o
-    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
+    where l.namespace = any (array[o.namespace]) and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;
 
@@ -250,7 +249,7 @@ begin
       from unnest(
           bids, sizes, namespaces, names, presented, tokens, hashes, covers, lease_ids, session_ids, client_names, ttls)
         b(bid, size, namespace, name, presented, token, hash, cover_ms, lease_id, session_id, client_name, ttl_ms)
-      join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+      join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
       join holdfast.shares s on s.hash = any (b.presented::uuid[])
       where l.hash = readers and l.expires_at > now and b.bid <> all (withheld)
         and (s.namespace = b.namespace and s.name = b.name and s.token = b.token and s.expires_at > now) is true
@@ -260,7 +259,7 @@ begin
         lease_id = t.lease_id, session_id = t.session_id, client_name = t.client_name, ttl_ms = t.ttl_ms,
         granted_at = coalesce(s.granted_at, now)
       from there t
-      where t.found = t.size and s.namespace = t.namespace and s.name = t.name and s.token = t.token
+      where t.found = t.size and s.namespace = any (array[t.namespace]) and s.name = t.name and s.token = t.token
       returning t.bid
     )
     select distinct b.bid, case when a.bid is null then 'lost' else 'adopted' end, b.token
@@ -272,7 +271,7 @@ begin
   )
   update holdfast.leases l set expires_at = greatest(l.expires_at, o.ends)
     from latest o
-    where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
+    where l.namespace = any (array[o.namespace]) and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;
 
@@ -306,7 +305,7 @@ begin
       returning b.entry, s.expires_at > now as stood
     )
     select b.entry, case when r.stood then 'released' else 'gone' end, coalesce(r.stood, false) and exists (
-        select from holdfast.wants w where w.namespace = b.namespace and w.name = b.name
+        select from holdfast.wants w where w.namespace = any (array[b.namespace]) and w.name = b.name
           and w.server <> release_shared.server and w.until > now)
     from unnest(namespaces, names) with ordinality b(namespace, name, entry) left join released r on r.entry = b.entry;
   -- A reader that seems to have expired keeps the row, because nothing has checked this call's clock.
@@ -320,6 +319,7 @@ begin
     lease_id = case when o.ends is not null then l.lease_id end,
     session_id = case when o.ends is not null then l.session_id end,
     client_name = case when o.ends is not null then l.client_name end
-    from left_over o where l.namespace = o.namespace and l.name = o.name and l.hash = readers and l.expires_at > now;
+    from left_over o
+    where l.namespace = any (array[o.namespace]) and l.name = o.name and l.hash = readers and l.expires_at > now;
 end
 $function$;

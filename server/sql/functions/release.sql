@@ -30,9 +30,8 @@ begin
     update holdfast.leases l set
       expires_at = '-infinity', hash = null, lease_id = null, session_id = null, client_name = null
     from unnest(namespaces, names, hashes, tokens) with ordinality b(namespace, name, hashes, token, entry)
-    where l.namespace = coalesce(b.namespace, namespaces[1]) and l.name = b.name
+    where l.namespace = any (array[coalesce(b.namespace, namespaces[1])]) and l.name = b.name
       and l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token) and l.expires_at > begun
-      and b.entry between 1 and 1000000 -- Makes the planner use the key.
       and age(l.xmax) > horizon -- No running transaction has touched the row.
     returning b.entry, 'released', anybody_waits and exists (
         select from holdfast.wants w
@@ -50,7 +49,7 @@ begin
       with locked as materialized (
         select b.entry, l.expires_at, l.ctid as place
         from unnest(namespaces, names, hashes, tokens) with ordinality b(namespace, name, hashes, token, entry)
-        join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token)
         for update of l skip locked
       ), now as materialized (select clock_timestamp() as time, count(*) from locked) -- Counting locks all rows first.
@@ -68,7 +67,7 @@ begin
       return query
         select b.entry, 'gone', false
         from unnest(namespaces, names, hashes, tokens) with ordinality b(namespace, name, hashes, token, entry)
-        left join holdfast.leases l on l.namespace = b.namespace and l.name = b.name
+        left join holdfast.leases l on l.namespace = any (array[b.namespace]) and l.name = b.name
         where (l.hash = any (b.hashes::uuid[]) and (b.token is null or l.token = b.token)) is not true;
     end if;
   end if;
@@ -121,7 +120,7 @@ as $function$
 begin
   return query
     select k.entry::integer from unnest(ids) with ordinality k(id, entry)
-    join holdfast.released_keys r on r.id = k.id
+    join holdfast.released_keys r on r.id = any (array[k.id])
     where (r.until > clock_timestamp()) is true;
 end
 $function$;

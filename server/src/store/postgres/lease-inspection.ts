@@ -32,7 +32,7 @@ const HOLDERS = `cross join lateral (
     union all
     select true, s.token, s.hash, s.expires_at, s.client_name, s.lease_id, s.session_id, s.ttl_ms, s.granted_at
       from holdfast.shares s
-      where l.hash = ${READERS} and s.namespace = l.namespace and s.name = l.name and s.expires_at > now()
+      where l.hash = ${READERS} and s.namespace = l.namespace and s.name = l.name and (s.expires_at > now()) is true
   ) h`;
 
 const COLUMNS = `l.namespace, l.name, h.shared, h.token, replace(h.hash::text, '-', ''),
