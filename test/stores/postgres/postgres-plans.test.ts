@@ -100,7 +100,7 @@ describe("a call in PostgreSQL reads only its own rows, if the tables' statistic
     const READ = `select sum(pg_stat_get_xact_tuples_returned(oid))::int as rows,
       sum(pg_stat_get_xact_blocks_fetched(oid))::int as pages
       from pg_class where relnamespace::regnamespace::text like 'holdfast%'`;
-    const expensive = [];
+    const expensive: string[] = [];
     await sql(`select holdfast.heartbeat('server', 'row', 0, 60000, '0/0', false, '', 0)`);
     for (const [name, call] of Object.entries(callsOf(round))) {
       await sql(`begin; set local holdfast.guard = 'on'`);
