@@ -1,5 +1,6 @@
 import asyncio
 import itertools
+import threading
 import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, Outcom
 from holdfast._runtime.loop import sleep, wait
 from holdfast._transport.transport import Transport
 from holdfast.v1.idempotency_service_pb2 import FailRequest
-from support import SERVER, clocks, until
+from support import PATIENCE, SERVER, clocks, until
 
 
 class Once(unittest.TestCase):
@@ -283,6 +284,47 @@ class AsyncOnce(unittest.IsolatedAsyncioTestCase):
             await self.client.once(self.key, pay, wait=0.2)
         slow_network.set_result()
         self.assertEqual(await self.client.once(self.key, pay), Answer("paid", False))
+
+    async def cancel_and_close_during_begin(self, delay):
+        """Awaits `delay` before each request of the closing client, from its `Begin` on. Returns those that ended."""
+
+        async def send_late(transport, route, request, *args, **options):
+            kind = type(request).__name__
+            if kind == "BeginRequest":
+                has_begun.set()
+                await wait(background.closing)
+            if has_begun.is_set():
+                await delay(kind)
+            response = await send(transport, route, request, *args, **options)
+            ended.append(kind)
+            return response
+
+        def withdraw_then_go_on(*args):
+            withdraw(*args)
+            may_go_on.set()
+
+        closing, send, ended = holdfast.AsyncClient(SERVER), Transport.send, []
+        withdraw, closing._withdraw = closing._withdraw, withdraw_then_go_on
+        background, has_begun, may_go_on = closing._background(), threading.Event(), threading.Event()
+        with mock.patch.object(Transport, "send", send_late):
+            task = asyncio.create_task(closing.once(self.key, mock.AsyncMock()))
+            await asyncio.to_thread(until, has_begun.is_set)
+            # The task sends its own withdrawal after `close` was called, but before the client's thread has seen that.
+            background._loop.call_soon(lambda: may_go_on.wait(PATIENCE))
+            closed = asyncio.create_task(closing.close())
+            task.cancel()
+            await asyncio.wait_for(closed, PATIENCE)
+            await asyncio.wait([task])
+        return [kind for kind in ended if kind in ("BeginRequest", "FailRequest")]
+
+    async def test_the_withdrawal_at_close_waits_for_the_begin_of_a_cancelled_call(self):
+        ended = await self.cancel_and_close_during_begin(lambda kind: sleep(0.3 if kind == "BeginRequest" else 0))
+        self.assertEqual(ended[:2], ["BeginRequest", "FailRequest"])
+        self.assertEqual(await self.client.once(self.key, mock.AsyncMock(return_value="paid")), Answer("paid", False))
+
+    async def test_close_ends_although_that_begin_gets_no_answer(self):
+        with mock.patch("holdfast._background.RELEASE_WAIT", 0.3):
+            self.assertEqual(await self.cancel_and_close_during_begin(lambda _: wait(None)), [])
 
     async def test_work_that_outlasts_its_lease_is_recorded(self):
         async def slow(attempt):

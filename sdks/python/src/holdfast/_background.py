@@ -118,8 +118,9 @@ class Background:
                 state.ask_to_stop()
             else:
                 if attempt := state.claim_attempt():
-                    # The release waits for `last_call`, and `_drain` for the release.
-                    state.last_call = self._loop.spawn(self._withdrawals.try_after(state.last_call, attempt)).outcome
+                    # The release waits for `last_call`. A cancelled caller may replace that, so `_drain` waits too.
+                    withdrawal = self._withdrawals.try_after(state.last_begin, attempt)
+                    state.last_call = self._loop.spawn(withdrawal, is_awaited=True).outcome
                 state.lose("closed", "ended because the client closed")
         self._is_closed = grace == 0
         self._loop.spawn(self._drain() if self._is_closed else self._close_after(grace))

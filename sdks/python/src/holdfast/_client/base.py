@@ -241,7 +241,13 @@ class BaseClient(Generic[B]):
         async def call(transport: Transport) -> Any:
             if after:
                 await wait_for(after)
-            return await transport.call(next_try, persist=persist, token_wait=retry_for if is_outcome else 0)
+            ended: Future[None] = Future()
+            if lease and isinstance(request, BeginRequest):
+                lease.last_begin = ended
+            try:
+                return await transport.call(next_try, persist=persist, token_wait=retry_for if is_outcome else 0)
+            finally:
+                ended.set_result()
 
         outcome = background.submit(call).outcome
         if lease:

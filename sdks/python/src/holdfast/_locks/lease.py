@@ -91,6 +91,8 @@ class LeaseState:
         self.runs = _current_runs.get()
         # A call that the release waits for, because the next holder must see its effect.
         self.last_call: Future[Any] | None = None
+        # Resolves when the latest `Begin` has ended. Only the loop sets it, so `close` cannot miss one that was sent.
+        self.last_begin: Future[None] | None = None
         # For the lease of an idempotency key: the attempt that `close` must withdraw. See `claim_attempt`.
         self.unstarted: list[IntentAttempt] = []
         # Resolves when the application releases the lease or leaves its block, whether or not it was lost before.
