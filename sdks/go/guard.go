@@ -55,6 +55,15 @@ const (
 const connectionCheck = "select set_config('client_connection_check_interval', '250', true) " +
 	"where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux'"
 
+// refusal fails a transaction. It takes no lock, so it never waits for the next holder.
+const (
+	refusal        = "do $$ begin raise exception '" + refusalMessage + "' using errcode = 'HF001'; end $$"
+	refusalMessage = "holdfast: lease lost, so this transaction cannot commit"
+)
+
+// refusalWait limits the wait for the answer to refusal.
+const refusalWait = 5 * time.Second
+
 // timeouts are settings of PostgreSQL for the rest of a transaction.
 type timeouts []struct {
 	setting string
@@ -70,7 +79,8 @@ type timeouts []struct {
 // holds while this process is frozen.
 //
 // The error matches ErrLost if the database has seen a greater token, and ErrUnavailable if an earlier transaction
-// outlasts three times the TTL. After any error, roll the transaction back.
+// outlasts three times the TTL. If the lease has ended, the error is that of Err. After a stale token or an ended
+// lease, the transaction cannot commit. After any error, roll it back.
 func (l *Lease) Fence(ctx context.Context, tx Tx) error {
 	return l.guardTerms().fence(ctx, tx, longer(l.timeToLive(), time.Millisecond))
 }
@@ -126,12 +136,32 @@ func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error
 	if err == nil {
 		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
 	}
+	// This also covers a lease that has ended between two statements, and has cancelled ctx.
+	if h.lease != nil && !h.shared && h.lease.Err() != nil && sqlState(err) == "" {
+		failTransaction(ctx, tx)
+	}
 	// A driver may also report a cancelled context as 57014. 55P03 comes from the database's own lock_timeout.
 	if state := sqlState(err); ctx.Err() != nil || state != "57014" && state != "55P03" {
 		return err
 	}
 	return &Error{kind: ErrUnavailable, cause: err, message: fmt.Sprintf("guard timed out: an earlier transaction on %s "+
 		`outlasted the wait of at most %v. See "A blocked guard" in the runbook`, strings.Join(h.names, ", "), wait)}
+}
+
+// failTransaction keeps a caller that ignores the loss of its lease from committing. It ignores the end of ctx, which
+// is often the lease's own context.
+func failTransaction(ctx context.Context, tx Tx) {
+	ctx, cancel := context.WithTimeout(uncancelled{ctx}, refusalWait)
+	defer cancel()
+	_, err := tx.ExecContext(ctx, refusal)
+	if err == nil || sqlState(err) != "" || strings.Contains(err.Error(), refusalMessage) {
+		return
+	}
+	// Without an answer, the statement may be unsent. The adapter Pgx cannot roll back, but at the deadline pgx closes
+	// its connection.
+	if open, ok := tx.(driver.Tx); ok {
+		_ = open.Rollback()
+	}
 }
 
 func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts, settings ...string) error {

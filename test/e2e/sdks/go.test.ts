@@ -144,6 +144,12 @@ describe('the Go SDK', function () {
     await passes('TestFence', first.httpUrl, database.url);
   });
 
+  it('keeps a transaction from committing after the fence has refused its lease', async () => {
+    const database = started(await (await sharedPostgres()).newDatabase());
+    await installGuard(database.client);
+    await passes('TestRefusal', '-test.parallel=10', first.httpUrl, database.url);
+  });
+
   it('moves the money once in the transfer example', async () => {
     await run('sh', '-ec', 'cd examples/transfer; go vet -race .; go build -race -o "$0/transfer"', folder);
     const script = 'cd "$0"; export HOLDFAST_HTTP_SERVER="$1"; ./transfer $2 2>&1 || echo "exit $?"';
