@@ -69,6 +69,16 @@ client = holdfast.Client(sys.argv[2])`;
       passes(['test_locks', 'test_interruptions', 'test_cancellation'], {}, interpreter));
   }
 
+  // Debian has only one version, which is on the usual path.
+  for (const path of process.env['SDK_SQLALCHEMY_PATHS']?.split(':') ?? ['']) {
+    it(`fences sessions with ${basename(path) || "Debian's SQLAlchemy"}`, async () => {
+      const database = await (await sharedPostgres()).newDatabase();
+      const PYTHONPATH = [path, process.env['PYTHONPATH']].filter(Boolean).join(':');
+      const modules = ['orm_sessions', 'test_refusals.Refusals'];
+      await passes(modules, { TEST_DATABASE: database.url, PYTHONPATH }).finally(() => database.stop());
+    });
+  }
+
   it('runs the example, whose replicas share a job and finish a run at shutdown', async () => {
     const options = { cwd: ROOT, env: { ...process.env, HOLDFAST_SERVER: server.address, EVERY_MS: '600' } };
     const [first, second] = [1, 2].map(() => new PythonProgram(['examples/python/report.py'], options)) as [

@@ -8,11 +8,15 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
+from weakref import WeakKeyDictionary
 
 # Keeps a query within PostgreSQL's limit on parameters.
 BATCH_SIZE = 500
 # Such relationships never load their rows into the attribute.
 NOT_LOADED = ("noload", None, "dynamic", "write_only")
+
+# The hooks of `on_next_begin`, each with its engine, by the session's transaction.
+_hooks: WeakKeyDictionary[Any, list[tuple[Any, Callable[[Any], None]]]] = WeakKeyDictionary()
 
 
 def session_of(value: Any) -> Any:
@@ -37,6 +41,45 @@ def listening(session: Any, name: str, listener: Callable[..., None]) -> Iterato
         yield
     finally:
         event.remove(session, name, listener)
+
+
+def has_transaction(value: Any) -> bool:
+    return bool((session := session_of(value)) and session.in_transaction())
+
+
+@contextlib.contextmanager
+def routing_to_writer(session: Any) -> Iterator[None]:
+    """Makes a custom `get_bind` choose as it does for a flush. SQLAlchemy's recipe for replicas reads this flag."""
+    was_flushing, session._flushing = session._flushing, True
+    try:
+        yield
+    finally:
+        session._flushing = was_flushing
+
+
+def writer_of(session: Any) -> Any:
+    """Returns the engine or the connection that gets the guard's statements."""
+    with routing_to_writer(session):
+        return session.get_bind(clause=sys.modules["sqlalchemy"].text(""))
+
+
+def needs_connection(session: Any, bind: Any) -> bool:
+    """Returns whether the session has yet to take a connection from `bind`, and is outside any savepoint."""
+    connections = getattr(session.get_transaction(), "_connections", ())
+    return bind is bind.engine and bind not in connections and not session.in_nested_transaction()
+
+
+def on_next_begin(session: Any, engine: Any, hook: Callable[[Any], None]) -> None:
+    """Passes `hook` the connection that the session's current transaction takes from `engine`, if it takes one."""
+    _hooks.setdefault(session.get_transaction() or session.begin(), []).append((engine, hook))
+    # SQLAlchemy cannot remove a listener during its event, and adds this one only once to a session.
+    sys.modules["sqlalchemy.event"].listen(session, "after_begin", _run_hooks)
+
+
+def _run_hooks(_session: Any, transaction: Any, connection: Any) -> None:
+    for engine, hook in _hooks.get(transaction, ()):
+        if connection.engine is engine:
+            hook(connection)
 
 
 def reload_objects(session: Any) -> None:

@@ -6,18 +6,19 @@ A client that has lost its lease unnoticed then cannot overwrite the next holder
 
 import contextlib
 import inspect
-import queue
 import re
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from functools import partial
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from . import _orm
 from ._errors import LeaseLostError, UnavailableError
 from ._locks.lease import BaseLease
 from ._locks.sequencer import Grant, Names, Protected, read_sequencer
+from ._refusal import fail_transaction, fail_transaction_async, sqlstate
 from ._runtime.clock import Duration, seconds, time_limit
-from ._runtime.future import OwnThread, new_queue
+from ._runtime.future import if_late
 from ._runtime.loop import warn
 
 if sys.version_info >= (3, 13):
@@ -149,6 +150,11 @@ class _Check(NamedTuple):
     # The most seconds that `fence` waits for an earlier transaction. `guard` has no such bound.
     wait: float | None = None
 
+    @property
+    def is_fence(self) -> bool:
+        """False for the deprecated calls."""
+        return self.wait is not None
+
 
 class Cursor(Protocol):
     def execute(self, statement: Any, /) -> object: ...
@@ -174,7 +180,8 @@ def fence(
     their pending changes. The guard ends with the transaction, so prefer `fenced` for a session.
 
     `lease` may also be a dict of names with the tokens of their holder. `namespace` defaults to that of the lease. If
-    the guard has seen a greater token, this raises `LeaseLostError`, and the transaction cannot commit.
+    the lease has ended or the guard has seen a greater token, this raises `LeaseLostError`, and the transaction cannot
+    commit.
 
     `lease` may also be the `sequencer` that another service has sent. `lock` or `semaphore` then says what it must hold
     in `namespace`, and `check_sequencer` says what is refused. Its TTL counts as at most a minute.
@@ -183,7 +190,12 @@ def fence(
     between two, or a pause in reading rows takes more than `within` seconds. The default is the lease's TTL, and a dict
     has none. If an earlier transaction outlasts three times the longer of the two, this raises `UnavailableError`.
     """
-    _guard(cursor, _fence_check(lease, Protected(lock, semaphore, name), namespace, within))
+    try:
+        check = _fence_check(lease, Protected(lock, semaphore, name), namespace, within)
+    except LeaseLostError:
+        fail_transaction(cursor)
+        raise
+    _guard(cursor, check)
 
 
 async def fence_async(
@@ -197,7 +209,12 @@ async def fence_async(
     within: Duration | None = None,
 ) -> None:
     """Like `fence`, for a cursor, connection or session whose `execute` is awaited."""
-    await _guard_async(cursor, _fence_check(lease, Protected(lock, semaphore, name), namespace, within))
+    try:
+        check = _fence_check(lease, Protected(lock, semaphore, name), namespace, within)
+    except LeaseLostError:
+        await fail_transaction_async(cursor)
+        raise
+    await _guard_async(cursor, check)
 
 
 @contextlib.contextmanager
@@ -211,8 +228,17 @@ def fenced(
     namespace: str | None = None,
     within: Duration | None = None,
 ) -> Iterator[None]:
-    """Like `fence`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes."""
-    with _guarded(session, _fence_check(lease, Protected(lock, semaphore, name), namespace, within)):
+    """Like `fence`, for every transaction that a SQLAlchemy session has in the block. Does not commit your changes.
+
+    A transaction that is still open when the block ends stays guarded, also after an error or a cancellation.
+    """
+    try:
+        check = _fence_check(lease, Protected(lock, semaphore, name), namespace, within)
+    except LeaseLostError:
+        if _orm.has_transaction(session):
+            fail_transaction(session)
+        raise
+    with _guarded(session, check):
         yield
 
 
@@ -228,7 +254,13 @@ async def fenced_async(
     within: Duration | None = None,
 ) -> AsyncIterator[None]:
     """Like `fenced`, for an `AsyncSession`."""
-    async with _guarded_async(session, _fence_check(lease, Protected(lock, semaphore, name), namespace, within)):
+    try:
+        check = _fence_check(lease, Protected(lock, semaphore, name), namespace, within)
+    except LeaseLostError:
+        if _orm.has_transaction(session):
+            await fail_transaction_async(session)
+        raise
+    async with _guarded_async(session, check):
         yield
 
 
@@ -295,17 +327,24 @@ def _guarded(session: Any, check: _Check) -> Iterator[None]:
     # Without a transaction, the session is left without one, so that the block can call `begin`.
     with contextlib.nullcontext() if actual.in_transaction() else actual.begin():
         _guard_session(actual, check)
-        engine = actual.connection().engine
+        bind = _orm.writer_of(actual) if check.is_fence else actual.get_bind()
+        engine = bind.engine
 
     def on_begin(_session: Any, transaction: Any, connection: Any) -> None:
         if connection.engine is engine and not transaction.nested:
             _execute(connection, check)
 
     with _orm.listening(actual, "after_begin", on_begin):
-        yield
-        # Changes that are still pending get their guarded transaction now, because they are committed later.
-        if actual.in_transaction() and actual.is_active:
-            actual.connection()
+        try:
+            yield
+            # Changes that are still pending get their guarded transaction now, because they are committed later.
+            if actual.in_transaction() and actual.is_active:
+                actual.connection(bind_arguments={"bind": bind})
+        except BaseException:
+            # The guard could wait for three TTLs, which must not delay an error or a cancellation.
+            if check.is_fence and actual.in_transaction():
+                _orm.on_next_begin(actual, engine, partial(_execute, check=check))
+            raise
 
 
 @contextlib.asynccontextmanager
@@ -322,7 +361,8 @@ async def _guarded_async(session: Any, check: _Check) -> AsyncIterator[None]:
 def _guard_session(session: Any, check: _Check) -> None:
     # A flush would lock rows before the guard's lock, in the opposite order to other writers.
     with session.no_autoflush:
-        _execute(session, check)
+        with _orm.routing_to_writer(session) if check.is_fence else contextlib.nullcontext():
+            _execute(session, check)
         _orm.reload_objects(session)
 
 
@@ -415,7 +455,7 @@ def _reporting_errors(check: _Check) -> Iterator[None]:
             loss._stale_token = int(stale[1])
             raise loss from error
         # 55P03 comes from the database's own lock_timeout.
-        if check.wait is not None and _sqlstate(error) in ("57014", "55P03"):
+        if check.is_fence and sqlstate(error) in ("57014", "55P03"):
             raise UnavailableError(
                 f"guard timed out: an earlier transaction on {check.names} outlasted the wait of at most "
                 f'{check.wait:g} s. See "A blocked guard" in the runbook'
@@ -423,34 +463,10 @@ def _reporting_errors(check: _Check) -> Iterator[None]:
         raise
 
 
-def _sqlstate(error: BaseException) -> object:
-    """Returns the SQLSTATE of psycopg, psycopg2, asyncpg or pg8000, also from within SQLAlchemy's or Django's error."""
-    for each in (error, error.__cause__):
-        fields = next((argument for argument in getattr(each, "args", ()) if isinstance(argument, dict)), {})
-        if code := getattr(each, "sqlstate", None) or getattr(each, "pgcode", None) or fields.get("C"):
-            return code
-    return None
-
-
-@contextlib.contextmanager
-def _warning_if_blocked(names: list[str]) -> Iterator[None]:
-    """Warns once if the block takes long. That needs a thread, because the driver may block this one."""
-    finished = new_queue()
-
-    def watch() -> None:
-        try:
-            finished.get(timeout=PATIENCE)
-        except queue.Empty:
-            warn(
-                f"guard blocked: waited {PATIENCE} s for {names}, probably because an earlier holder is frozen inside "
-                "its transaction. Use `fence` in every writer, so that PostgreSQL ends such a transaction. "
-                'To end it now, see "A blocked guard" in the runbook.'
-            )
-
-    try:
-        # The guard must also work where no thread can start, as during the interpreter's shutdown.
-        with contextlib.suppress(RuntimeError):
-            OwnThread(target=watch, name="holdfast-guard", daemon=True).start()
-        yield
-    finally:
-        finished.put(None)
+def _warning_if_blocked(names: list[str]) -> contextlib.AbstractContextManager[None]:
+    message = (
+        f"guard blocked: waited {PATIENCE} s for {names}, probably because an earlier holder is frozen inside "
+        "its transaction. Use `fence` in every writer, so that PostgreSQL ends such a transaction. "
+        'To end it now, see "A blocked guard" in the runbook.'
+    )
+    return if_late(PATIENCE, lambda: warn(message))

@@ -10,7 +10,7 @@ import math
 import queue
 import sys
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial, wraps
 from types import BuiltinFunctionType, TracebackType
 from typing import Any, Generic, ParamSpec, TypeAlias, TypeVar, cast
@@ -149,6 +149,26 @@ def yielding(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Corouti
             raise
 
     return call
+
+
+@contextlib.contextmanager
+def if_late(timeout: float, action: Action) -> Iterator[None]:
+    """Runs an action if the block takes long. That needs a thread, because the block may keep this one."""
+    finished = new_queue()
+
+    def watch() -> None:
+        try:
+            finished.get(timeout=timeout)
+        except queue.Empty:
+            action()
+
+    try:
+        # The block must also run where no thread can start, as during the interpreter's shutdown.
+        with contextlib.suppress(RuntimeError):
+            OwnThread(target=watch, name="holdfast-guard", daemon=True).start()
+        yield
+    finally:
+        finished.put(None)
 
 
 def may_block() -> bool:
