@@ -81,7 +81,12 @@
                 <exclude>**/module-info.class</exclude>
                 <exclude>META-INF/*.properties</exclude>
                 <exclude>META-INF/INDEX.LIST</exclude>
-                <exclude>META-INF/maven/**</exclude>
+                <!-- Scanners read the other metadata. These belong to code that is not in the jar. -->
+                <exclude>META-INF/maven/com.google.android/**</exclude>
+                <exclude>META-INF/maven/com.google.code.findbugs/**</exclude>
+                <exclude>META-INF/maven/holdfast/holdfast-protocol/**</exclude>
+                <exclude>META-INF/maven/io.netty/netty-codec-compression/**</exclude>
+                <exclude>META-INF/maven/org.codehaus.mojo/**</exclude>
                 <exclude>META-INF/native*/**</exclude>
                 <exclude>META-INF/proguard/**</exclude>
                 <exclude>META-INF/versions/**</exclude>

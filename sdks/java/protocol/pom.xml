@@ -62,6 +62,20 @@
                 <replaceregex pattern="(java_package = .)holdfast.v1" replace="\1holdfast.client.internal.wire"/>
               </filterchain>
             </copy>
+            <!-- gRPC and protobuf lack the Maven metadata by which vulnerability scanners recognise a bundled library. -->
+            <macrodef name="describe">
+              <attribute name="group"/>
+              <attribute name="artifact"/>
+              <attribute name="version"/>
+              <sequential>
+                <echo file="${project.build.outputDirectory}/META-INF/maven/@{group}/@{artifact}/pom.properties"
+                    message="groupId=@{group}&#10;artifactId=@{artifact}&#10;version=@{version}&#10;"/>
+              </sequential>
+            </macrodef>
+            <describe group="io.grpc" artifact="grpc-core" version="${grpc.version}"/>
+            <describe group="io.grpc" artifact="grpc-netty" version="${grpc.version}"/>
+            <describe group="io.grpc" artifact="grpc-protobuf" version="${grpc.version}"/>
+            <describe group="com.google.protobuf" artifact="protobuf-java" version="${protobuf.version}"/>
           </target>
         </configuration>
       </plugin>

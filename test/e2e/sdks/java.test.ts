@@ -11,7 +11,9 @@ import { startServer } from '#support/server-process.js';
 
 const [CLIENT_JAR, SPRING_JAR] = ['build/java/holdfast-client.jar', 'build/java/holdfast-spring.jar'];
 const SOURCES = 'test/e2e/sdks/java';
-const CLIENT_TESTS = ['LeaseTest', 'LifetimeTest', 'ConnectionTest', 'GuardTest'];
+const CLIENT_TESTS = ['LeaseTest', 'LifetimeTest', 'ConnectionTest', 'GuardTest', 'CommonPoolTest', 'OutOfMemoryTest'];
+/** With fewer processors, Java 17 runs the stages of a CompletableFuture outside the common pool. */
+const FOUR_PROCESSORS = '-XX:ActiveProcessorCount=4';
 const SPRING_TESTS = ['TransactionsTest', 'AutoConfigurationTest'];
 
 const libraries = (...args: string[]): Promise<string> => outputOf(['scripts/tools/java-libraries', ...args]);
@@ -75,7 +77,7 @@ describe('the Java SDK', function () {
       '--disable-ansi-colors',
     ];
     const selection = ['--config=junit.jupiter.execution.timeout.default=2m', ...tests.map((test) => `-c=e2e.${test}`)];
-    const report = await outputOf([...java, ...QUICK_JVM, ...resolver, ...classpath, ...launcher, ...selection], {
+    const report = await outputOf([...java, ...QUICK_JVM, FOUR_PROCESSORS, ...resolver, ...classpath, ...launcher, ...selection], {
       env,
     });
     for (const [line] of report.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
@@ -90,7 +92,7 @@ describe('the Java SDK', function () {
     it('has no class, service or dependency that could meet one of the application', async () => {
       const files = (await outputOf(['jar', '--list', '--file', CLIENT_JAR])).split('\n');
       const own =
-        /\/$|^holdfast\/client\/.*\.class$|^META-INF\/(MANIFEST|LICENSE|NOTICE|licenses|services\/holdfast\.client)/;
+        /\/$|^holdfast\/client\/.*\.class$|^META-INF\/(MANIFEST|LICENSE|NOTICE|licenses|maven|services\/holdfast\.client)/;
       expect(files.filter((file) => !own.test(file))).to.deep.equal([]);
       const classes = files.flatMap((file) => /^holdfast\/client\/[\w$]+(?=\.class)/.exec(file) ?? []);
       const api = (await outputOf(['javap', '-protected', '-cp', CLIENT_JAR, ...classes])).match(/^public .*?^}/gms);
@@ -98,6 +100,16 @@ describe('the Java SDK', function () {
       const pom = readFileSync(join(ROOT, 'sdks/java/client/target/released.pom'), 'utf8');
       for (const [dependency] of pom.matchAll(/<dependency>.*?<\/dependency>/gs))
         expect(dependency).to.match(/<scope>(test|provided)/);
+    });
+
+    it('shows the versions of its bundled libraries to vulnerability scanners', async () => {
+      const cwd = tls.authority.path('');
+      await outputOf(['jar', '--extract', '--file', join(ROOT, CLIENT_JAR), 'META-INF/maven'], { cwd });
+      const bundled = readFileSync(join(ROOT, 'sdks/java/protocol/target/classpath'), 'utf8');
+      for (const library of ['io.netty/netty-codec-http2', 'io.grpc/grpc-netty', 'com.google.protobuf/protobuf-java']) {
+        const metadata = readFileSync(join(cwd, 'META-INF/maven', library, 'pom.properties'), 'utf8');
+        expect(bundled).to.contain(`/${library.split('/')[1]}/${/^version=(.+)/m.exec(metadata)?.[1]}/`);
+      }
     });
 
     it('describes its properties for editors', async () => {

@@ -7,11 +7,14 @@ import holdfast.client.Holdfast;
 import holdfast.client.HoldfastBuilder;
 import holdfast.client.Lease;
 import holdfast.client.RefusedException;
+import holdfast.client.UnavailableException;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Supplier;
 import java.util.logging.Level;
@@ -51,6 +54,49 @@ class ConnectionTest extends Fixture {
             first.close();
             assertThat(moving.holders(name).get(0).token()).isEqualTo(lease.token());
         }
+    }
+
+    @Test
+    void reachesAHostWithAnUnderscoreAndNamesTheRemedyForTls() throws IOException {
+        Files.writeString(Path.of(System.getProperty("jdk.net.hosts.file")), "127.0.0.1 lock_server");
+        Holdfast plain = connect(SERVER.replaceFirst(".*:", "lock_server:"));
+        plain.acquire(name);
+        assertThat(plain.holders(name)).hasSize(1);
+        HoldfastBuilder builder = secure("sec1").servers(SECURE_SERVER.replaceFirst(".*:", "lock_server:"));
+        assertThatThrownBy(() -> own(builder.build()).acquire(name))
+                .isInstanceOf(RefusedException.class)
+                .hasMessageContaining("tlsServerName");
+        own(builder.tlsServerName("holdfast").build()).acquire(name).close();
+    }
+
+    @Test
+    void aCheckFindsAWrongTokenOrAuthority() {
+        own(secure("sec1").build()).checkConnection(PATIENCE);
+        assertThatThrownBy(
+                        () -> own(secure("sec1").accessToken("wrong").build()).checkConnection(PATIENCE))
+                .isInstanceOfSatisfying(
+                        RefusedException.class,
+                        refusal -> assertThat(refusal.reason()).isEqualTo("UNAUTHENTICATED"));
+        assertThatThrownBy(
+                        () -> own(secure("sec1").ca(FILES.resolve("pkcs1.pem")).build())
+                                .checkConnection(PATIENCE))
+                .isInstanceOf(RefusedException.class)
+                .hasMessageContaining("not trusted");
+    }
+
+    @Test
+    void aCheckPassesADeadServerAndEndsAtItsTimeout() throws IOException {
+        Relay relay = own(new Relay(SERVER));
+        relay.close();
+        connect(relay.address() + "," + SERVER).checkConnection(PATIENCE);
+        var token = new CompletableFuture<String>();
+        own(() -> token.complete("late"));
+        Holdfast stuck =
+                own(Holdfast.builder().servers(SERVER).accessToken(token::join).build());
+        long start = System.nanoTime();
+        assertThatThrownBy(() -> stuck.checkConnection(Duration.ofMillis(200)))
+                .isInstanceOf(UnavailableException.class);
+        assertThat(since(start)).isBetween(Duration.ofMillis(200), Duration.ofSeconds(9));
     }
 
     @ParameterizedTest

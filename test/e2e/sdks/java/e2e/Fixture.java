@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AfterEach;
@@ -53,6 +54,17 @@ abstract class Fixture {
 
     boolean isFree(String lock) {
         return rival.holders(lock).isEmpty();
+    }
+
+    /** No public call can stall the session's thread, or make it fail. */
+    static Executor loopOf(Holdfast client) throws ReflectiveOperationException {
+        var loop = client.getClass().getDeclaredField("loop");
+        loop.setAccessible(true);
+        return (Executor) loop.get(client);
+    }
+
+    static Duration since(long nanoTime) {
+        return Duration.ofNanos(System.nanoTime() - nanoTime);
     }
 
     static <T> Future<T> inThread(Callable<T> work) {

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import holdfast.client.Guard;
+import holdfast.client.Holdfast;
 import holdfast.client.Lease;
 import holdfast.client.LossCause;
 import holdfast.client.Protected;
@@ -14,6 +15,7 @@ import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
@@ -63,6 +65,29 @@ class GuardTest extends Fixture {
     }
 
     @Test
+    void everyOverloadRecordsEachNameInTheLeasesNamespace() throws SQLException {
+        Lease lease = own(Holdfast.builder().servers(SERVER).namespace("shop").build())
+                .acquire(Request.exclusive(name + "/a", name + "/b"));
+        Protected resource = Protected.lock(name + "/a", name + "/b").namespace("shop");
+        Duration limit = Duration.ofSeconds(45);
+        Connection connection = begin(DATABASE);
+        String rows =
+                "select count(*) || ' ' || current_setting('statement_timeout') from holdfast_guard.tokens where namespace = 'shop' and name like '"
+                        + name + "/_' and token = " + lease.token();
+        var recorded = new ArrayList<String>();
+        for (Runnable fence : List.<Runnable>of(
+                () -> Guard.fence(connection, lease),
+                () -> Guard.fence(connection, lease, limit),
+                () -> Guard.fence(connection, lease.sequencer(), resource),
+                () -> Guard.fence(connection, lease.sequencer(), resource, limit))) {
+            fence.run();
+            recorded.add(query(connection, rows));
+            connection.rollback();
+        }
+        assertThat(recorded).containsExactly("2 30s", "2 45s", "2 30s", "2 45s");
+    }
+
+    @Test
     void outlastsAFrozenPredecessorAndThenRefusesItsToken() throws SQLException {
         Connection frozen = begin(DATABASE);
         Connection successor = begin(DATABASE);
@@ -72,7 +97,9 @@ class GuardTest extends Fixture {
             Guard.fence(frozen, lease, Duration.ofSeconds(2));
         }
         try (Lease lease = client.acquire(name)) {
+            long start = System.nanoTime();
             Guard.fence(successor, lease);
+            assertThat(since(start)).as("far less than the predecessor's TTL").isLessThan(Duration.ofSeconds(15));
             successor.commit();
         }
         assertThatThrownBy(frozen::commit).isInstanceOf(SQLException.class);
@@ -88,7 +115,7 @@ class GuardTest extends Fixture {
             long start = System.nanoTime();
             assertThatThrownBy(() -> Guard.fence(blocked, brief, Protected.lock(name)))
                     .isInstanceOf(UnavailableException.class);
-            assertThat(System.nanoTime() - start).isGreaterThan(890_000_000L);
+            assertThat(since(start)).isBetween(Duration.ofMillis(890), Duration.ofSeconds(8));
         }
     }
 }

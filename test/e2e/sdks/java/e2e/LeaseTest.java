@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import holdfast.client.Lease;
+import holdfast.client.LockHeldException;
 import holdfast.client.LossCause;
 import holdfast.client.Request;
 import holdfast.client.UnavailableException;
@@ -11,7 +12,6 @@ import holdfast.client.WaitInterruptedException;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -58,6 +58,7 @@ class LeaseTest extends Fixture {
         lease.onStop(() -> isToldLate.set(true));
         assertThat(isToldLate).isTrue();
         assertLost(LossCause.DEADLINE, lease::check);
+        assertThatThrownBy(lease::check).hasMessageContaining(lease.id());
         assertLost(LossCause.DEADLINE, lease::close);
         lease.close();
         assertThat(Thread.interrupted()).isFalse();
@@ -66,14 +67,39 @@ class LeaseTest extends Fixture {
     @Test
     void readsTheClockWhileItsSessionThreadIsStalled() throws Exception {
         Lease lease = client.acquire(doomed());
-        // No public call can stall that thread.
-        var loop = client.getClass().getDeclaredField("loop");
-        loop.setAccessible(true);
         var stall = new CompletableFuture<Boolean>();
         own(() -> stall.complete(true));
-        ((Executor) loop.get(client)).execute(stall::join);
+        loopOf(client).execute(stall::join);
+        var notice = inThread(() -> lease.awaitStop(Duration.ofDays(1)));
         rival.acquire(name).close();
         assertThat(lease.isHeld()).isFalse();
+        assertThat(notice.get()).isTrue();
+    }
+
+    @Test
+    void aWaitBehindTheThreadsOwnLeaseSaysSo() {
+        Request brief = Request.exclusive(name, name + "/second").waitUpTo(Duration.ofMillis(50));
+        try (Lease lease = client.acquire(name)) {
+            assertThatThrownBy(() -> client.acquire(brief))
+                    .isInstanceOf(LockHeldException.class)
+                    .hasMessageContaining("not reentrant");
+            assertThatThrownBy(inThread(() -> client.acquire(brief))::get)
+                    .hasCauseInstanceOf(LockHeldException.class)
+                    .hasMessageNotContaining("reentrant");
+            assertThat(lease.awaitStop(Duration.ofSeconds(-1))).isFalse();
+        }
+    }
+
+    @Test
+    void aLostLeaseKeepsItsLockForTheMarginInWhichItsHolderStops() throws Exception {
+        client.acquire(name);
+        assertThat(rival.tryAcquire(name)).isEmpty();
+        var successor = inThread(() -> rival.acquire(name));
+        long start = System.nanoTime();
+        var closing = inThread(Executors.callable(client::close));
+        successor.get();
+        assertThat(since(start)).isGreaterThanOrEqualTo(Duration.ofMillis(500));
+        closing.get();
     }
 
     @Test

@@ -83,6 +83,31 @@ class LifetimeTest extends Fixture {
     }
 
     @Test
+    void anAnnouncedShutdownStopsHoldersAndCampaignsButStillGrantsLocks() throws Exception {
+        Lease lease = client.acquire(name);
+        var waiter = inThread(() -> client.acquire(name));
+        var terms = new LinkedBlockingQueue<Lease>();
+        Campaign.Leader leader = term -> {
+            terms.add(term);
+            term.awaitStop(Duration.ofDays(1));
+        };
+        client.campaign(name + "/led", leader);
+        client.campaign(name, leader);
+        terms.take();
+        client.announceShutdown();
+        assertThat(lease.awaitStop(PATIENCE)).isTrue();
+        client.campaign(name + "/late", leader);
+        eventually(() -> Thread.getAllStackTraces().keySet().stream()
+                .noneMatch(thread -> thread.getName().contains(name)));
+        lease.close();
+        try (Lease next = waiter.get()) {
+            assertThat(next.awaitStop(Duration.ZERO)).isTrue();
+        }
+        inThread(() -> client.acquire(name)).get().close();
+        assertThat(terms).isEmpty();
+    }
+
+    @Test
     void aLeaseThatOutlastsTheGraceIsLostAndReleased() {
         Lease lease = client.acquire(name);
         assertThat(client.shutdown(Duration.ofMillis(100))).isFalse();

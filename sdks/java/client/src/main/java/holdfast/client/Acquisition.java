@@ -1,6 +1,6 @@
 package holdfast.client;
 
-import static holdfast.client.internal.session.Moment.NEVER;
+import static holdfast.client.internal.session.Moment.SECOND;
 import static java.util.Objects.requireNonNull;
 
 import holdfast.client.internal.session.Claim;
@@ -9,27 +9,37 @@ import holdfast.client.internal.session.Deadline;
 import holdfast.client.internal.session.Failure;
 import holdfast.client.internal.transport.EventLoop;
 import holdfast.client.internal.wire.Granted;
-import java.util.concurrent.CompletableFuture;
+import java.util.Collections;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /** Connects one claim of the session to its caller, and then to its lease. Runs on the loop unless noted. */
 final class Acquisition implements Claimant {
-    /** Decides who gets further locks during a shutdown, and nothing else. */
+    /** The session ends a wait well within this further time, unless the loop is stuck. */
+    private static final long STUCK_AFTER = 10 * SECOND;
+
+    /** Made in advance, because it is needed when memory is short. */
+    private static final Supplier<Lease> STALLED =
+            failWith(Failure.unavailable("the client has stalled; check the JVM's memory"));
+
+    /** Decides who gets further locks during a shutdown, and explains a wait for the thread's own lease. */
     final Thread thread = Thread.currentThread();
 
     final EventLoop loop;
     final String namespace;
     final Request request;
+    /** Set by a caller that has finished. Unlike a task for the loop, this needs no memory. */
+    volatile boolean isAbandoned;
 
     private final Lifetime lifetime;
     private final long wait;
     /** The caller runs the decision, so that an exception has the caller's stack. */
-    private final CompletableFuture<Supplier<Lease>> decision = new CompletableFuture<>();
+    private final Latch<Supplier<Lease>> decision = new Latch<>();
 
     private @Nullable Claim claim;
     private @Nullable SessionLease lease;
     private Runnable cancelTimer = () -> {};
+    private boolean hasEnded;
     private boolean isReleasing;
 
     Acquisition(Lifetime lifetime, String namespace, Request request, long wait) {
@@ -40,15 +50,42 @@ final class Acquisition implements Claimant {
         loop = lifetime.loop;
     }
 
-    /** Runs on the caller's thread. The session limits the wait. */
-    Lease await() {
+    /** Runs on the caller's thread. */
+    void submit() {
         try {
-            Futures.await(decision, NEVER);
-        } catch (WaitInterruptedException interrupt) {
-            loop.execute(this::abandon);
-            throw interrupt;
+            Latch.failIfInterrupted();
+            if (!loop.offer(this::admit)) {
+                throw new ClientClosedException();
+            }
+        } catch (Error error) {
+            // The task may be queued nevertheless.
+            isAbandoned = true;
+            throw error;
         }
-        return decision.join().get();
+    }
+
+    private void admit() {
+        try {
+            lifetime.admit(this);
+        } catch (Error error) {
+            // The recovery finds only the requests that were admitted.
+            isAbandoned = true;
+            decision.complete(STALLED);
+            throw error;
+        }
+    }
+
+    /** Runs on the caller's thread. */
+    Lease await() {
+        boolean isDecided = false;
+        try {
+            isDecided = decision.await(wait + STUCK_AFTER + (lifetime.warm.isDone() ? 0 : Lifetime.WARM_UP_LIMIT));
+        } finally {
+            if (!isDecided) {
+                abandon();
+            }
+        }
+        return (isDecided ? decision.get() : STALLED).get();
     }
 
     void begin() {
@@ -85,37 +122,75 @@ final class Acquisition implements Claimant {
         }
     }
 
-    /** Also releases a grant that the interrupted caller has not seen. */
+    /** Runs on the caller's thread. Also releases a grant that the caller has not seen. */
     private void abandon() {
-        cancelWait();
-        if (lease != null) {
-            lease.end(LossCause.RELEASED);
+        isAbandoned = true;
+        loop.execute(() -> {
+            cancelWait();
+            if (lease != null) {
+                lease.end(LossCause.RELEASED);
+            }
+        });
+    }
+
+    /** Fails a wait, or repeats every step of a lease that an Error may have cut short. */
+    void recover(Failure cause) {
+        SessionLease granted = lease;
+        if (granted == null) {
+            onFailed(cause);
+        } else {
+            hasEnded = false;
+            handOver(granted);
         }
     }
 
     @Override
+    public boolean hasLease() {
+        return lease != null;
+    }
+
+    @Override
     public void onFailed(Failure failure) {
-        decision.complete(() -> {
-            throw HoldfastException.of(failure);
-        });
+        decision.complete(failWith(wait > 0 && failure.is("HELD") ? explainOwnLease(failure) : failure));
         lifetime.remove(this);
+    }
+
+    private static Supplier<Lease> failWith(Failure failure) {
+        return () -> {
+            throw HoldfastException.of(failure);
+        };
+    }
+
+    private Failure explainOwnLease(Failure held) {
+        String remedy = "; this thread has acquired it and not closed that lease, and locks are not reentrant";
+        boolean isOwn =
+                lifetime.heldBy(thread).anyMatch(own -> !Collections.disjoint(own.request.names(), request.names()));
+        return isOwn ? Failure.permanent(held.reason(), held.message() + remedy) : held;
     }
 
     @Override
     public void onGranted(Granted grant, Deadline deadline, long margin) {
-        var granted = new SessionLease(this, grant, deadline, margin);
-        lease = granted;
+        lease = new SessionLease(this, grant, deadline, margin);
+        handOver(lease);
+    }
+
+    private void handOver(SessionLease granted) {
+        lifetime.addHolder(this);
         watchDeadline();
-        if (lifetime.draining.isDone()) {
+        if (lifetime.stopping.isDone() || granted.isRevoked()) {
             granted.signalStop();
         }
         decision.complete(() -> granted);
     }
 
     private void watchDeadline() {
-        long remaining = lease().remaining();
+        cancelTimer.run();
+        long remaining = isAbandoned ? 0 : lease().remaining();
         if (remaining > 0) {
             cancelTimer = loop.schedule(remaining, this::watchDeadline);
+        } else {
+            // A thread without memory may have been unable to report the end.
+            onEnded(lease().end(LossCause.RELEASED));
         }
     }
 
@@ -140,6 +215,10 @@ final class Acquisition implements Claimant {
     }
 
     void onEnded(LossCause how) {
+        if (hasEnded) {
+            return;
+        }
+        hasEnded = true;
         cancelTimer.run();
         if (how == LossCause.RELEASED) {
             release(how);
@@ -153,11 +232,11 @@ final class Acquisition implements Claimant {
 
     void release(LossCause how) {
         if (!isReleasing) {
-            isReleasing = true;
             boolean wasLost = how != LossCause.RELEASED && how != LossCause.CLOSED;
             lifetime.session.release(requireNonNull(claim), wasLost, lease()::onReleased);
-            lifetime.remove(this);
+            isReleasing = true;
         }
+        lifetime.remove(this);
     }
 
     private SessionLease lease() {

@@ -4,8 +4,6 @@ import static holdfast.client.internal.session.Moment.SECOND;
 
 import holdfast.client.internal.transport.EventLoop;
 import java.lang.System.Logger.Level;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -20,17 +18,17 @@ final class Election implements Campaign {
     private final Supplier<Acquisition> join;
     private final Leader leader;
     private final Thread thread;
-    private final CompletableFuture<Boolean> resigned = new CompletableFuture<>();
-    private final Future<?> stopping;
-    private final CompletableFuture<Boolean> ended = new CompletableFuture<>();
+    private final Lifetime lifetime;
+    private final Latch<Boolean> stopping = new Latch<>();
+    private final Latch<Boolean> ended = new Latch<>();
     private volatile @Nullable Acquisition candidacy;
     private long backoff = FIRST_PAUSE;
 
-    Election(String name, Supplier<Acquisition> join, Leader leader, CompletableFuture<?> clientShutdown) {
+    Election(String name, Supplier<Acquisition> join, Leader leader, Lifetime lifetime) {
         this.name = name;
         this.join = join;
         this.leader = leader;
-        stopping = CompletableFuture.anyOf(resigned, clientShutdown);
+        this.lifetime = lifetime;
         thread = new Thread(this::run, "holdfast-campaign-" + name);
         thread.setDaemon(false);
     }
@@ -41,26 +39,37 @@ final class Election implements Campaign {
 
     @Override
     public void close() {
-        resigned.complete(true);
-        stopIfResigned();
+        stop();
         if (!Thread.currentThread().equals(thread)) {
-            Futures.awaitUninterruptibly(ended, SessionLease.RELEASE_WAIT);
+            ended.awaitUninterruptibly(SessionLease.RELEASE_WAIT);
         }
     }
 
-    private void stopIfResigned() {
+    private void stop() {
+        stopping.complete(true);
+        endCandidacyIfStopping();
+    }
+
+    private void endCandidacyIfStopping() {
         Acquisition current = candidacy;
-        if (current != null && resigned.isDone()) {
+        if (current != null && stopping.isDone()) {
             current.loop.execute(current::askToStop);
         }
     }
 
     private void run() {
-        while (!stopping.isDone()) {
-            Futures.awaitUninterruptibly(stopping, serveTerm());
+        Runnable stop = this::stop;
+        lifetime.backgroundStops.add(stop);
+        while (!stopping.isDone() && !lifetime.stopping.isDone()) {
+            try {
+                stopping.awaitUninterruptibly(serveTerm());
+            } catch (OutOfMemoryError whileLoggingOrPausing) {
+                EventLoop.pauseAfterError();
+            }
             // A flag that the leader has left set would fail every later wait.
             Thread.interrupted();
         }
+        lifetime.backgroundStops.remove(stop);
         ended.complete(true);
     }
 
@@ -69,7 +78,7 @@ final class Election implements Campaign {
         try {
             Acquisition next = join.get();
             candidacy = next;
-            stopIfResigned();
+            endCandidacyIfStopping();
             try (Lease term = next.await()) {
                 if (!stopping.isDone()) {
                     lead(term);
@@ -94,7 +103,7 @@ final class Election implements Campaign {
     }
 
     private long pauseAfter(Throwable failure) {
-        if (failure instanceof ClientClosedException && stopping.isDone()) {
+        if (failure instanceof ClientClosedException && (stopping.isDone() || lifetime.stopping.isDone())) {
             return 0;
         }
         Throwable cause = failure;

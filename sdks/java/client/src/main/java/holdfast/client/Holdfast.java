@@ -59,8 +59,25 @@ public interface Holdfast extends AutoCloseable {
     /** Joins a leader election and returns at once. The request's wait is ignored. */
     Campaign campaign(Request request, Campaign.Leader leader);
 
-    /** Returns up to 1,000 holders of a name. The answer can be outdated when it arrives. */
+    /** Returns up to 1,000 holders of a name, which may be outdated. This needs the permission {@code inspect}. */
     List<Holder> holders(String name);
+
+    /**
+     * Checks that a server answers, and accepts the TLS settings and the token. This takes no lock, needs no
+     * permission, and does not check the server's store. A new client loads its classes before the timeout starts.
+     *
+     * @throws UnavailableException if no server has answered in time
+     * @throws RefusedException if a setting is wrong
+     */
+    default void checkConnection(Duration timeout) {
+        throw new UnsupportedOperationException("checkConnection");
+    }
+
+    /**
+     * Ends the campaigns, asks every present and future holder to {@link Lease#awaitStop stop}, and returns at once.
+     * Locks are still granted. Call this before you wait for your own threads, and {@link #shutdown} afterwards.
+     */
+    default void announceShutdown() {}
 
     /**
      * Closes the client once its leases are closed. This ends the waits of threads without a lease, and asks every holder to

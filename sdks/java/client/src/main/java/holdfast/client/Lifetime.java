@@ -2,31 +2,48 @@ package holdfast.client;
 
 import static holdfast.client.internal.session.Moment.SECOND;
 
+import holdfast.client.internal.session.Failure;
 import holdfast.client.internal.session.Session;
 import holdfast.client.internal.transport.Dialer;
 import holdfast.client.internal.transport.EventLoop;
+import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.stream.Collectors;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 
-/** Admits a client's requests, and takes the client from its first use through its shutdown. Runs on the loop. */
+/**
+ * Admits a client's requests, and takes the client from its first use through its shutdown. Runs on the loop.
+ *
+ * <p>A shutdown has three steps: {@link #announce} tells work to stop, {@link #drain} also refuses new holders, and the
+ * session closes after the last release.
+ */
 final class Lifetime {
     static final long WARM_UP_LIMIT = 30 * SECOND;
 
     final EventLoop loop;
     final Session session;
     /** Completes when calls may start their timeouts. */
-    final CompletableFuture<Boolean> warm = new CompletableFuture<>();
-    /** Completes when a shutdown begins. */
-    final CompletableFuture<Boolean> draining = new CompletableFuture<>();
+    final Latch<Boolean> warm = new Latch<>();
+    /** Completes when holders hear of the shutdown. */
+    final Latch<Boolean> stopping = new Latch<>();
+    /** Completes when the client begins to refuse requests. */
+    final Latch<Boolean> draining = new Latch<>();
     /** Completes when the session has ended, with whether all leases were closed in time. */
-    final CompletableFuture<Boolean> closed = new CompletableFuture<>();
+    final Latch<Boolean> closed = new Latch<>();
+    /**
+     * What ends each piece of background work, such as a campaign, when holders hear of the shutdown. The work adds and
+     * removes its entry on its own thread, and checks {@link #stopping} after adding it. An entry must not block.
+     */
+    final Set<Runnable> backgroundStops = ConcurrentHashMap.newKeySet();
 
     private final Dialer dialer;
     /** The waits, and the leases whose release has not begun. */
     private final Set<Acquisition> active = new LinkedHashSet<>();
+    /** The granted ones among those, by the thread that asked. */
+    private final Map<Thread, Set<Acquisition>> granted = new HashMap<>();
 
     private boolean isUsed;
     private boolean isClosing;
@@ -39,7 +56,7 @@ final class Lifetime {
     }
 
     void admit(Acquisition acquisition) {
-        if (draining.isDone() && !holdingThreads().contains(acquisition.thread)) {
+        if (draining.isDone() && !isHolder(acquisition.thread)) {
             acquisition.cancelWait();
             return;
         }
@@ -66,11 +83,46 @@ final class Lifetime {
         }
     }
 
+    void addHolder(Acquisition acquisition) {
+        granted.computeIfAbsent(acquisition.thread, thread -> new LinkedHashSet<>())
+                .add(acquisition);
+    }
+
+    Stream<Acquisition> heldBy(Thread thread) {
+        return granted.getOrDefault(thread, Set.of()).stream().filter(Acquisition::isHeld);
+    }
+
+    private boolean isHolder(Thread thread) {
+        return heldBy(thread).findAny().isPresent();
+    }
+
     void remove(Acquisition acquisition) {
+        Set<Acquisition> ofThread = granted.get(acquisition.thread);
+        if (ofThread != null && ofThread.remove(acquisition) && ofThread.isEmpty()) {
+            granted.remove(acquisition.thread);
+        }
         if (active.remove(acquisition) && draining.isDone()) {
             // The session may be in the middle of a message.
             loop.execute(this::closeIfDrained);
         }
+    }
+
+    /** Brings everything into a known state after an Error, which may have dropped timers and cut a step short. */
+    void recover(Throwable error) {
+        Failure cause = Failure.unavailable("the client is recovering from " + error);
+        List.copyOf(active).forEach(acquisition -> acquisition.recover(cause));
+        session.recover(cause);
+        if (isUsed) {
+            onWarm();
+        }
+        closeIfDrained();
+    }
+
+    /** Ends the background work and asks every holder to stop. Requests are still served. */
+    void announce() {
+        stopping.complete(true);
+        backgroundStops.forEach(Runnable::run);
+        List.copyOf(active).stream().filter(Acquisition::isHeld).forEach(Acquisition::askToStop);
     }
 
     void drain(long grace) {
@@ -79,9 +131,9 @@ final class Lifetime {
         }
         draining.complete(true);
         loop.schedule(grace, this::abort);
-        Set<Thread> holders = holdingThreads();
+        announce();
         for (Acquisition acquisition : List.copyOf(active)) {
-            if (acquisition.isHeld() || !holders.contains(acquisition.thread)) {
+            if (!isHolder(acquisition.thread)) {
                 acquisition.askToStop();
             }
         }
@@ -93,13 +145,6 @@ final class Lifetime {
             wasGraceful &= !acquisition.isHeld();
             acquisition.abort();
         }
-    }
-
-    private Set<Thread> holdingThreads() {
-        return active.stream()
-                .filter(Acquisition::isHeld)
-                .map(each -> each.thread)
-                .collect(Collectors.toSet());
     }
 
     private void closeIfDrained() {

@@ -11,44 +11,57 @@ import holdfast.client.internal.transport.Address;
 import holdfast.client.internal.transport.Credentials;
 import holdfast.client.internal.transport.Dialer;
 import holdfast.client.internal.transport.EventLoop;
-import holdfast.client.internal.transport.HolderQueries;
 import holdfast.client.internal.transport.NetworkPorts;
+import holdfast.client.internal.transport.UnaryCalls;
+import holdfast.client.internal.transport.UnaryCalls.Answer;
+import holdfast.client.internal.wire.BatchLocksRequest;
 import holdfast.client.internal.wire.CurrentHolder;
+import holdfast.client.internal.wire.GetHoldersRequest;
+import holdfast.client.internal.wire.LockServiceGrpc;
+import io.grpc.MethodDescriptor;
 import java.security.GeneralSecurityException;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.concurrent.Executor;
 
-/** The part of a client that runs on its callers' threads. */
-final class SessionClient implements Holdfast {
+/** The part of a client that runs on its callers' threads. It is not final, so that Spring can proxy it. */
+class SessionClient implements Holdfast {
     private static final long DEFAULT_WAIT = 30 * SECOND;
-    /** Bounds a try of a query whose call was never started, because the client has stopped. */
-    private static final long QUERY_LIMIT = 10 * SECOND;
+    /** Bounds a try whose call was never started, because the client has stopped. */
+    private static final long TRY_LIMIT = 10 * SECOND;
 
-    private static final long QUERY_PAUSE = 50 * MILLISECOND;
+    private static final long TRY_PAUSE = 50 * MILLISECOND;
+    private static final int SEED_BYTES = 32;
 
     private final EventLoop loop = new EventLoop();
     private final String namespace;
     private final Lifetime lifetime;
-    private final HolderQueries queries;
-    private final int queryTries;
+    private final UnaryCalls calls;
+    private final int maxTries;
 
     SessionClient(List<Address> servers, Credentials credentials, String clientName, String namespace) {
         this.namespace = namespace;
         var dialer = new Dialer(loop, servers, credentials);
         var names = servers.stream().map(Address::toString).toList();
-        var session = new Session(new NetworkPorts(dialer), newRandom(), names, clientName, namespace);
-        queries = new HolderQueries(dialer);
-        queryTries = servers.size() + 2;
+        var session = new Session(new NetworkPorts(dialer), SessionClient::newRandom, names, clientName, namespace);
+        calls = new UnaryCalls(dialer);
+        maxTries = servers.size() + 2;
         lifetime = new Lifetime(loop, dialer, session);
+        loop.setRecovery(lifetime::recover);
     }
 
-    /** The default generator would read a file on the loop, under a lock that the whole JVM shares. */
+    /** The default generator would read a file for every secret, under a lock that the whole JVM shares. */
     private static SecureRandom newRandom() {
         try {
-            return SecureRandom.getInstance("DRBG");
+            // A DRBG would seed itself from state of the JVM, which the copies of a snapshot share.
+            byte[] seed = new byte[SEED_BYTES];
+            new SecureRandom().nextBytes(seed);
+            SecureRandom random = SecureRandom.getInstance("DRBG");
+            random.setSeed(seed);
+            return random;
         } catch (GeneralSecurityException otherProviders) {
             return new SecureRandom();
         }
@@ -71,11 +84,8 @@ final class SessionClient implements Holdfast {
     }
 
     private Acquisition start(Request request, long wait) {
-        Futures.failIfInterrupted();
         var acquisition = new Acquisition(lifetime, namespace, request, wait);
-        if (!loop.offer(() -> lifetime.admit(acquisition))) {
-            throw new ClientClosedException();
-        }
+        acquisition.submit();
         return acquisition;
     }
 
@@ -86,29 +96,49 @@ final class SessionClient implements Holdfast {
         if (lifetime.draining.isDone()) {
             throw new ClientClosedException();
         }
-        var election = new Election(request.toString(), () -> start(request, NEVER), leader, lifetime.draining);
+        var election = new Election(request.toString(), () -> start(request, NEVER), leader, lifetime);
         election.start();
         return election;
     }
 
     @Override
     public List<Holder> holders(String name) {
-        Arguments.name("name", name);
+        var request = GetHoldersRequest.newBuilder()
+                .setNamespace(namespace)
+                .setName(Arguments.name("name", name))
+                .build();
+        return call(LockServiceGrpc.getGetHoldersMethod(), request, Runnable::run, NEVER).getHoldersList().stream()
+                .map(SessionClient::toHolder)
+                .toList();
+    }
+
+    @Override
+    public void checkConnection(Duration timeout) {
+        long nanos = Arguments.positiveMillis("timeout", timeout) * MILLISECOND;
+        // Every server answers an empty batch after authentication, without a permission, a session or its store.
+        call(LockServiceGrpc.getBatchLocksMethod(), BatchLocksRequest.getDefaultInstance(), loop.connectors, nanos);
+    }
+
+    /** Tries a call at one server after the other. The timeout covers DNS only if {@code preparer} is another thread. */
+    private <Q, R> R call(MethodDescriptor<Q, R> method, Q request, Executor preparer, long timeout) {
         loop.execute(lifetime::warmUp);
-        Futures.await(lifetime.warm, Lifetime.WARM_UP_LIMIT);
+        lifetime.warm.await(Lifetime.WARM_UP_LIMIT);
+        long end = System.nanoTime() + timeout;
+        Failure failure = Failure.unavailable("no answer in time");
         for (int tries = 1; !lifetime.closed.isDone(); tries++) {
-            var answer = queries.ask(namespace, name);
-            Failure failure =
-                    Futures.await(answer, QUERY_LIMIT) ? answer.join().failure() : Failure.unavailable("no answer");
-            if (failure == null) {
-                return answer.join().holders().stream()
-                        .map(SessionClient::toHolder)
-                        .toList();
+            var answer = new Latch<Answer<R>>();
+            calls.start(method, request, preparer, answer::complete);
+            if (answer.await(Math.min(TRY_LIMIT, end - System.nanoTime()))) {
+                R response = answer.get().response();
+                if (response != null) {
+                    return response;
+                }
+                failure = requireNonNull(answer.get().failure());
             }
-            if (!failure.isTransient() || tries == queryTries) {
+            if (!failure.isTransient() || tries == maxTries || end - System.nanoTime() <= tries * TRY_PAUSE) {
                 throw HoldfastException.of(failure);
             }
-            Futures.await(lifetime.closed, tries * QUERY_PAUSE);
+            lifetime.closed.await(tries * TRY_PAUSE);
         }
         throw new ClientClosedException();
     }
@@ -125,13 +155,18 @@ final class SessionClient implements Holdfast {
     }
 
     @Override
+    public void announceShutdown() {
+        loop.execute(lifetime::announce);
+    }
+
+    @Override
     public boolean shutdown(Duration grace) {
         long nanos = Arguments.waitNanos("grace", grace);
         loop.execute(() -> lifetime.drain(nanos));
-        Futures.awaitUninterruptibly(lifetime.closed, nanos + Lifetime.WARM_UP_LIMIT + SessionLease.RELEASE_WAIT);
-        loop.execute(queries::close);
-        Futures.awaitUninterruptibly(loop.stop(), SECOND);
-        return lifetime.closed.getNow(false);
+        lifetime.closed.awaitUninterruptibly(nanos + Lifetime.WARM_UP_LIMIT + SessionLease.RELEASE_WAIT);
+        loop.execute(calls::close);
+        loop.stop();
+        return lifetime.closed.isDone() && lifetime.closed.get();
     }
 
     @Override

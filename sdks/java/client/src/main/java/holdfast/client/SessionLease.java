@@ -10,7 +10,6 @@ import holdfast.client.internal.wire.Released;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
@@ -32,12 +31,16 @@ final class SessionLease implements Lease {
     /** The listeners for a stop, and null once they have been called. */
     private final AtomicReference<@Nullable List<Runnable>> listeners = new AtomicReference<>(List.of());
 
-    private final CompletableFuture<Boolean> stopped = new CompletableFuture<>();
+    private final Latch<Boolean> stopped = new Latch<>();
     /** Completes with whether the answer to the release has revealed a loss. */
-    private final CompletableFuture<Boolean> released = new CompletableFuture<>();
+    private final Latch<Boolean> released = new Latch<>();
 
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private volatile boolean isRevoked;
+    /** The listeners that the loop is calling. After an Error, it continues with the first that it has not called. */
+    private List<Runnable> dueListeners = List.of();
+
+    private int calledListeners;
 
     SessionLease(Acquisition acquisition, Granted grant, Deadline deadline, long margin) {
         this.acquisition = acquisition;
@@ -105,8 +108,19 @@ final class SessionLease implements Lease {
 
     @Override
     public boolean awaitStop(Duration timeout) {
-        long nanos = Arguments.waitNanos("timeout", timeout);
-        return !isHeld() || Futures.await(stopped, nanos) || !isHeld();
+        long nanos = requireNonNull(timeout, "timeout").isNegative() ? 0 : Arguments.waitNanos("timeout", timeout);
+        long start = System.nanoTime();
+        // The wait ends at each deadline, so that the holder hears of a loss even if the loop is stuck.
+        for (long held = remaining(); held > 0; held = remaining()) {
+            long left = nanos - (System.nanoTime() - start);
+            if (stopped.await(Math.min(left, held))) {
+                return true;
+            }
+            if (left <= held) {
+                return !isHeld();
+            }
+        }
+        return true;
     }
 
     @Override
@@ -131,17 +145,18 @@ final class SessionLease implements Lease {
         if (isClosed.getAndSet(true)) {
             return;
         }
+        acquisition.isAbandoned = true;
         LossCause how = end(LossCause.RELEASED);
         stopped.complete(true);
         if (how != LossCause.RELEASED) {
             // The work has stopped, so the release need not wait for the margin.
             acquisition.loop.execute(() -> acquisition.release(how));
         }
-        Futures.awaitUninterruptibly(released, RELEASE_WAIT);
+        released.awaitUninterruptibly(RELEASE_WAIT);
         if (how != LossCause.RELEASED) {
             throw new LeaseLostException(explain(how), how, null);
         }
-        if (released.getNow(false)) {
+        if (released.isDone() && released.get()) {
             throw new LeaseLostException(explain(LossCause.EXPIRED), LossCause.EXPIRED, null);
         }
     }
@@ -202,9 +217,10 @@ final class SessionLease implements Lease {
             return;
         }
         List<Runnable> waiting = listeners.getAndSet(null);
+        dueListeners = waiting == null ? dueListeners : waiting;
         stopped.complete(true);
-        if (waiting != null) {
-            waiting.forEach(acquisition.loop::callListener);
+        for (; calledListeners < dueListeners.size(); calledListeners++) {
+            acquisition.loop.callListener(dueListeners.get(calledListeners));
         }
     }
 
@@ -226,7 +242,7 @@ final class SessionLease implements Lease {
             case RELEASED -> "was used after its release";
             case CLOSED -> "was still held when the client closed";
         };
-        return "lease lost: " + request() + " " + cause;
+        return "lease lost: " + request() + " " + cause + "; lease id " + id();
     }
 
     private String explainDeadline() {

@@ -4,6 +4,9 @@ import holdfast.client.internal.wire.Granted;
 
 /** Learns what becomes of one claim. The claimant decides by its own clock when its lease has run out. */
 public interface Claimant {
+    /** Returns whether {@link #onGranted} has taken effect, which an Error can prevent. */
+    boolean hasLease();
+
     void onFailed(Failure failure);
 
     /** The work must stop {@code margin} before each deadline. */

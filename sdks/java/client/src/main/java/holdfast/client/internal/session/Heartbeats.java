@@ -74,10 +74,6 @@ final class Heartbeats {
     }
 
     void onRequest() {
-        // An OutOfMemoryError can have kept a heartbeat from planning the next one.
-        if (interval > 0 && !beatTimer.isSet()) {
-            beatTimer.set(0, this::beat);
-        }
         if (!overdueTimer.isSet()) {
             watchForAnswers(OVERDUE_AFTER);
         }

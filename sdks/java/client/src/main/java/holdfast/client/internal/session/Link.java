@@ -39,6 +39,16 @@ final class Link {
         REQUIRED
     }
 
+    /** What has happened to a stream between its dialing and a server's answer to Open. */
+    private static final class Handshake {
+        boolean hasSentOpen;
+        boolean announcedResume;
+        /** Whether the move that made the stream was cancelled after Open had been sent. */
+        boolean isUnwanted;
+        /** Whether a GOAWAY has come. */
+        boolean isDismissed;
+    }
+
     /** The stream that a server has accepted. */
     @Nullable
     SessionStream current;
@@ -56,6 +66,11 @@ final class Link {
 
     private final Timer dismissalTimer;
     private final Map<Integer, Ports.Carrier> latestCarriers = new HashMap<>();
+    /** Belongs to the stream that was dialed last. */
+    private Handshake handshake = new Handshake();
+
+    private String currentServerId = "";
+    private long openedAtNanos;
     private Move moving = Move.NONE;
     private int lastServer = -1;
     private long lastOpenId;
@@ -113,6 +128,7 @@ final class Link {
         }
         var stream = new SessionStream(session, lastServer, latestCarriers.get(lastServer));
         dialing = stream;
+        handshake = new Handshake();
         latestCarriers.put(lastServer, stream.carrier);
         limitAttempt(stream);
     }
@@ -125,11 +141,11 @@ final class Link {
         if (stream != dialing) {
             return;
         }
-        stream.hasSentOpen = true;
+        handshake.hasSentOpen = true;
         // The current stream may gain requests before the new one takes over.
-        stream.announcedResume = !session.sent.isEmpty() || current != null;
+        handshake.announcedResume = !session.sent.isEmpty() || current != null;
         lastOpenId = Math.max(lastOpenId, session.lastId) + 1 + (current == null ? 0 : RESERVED_IDS);
-        var open = session.identity.clone().setResume(stream.announcedResume);
+        var open = session.identity.clone().setResume(handshake.announcedResume);
         stream.queue(ClientFrame.newBuilder().setId(lastOpenId).setOpen(open).build());
         limitAttempt(stream);
     }
@@ -145,24 +161,24 @@ final class Link {
             return;
         }
         // If Open has reached the current server, it has ended the old stream there, and the move must go on.
-        if (stream.isUnwanted
+        if (handshake.isUnwanted
                 && moving != Move.REQUIRED
                 && current != null
-                && !current.serverId.equals(opened.getServerId())) {
+                && !currentServerId.equals(opened.getServerId())) {
             stay(current);
             return;
         }
         adopt(stream, opened);
-        if (stream.announcedResume) {
+        if (handshake.announcedResume) {
             session.resumption.listClaims(stream);
         }
         session.waits.askUnsent();
-        if (stream.isDismissed) {
+        if (handshake.isDismissed) {
             // A proxy that allows one call per connection dismisses every stream, so the pauses grow to four minutes.
             dismissalTimer.set(
                     DISMISSAL_PAUSE * ((1L << Math.min(dismissals, MAX_DOUBLINGS)) - 1), stream::onGoingAway);
         }
-        dismissals = stream.isDismissed ? dismissals + 1 : 0;
+        dismissals = handshake.isDismissed ? dismissals + 1 : 0;
         session.continueClose();
     }
 
@@ -177,14 +193,14 @@ final class Link {
         leasesPinned = opened.getLeasesPinned();
         session.lastId = Math.max(session.lastId, lastOpenId);
         session.limits = opened.getLimits();
-        stream.serverId = opened.getServerId();
-        stream.openedAt = session.now();
+        currentServerId = opened.getServerId();
+        openedAtNanos = session.now();
         stream.heartbeats.start(opened.getHeartbeatIntervalMs());
     }
 
     void onGoingAway(SessionStream stream) {
         if (stream != current) {
-            stream.isDismissed = true;
+            handshake.isDismissed |= stream == dialing;
             return;
         }
         moving = Move.REQUIRED;
@@ -224,8 +240,8 @@ final class Link {
             return;
         }
         moving = Move.NONE;
-        if (dialing != null && dialing.hasSentOpen) {
-            dialing.isUnwanted = true;
+        if (dialing != null && handshake.hasSentOpen) {
+            handshake.isUnwanted = true;
         } else {
             stay(current);
         }
@@ -291,7 +307,7 @@ final class Link {
     }
 
     /** Tries each server once without backoff. An idle session reconnects only at its next request. */
-    private void planAttempt(long advisedPause) {
+    void planAttempt(long advisedPause) {
         int rounds = Math.min(failures / serverCount, MAX_DOUBLINGS);
         long pause = session.jitter(rounds == 0 ? FIRST_PAUSE : Math.min(BASE_PAUSE << rounds, MAX_PAUSE));
         if (serverCount == 1) {
@@ -317,7 +333,7 @@ final class Link {
     }
 
     private void resetBackoffIfStable() {
-        if (current != null && session.now() - current.openedAt >= STABLE_AFTER) {
+        if (current != null && session.now() - openedAtNanos >= STABLE_AFTER) {
             failures = 0;
         }
     }

@@ -4,6 +4,7 @@ import static holdfast.client.internal.session.Moment.MILLISECOND;
 import static holdfast.client.internal.session.Moment.SECOND;
 
 import com.google.protobuf.ByteString;
+import holdfast.client.internal.session.Claim.Stage;
 import holdfast.client.internal.wire.Acquire;
 import holdfast.client.internal.wire.ClientFrame;
 import holdfast.client.internal.wire.Close;
@@ -15,6 +16,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 import java.util.random.RandomGenerator;
 import org.jspecify.annotations.Nullable;
 
@@ -39,14 +41,23 @@ public final class Session {
 
     long lastId;
 
-    private final RandomGenerator random;
+    private final Supplier<RandomGenerator> newRandom;
     private final Timer closeTimer;
+    private @Nullable RandomGenerator random;
     private @Nullable Runnable onClosed;
 
-    /** {@code random} is the source of all secrets, and must be unpredictable. */
-    public Session(Ports ports, RandomGenerator random, List<String> servers, String clientName, String namespace) {
+    /**
+     * {@code newRandom} gives the source of all secrets, which must be unpredictable. It is called at the first request,
+     * so that the copies of an unused session in a snapshot of the JVM get different identities.
+     */
+    public Session(
+            Ports ports,
+            Supplier<RandomGenerator> newRandom,
+            List<String> servers,
+            String clientName,
+            String namespace) {
         this.ports = ports;
-        this.random = random;
+        this.newRandom = newRandom;
         this.servers = servers;
         identity = Open.newBuilder()
                 .setProtocolVersion(1)
@@ -59,11 +70,13 @@ public final class Session {
         waits = new Waits(this);
         leases = new Leases(this);
         resumption = new Resumption(this);
-        renewIdentity();
     }
 
     /** Asks for a lock. The terms have neither secrets nor a wait. */
     public Claim acquire(Acquire terms, long wait, Claimant claimant) {
+        if (identity.getSessionSecret().isEmpty()) {
+            renewIdentity();
+        }
         var claim = new Claim(terms, wait, claimant, ports);
         waits.start(claim);
         return claim;
@@ -72,6 +85,26 @@ public final class Session {
     /** Fails a claim that still waits. A grant that is already under way is released. */
     public void cancel(Claim claim) {
         waits.fail(claim, Failure.unavailable("cancelled"));
+    }
+
+    /**
+     * Fails all waits, and moves the leases to a new stream. Its resume restores whatever an Error has cut short, and
+     * it has timers of its own.
+     */
+    public void recover(Failure cause) {
+        link.stop();
+        failover.reset();
+        List.copyOf(waits.pending).forEach(claim -> waits.fail(claim, cause));
+        for (Claim claim : sent.values()) {
+            // No caller waits for such a claim any longer, or has received its grant.
+            if (claim.stage == Stage.OPEN || (claim.stage == Stage.HELD && !claim.claimant.hasLease())) {
+                leases.giveUp(claim);
+            }
+        }
+        if (!isIdle()) {
+            link.planAttempt(0);
+        }
+        continueClose();
     }
 
     /** Releases a granted claim. Call this once, also after a loss. */
@@ -125,8 +158,8 @@ public final class Session {
 
     /** Makes the session's id, a UUIDv7, and its secret. */
     void renewIdentity() {
-        long high = ((ports.now().wall() / MILLISECOND) << 16) | 0x7000 | random.nextLong(0x1000);
-        long low = (random.nextLong() >>> 2) | Long.MIN_VALUE;
+        long high = ((ports.now().wall() / MILLISECOND) << 16) | 0x7000 | random().nextLong(0x1000);
+        long low = (random().nextLong() >>> 2) | Long.MIN_VALUE;
         identity.setSessionId(new UUID(high, low).toString()).setSessionSecret(newSecret());
     }
 
@@ -139,13 +172,20 @@ public final class Session {
 
     private ByteString newSecret() {
         byte[] secret = new byte[SECRET_BYTES];
-        random.nextBytes(secret);
+        random().nextBytes(secret);
         return ByteString.copyFrom(secret);
     }
 
     /** Returns between half and all of a pause. */
     long jitter(long pause) {
-        return pause - random.nextLong(pause / 2 + 1);
+        return pause - random().nextLong(pause / 2 + 1);
+    }
+
+    private RandomGenerator random() {
+        if (random == null) {
+            random = newRandom.get();
+        }
+        return random;
     }
 
     long now() {

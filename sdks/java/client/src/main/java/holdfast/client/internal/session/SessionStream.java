@@ -18,7 +18,7 @@ import java.util.Queue;
 import java.util.TreeMap;
 import org.jspecify.annotations.Nullable;
 
-/** One call of LeaseService.Session, with the state that does not outlive it. */
+/** One call of LeaseService.Session: its queued frames, the times of their sending, and the dispatch of the answers. */
 public final class SessionStream {
     /** Bounds the lists in one frame, and leaves room for the rest of a message. */
     static final int MAX_PAYLOAD_BYTES = 56 << 10;
@@ -34,15 +34,6 @@ public final class SessionStream {
 
     final Heartbeats heartbeats;
     final Ports.Carrier carrier;
-    boolean hasSentOpen;
-    boolean announcedResume;
-    /** Whether the move that made this stream was cancelled after Open had been sent. */
-    boolean isUnwanted;
-    /** Whether a GOAWAY came before a server had accepted the stream. */
-    boolean isDismissed;
-
-    String serverId = "";
-    long openedAt;
 
     private final Session session;
     private final Queue<ClientFrame> outbox = new ArrayDeque<>();

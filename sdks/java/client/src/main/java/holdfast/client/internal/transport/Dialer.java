@@ -70,7 +70,8 @@ public final class Dialer {
     List<InetSocketAddress> resolve(Address server, @Nullable InetSocketAddress previous) throws UnknownHostException {
         var addresses = new ArrayList<InetSocketAddress>();
         for (InetAddress address : InetAddress.getAllByName(server.host())) {
-            addresses.add(new InetSocketAddress(address, server.port()));
+            // The host name stays out, because gRPC refuses an address whose name has an underscore.
+            addresses.add(new InetSocketAddress(address.getHostAddress(), server.port()));
         }
         Collections.rotate(addresses, -addresses.indexOf(previous) - 1);
         return addresses;
@@ -95,10 +96,13 @@ public final class Dialer {
         return headers;
     }
 
+    private String nameOf(Address server) {
+        return Objects.requireNonNullElse(credentials.serverName(), server.host());
+    }
+
     ManagedChannel newChannel(Address server, SocketAddress address, @Nullable SSLContext tls) {
-        String host = Objects.requireNonNullElse(credentials.serverName(), server.host());
         var builder = NettyChannelBuilder.forAddress(address)
-                .overrideAuthority(host + ":" + server.port())
+                .overrideAuthority(nameOf(server) + ":" + server.port())
                 .eventLoopGroup(loop.netty)
                 .channelType(NioSocketChannel.class, address.getClass())
                 .directExecutor()
@@ -164,7 +168,7 @@ public final class Dialer {
         }
         String detail = server + ": " + (status.getCause() == null ? error.getMessage() : status.getCause());
         for (Throwable cause = error; cause != null; cause = cause.getCause()) {
-            String remedy = remedyFor(cause);
+            String remedy = remedyFor(server, cause);
             if (remedy != null) {
                 return new Failure("", remedy + " (" + detail + ")", hasWorked, 0);
             }
@@ -172,9 +176,11 @@ public final class Dialer {
         return Failure.unavailable(detail);
     }
 
-    private static @Nullable String remedyFor(Throwable cause) {
+    private @Nullable String remedyFor(Address server, Throwable cause) {
         if (cause instanceof CertificateException) {
-            return "certificate not trusted: check its CA and its names";
+            return nameOf(server).contains("_")
+                    ? "certificate not trusted: Java verifies no name with an underscore, so set tlsServerName to another"
+                    : "certificate not trusted: check its CA and its names";
         }
         if (cause instanceof NotSslRecordException) {
             return "the server does not use TLS: turn TLS off, or give the server a certificate";

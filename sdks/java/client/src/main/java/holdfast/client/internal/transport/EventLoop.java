@@ -14,6 +14,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -21,6 +22,9 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>The loop shares no lock with the application, because a starved virtual thread could hold one for seconds. All
  * threads are daemon platform threads. Those of the pools end after an idle second.
+ *
+ * <p>An Error, usually for lack of memory, can strike any step of the loop, and Netty's own. The loop then pauses, and
+ * does nothing else until its recovery has run to the end.
  */
 public final class EventLoop implements Executor {
     public static final Logger LOG = System.getLogger("holdfast.client");
@@ -28,16 +32,31 @@ public final class EventLoop implements Executor {
     private static final long ORIGIN = System.nanoTime();
     private static final int POOL_THREADS = 16;
     private static final int QUEUED_WARNINGS = 1_000;
+    private static final long ERROR_PAUSE_MS = 250;
 
-    final SingleThreadIoEventLoop netty = new SingleThreadIoEventLoop(
-            null, new DefaultThreadFactory("holdfast-session", true), NioIoHandler.newFactory());
     /** Runs DNS, file reads, token suppliers and TLS handshakes. */
-    final Executor connectors = newPool("holdfast-connect", POOL_THREADS, POOL_THREADS);
+    public final Executor connectors = newPool("holdfast-connect", POOL_THREADS, POOL_THREADS);
+
+    final SingleThreadIoEventLoop netty =
+            new SingleThreadIoEventLoop(
+                    null, new DefaultThreadFactory("holdfast-session", true), NioIoHandler.newFactory()) {
+                @Override
+                protected void run() {
+                    do {
+                        try {
+                            super.run();
+                        } catch (Error error) {
+                            recover(error);
+                        }
+                    } while (!isShuttingDown());
+                }
+            };
 
     /** No notice may be dropped. Each registered listener is queued at most once, which bounds the queue. */
     private final Executor listeners = newPool("holdfast-listener", POOL_THREADS, Integer.MAX_VALUE);
 
     private final ThreadPoolExecutor logger = newPool("holdfast-log", 1, QUEUED_WARNINGS);
+    private volatile Consumer<Throwable> recovery = error -> {};
 
     public EventLoop() {
         logger.setRejectedExecutionHandler(new ThreadPoolExecutor.DiscardPolicy());
@@ -59,6 +78,20 @@ public final class EventLoop implements Executor {
         return new Moment(System.nanoTime() - ORIGIN, System.currentTimeMillis() * MILLISECOND);
     }
 
+    /** Sets what the loop runs after an Error. It is run again if it fails too. */
+    public void setRecovery(Consumer<Throwable> recovery) {
+        this.recovery = recovery;
+    }
+
+    /** Keeps a lasting error from causing a busy loop. This needs no memory. */
+    public static void pauseAfterError() {
+        try {
+            Thread.sleep(ERROR_PAUSE_MS);
+        } catch (InterruptedException | OutOfMemoryError shortened) {
+            // The next pause is whole, because the flag is now clear.
+        }
+    }
+
     /** Queues a task, or drops it if the loop has stopped. */
     @Override
     public void execute(Runnable task) {
@@ -68,7 +101,7 @@ public final class EventLoop implements Executor {
     /** Queues a task, and returns false if the loop has stopped. */
     public boolean offer(Runnable task) {
         try {
-            netty.execute(() -> runLogged(task));
+            netty.execute(() -> runTask(task));
             return true;
         } catch (RejectedExecutionException stopped) {
             return false;
@@ -77,29 +110,59 @@ public final class EventLoop implements Executor {
 
     /** Plans a task, and returns what cancels it. Call both on the loop. */
     public Runnable schedule(long delay, Runnable task) {
-        Future<?> planned = netty.schedule(() -> runLogged(task), delay, TimeUnit.NANOSECONDS);
+        Future<?> planned = netty.schedule(() -> runTask(task), delay, TimeUnit.NANOSECONDS);
         return () -> planned.cancel(false);
     }
 
     public void callListener(Runnable listener) {
-        listeners.execute(() -> runLogged(listener));
+        listeners.execute(() -> {
+            try {
+                listener.run();
+            } catch (RuntimeException | Error failure) {
+                warnUncaught(failure);
+            }
+        });
     }
 
     /** Logs on another thread, and drops the message if the log is far behind. */
     public void warn(String message, @Nullable Throwable cause) {
-        logger.execute(() -> LOG.log(Level.WARNING, message, cause));
+        try {
+            logger.execute(() -> LOG.log(Level.WARNING, message, cause));
+        } catch (OutOfMemoryError noThread) {
+            // A process that can start no thread can still extend its leases.
+        }
     }
 
-    /** Stops the thread after the queued tasks. The result completes when it has ended. */
-    public Future<?> stop() {
-        return netty.shutdownGracefully(0, 1, TimeUnit.SECONDS);
+    /** Stops the thread after the queued tasks, and waits up to a second for that. */
+    public void stop() {
+        netty.shutdownGracefully(0, 1, TimeUnit.SECONDS).awaitUninterruptibly(1, TimeUnit.SECONDS);
     }
 
-    private void runLogged(Runnable task) {
+    private void runTask(Runnable task) {
         try {
             task.run();
-        } catch (RuntimeException | Error failure) {
-            warn("uncaught exception on " + Thread.currentThread().getName(), failure);
+        } catch (RuntimeException failure) {
+            warnUncaught(failure);
+        } catch (Error error) {
+            recover(error);
         }
+    }
+
+    private void recover(Error error) {
+        boolean isRecovered = false;
+        while (!isRecovered && !netty.isShuttingDown()) {
+            try {
+                pauseAfterError();
+                recovery.accept(error);
+                warnUncaught(error);
+                isRecovered = true;
+            } catch (RuntimeException | Error again) {
+                // Logging would need memory too. Callers fail at their own limits meanwhile.
+            }
+        }
+    }
+
+    private void warnUncaught(Throwable failure) {
+        warn("uncaught exception on " + Thread.currentThread().getName(), failure);
     }
 }

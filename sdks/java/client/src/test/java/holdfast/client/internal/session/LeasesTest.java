@@ -88,15 +88,26 @@ class LeasesTest extends VirtualWorld {
     }
 
     @Test
-    void aRequestRestartsHeartbeatsThatCouldNotBePlanned() {
-        hold(terms("a"));
-        pass(4_000);
+    void aRecoveryKeepsLeasesFailsWaitsAndReleasesAGrantThatNoCallerGot() {
+        Caller held = hold(terms("a"));
+        Caller waiting = ask(terms("b"), 60_000);
+        Caller unaware = ask(terms("c"), 0);
         isOutOfMemory = true;
-        assertThatThrownBy(() -> pass(1_000)).hasMessage("out of memory");
+        var grant = frame(unaware.id()).setGranted(grant(unaware.id(), TTL));
+        assertThatThrownBy(() -> server().say(grant)).hasMessage("out of memory");
+        assertThatThrownBy(() -> pass(5_000)).hasMessage("out of memory");
         isOutOfMemory = false;
-        hold(terms("b"));
-        pass(5_000);
-        assertThat(server().last().getHeartbeat().getHeldCount()).isEqualTo(2);
+        onDial = Server::serve;
+        session.recover(Failure.unavailable("recovering"));
+        pass(2 * TTL);
+        held.assertAlwaysHeld();
+        assertThat(waiting.failure.message()).isEqualTo("recovering");
+        assertThat(server().entries())
+                .extracting(ResumeEntry::getClaim)
+                .containsExactly(
+                        ResumeEntry.Claim.CLAIM_HELD,
+                        ResumeEntry.Claim.CLAIM_GIVEN_UP,
+                        ResumeEntry.Claim.CLAIM_GIVEN_UP);
     }
 
     @Test

@@ -7,6 +7,7 @@ import holdfast.client.internal.wire.Draining;
 import holdfast.client.internal.wire.Lost;
 import holdfast.client.internal.wire.Queued;
 import java.util.List;
+import java.util.Random;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -32,6 +33,15 @@ class LinkTest extends VirtualWorld {
             pass(2L * ttl);
             caller.assertAlwaysHeld();
         }
+    }
+
+    @Test
+    void drawsItsIdentityOnlyAtItsFirstRequest() {
+        var random = new Random(1);
+        session = new Session(this, () -> random, List.of("a"), "me", "default");
+        assertThat(random.nextLong()).isEqualTo(new Random(1).nextLong());
+        hold(terms("a"));
+        assertThat(server().frames.get(0).getOpen().getSessionSecret()).hasSize(16);
     }
 
     @Test

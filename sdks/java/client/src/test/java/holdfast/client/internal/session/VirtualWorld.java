@@ -67,7 +67,7 @@ abstract class VirtualWorld implements Ports {
     }
 
     void useServers(String... servers) {
-        session = new Session(this, random, List.of(servers), "me", "default");
+        session = new Session(this, () -> random, List.of(servers), "me", "default");
     }
 
     @Override
@@ -77,9 +77,7 @@ abstract class VirtualWorld implements Ports {
 
     @Override
     public Runnable schedule(long delay, Runnable action) {
-        if (isOutOfMemory) {
-            throw new IllegalStateException("out of memory");
-        }
+        failIfOutOfMemory();
         var task = new Task(clock + Math.max(0, delay), planned++, action);
         tasks.add(task);
         return () -> tasks.remove(task);
@@ -96,6 +94,12 @@ abstract class VirtualWorld implements Ports {
     @Override
     public void warn(String message) {
         warnings.add(message);
+    }
+
+    private void failIfOutOfMemory() {
+        if (isOutOfMemory) {
+            throw new IllegalStateException("out of memory");
+        }
     }
 
     void pass(long ms) {
@@ -157,7 +161,7 @@ abstract class VirtualWorld implements Ports {
     /** Makes a request at a server that has accepted the session. */
     Caller ask(Acquire.Builder terms, long waitMs) {
         var caller = new Caller(terms, waitMs);
-        if (!server().stream.hasSentOpen) {
+        if (server().frames.isEmpty()) {
             server().accept();
         }
         pass(0);
@@ -206,12 +210,18 @@ abstract class VirtualWorld implements Ports {
         }
 
         @Override
+        public boolean hasLease() {
+            return grant != null;
+        }
+
+        @Override
         public void onFailed(Failure cause) {
             failure = cause;
         }
 
         @Override
         public void onGranted(Granted granted, Deadline first, long abortMargin) {
+            failIfOutOfMemory();
             grant = granted;
             deadline = first;
             margin = abortMargin;

@@ -1,0 +1,133 @@
+package holdfast.client.internal.transport;
+
+import holdfast.client.internal.session.Failure;
+import io.grpc.CallOptions;
+import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.stub.ClientCalls;
+import io.grpc.stub.MetadataUtils;
+import io.grpc.stub.StreamObserver;
+import java.net.InetSocketAddress;
+import java.net.UnknownHostException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+import javax.net.ssl.SSLContext;
+import org.jspecify.annotations.Nullable;
+
+/** Makes single tries of unary calls. They share one channel until a try fails, and then move to the next address. */
+public final class UnaryCalls {
+    private static final int TIMEOUT_SECONDS = 3;
+
+    /** Has either a response or a failure. */
+    public record Answer<R>(@Nullable R response, @Nullable Failure failure) {}
+
+    private record Route(
+            int turn, InetSocketAddress address, @Nullable SSLContext tls) {}
+
+    private final Dialer dialer;
+    /** Counts the failed routes, and so selects the server and its IP address. */
+    private final AtomicInteger turn = new AtomicInteger();
+    /** Only the loop changes the route and its channel. */
+    private volatile @Nullable Route route;
+
+    private @Nullable ManagedChannel channel;
+    private boolean isClosed;
+
+    public UnaryCalls(Dialer dialer) {
+        this.dialer = dialer;
+    }
+
+    /** Resolves names and reads credentials with {@code preparer}, which may block, and then calls on the loop. */
+    public <Q, R> void start(
+            MethodDescriptor<Q, R> method, Q request, Executor preparer, Consumer<Answer<R>> onAnswer) {
+        var attempt = new Attempt<>(method, request, onAnswer);
+        try {
+            preparer.execute(attempt::prepare);
+        } catch (RejectedExecutionException busy) {
+            attempt.onError(busy);
+        }
+    }
+
+    /** Call this on the loop. */
+    public void close() {
+        isClosed = true;
+        if (channel != null) {
+            channel.shutdownNow();
+        }
+    }
+
+    private ManagedChannel channelFor(Address server, Route wanted) {
+        if (channel == null || route == null || route.turn() < wanted.turn()) {
+            if (channel != null) {
+                channel.shutdown();
+            }
+            channel = dialer.newChannel(server, wanted.address(), wanted.tls());
+            route = wanted;
+        }
+        return channel;
+    }
+
+    private final class Attempt<Q, R> implements StreamObserver<R> {
+        private final int ownTurn = turn.get();
+        private final Address server = dialer.servers.get(ownTurn % dialer.servers.size());
+        private final MethodDescriptor<Q, R> method;
+        private final Q request;
+        private final Consumer<Answer<R>> onAnswer;
+
+        Attempt(MethodDescriptor<Q, R> method, Q request, Consumer<Answer<R>> onAnswer) {
+            this.method = method;
+            this.request = request;
+            this.onAnswer = onAnswer;
+        }
+
+        void prepare() {
+            try {
+                Route chosen = findRoute();
+                Metadata headers = dialer.loadHeaders();
+                dialer.loop.execute(() -> send(chosen, headers));
+            } catch (UnknownHostException | RuntimeException error) {
+                onError(error);
+            }
+        }
+
+        Route findRoute() throws UnknownHostException {
+            Route known = route;
+            if (known != null && known.turn() >= ownTurn) {
+                return known;
+            }
+            var addresses = dialer.resolve(server, null);
+            int round = ownTurn / dialer.servers.size();
+            return new Route(ownTurn, addresses.get(round % addresses.size()), dialer.loadTls());
+        }
+
+        void send(Route chosen, Metadata headers) {
+            if (isClosed) {
+                onAnswer.accept(new Answer<>(null, Failure.unavailable("client closed")));
+                return;
+            }
+            var options = CallOptions.DEFAULT.withDeadlineAfter(TIMEOUT_SECONDS, TimeUnit.SECONDS);
+            var call = MetadataUtils.newAttachHeadersInterceptor(headers)
+                    .interceptCall(method, options, channelFor(server, chosen));
+            ClientCalls.asyncUnaryCall(call, request, this);
+        }
+
+        @Override
+        public void onNext(R response) {
+            dialer.hasWorked = true;
+            onAnswer.accept(new Answer<>(response, null));
+        }
+
+        @Override
+        public void onError(Throwable error) {
+            turn.compareAndSet(ownTurn, ownTurn + 1);
+            onAnswer.accept(new Answer<>(null, dialer.describe(server, error)));
+        }
+
+        @Override
+        public void onCompleted() {}
+    }
+}
