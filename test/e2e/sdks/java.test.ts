@@ -77,9 +77,8 @@ describe('the Java SDK', function () {
       '--disable-ansi-colors',
     ];
     const selection = ['--config=junit.jupiter.execution.timeout.default=2m', ...tests.map((test) => `-c=e2e.${test}`)];
-    const report = await outputOf([...java, ...QUICK_JVM, FOUR_PROCESSORS, ...resolver, ...classpath, ...launcher, ...selection], {
-      env,
-    });
+    const jvm = [...java, ...QUICK_JVM, FOUR_PROCESSORS, ...resolver];
+    const report = await outputOf([...jvm, ...classpath, ...launcher, ...selection], { env });
     for (const [line] of report.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
   }
 
