@@ -299,7 +299,7 @@ class OnceCall<Result> {
       throw this.#missingCompletion('may have committed or rolled back, so every retry fails', COMPLETE_ALWAYS);
     }
     if (format === undefined && attempt.hasUsedTransaction) {
-      const error = this.#missingCompletion('is not done, so a retry runs it again', AWAIT_TRANSACTION);
+      const error = this.#missingCompletion('is not recorded as done, so a retry runs it again', AWAIT_TRANSACTION);
       return this.#handleError(error, attempt, id);
     }
     const answer = await this.#complete(lease, id, result, false);

@@ -65,8 +65,9 @@ const FAIL_TRANSACTION = raising('holdfast: lease lost, so this transaction cann
 const FAIL_WITHIN_MS = 5_000;
 
 /**
- * Checks a lease's fencing token in the transaction that `database` is in. If the lease has ended, or a later holder has
- * used a greater token, the transaction fails and cannot commit. Call this before reading the data that you will change.
+ * Checks a lease's fencing token in the transaction that `database` is in. If this client knows that the lease has
+ * ended, or a later holder has used a greater token, the transaction fails and cannot commit. Call this before reading
+ * the data you are going to change.
  *
  * Other guarded transactions on the same names wait until this one ends. If this process freezes, PostgreSQL ends the
  * transaction after `withinMs`.

@@ -15,7 +15,7 @@ export function raising(message: string, condition = 'true', code = 'HF003'): st
   return `do '${block.replaceAll("'", "''")}'`;
 }
 
-/** Splits SQL into lower-case statements, with comments removed and quoted text replaced by `_`. */
+/** Splits SQL into lower-case statements, without comments. Quoted text becomes `_`, and a quoted name one word. */
 export function splitStatements(sql: string): readonly string[] {
   // Words are tokens too, so that a `$` or a final `e` inside an identifier does not start a quotation.
   // The alternatives are a line comment, the start of a block comment, quoted text (group 1) and a word or sign (3).
@@ -25,6 +25,7 @@ export function splitStatements(sql: string): readonly string[] {
   for (let match = token.exec(sql); match !== null; match = token.exec(sql)) {
     const [text, quoted, , word] = match;
     if (text === '/*') token.lastIndex = commentEnd(sql, token.lastIndex);
+    else if (quoted?.startsWith('"')) words.push(quoted.replace(/\W/g, '_'));
     else if (quoted !== undefined || word !== undefined) words.push(word ?? '_');
   }
   const statements = words.join(' ').toLowerCase().split(';');

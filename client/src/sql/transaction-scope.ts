@@ -3,12 +3,12 @@ import { OpenCursors } from './open-cursors.js';
 import { raising, splitStatements } from './sql-text.js';
 
 /** A cheap first test, so that most queries need not be split into statements. */
-const KEYWORD = /\b(?:begin|start|commit|end|rollback|abort|prepare|savepoint)\b/i;
+const KEYWORD = /\b(?:begin|start|commit|end|rollback|abort|prepare|savepoint|release)\b/i;
 const CONTROL = /^(?:begin|start|commit|end|abort|prepare transaction|rollback(?!(?: work| transaction)? to\b))\b/;
 const BEGIN = /^(?:begin|start)(?: work| transaction)?( [a-z ,]+)?$/;
 const COMMIT = /^(?:commit|end)(?: work| transaction)?$/;
 const ROLLBACK = /^(?:rollback|abort)(?: work| transaction)?$/;
-const SAVEPOINT = /^(rollback(?: work| transaction)? to (?:savepoint )?|savepoint )(.+)$/;
+const SAVEPOINT = /^(savepoint|release|rollback(?: work| transaction)? to)(?: savepoint)? (.+)$/;
 /** A statement that is sent in place of a refused one. It raises an error, which fails the whole transaction. */
 const REFUSAL = raising(
   'transaction control refused: Holdfast commits when the work returns. ' +
@@ -38,8 +38,8 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
   readonly client: Client;
   readonly cursors = new OpenCursors();
   readonly #steps: Step[] = [];
-  /** The number of steps that precede each savepoint, by its name. */
-  readonly #savepoints = new Map<string, number>();
+  /** The savepoints since the first step, each with the number of steps that precede it. */
+  readonly #savepoints: { readonly name: string; readonly steps: number }[] = [];
   #nestedCount = 0;
   #isNested = false;
   #isMismatched = false;
@@ -111,11 +111,13 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     return `savepoint holdfast_nested_${this.#nestedCount}`;
   }
 
-  /** Commits a nested transaction. If that fails, it stays open for the `ROLLBACK` that libraries send next. */
+  /**
+   * Commits a nested transaction. If that fails, some libraries send a `ROLLBACK` for it and others do not. So the next
+   * one ends the whole transaction, in case it comes from the application, but does not count as deliberate.
+   */
   #release(text: string, parameters: readonly unknown[]): unknown {
     const released = Promise.resolve(this.connection.query(text)).catch((error: unknown) => {
-      if (this.#isOpen) this.#isNested = true;
-      else this.#isMismatched = true;
+      this.#isMismatched = true;
       throw error;
     });
     const callback = parameters.find((each) => typeof each === 'function');
@@ -123,12 +125,18 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     return void released.then(callback.bind(undefined, null), callback.bind(undefined));
   }
 
-  /** Notes a statement that sets a savepoint or rolls back to one, and returns that statement. */
+  /** Notes a statement that sets, releases or rolls back to a savepoint, and returns that statement. */
   #follow(statement: string): string {
     const [, verb, name] = SAVEPOINT.exec(statement) ?? [];
     if (name === undefined || this.#steps.length === 0) return statement;
-    if (verb === 'savepoint ') this.#savepoints.set(name, this.#steps.length);
-    else for (const step of this.#steps.slice(this.#savepoints.get(name))) step.isUndone = true;
+    const savepoints = this.#savepoints;
+    const index = savepoints.findLastIndex((each) => each.name === name);
+    if (verb === 'savepoint') savepoints.push({ name, steps: this.#steps.length });
+    else if (verb === 'release') savepoints.length = Math.max(0, index);
+    else {
+      for (const step of this.#steps.slice(savepoints[index]?.steps)) step.isUndone = true;
+      savepoints.length = index + 1;
+    }
     return statement;
   }
 
@@ -143,7 +151,7 @@ export class TransactionScope<Client extends { query(text: string): unknown }> {
     if (this.#isNested) {
       if (!COMMIT.test(control) && !ROLLBACK.test(control)) return REFUSAL;
       this.#isNested = false;
-      return COMMIT.test(control) ? `release ${this.#savepoint}` : this.#follow(`rollback to ${this.#savepoint}`);
+      return this.#follow(`${COMMIT.test(control) ? 'release' : 'rollback to'} ${this.#savepoint}`);
     }
     if (ROLLBACK.test(control)) {
       this.#isOpen = false;

@@ -306,30 +306,35 @@ as $function$
 #variable_conflict use_column
 declare
   pattern constant text := regexp_replace(key_prefix, '([!%_])', e'!\\1', 'g') || '%';
-  space text collate "C" := coalesce(nullif(only_namespace, ''), after_namespace);
-  listed integer;
 begin
   perform holdfast.renew_retention(keep_ms, false);
-  -- The keys with a prefix are one range of the index in each namespace. Only a plan for these values reads just that
-  -- range, and uses the index of unfinished records.
-  while space >= after_namespace and most > 0 loop
-    return query
-      select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
-        r.finished_ms,
-        json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
-          '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
-        ))::text
-      from holdfast.intents i cross join lateral holdfast.intent_row(i) r
-      where i.namespace = space and i.key like pattern escape '!' and (space <> after_namespace or i.key > after_key)
-        and (not unfinished or i.finished_at is null)
-        and (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
-      order by i.key limit most;
-    get diagnostics listed = row_count;
-    most := most - listed;
-    exit when only_namespace <> '';
-    select i.namespace into space from holdfast.intents i
-      where i.namespace > space and (not unfinished or i.finished_at is null) order by i.namespace limit 1;
-  end loop;
+  -- The keys with a prefix are one range of the index in each namespace. Only a plan for these values reads just those
+  -- ranges, and uses the index of unfinished records. The limit also ends the search for further namespaces.
+  return query
+    with recursive spaces(name) as (
+      select coalesce(nullif(only_namespace, ''), after_namespace) collate "C"
+      union all
+      select (
+        select i.namespace from holdfast.intents i
+        where i.namespace > s.name and (not unfinished or i.finished_at is null) order by i.namespace limit 1)
+      from spaces s where only_namespace = '' and s.name is not null
+    ), page as (
+      select listed.i from spaces s cross join lateral (
+        select i from holdfast.intents i
+        where i.namespace = s.name and i.key like pattern escape '!'
+          and i.key > case when s.name = after_namespace then after_key else '' end
+          and (not unfinished or i.finished_at is null)
+          and (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
+        order by i.key limit most) listed
+      where s.name >= after_namespace limit most
+    )
+    select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
+      r.finished_ms,
+      json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
+        '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
+      ))::text
+    from page cross join lateral holdfast.intent_row(page.i) r
+    order by (page.i).namespace, (page.i).key;
 end
 $function$;
 

@@ -1,3 +1,3 @@
 -- needs-server: 1
--- functions: a614c2a64d97cc6b
+-- functions: e8bb411a2e464450
 -- Makes each call look its rows up by key, whatever the tables' statistics say. Only the functions change.

@@ -52,7 +52,7 @@ describe('errors in a transaction of pg', () => {
   it('runs the work again if it has caught the failure of attempt.transaction', async () => {
     const failing = (tx: pg.PoolClient) => pay(tx, key).then(() => tx.query('select 1 / 0'));
     const first = once((attempt) => attempt.transaction(ledger.pool, failing).catch(() => 'failed'));
-    expect(String(await errorOf(first))).to.match(/^TypeError: completion missing: .* is not done/);
+    expect(String(await errorOf(first))).to.match(/^TypeError: completion missing: .* is not recorded as done/);
     expect(await once((attempt) => attempt.transaction(ledger.pool, (tx) => pay(tx, key)))).to.include({
       replayed: false,
     });
@@ -79,8 +79,9 @@ describe('errors in a transaction of pg', () => {
 
   const SEQUENCES: Record<string, readonly [outcome: string, paid: number, ...statements: string[]]> = {
     'a deliberate rollback': ['returns', 0, 'pay', 'rollback'],
-    'a failed nested commit': ['returns', 1, 'pay', 'begin', 'select 1 / 0', 'commit', 'rollback'],
-    'a deliberate rollback after that': ['returns', 0, 'pay', 'begin', 'fail', 'commit', 'rollback', 'rollback'],
+    'a failed nested commit': ['fails', 0, 'pay', 'begin', 'fail', 'commit', 'rollback'],
+    'a nested rollback': ['returns', 1, 'pay', 'begin', 'fail', 'rollback'],
+    'a deliberate rollback after a nested one': ['returns', 0, 'pay', 'begin', 'fail', 'rollback', 'rollback'],
     'a nested transaction that cannot begin': ['fails', 0, 'begin', 'rollback', 'pay', 'fail', 'begin', 'rollback'],
     'two nested transactions at once': ['fails', 0, 'pay', 'begin', 'begin', 'rollback', 'commit', 'rollback'],
   };
@@ -92,35 +93,40 @@ describe('errors in a transaction of pg', () => {
     });
   }
 
-  it('reports a failed nested commit to a callback, and if the rollback was sent before its answer', async () => {
-    const run = (end: (tx: pg.PoolClient) => Promise<unknown>) =>
-      ledger.client.using(key, (lease) =>
-        fencedTransaction(ledger.pool, lease, async (tx) => {
-          await pay(tx, key);
-          await tx.query('begin');
-          await errorOf(tx.query('fail'));
-          return await end(tx);
-        }),
-      );
-    await errorOf(run((tx) => Promise.allSettled([tx.query('commit'), tx.query('rollback')])));
-    const error = await run(
-      (tx) => new Promise((end) => tx.query('commit', (e) => tx.query('rollback', () => end(e)))),
-    );
-    expect(error).to.include({ code: '25P02' });
-    expect(await ledger.paid(key)).to.equal(1);
-  });
-
-  it("drops a completion at a rollback to the work's own savepoint", async () => {
-    const answer = await once((attempt) =>
-      attempt.transaction(ledger.pool, async (tx) => {
-        await tx.query('savepoint a');
-        await attempt.complete(tx, 'paid');
-        await tx.query('savepoint b; rollback to savepoint a');
-        return 'declined';
+  it('reports a failed nested commit to a callback', async () => {
+    let error: unknown;
+    const call = ledger.client.using(key, (lease) =>
+      fencedTransaction(ledger.pool, lease, async (tx) => {
+        await tx.query('begin');
+        await errorOf(tx.query('fail'));
+        error = await new Promise((resolve) => tx.query('commit', resolve));
+        await tx.query('rollback');
       }),
     );
-    expect(answer.result).to.equal('declined');
+    expect(String(await errorOf(call))).to.include('a nested one failed');
+    expect(error).to.include({ code: '25P02' });
   });
+
+  const AFTER_COMPLETION = {
+    'savepoint b; rollback to savepoint a': 'declined',
+    'savepoint "c"; rollback to "b"': 'declined',
+    'savepoint a; release a; rollback to a': 'declined',
+    'savepoint a; rollback to a': 'paid',
+    'savepoint "c"; rollback to "c"': 'paid',
+  };
+  for (const [statements, result] of Object.entries(AFTER_COMPLETION)) {
+    it(`records ${result} if the work follows its completion with ${statements}`, async () => {
+      const answer = await once((attempt) =>
+        attempt.transaction(ledger.pool, async (tx) => {
+          await tx.query('savepoint a; savepoint "b"');
+          await attempt.complete(tx, 'paid');
+          await tx.query(statements);
+          return 'declined';
+        }),
+      );
+      expect(answer.result).to.equal(result);
+    });
+  }
 
   it('leaves the transaction alone in the deprecated guard', async () => {
     const lease = await ledger.client.using(key, (held) => held);

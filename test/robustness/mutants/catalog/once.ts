@@ -297,10 +297,10 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   },
   {
     id: 'nested-failed-commit',
-    title: 'the rollback after a failed nested commit keeps the outer work',
-    edits: [{ file: SCOPE, original: 'if (this.#isOpen) this.#isNested = true;', replacement: 'if (this.#isOpen) {}' }],
+    title: 'the rollback after a failed nested commit is reported',
+    edits: [{ file: SCOPE, original: '      this.#isMismatched = true;', replacement: '' }],
     tests: [ERRORS_TEST],
-    test: 'returns after a failed nested commit',
+    test: 'fails after a failed nested commit',
   },
   {
     id: 'nested-completion',
