@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { chownSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { freePort } from '../free-port.js';
@@ -186,8 +186,9 @@ export class PostgresServer {
     }
     await this.#program('initdb', '-U', 'postgres', '-A', 'trust', '-E', 'UTF8', '--locale=C', '--no-sync');
     const partial = `${template}.${this.port}`;
-    await mkdir(partial, { recursive: true });
-    await run('cp', ['-aT', data, partial]);
+    await mkdir(dirname(partial), { recursive: true });
+    await rm(partial, { recursive: true, force: true });
+    await run('cp', ['-a', data, partial]);
     // Another process may have been faster.
     await rename(partial, template).catch(() => rm(partial, { recursive: true }));
   }
