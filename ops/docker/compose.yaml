@@ -1,6 +1,8 @@
 # Three replicas on PostgreSQL behind one address, to try on your own machine:
 #   docker compose --file ops/docker/compose.yaml up --build
 # It has no TLS and no authentication, so its ports are published on loopback only.
+# A step of the clock pauses grants for a minute, and some versions of WSL 2 step it all the time. There, use
+# compose.single.yaml.
 name: holdfast
 
 services:
@@ -14,6 +16,7 @@ services:
       test: [CMD, pg_isready, --host, 127.0.0.1, --username, postgres]
       interval: 2s
       retries: 30
+    restart: unless-stopped
 
   holdfast:
     build:
@@ -40,6 +43,7 @@ services:
       - 127.0.0.1:7422:7422
     depends_on:
       holdfast: { condition: service_healthy }
+    restart: unless-stopped
 
 volumes:
   postgres:

@@ -1,6 +1,7 @@
 # Critical alerts should page; warnings can wait for working hours.
 # Each alert has a section in docs/operations/runbook.md.
 # `job="holdfast"` is the name under which Prometheus scrapes the servers.
+# Scrape and evaluate every 15 s. With Prometheus's default of a minute, a failover can pass without an alert.
 groups:
   - name: holdfast
     rules:
