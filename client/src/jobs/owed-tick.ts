@@ -294,9 +294,14 @@ export class OwedTick<T> {
     const { host } = this;
     const records = host.records();
     let result: T;
+    let isStopped = false;
+    // Called when the function ends. What happens during the release of its lease cannot have caused its error.
+    const checkStop = (): void => {
+      isStopped = lease.revoked || host.closing.aborted || this.options.signal?.aborted === true;
+    };
     this.#hasStarted = true;
     try {
-      result = await host.runUnder(lease, (held) => this.#call(held));
+      result = await host.runUnder(lease, (held) => this.#call(held).finally(checkStop));
     } catch (error) {
       if (error instanceof NotStartedError) {
         if (this.#mayDelete) await records.fail(id, undefined).catch(() => false);
@@ -304,7 +309,7 @@ export class OwedTick<T> {
       }
       const message = error instanceof Error ? error.message : String(error);
       const isLost = error instanceof LeaseLostError && error.resource === this.name;
-      if (isLost || lease.revoked || host.closing.aborted || this.options.signal?.aborted) {
+      if (isLost || isStopped) {
         // An interrupted run gets no outcome.
         if (lease.endedAtMaxHold) host.jobs.of(this.name).overrunMs = this.atMs;
         if (!this.#mayRetry() || this.#leftMs() <= 0) throw error;
