@@ -20,19 +20,22 @@ const SAMPLES = IS_LONG ? { scenarios: 5, schedules: 40 } : { scenarios: 2, sche
 
 describe('schedules keep each lease, order the tokens, serve each waiter and pay once (S1, S2, S3, S7, L1)', function () {
   this.timeout(30 * 60_000);
-  const [{ open }, { stackTraceLimit }] = [Connection, Error];
+  const [{ open }, { stackTraceLimit }, { emitWarning }] = [Connection, Error, process];
   let engines: Engines;
   let played = 0;
 
   before(async () => {
     engines = { sql: await SqlEngine.start(), lua: await LuaEngine.start() };
-    // Faults create many errors, and only a replay needs their stacks.
-    if (!REPLAY) Error.stackTraceLimit = 0;
+    if (REPLAY) return;
+    // Faults create many errors and warnings, and only a replay needs their stacks and texts.
+    Error.stackTraceLimit = 0;
+    process.emitWarning = ignore;
   });
 
   after(async () => {
     Connection.open = open;
     Error.stackTraceLimit = stackTraceLimit;
+    process.emitWarning = emitWarning;
     await engines.lua.stop();
     console.log(`${played} schedules played`);
   });

@@ -41,12 +41,16 @@ export class Route {
     readonly targets: readonly (() => Server)[],
   ) {
     run.events.set(`away-${who}`, () => {
-      this.isCut = true;
-      for (const listener of this.onCut) listener();
+      this.cut();
       run.hold(() => {
         this.isCut = false;
       });
     });
+  }
+
+  cut(): void {
+    this.isCut = true;
+    for (const listener of this.onCut) listener();
   }
 }
 

@@ -2,8 +2,8 @@ import { Metadata } from '@grpc/grpc-js';
 import type { BatchRequest, BatchResponse, IdempotencyServiceClient } from '@holdfast/protocol';
 import type { Client } from '../../../client/src/client.js';
 import { type ConnectionPorts, connectThrough } from '../../../client/src/connect.js';
-import { UnavailableError } from '../../../client/src/errors.js';
-import { errorFromEnd, errorFromFailure } from '../../../client/src/session/failures.js';
+import { HoldfastError, UnavailableError } from '../../../client/src/errors.js';
+import { errorFromFailure } from '../../../client/src/session/failures.js';
 import type { ServerCall } from '../../../client/src/transport/server-connection.js';
 import { runBatch } from '../../../server/src/handlers/intents/intent-handlers.js';
 import { type Route, received } from './client.js';
@@ -15,7 +15,8 @@ const BROKEN = new UnavailableError('connection lost');
 /** The events that fail a client's calls on records for a time, while its session continues. */
 const REFUSALS = {
   'refuse-token': [1_000, errorFromFailure(received({ reason: 'UNAUTHENTICATED', message: 'unknown token' }))],
-  'refuse-route': [1_000, errorFromEnd({ statusCode: 12, message: 'HTTP status 404', failure: undefined })],
+  // `ServerConnection` cannot tell a proxy's 404 from a server that lacks the method.
+  'refuse-route': [1_000, new HoldfastError('REFUSED', 'server too old', false)],
   // Longer than `once` waits before its work.
   'records-down': [45_000, BROKEN],
 } as const;
@@ -61,7 +62,11 @@ export function onceClient(run: Run, route: Route): Promise<Client> {
       run.newPipe({ to: server.clock })(() => void serve(), fault);
     });
   const callAt = (offset: number) => (deadline: number, begin: ServerCall<unknown>) => {
-    const stub = { batch: (request: BatchRequest) => batch((current + offset) % targets.length, request, deadline) };
+    const index = (current + offset) % targets.length;
+    // Only the end of a close cancels a call, and the process then exits.
+    const stub = {
+      batch: (request: BatchRequest) => Object.assign(batch(index, request, deadline), { cancel: ignore }),
+    };
     return begin(stub as unknown as IdempotencyServiceClient, new Metadata(), {}, ignore);
   };
   const transport = {

@@ -14,7 +14,7 @@ const KEY = 'payment';
 export const KEY_LOCK = resourceKey('default', leaseName(KEY));
 const WORK_MS = 50;
 /** Covers a lease that a fault has left behind, and the last withdrawal of an attempt. */
-const RECOVERY_MS = 8_000;
+export const RECOVERY_MS = 8_000;
 const TIMED_OUT = new Error('the bank did not answer');
 
 /**

@@ -1,4 +1,5 @@
 import { Route } from './client.js';
+import { Job, type JobTrait, type Task } from './job.js';
 import { onceClient } from './once-client.js';
 import { Oracle } from './oracle.js';
 import { KEY_LOCK, Payment } from './payment.js';
@@ -74,6 +75,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
   });
   if (servers.at(last).store.nodes) run.events.set('forget', () => servers.at(last).store.nodes?.forget(NAME, false));
   const payment = new Payment(run);
+  const job = new Job(run, oracle, servers);
   let working = scenario.clients.length;
   const clients = scenario.clients.map(async (client, index) => {
     const [api, addresses = '', plan, trait] = client.split('/');
@@ -91,6 +93,13 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
       await takeTurn();
       for (const work of PAYMENTS[plan as keyof typeof PAYMENTS]) await payment.call(payer, work, trait === 'lookup');
       if (--working === 0) await payment.checkRecord(payer);
+      return;
+    }
+    if (api === 'tick') {
+      const replica = await onceClient(run, route);
+      await takeTurn();
+      await job.replica(replica, route, plan as Task, trait as JobTrait | undefined);
+      if (--working === 0) await job.checkRecord(() => onceClient(run, new Route(run, 'Z', targets)));
       return;
     }
     const acquire = (api === 'session' ? sessionClient : unaryClient)(run, route);

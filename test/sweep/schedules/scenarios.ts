@@ -1,6 +1,7 @@
 import type { SqlEngine } from '#support/postgres/virtual/sql-engine.js';
 import type { Kind } from './client.js';
 import { embedded } from './embedded.js';
+import type { JobTrait, Task } from './job.js';
 import type { LuaEngine } from './lua-engine.js';
 import type { Work } from './payment.js';
 import { PostgresBackend } from './postgres.js';
@@ -83,9 +84,10 @@ type Trait = '' | `/${keyof typeof TRAITS}`;
 /** A client, its servers, its plan and its trait. The address `balancer` leads to servers 1 and 2 in turn. */
 export type Client =
   | `${'session' | 'unary'}/${Addresses}/${keyof typeof PLANS}${Trait}`
-  | `once/${Addresses}/${keyof typeof PAYMENTS}${'' | '/lookup'}`;
+  | `once/${Addresses}/${keyof typeof PAYMENTS}${'' | '/lookup'}`
+  | `tick/${Addresses}/${Task}${'' | `/${JobTrait}`}`;
 
-/** Clients that want one lock or key. They start in this order, each while the one before holds the lock. */
+/** Clients that want one lock, key or tick. They start in this order, each while the one before holds the lock. */
 export interface Scenario {
   readonly store: keyof typeof STORES;
   readonly kind: keyof typeof KINDS;

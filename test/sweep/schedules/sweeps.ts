@@ -52,6 +52,12 @@ const BRIEF_RIVALS: readonly Cast[] = [
   ['once/1/decline', 'once/2/pay/lookup'],
 ];
 const WITH_RECORDS: readonly Store[] = ['embedded', 'postgres'];
+const RIVAL_TICKS: readonly Cast[] = [
+  ['tick/1/return', 'tick/2/return/retry'],
+  ['tick/1/throw/timely', 'tick/2/return'],
+];
+const LINGERING: readonly Cast[] = [['tick/1/linger/retry'], ['tick/1/linger', 'tick/2/return']];
+const TAKEOVER: Cast = ['tick/1/cancel', 'tick/2/return/retry'];
 const ON_RECORD = /record|intents|works/;
 
 function each(stores: readonly Store[], kinds: readonly KindName[], casts: readonly Cast[]): readonly Scenario[] {
@@ -187,6 +193,37 @@ export const SWEEPS: readonly Sweep[] = [
     among: /lone-fault/,
     at: /A > .* record|works/,
   }),
+  sweep('tick: an outage', each(WITH_RECORDS, ['lock'], [['tick/1/return']]), {
+    among: /away-A|records-down/,
+    at: /A > .* record|> A record|A works/,
+  }),
+  sweep('tick: a rival, and one fault', each(WITH_RECORDS, ['lock'], RIVAL_TICKS), {
+    among: /reset|hold|stray|refuse-.*-A/,
+    at: ON_RECORD,
+  }),
+  sweep('tick: a rival, and a replica that loses its lease', each(WITH_RECORDS, ['lock'], RIVAL_TICKS), {
+    among: /away-A|revoke|restart-1/,
+    at: /A > .* (record|release)|> A record|A works/,
+  }),
+  sweep('tick: a function that outlasts its lease', each(WITH_RECORDS, ['lock'], LINGERING), {
+    among: /away-A|revoke|pause-1/,
+    at: /A works/,
+  }),
+  sweep(
+    'tick: a lease that ends during a takeover',
+    each(WITH_RECORDS, ['lock'], [TAKEOVER]),
+    { among: /away-B|revoke|close-B|drain-B/, at: /B.* (begin|works)/ },
+    near(1, /delay|hold/),
+  ),
+  sweep('tick: a rival, and a close', each(WITH_RECORDS, ['lock'], RIVAL_TICKS), /close-A|drain-A/),
+  sweep(
+    'tick: a close, and a late message',
+    each(WITH_RECORDS, ['lock'], [['tick/1/return']]),
+    { among: /close-A|drain-A/, at: ON_RECORD },
+    // A Begin that reaches the database after the last withdrawal leaves the tick unknown, as the manual says.
+    { ...near(2, /delay|hold/), at: /^(?!S1 > db1 begin_intents)/ },
+  ),
+  sweep('tick: a window that ends', each(WITH_RECORDS, ['lock'], [['tick/1/return/short']]), /slow/),
 ];
 
 /** What the long sweep adds. */

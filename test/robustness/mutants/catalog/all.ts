@@ -19,6 +19,7 @@ import { REDLOCK_MUTANTS } from './redlock.js';
 import { RPC_AND_CONFIG_MUTANTS } from './rpc-and-config.js';
 import { SERVICES_MUTANTS } from './services.js';
 import { withSweepMutants } from './sweep.js';
+import { SWEEP_TICKS_MUTANTS } from './sweep-ticks.js';
 import { UNDONE_GRANTS_MUTANTS } from './undone-grants.js';
 
 export const MUTANTS: readonly Mutant[] = withSweepMutants([
@@ -41,6 +42,7 @@ export const MUTANTS: readonly Mutant[] = withSweepMutants([
   ...LOCK_HANDLES_MUTANTS,
   ...SERVICES_MUTANTS,
   ...JOBS_MUTANTS,
+  ...SWEEP_TICKS_MUTANTS,
   ...OVERLOAD_MUTANTS,
 ]);
 
