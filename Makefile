@@ -28,7 +28,7 @@ export PATH := $(PATH):/usr/sbin:$(CURDIR)/build/tools/bin:/opt/holdfast-test-to
 .PHONY: help help-all node tools install generate generate-all build docs run test test-quick test-stores test-simulation test-e2e
 .PHONY: test-sweep test-robustness test-packaging test-console test-sdks test-overload test-upgrades queue lint-python lint-go
 .PHONY: lint-java fix-java
-.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench bench-outages bench-sentinel capacity demo payments pack dist release clean
+.PHONY: test-failover test-sentinel test-install coverage fuzz mutants model faults soak transfer incident sim lint fix bench bench-outages capacity demo payments pack dist release clean
 
 ##@ Build and run
 
@@ -198,9 +198,6 @@ bench-outages: tools build ### measure what deploys, restarts and failovers cost
 	@[ -x .tools/bench/usr/bin/etcd ] || scripts/tools/unpack-debian .tools/bench etcd-server
 	@scripts/releases/build-releases 2 && $(BIN)/tsc -b test
 	@node test/dist/bench/outages/main.js
-
-bench-sentinel: tools build ### measure the rate of a Redis group against that of one node
-	@cd test && BUILT=1 exec node --import tsx --conditions @holdfast/source bench/redis-group.ts
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one
 	@scripts/packaging/stage build/staged && $(BIN)/tsc -b test

@@ -1,5 +1,5 @@
 # Each group arrives as one pull request a week. New major versions are taken by hand, because many need a newer
-# Node.js; `.ci/nightly newest-libraries` tests those that users bring themselves.
+# Node.js; `.ci/release newest-libraries` tests those that users bring themselves.
 version: 2
 updates:
   - package-ecosystem: npm
