@@ -14,7 +14,13 @@ const SOURCES = 'test/e2e/sdks/java';
 const CLIENT_TESTS = ['LeaseTest', 'LifetimeTest', 'ConnectionTest', 'GuardTest', 'CommonPoolTest', 'OutOfMemoryTest'];
 /** With fewer processors, Java 17 runs the stages of a CompletableFuture outside the common pool. */
 const FOUR_PROCESSORS = '-XX:ActiveProcessorCount=4';
-const SPRING_TESTS = ['TransactionsTest', 'AutoConfigurationTest'];
+const SPRING_TESTS = [
+  'FencedTransactionsTest',
+  'TransactionsTest',
+  'JpaTransactionsTest',
+  'AutoConfigurationTest',
+  'ShutdownTest',
+];
 
 const libraries = (...args: string[]): Promise<string> => outputOf(['scripts/tools/java-libraries', ...args]);
 
@@ -122,14 +128,14 @@ describe('the Java SDK', function () {
     it('keeps the rules of leases, campaigns, connections and the guard', () => junit(CLIENT_TESTS));
 
     it('keeps the rules of transactions and shutdown in Spring', async () =>
-      junit(SPRING_TESTS, [await libraries('boot')]));
+      junit(SPRING_TESTS, [await libraries('boot,boot-redis')]));
   });
 
   it('keeps concurrent JPA increments only in the orders that the guide recommends', async () =>
     junit(['IncrementsTest'], [await libraries('boot')]));
 
   it('works with Spring Boot 3.5', async () =>
-    junit([...SPRING_TESTS, 'IncrementsTest'], [await libraries('boot', '-Dboot.version=3.5.16')]));
+    junit([...SPRING_TESTS, 'IncrementsTest'], [await libraries('boot,boot-redis', '-Dboot.version=3.5.16')]));
 
   it('works on the newest Java, with virtual threads and without Unsafe', async () =>
     junit([...CLIENT_TESTS, 'VirtualThreadTest'], [], [await newestJava(), '--sun-misc-unsafe-memory-access=deny']));

@@ -14,16 +14,32 @@ import { ProxyTls } from '#support/proxy-tls.js';
 import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, newestJava, outputOf, QUICK_JVM } from '#support/sdks/java.js';
 
 const EXAMPLE = 'examples/spring-counter';
-const [GUIDE, PROXIES] = ['docs/guides/java.md', 'docs/operations/proxies.md'];
-const blocks = blocksOf(GUIDE, pageText(GUIDE));
+const [GUIDE, TESTING] = ['docs/guides/java.md', 'docs/guides/testing-your-code.md'];
+const PROXIES = 'docs/operations/proxies.md';
+const blocks = [
+  ...blocksOf(GUIDE, pageText(GUIDE)),
+  ...blocksOf(TESTING, pageText(TESTING)).filter(({ language }) => language === 'java'),
+];
+/** The example's own version of Boot, and the oldest supported one. */
+const BOOTS = {
+  4: { version: undefined, healthPackage: 'org.springframework.boot.health.contributor' },
+  3: { version: '3.5.16', healthPackage: 'org.springframework.boot.actuate.health' },
+} as const;
+type Boot = keyof typeof BOOTS;
+const ACTUATOR = `<dependency><groupId>org.springframework.boot</groupId>
+  <artifactId>spring-boot-starter-actuator</artifactId></dependency>`;
 const tagged = (tag: string): string[] => blocks.filter(({ words }) => words.includes(tag)).map(({ text }) => text);
 
 /** The guide's snippets as one bean of the example, which runs them under the profile `guide`. */
-const GUIDE_BEAN = `package counter;
+const guideBean = (boot: Boot): string => `package counter;
+import ${BOOTS[boot].healthPackage}.*;
 import holdfast.client.*;
 import java.sql.*;
 import java.time.Duration;
+import org.slf4j.LoggerFactory;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.annotation.Transactional;
 @org.springframework.stereotype.Service @org.springframework.context.annotation.Profile("guide")
 class Guide implements org.springframework.boot.CommandLineRunner {
@@ -37,7 +53,7 @@ class Guide implements org.springframework.boot.CommandLineRunner {
   public void run(String... arguments) throws Exception {
     ${tagged('statements').join('').replace('.servers("localhost:7420")', '.fromEnv()')}
     context.getBean(Guide.class).ship(42);
-    System.out.println("shipped");
+    System.out.println("shipped, and " + context.getBean("holdfastHealthIndicator", HealthIndicator.class).health().getStatus());
   }
 }`;
 
@@ -59,24 +75,38 @@ describe('the Spring example, built from the release archive, with three replica
 
   const query = async (sql: string) => (await deployment.database.client.query(sql)).rows;
 
-  async function build(): Promise<void> {
+  const folderOf = (boot: Boot): string => join(home, `boot-${boot}`);
+  const maven = (boot: Boot, goals: readonly string[], env = process.env): Promise<string> =>
+    outputOf([...MAVEN, `-Dmaven.repo.local=${join(home, '.m2/repository')}`, ...goals], { cwd: folderOf(boot), env });
+
+  async function install(): Promise<void> {
     await outputOf(['scripts/packaging/pack-java', home]);
-    const install = blocks.find(({ language }) => language === 'sh')?.text ?? '';
-    await outputOf(['sh', '-c', install], { cwd: home, env: { ...process.env, HOME: home } });
+    const command = blocks.find(({ language }) => language === 'sh')?.text ?? '';
+    await outputOf(['sh', '-c', command], { cwd: home, env: { ...process.env, HOME: home } });
     // The two repositories share their downloads, but Holdfast comes only from the archive.
     const [repository, shared] = [join(home, '.m2/repository'), join(homedir(), '.m2/repository')];
     mkdirSync(shared, { recursive: true });
     for (const group of readdirSync(shared))
       if (group !== 'holdfast') symlinkSync(join(shared, group), join(repository, group));
-    for (const path of ['pom.xml', 'src']) cpSync(join(ROOT, EXAMPLE, path), join(home, path), { recursive: true });
-    writeFileSync(join(home, 'src/main/java/counter/Guide.java'), GUIDE_BEAN);
-    await outputOf([...MAVEN, '--quiet', `-Dmaven.repo.local=${repository}`, 'package'], { cwd: home });
+  }
+
+  async function build(boot: Boot): Promise<void> {
+    const folder = folderOf(boot);
+    cpSync(join(ROOT, EXAMPLE, 'src'), join(folder, 'src'), { recursive: true });
+    writeFileSync(join(folder, 'src/main/java/counter/Guide.java'), guideBean(boot));
+    const pom = pageText(`${EXAMPLE}/pom.xml`)
+      .replace(/(?<=starter-parent<\/artifactId>\s*<version>)[^<]+/, (own) => BOOTS[boot].version ?? own)
+      .replace('</dependencies>', `${ACTUATOR}$&`);
+    writeFileSync(join(folder, 'pom.xml'), pom);
+    await maven(boot, ['--quiet', '-DskipTests', 'package']);
   }
 
   before(async () => {
     home = mkdtempSync(join(tmpdir(), 'holdfast-spring-'));
     tls = await ProxyTls.create();
-    await build();
+    await install();
+    await build(4);
+    await build(3);
   });
   beforeEach(async () => {
     deployment = new Deployment({
@@ -101,14 +131,17 @@ describe('the Spring example, built from the release archive, with three replica
     rmSync(home, { recursive: true });
   });
 
-  function launch(java: string, name: string, ...flags: readonly string[]): Child {
-    const env = {
+  function environmentOf(name: string): NodeJS.ProcessEnv {
+    return {
       ...process.env,
       HOLDFAST_SERVER: balancer,
       HOLDFAST_CA: tls.authority.file,
       HOLDFAST_ACCESS_TOKEN: tls.clientOptions.token,
       SPRING_DATASOURCE_URL: `${jdbcUrl(deployment.database.url)}&ApplicationName=${name}`,
     };
+  }
+
+  function launch(boot: Boot, java: string, name: string, ...flags: readonly string[]): Child {
     const command = [
       java,
       ...QUICK_JVM,
@@ -117,14 +150,14 @@ describe('the Spring example, built from the release archive, with three replica
       '--server.address=127.0.0.1',
       '--server.port=0',
     ];
-    const child = new Child([...command, ...flags], { cwd: home, env });
+    const child = new Child([...command, ...flags], { cwd: folderOf(boot), env: environmentOf(name) });
     children.push(child);
     return child;
   }
 
   /** Starts an instance, and three callers that increment a counter there until it ends. */
-  async function startLoaded(java: string, name: string, threads: string): Promise<Service> {
-    const child = launch(java, name, `--spring.threads.virtual.enabled=${threads === 'virtual'}`);
+  async function startLoaded(boot: Boot, java: string, name: string, threads: string): Promise<Service> {
+    const child = launch(boot, java, name, `--spring.threads.virtual.enabled=${threads === 'virtual'}`);
     const port = await child.until('Tomcat', () => /started on port (\d+)/.exec(child.output)?.[1], 3 * PATIENCE_MS);
     const service: Service = { name, child, totals: [], failures: [] };
     const call = async (): Promise<void> => {
@@ -169,31 +202,55 @@ describe('the Spring example, built from the release archive, with three replica
     }
   }
 
-  it("contains the guide's excerpts", () => {
-    const files = ['resources/application.yaml', 'java/counter/CounterController.java', 'java/counter/Counters.java'];
+  it("contains the guides' excerpts", () => {
+    const files = [
+      'main/resources/application.yaml',
+      'main/java/counter/Counters.java',
+      'test/java/counter/CountersWithMocksTest.java',
+      'test/java/counter/CountersWithServerTest.java',
+    ];
     const flat = (text: string): string => text.replace(/\s+/g, ' ');
-    const source = flat(files.map((file) => pageText(`${EXAMPLE}/src/main/${file}`)).join(''));
+    const source = flat(files.map((file) => pageText(`${EXAMPLE}/src/${file}`)).join(''));
     for (const excerpt of tagged('excerpt')) expect(source).to.contain(flat(excerpt));
     const untested = blocks.filter(({ words }) => !/^(excerpt|member|statements)$/.test(words.join()));
     expect(untested.map(({ language }) => language)).to.deep.equal(['sh']);
   });
 
-  it("runs the guide's other snippets together, and ends its term at SIGTERM", async () => {
-    await query(
-      `create table orders as select 42 as id, 'new' as state; select holdfast_guard.require_guard('orders')`,
-    );
-    const child = launch('java', 'guide', '--spring.profiles.active=guide');
-    const printed = /fencing token \d+.*accounts\/7, accounts\/9.*on gpus.*shipped.*on relay/s;
-    await child.until('the snippets', () => printed.test(child.output) || undefined, 3 * PATIENCE_MS);
-    expect(await query('select state from orders')).to.deep.equal([{ state: 'shipped' }]);
-    expect((await child.stop(PATIENCE_MS)).code).to.equal(143);
-    expect(child.output).not.to.match(/lease lost|ERROR/);
+  for (const boot of [4, 3] as const) {
+    it(`passes its own tests, with mocks and with a server, on Boot ${boot}`, async () => {
+      const report = await maven(boot, ['test'], environmentOf('tests'));
+      expect(report)
+        .to.contain(`(v${boot}.`)
+        .and.match(/Tests run: 4, Failures: 0, Errors: 0, Skipped: 0$/m);
+    });
+
+    it(`runs the guide's other snippets together, and ends its term at SIGTERM, on Boot ${boot}`, async () => {
+      await query(
+        `create table orders as select 42 as id, 'new' as state; select holdfast_guard.require_guard('orders')`,
+      );
+      const child = launch(boot, 'java', 'guide', '--spring.profiles.active=guide');
+      const printed = /fencing token \d+.*accounts\/7, accounts\/9.*on gpus.*shipped, and UP.*on relay/s;
+      await child.until('the snippets', () => printed.test(child.output) || undefined, 3 * PATIENCE_MS);
+      expect(await query('select state from orders')).to.deep.equal([{ state: 'shipped' }]);
+      expect((await child.stop(PATIENCE_MS)).code).to.equal(143);
+      expect(child.output).not.to.match(/lease lost|ERROR/);
+    });
+  }
+
+  it("fails its start with the guide's check and a wrong token", async () => {
+    const child = launch(4, 'java', 'guide', '--spring.profiles.active=guide', '--holdfast.access-token=wrong');
+    expect((await child.exits(3 * PATIENCE_MS)).code).to.equal(1);
+    expect(child.output).to.contain('RefusedException').and.not.contain('Tomcat started');
   });
 
-  for (const threads of ['platform', 'virtual']) {
-    it(`loses no increment through killed servers, a frozen holder and a deploy, on ${threads} threads`, async () => {
+  for (const [boot, threads] of [
+    [4, 'platform'],
+    [4, 'virtual'],
+    [3, 'platform'],
+  ] as const) {
+    it(`loses no increment through killed servers, a frozen holder and a deploy, on Boot ${boot} and ${threads} threads`, async () => {
       const java = threads === 'virtual' ? await newestJava() : 'java';
-      const old = await Promise.all(['first', 'second'].map((name) => startLoaded(java, name, threads)));
+      const old = await Promise.all(['first', 'second'].map((name) => startLoaded(boot, java, name, threads)));
       await progress(...old);
       for (const number of [1, 2, 3]) {
         await deployment.server(number).kill();
@@ -207,8 +264,9 @@ describe('the Spring example, built from the release archive, with three replica
       frozen.child.signal('SIGCONT');
       await eventually(PATIENCE_MS, 'the frozen request to fail', () => frozen.failures[0]);
       await progress(...old);
+      expect(new Set(frozen.failures)).to.deep.equal(new Set(['try again later']));
 
-      const next = await startLoaded(java, 'next', threads);
+      const next = await startLoaded(boot, java, 'next', threads);
       const services = [...old, next];
       for (const { child, failures } of services) {
         await progress(next);

@@ -120,6 +120,26 @@
       </dependencies>
     </profile>
     <profile>
+      <id>boot-redis</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-data-redis</artifactId>
+          <version>${boot.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>boot-test</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-test</artifactId>
+          <version>${boot.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>grpc</id>
       <dependencies>
         <dependency>

@@ -1,7 +1,8 @@
 holdfast:
   server: localhost:7420
+  client-name: ${spring.application.name}
 spring:
-  jpa:
-    open-in-view: false
+  application:
+    name: counter
   datasource:
     url: jdbc:postgresql://localhost/shop

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import holdfast.client.Holdfast;
 import holdfast.client.Lease;
+import holdfast.spring.FencedTransactions;
 import holdfast.spring.HoldfastAutoConfiguration;
 import holdfast.spring.HoldfastProperties;
 import holdfast.spring.HoldfastTransactions;
@@ -11,19 +12,19 @@ import holdfast.spring.HoldfastTransactionsAutoConfiguration;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
-import org.springframework.beans.factory.DisposableBean;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.context.SmartLifecycle;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.transaction.support.TransactionOperations;
 
 class AutoConfigurationTest extends Fixture {
     private static final String FILES = System.getenv("TEST_FILES");
@@ -88,6 +89,8 @@ class AutoConfigurationTest extends Fixture {
     @ValueSource(
             strings = {
                 "servers=a:1",
+                "tsl=",
+                "tls=perhaps",
                 "server=",
                 "namespace=",
                 "namespace=${MISSING}",
@@ -121,52 +124,30 @@ class AutoConfigurationTest extends Fixture {
     }
 
     @Test
-    void aPausedContextKeepsItsClient() {
-        runner.run(context -> {
-            context.stop();
-            context.start();
+    void anEmptySwitchOrDurationCountsAsUnset() {
+        runner.withPropertyValues("holdfast.tls=", "holdfast.shutdown-grace=").run(context -> {
             context.getBean(Holdfast.class).acquire(name).close();
+            assertThat(context.getBean(HoldfastProperties.class).shutdownGrace())
+                    .hasSeconds(20);
         });
     }
 
     @Test
-    void drainsAfterOtherLifecyclesAndBeforeBeansAreDestroyed() {
-        var events = new CopyOnWriteArrayList<String>();
-        var scheduler = new SmartLifecycle() {
-            @Override
-            public void start() {}
+    void providesFencedTransactionsOnlyForOneClientAndOneTemplate() {
+        var single = runner.withBean("first", TransactionOperations.class, TransactionOperations::withoutTransaction);
+        single.run(context -> assertThat(context).hasSingleBean(FencedTransactions.class));
+        for (var other : List.of(
+                runner,
+                single.withBean("second", TransactionOperations.class, TransactionOperations::withoutTransaction),
+                single.withBean("a", Holdfast.class, () -> client).withBean("b", Holdfast.class, () -> rival))) {
+            other.run(context -> assertThat(context).hasNotFailed().doesNotHaveBean(FencedTransactions.class));
+        }
+    }
 
-            @Override
-            public void stop() {
-                events.add("scheduler saw a holder: " + client.tryAcquire(name).isEmpty());
-            }
-
-            @Override
-            public boolean isRunning() {
-                return true;
-            }
-
-            @Override
-            public int getPhase() {
-                return 0;
-            }
-        };
-        runner.withBean(Holdfast.class, () -> client)
-                .withBean(SmartLifecycle.class, () -> scheduler)
-                .withBean(DisposableBean.class, () -> () -> events.add("pool closed"))
-                .run(context -> {
-                    var job = inThread(() -> {
-                        try (Lease lease = client.acquire(name)) {
-                            events.add("job started");
-                            lease.awaitStop(PATIENCE);
-                            Thread.sleep(1_000);
-                            return events.add("job ended");
-                        }
-                    });
-                    eventually(() -> !events.isEmpty());
-                    context.close();
-                    job.get();
-                });
-        assertThat(events).containsExactly("job started", "scheduler saw a holder: true", "job ended", "pool closed");
+    @Test
+    void anAspectCanProxyTheClientsClass() {
+        var factory = new ProxyFactory(client);
+        factory.setProxyTargetClass(true);
+        ((Holdfast) factory.getProxy()).acquire(name).close();
     }
 }

@@ -6,14 +6,18 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import holdfast.client.Lease;
 import holdfast.client.LockHeldException;
 import holdfast.client.LossCause;
+import holdfast.client.Protected;
 import holdfast.client.Request;
 import holdfast.spring.HoldfastTransactions;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -56,11 +60,31 @@ class TransactionsTest extends Fixture {
     }
 
     @Test
-    void fencesTheTransactionsOwnConnection() {
-        writeAfter(() -> {
-            try (Lease lease = client.acquire(name)) {
-                transactions.fence(lease);
-            }
+    void everyOverloadFencesTheTransactionsOwnConnectionWithItsLimit() {
+        Lease lease = own(client.acquire(name));
+        Duration limit = Duration.ofSeconds(45);
+        var limits = new ArrayList<String>();
+        for (Runnable fence : List.<Runnable>of(
+                () -> transactions.fence(lease),
+                () -> transactions.fence(lease, limit),
+                () -> transactions.fence(lease.sequencer(), Protected.lock(name)),
+                () -> transactions.fence(lease.sequencer(), Protected.lock(name), limit))) {
+            inNewTransaction(source, () -> {
+                fence.run();
+                assertThat(isFenced()).isTrue();
+                limits.add(jdbc.queryForObject("show statement_timeout", String.class));
+            });
+        }
+        assertThat(limits).containsExactly("30s", "45s", "30s", "45s");
+    }
+
+    @Test
+    void aTransactionAwareProxyCountsAsItsTarget() {
+        var proxy = new TransactionAwareDataSourceProxy(source);
+        inNewTransaction(proxy, () -> {
+            new JdbcTemplate(proxy).update("insert into tally values (?, 0)", name);
+            transactions.fence(transactions.lockUntilCompletion(name));
+            transactions.on(proxy).fence(transactions.lockUntilCompletion(name));
             assertThat(isFenced()).isTrue();
         });
         assertThat(isWritten()).isTrue();

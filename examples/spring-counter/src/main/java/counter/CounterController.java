@@ -1,8 +1,7 @@
 package counter;
 
 import holdfast.client.ClientClosedException;
-import holdfast.client.Holdfast;
-import holdfast.client.Lease;
+import holdfast.client.LeaseLostException;
 import holdfast.client.LockHeldException;
 import holdfast.client.UnavailableException;
 import org.springframework.http.HttpStatus;
@@ -14,24 +13,24 @@ import org.springframework.web.bind.annotation.RestController;
 
 @RestController
 class CounterController {
-    private final Holdfast client;
     private final Counters counters;
 
-    CounterController(Holdfast client, Counters counters) {
-        this.client = client;
+    CounterController(Counters counters) {
         this.counters = counters;
     }
 
-    /** The lock is outside the transaction, so that waiting requests occupy no database connection. */
     @PostMapping("/counters/{name}")
     long increment(@PathVariable String name) {
-        try (Lease lease = client.acquire("counters/" + name)) {
-            return counters.increment(lease, name);
-        }
+        return counters.increment(name);
     }
 
-    /** Nothing was written, so the caller may try again. A lost lease gives no such promise, and stays a 500. */
-    @ExceptionHandler({LockHeldException.class, UnavailableException.class, ClientClosedException.class})
+    /** Nothing was written, so the caller may try again. A failed commit gives no such promise, and stays a 500. */
+    @ExceptionHandler({
+        LockHeldException.class,
+        LeaseLostException.class,
+        UnavailableException.class,
+        ClientClosedException.class
+    })
     @ResponseStatus(HttpStatus.SERVICE_UNAVAILABLE)
     String onBusy() {
         return "try again later";

@@ -1,29 +1,22 @@
 package counter;
 
-import holdfast.client.Lease;
-import holdfast.spring.HoldfastTransactions;
-import jakarta.persistence.EntityManager;
+import holdfast.spring.FencedTransactions;
 import org.springframework.stereotype.Service;
-import org.springframework.transaction.annotation.Transactional;
 
 @Service
 class Counters {
-    private final HoldfastTransactions transactions;
-    private final EntityManager entities;
+    private final FencedTransactions fenced;
+    private final CounterRepository repository;
 
-    Counters(HoldfastTransactions transactions, EntityManager entities) {
-        this.transactions = transactions;
-        this.entities = entities;
+    Counters(FencedTransactions fenced, CounterRepository repository) {
+        this.fenced = fenced;
+        this.repository = repository;
     }
 
-    @Transactional
-    public long increment(Lease lease, String name) {
-        transactions.fence(lease); // before anything is loaded
-        Counter counter = entities.find(Counter.class, name);
-        if (counter == null) {
-            counter = new Counter(name);
-            entities.persist(counter);
-        }
-        return counter.increment();
+    long increment(String name) {
+        return fenced.execute("counters/" + name, lease -> {
+            Counter counter = repository.findById(name).orElseGet(() -> repository.save(new Counter(name)));
+            return counter.increment();
+        });
     }
 }

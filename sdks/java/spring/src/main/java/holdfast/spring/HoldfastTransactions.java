@@ -25,15 +25,21 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.util.ClassUtils;
 
 /**
- * Ties leases to the current Spring transaction. <b>Load entities only after these calls</b>, because an entity that
- * was loaded earlier keeps its old state.
+ * Ties leases to the current Spring transaction. Prefer {@link FencedTransactions}, which keeps the right order itself.
  *
- * <p>Without a transaction, they throw an {@link IllegalTransactionStateException}. A failed fence forces a
- * rollback, even if its exception is caught. Fence a transaction before you begin one on another data source.
- * Otherwise it can commit after a failed or undone fence.
+ * <p><b>Read what you change only after these calls.</b> These keep old state, which then overwrites a newer one:
+ *
+ * <ul>
+ *   <li>an entity that was loaded earlier in the transaction, or with open-in-view earlier in the web request;
+ *   <li>MyBatis's session cache, which answers a repeated query with its first result;
+ *   <li>repeatable read, MySQL's default, which shows the data as of the transaction's first query.
+ * </ul>
+ *
+ * <p>Without a transaction, the calls throw an {@link IllegalTransactionStateException}. Do not make them from a commit
+ * callback, where they cannot prevent the commit. JTA and reactive transactions are not supported.
  */
 public class HoldfastTransactions {
-    private static final boolean HAS_JPA = Stream.of(
+    static final boolean HAS_JPA = Stream.of(
                     "jakarta.persistence.EntityManager", "org.springframework.orm.jpa.EntityManagerHolder")
             .allMatch(name -> ClassUtils.isPresent(name, HoldfastTransactions.class.getClassLoader()));
 
@@ -55,7 +61,17 @@ public class HoldfastTransactions {
         return new HoldfastTransactions(client, requireNonNull(dataSource, "dataSource"));
     }
 
-    /** Passes the {@link Guard} on the transaction's connection. */
+    /**
+     * Passes the {@link Guard} on the transaction's connection. A failure forces a rollback, even if it is caught.
+     *
+     * <ul>
+     *   <li>Fence before any {@code NESTED} transaction. If a rollback undoes the fence, the commit fails.
+     *   <li>Fence a transaction before you begin one on another data source. Otherwise it can commit after a failed or
+     *       undone fence.
+     *   <li>A {@code REQUIRES_NEW} transaction is not fenced. Do not fence it on the same name, or it waits for the
+     *       outer one.
+     * </ul>
+     */
     public void fence(Lease lease) {
         guard(connection -> Guard.fence(connection, lease));
     }
@@ -81,10 +97,11 @@ public class HoldfastTransactions {
     }
 
     /**
-     * Takes a lock, checks it before the commit, and releases it after the commit or rollback. Do not close the lease.
+     * Takes a lock, flushes JPA and checks the lease before the commit, and releases the lock after the commit or
+     * rollback. Do not close the lease.
      *
-     * <p>This works on any database, but does not fence: a pause after the check permits a stale commit. The wait also
-     * occupies the transaction's connection, so prefer taking a busy lock before the transaction.
+     * <p>This works on any database, but does not fence: a pause or a {@code BEFORE_COMMIT} listener after the check
+     * permits a stale commit. Each waiter also occupies a pooled connection, so a busy lock can empty the pool.
      *
      * @return the transaction's earlier lease, with its terms, if that has the same request or these exclusive names
      * @throws IllegalTransactionStateException if the request overlaps an earlier lease in another way

@@ -7,9 +7,19 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandidate;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.transaction.support.TransactionOperations;
 
-/** Provides {@link HoldfastTransactions} to an application with Spring JDBC and one client, or a primary one. */
-@AutoConfiguration(after = HoldfastAutoConfiguration.class)
+/**
+ * Provides {@link HoldfastTransactions} to an application with Spring JDBC and one client, or a primary one.
+ * {@link FencedTransactions} also needs one transaction template, or a primary one.
+ */
+@AutoConfiguration(
+        after = HoldfastAutoConfiguration.class,
+        // Boot 3 and Boot 4 define their template in these classes.
+        afterName = {
+            "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration",
+            "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration"
+        })
 @ConditionalOnClass(ConnectionHolder.class)
 @ConditionalOnSingleCandidate(Holdfast.class)
 public final class HoldfastTransactionsAutoConfiguration {
@@ -17,5 +27,12 @@ public final class HoldfastTransactionsAutoConfiguration {
     @ConditionalOnMissingBean
     HoldfastTransactions holdfastTransactions(Holdfast client) {
         return new HoldfastTransactions(client);
+    }
+
+    @Bean
+    @ConditionalOnMissingBean
+    @ConditionalOnSingleCandidate(TransactionOperations.class)
+    FencedTransactions holdfastFencedTransactions(Holdfast client, TransactionOperations template) {
+        return new FencedTransactions(client, template);
     }
 }

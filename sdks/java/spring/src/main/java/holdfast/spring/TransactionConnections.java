@@ -1,5 +1,7 @@
 package holdfast.spring;
 
+import static java.util.Objects.requireNonNull;
+
 import java.sql.Connection;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -8,6 +10,7 @@ import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -29,12 +32,17 @@ final class TransactionConnections {
 
     /** Lists the thread's transactions on a data source, or on all. */
     static List<ConnectionHolder> list(@Nullable DataSource wanted) {
+        // A transaction manager binds its connection to the proxy's target. JdbcTemplate binds it again to the proxy.
+        if (wanted instanceof TransactionAwareDataSourceProxy proxy) {
+            return list(requireNonNull(proxy.getTargetDataSource()));
+        }
         Collection<?> keys = wanted == null
                 ? TransactionSynchronizationManager.getResourceMap().keySet()
                 : List.of(wanted);
         var found = new ArrayList<ConnectionHolder>();
         for (Object key : List.copyOf(keys)) {
             if (key instanceof DataSource source
+                    && !(source instanceof TransactionAwareDataSourceProxy)
                     && TransactionSynchronizationManager.getResource(source) instanceof ConnectionHolder holder
                     && isTransactional(source, holder)) {
                 found.add(holder);

@@ -1,4 +1,4 @@
-/** With Spring Boot, inject {@link holdfast.client.Holdfast} and {@link holdfast.spring.HoldfastTransactions}. */
+/** With Spring Boot, inject {@link holdfast.client.Holdfast} and {@link holdfast.spring.FencedTransactions}. */
 @NullMarked
 package holdfast.spring;
 

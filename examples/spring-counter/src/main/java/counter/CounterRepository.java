@@ -1,0 +1,5 @@
+package counter;
+
+import org.springframework.data.repository.CrudRepository;
+
+interface CounterRepository extends CrudRepository<Counter, String> {}

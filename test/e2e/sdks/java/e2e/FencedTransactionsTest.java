@@ -1,0 +1,166 @@
+package e2e;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import holdfast.client.Lease;
+import holdfast.client.LossCause;
+import holdfast.spring.FencedTransactions;
+import java.util.List;
+import java.util.concurrent.FutureTask;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.Test;
+import org.springframework.core.NestedRuntimeException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
+
+class FencedTransactionsTest extends JpaFixture {
+    private static void beforeCommit(Runnable callback) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void beforeCommit(boolean isReadOnly) {
+                callback.run();
+            }
+        });
+    }
+
+    private static void afterCommit(Runnable callback) {
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+                callback.run();
+            }
+        });
+    }
+
+    private void assertRefused(String message, Runnable call) {
+        assertThatThrownBy(call::run).isInstanceOf(IllegalStateException.class).hasMessageStartingWith(message);
+    }
+
+    @Test
+    void keepsEveryIncrementOfRequestsWithTwoStepsAndOpenInView() throws Exception {
+        repeat(
+                20,
+                () -> inOpenView(() -> {
+                    fenced.execute(name, lease -> increment());
+                    fenced.execute(name, lease -> template.execute(joined -> increment()));
+                }));
+        assertThat(total()).isEqualTo(40);
+        assertThat(isFree(name)).isTrue();
+    }
+
+    @Test
+    void aFailureRollsBackAndReleasesTheLock() {
+        var declined = new IllegalArgumentException("declined");
+        assertThatThrownBy(() -> fenced.execute(name, lease -> {
+                    increment();
+                    entities.flush();
+                    throw declined;
+                }))
+                .isSameAs(declined);
+        assertThat(total()).isZero();
+        assertThat(isFree(name)).isTrue();
+    }
+
+    @Test
+    void leavesAGivenLeaseOpenAndFencesWithIt() {
+        Lease lease = own(client.acquire(name));
+        int first = fenced.execute(lease, held -> increment());
+        assertThat(first).isEqualTo(1);
+        jdbc.update("update holdfast_guard.tokens set token = ? where name = ?", lease.token() + 1, name);
+        assertLost(LossCause.DISPLACED, () -> fenced.execute(lease, held -> increment()));
+        assertThat(total()).isEqualTo(1);
+    }
+
+    @Test
+    void refusesEveryTransactionBeforeItLocks() {
+        Lease lease = own(rival.acquire(name));
+        Runnable call = () -> fenced.execute(name, held -> increment());
+        var elsewhere =
+                new TransactionTemplate(new DataSourceTransactionManager(new DriverManagerDataSource(DATABASE)));
+        for (Runnable misuse : List.<Runnable>of(
+                () -> template.executeWithoutResult(status -> call.run()),
+                () -> elsewhere.executeWithoutResult(status -> call.run()),
+                () -> template.executeWithoutResult(status -> beforeCommit(call)),
+                () -> template.executeWithoutResult(status -> afterCommit(call)),
+                () -> fenced.execute(lease, outer -> fenced.execute(lease, inner -> increment())))) {
+            assertRefused("already in a transaction", misuse);
+        }
+        assertThat(total()).isZero();
+    }
+
+    @Test
+    void refusesAnEntityThatOpenInViewHasKept() {
+        own(rival.acquire(name));
+        inOpenView(() -> {
+            entities.find(Tally.class, name);
+            assertRefused("entities loaded before the lock", () -> fenced.execute(name, lease -> increment()));
+        });
+    }
+
+    @Test
+    void aLossDuringTheWorkRollsBack() {
+        assertLost(
+                LossCause.DEADLINE,
+                () -> fenced.execute(doomed(), lease -> {
+                    increment();
+                    return lease.awaitStop(PATIENCE);
+                }));
+        assertThat(total()).isZero();
+    }
+
+    @Test
+    void aLossAfterTheCheckCommitsBeforeTheSuccessor() throws Exception {
+        var successor = new FutureTask<>(() -> fenced.execute(name, lease -> increment()));
+        fenced.execute(doomed(), lease -> {
+            new Thread(successor).start();
+            beforeCommit(() -> lease.awaitStop(PATIENCE));
+            return increment();
+        });
+        assertThat(successor.get()).isEqualTo(2);
+    }
+
+    /** Ends the lease and the connection, as a freeze beyond the TTL does. */
+    private void freeze(Lease lease) {
+        int backend = jdbc.queryForObject("select pg_backend_pid()", Integer.class);
+        new JdbcTemplate(new DriverManagerDataSource(DATABASE))
+                .queryForList("select pg_terminate_backend(?, 60000)", backend);
+        lease.close();
+    }
+
+    @Test
+    void aFrozenHolderLearnsOfItsLossAlthoughTheRollbackFails() {
+        var plain = new FencedTransactions(
+                client, new TransactionTemplate(new DataSourceTransactionManager(context.getBean(DataSource.class))));
+        for (FencedTransactions each : List.of(fenced, plain)) {
+            assertLost(
+                    LossCause.RELEASED,
+                    () -> each.execute(name, lease -> {
+                        freeze(lease);
+                        return jdbc.update("update tally set total = 1 where id = ?", name);
+                    }));
+        }
+        assertThat(total()).isZero();
+    }
+
+    @Test
+    void aCommitThatMayHaveTakenEffectIsNeverReportedAsALoss() {
+        assertThatThrownBy(() -> fenced.execute(name, lease -> {
+                    beforeCommit(() -> freeze(lease));
+                    return increment();
+                }))
+                .isInstanceOf(NestedRuntimeException.class);
+        assertRefused(
+                "commit callback failed",
+                () -> fenced.execute(name, lease -> {
+                    afterCommit(lease::close);
+                    afterCommit(lease::check);
+                    return increment();
+                }));
+        assertThat(total()).isEqualTo(1);
+    }
+}
