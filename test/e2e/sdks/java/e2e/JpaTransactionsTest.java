@@ -7,8 +7,11 @@ import holdfast.client.Lease;
 import holdfast.client.LossCause;
 import java.sql.Connection;
 import java.util.List;
+import java.util.function.Function;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.dao.DataIntegrityViolationException;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -16,22 +19,25 @@ import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionTemplate;
 
 class JpaTransactionsTest extends JpaFixture {
-    @Test
-    void aLockThatEndsDuringTheDeferredWritesPreventsTheCommit() throws Exception {
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aLockThatEndsDuringTheDeferredWritesPreventsTheCommit(boolean usesExecute) throws Exception {
         Connection blocker = own(context.getBean(DataSource.class).getConnection());
         blocker.setAutoCommit(false);
         own(blocker.createStatement()).execute("update tally set total = 100 where id = '" + name + "'");
+        Function<Lease, Integer> work = lease -> {
+            var unused = inThread(() -> {
+                lease.awaitStop(PATIENCE);
+                blocker.commit();
+                return null;
+            });
+            return increment();
+        };
         assertLost(
                 LossCause.DEADLINE,
-                () -> template.executeWithoutResult(status -> {
-                    Lease lease = transactions.lockUntilCompletion(doomed());
-                    increment();
-                    var unused = inThread(() -> {
-                        lease.awaitStop(PATIENCE);
-                        blocker.commit();
-                        return null;
-                    });
-                }));
+                usesExecute
+                        ? () -> fenced.execute(doomed(), work)
+                        : () -> template.execute(status -> work.apply(transactions.lockUntilCompletion(doomed()))));
         assertThat(total()).isEqualTo(100);
     }
 

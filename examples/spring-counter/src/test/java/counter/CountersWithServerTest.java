@@ -27,6 +27,6 @@ class CountersWithServerTest {
 
     @Test
     void theTableRefusesAWriteWithoutTheGuard() {
-        assertThatThrownBy(() -> repository.save(new Counter(name))).hasStackTraceContaining("guard");
+        assertThatThrownBy(() -> repository.save(new Counter(name))).hasStackTraceContaining("unguarded write");
     }
 }
