@@ -1,10 +1,10 @@
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { watch } from '../api.js';
+import { toApiError, watch } from '../api.js';
 import { Text } from '../components/table.js';
 import { count, duration } from '../format.js';
 import { HolderHistory } from '../holder-history.js';
-import { sleep, useNow } from '../live.js';
+import { sleep, untilShownAgain, useNow } from '../live.js';
 
 const MAX_LANES = 20;
 const RETRY_MS = 2_000;
@@ -104,8 +104,9 @@ async function follow(resource: TimelineProps, history: HolderHistory, signal: A
         timer = setTimeout(() => silence.abort(), limitMs);
         history.apply(response, Date.now());
       }
-    } catch {
+    } catch (error) {
       history.interrupt();
+      if (toApiError(error).isDenied) await untilShownAgain(signal);
     }
     clearTimeout(timer);
     await sleep(RETRY_MS);

@@ -169,6 +169,37 @@ describe('the console at three replicas on Redis', () => {
     expect(await page.getByText('No holder').count()).to.equal(0);
   });
 
+  for (const isHidden of [true, false]) {
+    it(`stops asking in a ${isHidden ? 'hidden' : 'visible'} tab that is refused, until the user returns`, async () => {
+      const name = `refused/${isHidden}`;
+      await (await connect('forgetful')).acquire(name);
+      const page = await open('locks');
+      await page.clock.install();
+      // Playwright keeps every page visible.
+      const setHidden = (value: boolean) =>
+        page.evaluate(`Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true });
+          document.dispatchEvent(new Event('visibilitychange'))`);
+      const countsCalls =
+        'window.calls = 0; const send = fetch; window.fetch = (...args) => (calls++, send(...args)); 0';
+      const refuse = { status: 401, json: { code: 'unauthenticated', message: 'unknown token' } };
+      await page.route('**/Watch', async (route) => {
+        await setHidden(isHidden);
+        await page.route('**/ExplainResource', (each) => (isHidden ? each.continue() : each.fulfill(refuse)));
+        await route.fulfill(refuse);
+      });
+      await page.getByRole('link', { name }).click();
+      await page.getByText(isHidden ? 'No events are arriving' : 'Sign in required').waitFor();
+      await page.evaluate(countsCalls);
+      await page.clock.runFor(150_000);
+      expect(await page.evaluate('calls')).to.equal(0);
+
+      await page.unrouteAll();
+      await setHidden(true);
+      await setHidden(false);
+      await page.getByRole('region', { name: 'Timeline' }).getByText('holding').waitFor();
+    });
+  }
+
   it('shows HTML and direction controls in names, values and keys as text in every view', async () => {
     const name = `${HTML}\u202egnp`;
     const shown = `${HTML}\\u202egnp`;
