@@ -1,11 +1,12 @@
 import { once } from 'node:events';
-import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ProcessRun } from '#support/child.js';
 import { type LogLine, runServer, startServer } from '#support/server-process.js';
+import { SmallDisk } from '#support/small-disk.js';
 
 describe('holdfast-server exit codes and output', () => {
   let folder: string;
@@ -122,6 +123,36 @@ describe('holdfast-server exit codes and output', () => {
     expect(outcome.code).to.equal(3);
     expect(refusal(outcome)).to.include(file).and.to.include('--data-dir');
   });
+
+  if (SmallDisk.isPossible()) {
+    // Each amount of free space fails another write: the owner file, LMDB's lock file, or its first commit.
+    for (const [store, freeKib] of [
+      ['a new', 0],
+      ['a new', 4],
+      ['a new', 20],
+      ['an existing', 4],
+    ] as const) {
+      it(`exits with 3 when ${store} store has ${freeKib} KiB of free space, and starts once there is room`, async () => {
+        const disk = new SmallDisk(4);
+        const [dataDir, filling] = [join(disk.folder, 'data'), join(disk.folder, 'filling')];
+        const startAndStop = async () => (await startServer({ args: ['--data-dir', dataDir] })).stop();
+        try {
+          if (store === 'an existing') await startAndStop();
+          // A restored backup has no lock file.
+          await rm(join(dataDir, 'leases.mdb-lock'), { force: true });
+          disk.fill();
+          await truncate(filling, (await stat(filling)).size - freeKib * 1_024);
+          const outcome = await run('--listen', '127.0.0.1:0', '--metrics-listen', 'off', '--data-dir', dataDir);
+          expect(outcome.code, outcome.stderr).to.equal(3);
+          expect(refusal(outcome)).to.include('(its disk is full): free some space');
+          disk.clear();
+          await startAndStop();
+        } finally {
+          disk.remove();
+        }
+      });
+    }
+  }
 
   describe('--check', () => {
     const free = ['--listen', '127.0.0.1:0', '--metrics-listen', '127.0.0.1:0'];

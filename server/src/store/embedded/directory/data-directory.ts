@@ -48,8 +48,9 @@ async function makeDirectory(path: string): Promise<boolean> {
 
 /** Builds the error for a data directory that cannot be used, with the cause and the remedy. */
 export function unusable(directory: string, error: unknown): StoreRefusedError {
+  const remedy = errorCode(error) === 'ENOSPC' ? 'free some space outside it' : 'make it a writable directory';
   return new StoreRefusedError(
-    `data directory ${directory} cannot be used (${reasonOf(error)}): make it a writable directory; choose another --data-dir ${ONLY_IF_SEPARATE}`,
+    `data directory ${directory} cannot be used (${reasonOf(error)}): ${remedy}; choose another --data-dir ${ONLY_IF_SEPARATE}`,
   );
 }
 

@@ -1,5 +1,5 @@
 import type { BigIntStats } from 'node:fs';
-import { rename, rm, stat } from 'node:fs/promises';
+import { rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { RootDatabase } from 'lmdb';
 import { ONLY_IF_SEPARATE } from '../../../core/diagnostics/symptom.js';
@@ -53,6 +53,11 @@ const AFTER_SESSIONS = 'd';
  * automatically if needed.
  */
 const MAP_BYTES = 16 * 2 ** 30;
+
+/** Room for the first commits of a new file, which precede its `FileReserve`. */
+const FIRST_COMMITS_BYTES = 128 * 1_024;
+/** The start of the lock file, which LMDB writes through a memory map. On a full disk, that would raise SIGBUS. */
+const LOCK_HEADER_BYTES = 4_096;
 
 type Database = RootDatabase<Buffer, Buffer>;
 
@@ -260,6 +265,7 @@ function keyOf(prefix: string, name: ResourceKey | SessionId, into: BatchBuffer)
 
 async function create(directory: string, path: string): Promise<void> {
   await writeAtomically(directory, path, async (draft) => {
+    await writeFile(draft, Buffer.alloc(FIRST_COMMITS_BYTES)).finally(() => rm(draft, { force: true }));
     const db = await openDatabase(draft);
     await db.put(FORMAT_KEY, Buffer.from(FORMAT));
     await db.close();
@@ -312,6 +318,7 @@ async function lmdb(): Promise<typeof import('lmdb')> {
 async function openDatabase(path: string): Promise<Database> {
   await checkAddressSpace(path, MAP_BYTES);
   const { open } = await lmdb();
+  await writeFile(`${path}-lock`, Buffer.alloc(LOCK_HEADER_BYTES));
   try {
     return open<Buffer, Buffer>({
       path,
