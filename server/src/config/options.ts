@@ -168,7 +168,7 @@ export const OPTIONS = {
     'How a resource name maps to an advisory lock key.',
   ),
   postgresDirectUrl: option(
-    postgresUrl(),
+    postgresUrl('a URL as for --postgres-url'),
     'none',
     'Connection string that bypasses the pooler, used for advisory locks and notifications from other servers.',
   ),
@@ -204,7 +204,7 @@ export const OPTIONS = {
   ),
 
   intentsUrl: option(
-    postgresUrl(),
+    postgresUrl('a URL as for --postgres-url'),
     'none',
     'PostgreSQL database for idempotency records with the redlock store. Must be the same on all servers.',
   ),

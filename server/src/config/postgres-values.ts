@@ -35,14 +35,14 @@ interface TlsSetting {
   readonly maxVersion: (typeof TLS_VERSIONS)[number] | undefined;
 }
 
+const URL_SYNTAX = `${URL_EXAMPLE}, optionally with comma-separated hosts and parameters such as ?sslmode=verify-full`;
 const DEFAULT_PORT = 5_432;
 /** The CA bundles of Debian, Red Hat, and Alpine or macOS. Without one, Node's built-in list is used. */
 const SYSTEM_BUNDLES = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt', '/etc/ssl/cert.pem'];
 
 /** A libpq connection string, or `none` for no database. The password is never shown. */
-export function postgresUrl(): ValueKind<PostgresSetting | undefined, string> {
-  const bound = `none, or ${URL_EXAMPLE}, optionally with comma-separated hosts and parameters such as ?sslmode=verify-full`;
-  return { placeholder: '<url>', bound, read, shown: redacted };
+export function postgresUrl(syntax = URL_SYNTAX): ValueKind<PostgresSetting | undefined, string> {
+  return { placeholder: '<url>', bound: `none, or ${syntax}`, read, shown: redacted };
 }
 
 function read(text: string, origin?: Origin): ParseResult<PostgresSetting | undefined> {

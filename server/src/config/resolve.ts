@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { errorCode } from '../core/error-code.js';
+import type { Check } from './check.js';
 import { CHECKS } from './checks.js';
 import { environmentNameOf, flagOf, OPTION_NAMES, OPTIONS, type OptionName, type OptionValues } from './options.js';
 import { KEY_OR_TOKEN, type Origin, type ValueKind } from './values.js';
@@ -42,6 +43,7 @@ export type Resolved =
 export function resolveSettings(
   flags: Readonly<Partial<Record<OptionName, string>>>,
   environment: Readonly<Record<string, string | undefined>>,
+  checks: readonly Check[] = CHECKS,
 ): Resolved {
   const settings: Partial<Record<OptionName, Setting>> = {};
   const values: Partial<Record<OptionName, unknown>> = {};
@@ -69,7 +71,7 @@ export function resolveSettings(
   const all = settings as Settings;
   const given = new Set(OPTION_NAMES.filter((name) => all[name].source !== 'default'));
   const wrong = new Set(problems.map((problem) => problem.name));
-  for (const { reportedFor, needs, test } of CHECKS) {
+  for (const { reportedFor, needs, test } of checks) {
     if (needs.some((name) => wrong.has(name))) continue;
     const finding = test(values as OptionValues, given);
     if (finding !== undefined) problems.push({ name: reportedFor, setting: all[reportedFor], ...finding });

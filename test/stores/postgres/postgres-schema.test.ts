@@ -93,6 +93,36 @@ describe('the PostgreSQL store schema', () => {
     expect(again.stdout).to.match(/^the schema holdfast of postgres:.* was up to date\n$/);
   });
 
+  describe('with the settings of a Redis server', () => {
+    const NOBODY = 'postgres://127.0.0.1:1/none';
+    const REDIS = { HOLDFAST_STORE: 'redlock', HOLDFAST_REDIS_NODES: 'a=redis://127.0.0.1:1' };
+    const migrate = (records: string, ...args: readonly string[]) =>
+      runServer({
+        args: ['migrate', '--postgres-without-fsync', ...args],
+        env: { ...REDIS, HOLDFAST_INTENTS_URL: records },
+      });
+
+    it('is migrated in the database of the records', async () => {
+      expect(await migrate(database.url)).to.include({ code: 0, stderr: '' });
+      expect(await missingMigrations(options())).to.deep.equal([]);
+    });
+
+    it('is migrated in the database of --postgres-url, if that is set too', async () => {
+      expect(await migrate(NOBODY, '--postgres-url', database.url)).to.include({ code: 0, stderr: '' });
+      expect(await missingMigrations(options())).to.deep.equal([]);
+    });
+
+    it('is printed whole without a connection', async () => {
+      expect(await migrate(NOBODY, '--print')).to.include({ code: 0, stdout: migrationText() });
+    });
+
+    it('is not migrated if the server keeps no records', async () => {
+      const { code, stderr } = await migrate('');
+      expect(stderr).to.include('no database to migrate: set --postgres-url or --intents-url');
+      expect(code).to.equal(2);
+    });
+  });
+
   for (const release of RELEASES) {
     it(`of ${release.version} is upgraded to that of a new database, with its data and without a pause`, async () => {
       await install(release);

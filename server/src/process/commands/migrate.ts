@@ -1,13 +1,20 @@
+import { CHECKS } from '../../config/checks.js';
+import { flagOf } from '../../config/options.js';
 import { problemReport } from '../../config/report.js';
 import { resolveSettings } from '../../config/resolve.js';
 import { serverConfig } from '../../config/server-config.js';
 import { EXIT, type ExitCode, StartRefused } from '../exit-codes.js';
 import { unverifiedDatabases } from '../health/unverified-databases.js';
-import { postgresOptions } from '../stores/postgres-options.js';
+import { addressOf } from '../stores/postgres-options.js';
+import { systemClock } from '../system-clock.js';
+import { systemRandom } from '../system-random.js';
+
+/** Leaves out the rules that tie a database or Redis to one store, so that a Redis server's settings are accepted. */
+const MIGRATE_CHECKS = CHECKS.filter(({ reportedFor }) => !/^(redis|intentsUrl|postgresUrl)/.test(reportedFor));
 
 export interface MigrateCommand {
   readonly flags: Parameters<typeof resolveSettings>[0];
-  /** Print the SQL instead of running it: the pending migrations, or all of them if no database is configured. */
+  /** Print the SQL instead of running it: the pending migrations, or all of them without `--postgres-url`. */
   readonly print: boolean;
 }
 
@@ -15,7 +22,7 @@ interface Output {
   write(text: string): unknown;
 }
 
-/** Runs `holdfast-server migrate`, which applies or prints the PostgreSQL schema migrations. */
+/** Runs `holdfast-server migrate`, which migrates the database of `--postgres-url`, or else of `--intents-url`. */
 export async function migrateCommand(
   { flags, print }: MigrateCommand,
   environment: NodeJS.ProcessEnv,
@@ -25,7 +32,7 @@ export async function migrateCommand(
   const { applyMigrations, missingMigrations, migrationText } = await import(
     '../../store/postgres/schema/manual-migration.js'
   );
-  // Without a database, `--print` prints all migrations. `EXIT.stopped` is the exit code for success.
+  // Without `--postgres-url`, `--print` connects to nothing. `EXIT.stopped` is the exit code for success.
   const namesDatabase =
     flags.postgresUrl !== undefined ||
     Boolean(environment['HOLDFAST_POSTGRES_URL'] || environment['HOLDFAST_POSTGRES_URL_FILE']);
@@ -33,25 +40,33 @@ export async function migrateCommand(
     stdout.write(migrationText());
     return EXIT.stopped;
   }
-  const resolved = resolveSettings({ ...flags, store: 'postgres' }, environment);
+  const resolved = resolveSettings({ ...flags, store: 'postgres' }, environment, MIGRATE_CHECKS);
   if (!resolved.ok) {
     stderr.write(problemReport(resolved.problems));
     return EXIT.configuration;
   }
-  const config = serverConfig(resolved.values);
-  if (config.store.kind !== 'postgres') throw new Error('internal error: migrate requires the postgres store');
+  const { values } = resolved;
+  const option = values.postgresUrl === undefined ? 'intentsUrl' : 'postgresUrl';
+  const database = values[option];
+  if (database === undefined) {
+    stderr.write(`holdfast-server: no database to migrate: set ${flagOf('postgresUrl')} or ${flagOf('intentsUrl')}\n`);
+    return EXIT.configuration;
+  }
+  const config = serverConfig({ ...values, postgresUrl: database });
   for (const { finding, remedy, subject } of unverifiedDatabases(config)) {
-    stderr.write(`holdfast-server: warning: ${subject}: ${finding}; ${remedy}\n`);
+    if (subject === flagOf(option)) stderr.write(`holdfast-server: warning: ${subject}: ${finding}; ${remedy}\n`);
   }
   try {
-    const options = await postgresOptions(config.store, config, 'migrate');
+    const { postgresDeadline: callDeadlineMs, postgresWithoutFsync: withoutFsync } = values;
+    const address = addressOf(database, option);
+    const options = { address, callDeadlineMs, withoutFsync, clock: systemClock, random: systemRandom() };
     if (print) {
       stdout.write(migrationText(await missingMigrations(options)));
       return EXIT.stopped;
     }
     const applied = await applyMigrations(options, (text) => stderr.write(`holdfast-server: warning: ${text}\n`));
     const steps = applied.length === 0 ? 'was up to date' : `is at version ${applied.at(-1)} now`;
-    stdout.write(`the schema holdfast of ${options.shown} ${steps}\n`);
+    stdout.write(`the schema holdfast of ${database.shown} ${steps}\n`);
     return EXIT.stopped;
   } catch (error) {
     stderr.write(`holdfast-server: ${error instanceof Error ? error.message : String(error)}\n`);
