@@ -5,6 +5,7 @@ import { addressOn, defaults, newLeaseDatabase, openStoreOn } from '#support/pos
 import { acquireEntry, adoptEntry, claims, grantee, hashOf, resource, TTL_MS } from '#support/stores/store-entries.js';
 import { expectRising, StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { Clock } from '../../../server/src/core/ports/index.js';
+import { namesClockJump } from '../../../server/src/handlers/admin/past-outages.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { diagnoseDatabase } from '../../../server/src/store/postgres/diagnosis.js';
 import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
@@ -75,6 +76,27 @@ describe('PostgreSQL data-loss detection', () => {
     expect(await there.acquire('a', grantee('x'))).to.include({ kind: 'held' });
     expect(await here.extend('a', 'h', token)).to.equal('renewed');
     expect(await there.release('b', 'g')).to.equal('released');
+  });
+
+  it('names a clock jump and its size at the server that saw it, and only during its pause', async () => {
+    const { shift, ...clocks } = shiftedClocks();
+    const jumps: number[] = [];
+    const events = { ...defaults(database.url).events, clockJumped: (byMs: number) => void jumps.push(byMs) };
+    const here = await open({ ...clocks, events });
+    shift.awakeMs = shift.sinceBootMs = 5_000;
+    expectPause(await here.acquire('a', grantee('x')));
+    const reason = () => stores[0]?.nodes.blockingReason() ?? '';
+    expect(jumps).to.have.length(1);
+    expect(jumps[0]).to.be.within(2_500, 5_000);
+    expect(reason()).to.include(`jumped ahead by about ${Math.round(jumps[0] ?? 0)} ms, or a server's own machine was`);
+    expect(namesClockJump(reason())).to.equal(true);
+
+    await database.client.query(`update holdfast.state set resumes_at = now() - interval '1 s'`);
+    await eventually(PATIENCE_MS, 'the end of the pause', () => reason() === '' || undefined);
+    await database.client.query(`update holdfast.state set identity = 'another/00000001'`);
+    expectPause(await here.acquire('a', grantee('x')));
+    expect(reason()).to.include('database failover, restore or clock jump');
+    expect(namesClockJump(reason())).to.equal(false);
   });
 
   it('is not triggered by a suspend of the local machine', async () => {

@@ -7,6 +7,8 @@ import { jsonCodec } from './json-codec.js';
 import type { Gather, Replicas } from './replicas.js';
 
 const MAX_SYMPTOMS = 3;
+/** How much the lengths that two servers measure for one pause may differ. */
+const LENGTH_TOLERANCE_MS = 5_000;
 const SUBJECTS = {
   store: { effect: 'granted nothing', alert: 'HoldfastStoreAway' },
   records: { effect: 'calls with an idempotency key failed', alert: 'HoldfastRecordsUnavailable' },
@@ -48,7 +50,7 @@ export class PastOutages {
   async list(): Promise<readonly ServiceOutage[]> {
     const { replies } = await this.#gather({});
     const joined: { readonly longest: PastOutage; readonly servers: Set<string> }[] = [];
-    for (const outage of replies.flat().sort((one, other) => other.lengthMs - one.lengthMs)) {
+    for (const outage of replies.flat().sort((one, other) => rank(other) - rank(one))) {
       const known = joined.find(({ longest }) => overlap(longest, outage));
       if (known === undefined) joined.push({ longest: outage, servers: new Set(outage.servers) });
       else for (const server of outage.servers) known.servers.add(server);
@@ -74,6 +76,16 @@ export class PastOutages {
       servers,
     }));
   }
+}
+
+/** Whether a report of an outage names a clock jump, which only the servers that saw it can do. */
+export function namesClockJump(problem: string): boolean {
+  return problem.includes('clock jumped');
+}
+
+/** Ranks outages by length. Among reports of one pause, that of a server which saw the clock jump comes first. */
+function rank({ lengthMs, problem }: PastOutage): number {
+  return lengthMs + (namesClockJump(problem) ? LENGTH_TOLERANCE_MS : 0);
 }
 
 function overlap(one: PastOutage, other: PastOutage): boolean {

@@ -39,6 +39,7 @@ async function openPostgres(
       down: ({ message }) => logger.log('node_down', { node, kind: 'unreachable', cause: message }),
       paused: (leftMs) => logger.log('node_quarantined', { node, leftMs: Math.ceil(leftMs) }),
       failedOver: (leftMs) => logger.log('postgres_failover', { leftMs: Math.ceil(leftMs) }),
+      clockJumped: (byMs) => logger.log('clock_shifted', { node, byMs: Math.round(byMs) }),
       purgeFailing: (cause) => logger.log('postgres_purge_failing', { cause }),
       tooSlow: (tookMs) => logger.log('postgres_too_slow', { tookMs }),
       split: (cause) => logger.log('postgres_split_brain', { cause }),

@@ -24,7 +24,7 @@ const READ_LEASE = `select token, extract(epoch from expires_at - clock_timestam
 
 export interface DatabaseNodeOptions {
   readonly database: Pick<ConnectionPool, 'fault' | 'facts' | 'isConnected'>;
-  readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'fault'>;
+  readonly heartbeat: Pick<DatabaseHeartbeat, 'pauseLeftMs' | 'isPausedByFailover' | 'clockJumpMs' | 'fault'>;
   readonly probe: Pick<CommitProbe, 'stall' | 'obstacle' | 'slowMs'>;
   readonly dispatcher: Pick<Dispatcher, 'slowAnswerAtMs'>;
   readonly primaries: Pick<PrimaryMonitor, 'startDelay'>;
@@ -39,12 +39,16 @@ export interface DatabaseNodeOptions {
 interface Pause {
   readonly pauseLeftMs: number;
   readonly isPausedByFailover?: boolean;
+  readonly clockJumpMs?: number | undefined;
 }
 
 /** Explains a grant pause to clients. Returns `undefined` if the pause is over. */
-export function pauseText({ pauseLeftMs, isPausedByFailover }: Pause): string | undefined {
+export function pauseText({ pauseLeftMs, isPausedByFailover, clockJumpMs }: Pause): string | undefined {
   if (pauseLeftMs <= 0) return undefined;
-  const why = isPausedByFailover ? 'database failover' : 'database failover, restore or clock jump';
+  let why = 'database failover, restore or clock jump';
+  if (isPausedByFailover) why = 'database failover';
+  else if (clockJumpMs !== undefined)
+    why = `the database's clock jumped ahead by about ${Math.round(clockJumpMs)} ms, or a server's own machine was paused`;
   return `${why}: nothing is granted for another ${Math.ceil(pauseLeftMs / 1_000)} s`;
 }
 

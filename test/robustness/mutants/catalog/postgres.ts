@@ -492,8 +492,8 @@ export const POSTGRES_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${STORE}/failover/database-heartbeat.ts`,
-        original: "if (this.#clock.observe(sent, this.#now(), databaseMs) === 'steady') return;",
-        replacement: 'this.#clock.observe(sent, this.#now(), databaseMs);\n    return;',
+        original: 'if (jumpMs === undefined) return;',
+        replacement: 'if (jumpMs !== 0) return;',
       },
     ],
     test: 'pauses grants on all servers after a forward clock jump, and keeps existing leases (S1, S3)',

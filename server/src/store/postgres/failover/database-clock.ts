@@ -24,14 +24,15 @@ class OffsetBound {
   }
 
   /**
-   * Records a reading that the database took between the local times `sentMs` and `receivedMs`. Returns `ahead` if even
-   * the smallest offset that fits the reading is well above the bound, which then starts afresh.
+   * Records a reading that the database took between the local times `sentMs` and `receivedMs`. If even the smallest
+   * offset that fits the reading is well above the bound, returns the excess, and the bound starts afresh.
    */
-  observe(sentMs: number, receivedMs: number, databaseMs: number): 'steady' | 'ahead' {
-    const ahead = databaseMs - receivedMs > this.maxMs(receivedMs) + STEP_MS;
+  observe(sentMs: number, receivedMs: number, databaseMs: number): number | undefined {
+    const excessMs = databaseMs - receivedMs - this.maxMs(receivedMs);
+    const ahead = excessMs > STEP_MS;
     this.#maxMs = ahead ? databaseMs - sentMs : Math.min(this.maxMs(receivedMs), databaseMs - sentMs);
     this.#atMs = receivedMs;
-    return ahead ? 'ahead' : 'steady';
+    return ahead ? excessMs : undefined;
   }
 }
 
@@ -50,8 +51,8 @@ export class DatabaseClock {
     this.#awake = new OffsetBound(clockRateDrift);
   }
 
-  /** Records a reading of the database's clock. Returns `ahead` if it has jumped since the last one. */
-  observe(sent: LocalTime, received: LocalTime, databaseMs: number): 'steady' | 'ahead' {
+  /** Records a reading of the database's clock. If it has jumped ahead since the last one, returns how far at least. */
+  observe(sent: LocalTime, received: LocalTime, databaseMs: number): number | undefined {
     this.#awake.observe(sent.awakeMs, received.awakeMs, databaseMs);
     return this.#sinceBoot.observe(sent.sinceBootMs, received.sinceBootMs, databaseMs);
   }

@@ -56,6 +56,7 @@ export interface DatabaseHeartbeatOptions {
   readonly onPaused: (leftMs: number) => void;
   /** This server has reached a promoted standby. */
   readonly onFailover: (pauseLeftMs: number) => void;
+  readonly onClockJump: (byMs: number) => void;
   readonly onScopeMismatch: (otherScopes: string) => void;
 }
 
@@ -72,6 +73,7 @@ export class DatabaseHeartbeat {
   readonly #clock: DatabaseClock;
   #primary: Primary | undefined;
   #isPausedByFailover = false;
+  #clockJumpMs: number | undefined;
   /** The latest reading, with the database's flushed WAL position and its TTL ceiling. */
   #known = { ...NO_READING, flushed: '0/0', ceilingMs: '0' };
   /** The last reading of the previous database, such as the old primary after a failover. */
@@ -99,6 +101,11 @@ export class DatabaseHeartbeat {
   /** Whether this server saw the failover that began the current pause. */
   get isPausedByFailover(): boolean {
     return this.#isPausedByFailover;
+  }
+
+  /** The size of the clock jump for which this server has reported the current pause, if it has. */
+  get clockJumpMs(): number | undefined {
+    return this.#clockJumpMs;
   }
 
   get pauseLeftMs(): number {
@@ -133,12 +140,16 @@ export class DatabaseHeartbeat {
 
   /** Sends one heartbeat. Rejects if the database does not answer. */
   async take(ask: Ask): Promise<void> {
-    const sent = this.#now();
+    const [sent, { identity }] = [this.#now(), this.#known];
     const databaseMs = await this.#ask(ask);
-    if (this.#clock.observe(sent, this.#now(), databaseMs) === 'steady') return;
+    const jumpMs = this.#clock.observe(sent, this.#now(), databaseMs);
+    if (jumpMs === undefined) return;
     // The database's clock has jumped. Report the jump with a second heartbeat at once, so that grants pause.
     this.#stepped = true;
     this.#steppedAtMs = this.options.clock.nowMs();
+    // Another database has a clock of its own, and causes a pause anyway.
+    if (identity === this.#known.identity) this.#clockJumpMs = jumpMs;
+    this.options.onClockJump(jumpMs);
     await this.#ask(ask);
   }
 
@@ -220,6 +231,7 @@ export class DatabaseHeartbeat {
     this.#known = { ...reading, flushed: flushed ?? '0/0', ceilingMs: ceilingMs ?? '0' };
     this.#registeredAtMs = sent.awakeMs;
     if (stepped) this.#stepped = false;
+    if (!reading.isPaused && this.isSteadySince(sent.awakeMs)) this.#clockJumpMs = undefined;
     this.#notePause(Number(leftMs));
     if (otherScopes != null && otherScopes !== this.#otherScopes) this.options.onScopeMismatch(otherScopes);
     this.#otherScopes = otherScopes ?? undefined;
@@ -239,6 +251,7 @@ export class DatabaseHeartbeat {
   /** Remembers the database that this server has left. */
   #arrive(identity: string): void {
     this.#left = this.#known;
+    this.#clockJumpMs = undefined;
     if (this.#left.identity === '') {
       this.#checkedIdentity = identity;
       return;

@@ -4,6 +4,12 @@ import type { Voters } from './voters.js';
 /** Follows a node's name in a refusal. A ballot is the highest token that the node has accepted for a lock. */
 export const FAR_BALLOT = "has a ballot far ahead of the nodes' time";
 
+/** Describes a jump of a node's clock. A server whose machine is paused with its clock sees a jump ahead too. */
+export function clockJumpText(byMs: number): string {
+  const size = `by about ${Math.abs(Math.round(byMs))} ms`;
+  return byMs < 0 ? `clock jumped back ${size}` : `clock jumped ahead ${size}, or a server's own machine was paused`;
+}
+
 /**
  * Explains to a client why a call found no quorum among the Redis nodes: "2 of 5 nodes did not vote: redis-4 timed out
  * after 300 ms, redis-5 refused the password"

@@ -179,6 +179,14 @@ describe('admin handlers on three replicas', () => {
     }
   });
 
+  it('show the cause of a pause from the server that saw the clock jump', async () => {
+    const paused = { severity: 'error', subject: 'store', cause: 'quarantine', remedy: 'wait' } as const;
+    for (const each of admins) each.symptoms = [{ ...paused, finding: 'database failover, restore or clock jump' }];
+    admins[2].symptoms = [{ ...paused, finding: 'the clock jumped ahead' }];
+    const { symptoms } = await admin.call(admin.handlers.diagnose, {});
+    expect(symptoms.map(({ finding }) => finding)).to.deep.equal(['the clock jumped ahead']);
+  });
+
   it('merge the findings of older servers that differ only in what each has measured', async () => {
     const slow = { severity: 'warning', subject: 'a', remedy: '' } as const;
     admins[0].symptoms = [{ ...slow, finding: 'takes 319 ms to answer', cause: 'slow' }];

@@ -135,6 +135,24 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
       expect((await report()).map(({ subject, servers }) => `${subject} ${servers}`)).to.deep.equal(['store host-2']);
     });
 
+    for (const [longerMs, cause] of [
+      [1_000, 'the clock jumped ahead'],
+      [20_000, 'another cause'],
+    ] as const) {
+      it(`reports ${cause} if only one server saw a jump, and the others failed ${longerMs} ms longer`, async () => {
+        let jump: string | undefined;
+        const { core, clock } = rigs[2] as CoreRig;
+        monitorOutages(() => jump, core.recent.storeOutages, clock);
+        monitor(rigs.slice(0, 2));
+        await fail('another cause', longerMs);
+        jump = 'the clock jumped ahead';
+        await pass(30_000);
+        jump = undefined;
+        await fail(undefined, 500);
+        expect((await report()).map(({ finding }) => finding.split('at its start: ')[1])).to.deep.equal([cause]);
+      });
+    }
+
     it('reports neither a first start nor a short pause', async () => {
       outage = 'is quarantined';
       monitor();

@@ -90,6 +90,7 @@ export class Member {
   #askedMs = Number.NEGATIVE_INFINITY;
   #answeredMs = Number.NEGATIVE_INFINITY;
   #measure = false;
+  #clockJumpMs: number | undefined;
   #reportedState: 'admitted' | 'quarantined' | undefined;
 
   constructor(
@@ -109,6 +110,11 @@ export class Member {
   /** The last known `run_id` of the Redis process. */
   get identity(): string | undefined {
     return this.#identity;
+  }
+
+  /** How far the clock of this process has jumped, if that is why the node has no vote. */
+  get clockJumpMs(): number | undefined {
+    return this.#clockJumpMs;
   }
 
   get votes(): boolean {
@@ -158,7 +164,10 @@ export class Member {
     }
     if (facts.isFull && before?.isFull !== true) events.event({ kind: 'node_full', node: this.node.id });
     this.#facts = facts;
-    if (this.#identity !== facts.identity) clockMonitor.forget(this.index);
+    if (this.#identity !== facts.identity) {
+      clockMonitor.forget(this.index);
+      this.#clockJumpMs = undefined;
+    }
     this.#identity = facts.identity;
     if (!this.#connected || before === undefined || !isSameProcess(before, facts)) this.tracker.begin(facts);
     if (this.#connected) return false;
@@ -210,7 +219,8 @@ export class Member {
   }
 
   /** Gives the node's data a new tag (id), which costs the node its vote: a clock jump may have expired its keys. */
-  distrust(): void {
+  distrust(clockJumpMs?: number): void {
+    this.#clockJumpMs = clockJumpMs;
     this.tracker.distrust();
     this.#reportedState = undefined;
     this.sendNext();
@@ -364,6 +374,7 @@ export class Member {
   /** Emits an event when the node gains its vote, or enters a quarantine whose remaining time is known. */
   #reportState(): void {
     const status = this.ports.votingStatusOf(this);
+    if (status.votes) this.#clockJumpMs = undefined;
     if (!status.votes && (status.leftMs ?? 0) === 0) return;
     const state = status.votes ? 'admitted' : 'quarantined';
     if (state === this.#reportedState) return;

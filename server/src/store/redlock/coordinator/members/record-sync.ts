@@ -2,6 +2,7 @@ import type { Clock, Random } from '../../../../core/ports/index.js';
 import { Copier, KNOWS_MASKS } from '../copy/copier.js';
 import type { ControlCommand, PollResult } from '../nodes/control-command.js';
 import type { NodeId, NodeReplyStatus } from '../nodes/redis-node.js';
+import { clockJumpText } from '../refusal-text.js';
 import { nodeQuarantineMs, overlapMs, quarantineMs, type RedlockSettings } from '../settings.js';
 import type { VoterSet } from '../voters.js';
 import { SETTINGS_MATCH } from './bootstrap.js';
@@ -324,7 +325,7 @@ export class RecordSync {
   }
 
   /** Returns the status of a node that is waiting for the cluster to bootstrap. */
-  #bootstrapStatus({ node, tracker }: Member): VotingStatus {
+  #bootstrapStatus({ clockJumpMs, node, tracker }: Member): VotingStatus {
     const leftMs = this.recovery.bootstrapLeftMs();
     const problem = this.recovery.bootstrapProblem();
     if (problem !== undefined) return { votes: false, why: `waits: ${problem}`, leftMs: undefined };
@@ -333,13 +334,16 @@ export class RecordSync {
     const ttlMs = this.recovery.rememberedTtlMs();
     const isLonger = quarantineMs(settings, ttlMs) > quarantineMs(settings, Math.ceil(settings.maxTtlMs));
     const cause = isLonger ? ` (a server has or had --max-ttl ${ttlMs / 1_000}s)` : '';
+    const jump = clockJumpMs === undefined ? undefined : clockJumpText(clockJumpMs);
     if (settings.group === undefined) {
+      if (jump !== undefined) return quarantined(leftMs, `${cause} because its ${jump}`);
       const wasEmptied = this.view.record !== undefined && tracker.lastPoll?.record === undefined;
       return quarantined(leftMs, wasEmptied ? `${cause} because it has lost its data` : cause);
     }
     const before = this.view.memberEntry(node.id)?.tag;
     const isFailover = before !== undefined && tracker.tag !== undefined && termOf(before) !== termOf(tracker.tag);
-    const otherCause = before === undefined ? 'is new or has had a failover' : 'may have lost data';
+    const loss = jump === undefined ? 'may have lost data' : `may have lost leases, because its ${jump}`;
+    const otherCause = before === undefined && jump === undefined ? 'is new or has had a failover' : loss;
     const pause = `nothing is granted for another ${Math.ceil(leftMs / 1_000)} s${cause}`;
     return { votes: false, why: `${isFailover ? 'has had a failover' : otherCause}: ${pause}`, leftMs, isFailover };
   }

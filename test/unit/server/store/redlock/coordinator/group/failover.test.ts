@@ -8,6 +8,7 @@ import { SeededRandom } from '#support/seeded-random.js';
 import { acquireEntry, adoptEntry, extendEntry, grantee, resource } from '#support/stores/store-entries.js';
 import { StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import { VirtualClock } from '#support/virtual-clock.js';
+import { namesClockJump } from '../../../../../../../server/src/handlers/admin/past-outages.js';
 import { GroupNode } from '../../../../../../../server/src/store/redlock/coordinator/group/group-node.js';
 import type { MembershipEvent } from '../../../../../../../server/src/store/redlock/coordinator/members/membership.js';
 import { RedlockStore } from '../../../../../../../server/src/store/redlock/coordinator/redlock-store.js';
@@ -296,6 +297,35 @@ describe('servers on a Redis with Sentinel', () => {
     expect((await during(changed.on.acquire('x', holder('two')))).kind).to.equal('unavailable');
     await world.advance(5_000);
     expect((await during(changed.on.granted('x', holder('two')))) > token).to.equal(true);
+  });
+
+  for (const [byMs, jump] of [
+    [300, "clock jumped ahead by about 300 ms, or a server's own machine was paused"],
+    [-300, 'clock jumped back by about 300 ms'],
+  ] as const) {
+    it(`name a step of the primary’s clock by ${byMs} ms, and only during its pause`, async () => {
+      const second = start();
+      await world.advance(2_000);
+      at('a').stepClock(byMs);
+      await world.advance(2_000);
+      for (const { events, problem } of [first, second]) {
+        expect(problem()).to.include(`main may have lost leases, because its ${jump}: nothing is granted for another`);
+        expect(namesClockJump(problem() ?? '')).to.equal(true);
+        expect(events.map(({ kind }) => kind)).to.include('clock_shifted');
+      }
+      await world.advance(PAUSE_MS);
+      expect(first.problem()).to.equal(undefined);
+      at('a').keys.clear();
+      await world.advance(2_000);
+      expect(first.problem()).to.include('main may have lost data: nothing is granted');
+    });
+  }
+
+  it('call a failover during the pause for a step of the clock a failover', async () => {
+    at('a').stepClock(300);
+    await world.advance(2_000);
+    await failOver('b');
+    expect(first.problem()).to.include('main has had a failover: nothing is granted');
   });
 
   it('use no process at the primary’s address that the Sentinels do not know', async () => {
