@@ -425,8 +425,13 @@ describe('holdfast doctor at several servers', () => {
     const deployment = new Deployment({ store: 'redis', nodes: 1, servers: 1 });
     deployments.push(deployment);
     await deployment.start();
-    for (const _ of [1, 2, 3, 4])
-      expect((await doctor(...deployment.addresses)).stdout).not.to.match(/idempotency|jobs/);
+    for (const _ of [1, 2, 3, 4]) {
+      const { code, stdout, stderr } = await doctor(...deployment.addresses);
+      expect({ code, stderr }).to.deep.equal({ code: 0, stderr: '' });
+      expect(stdout)
+        .to.include('--long-held')
+        .and.not.match(/idempotency|jobs/);
+    }
   });
 
   it('counts a key with an unknown outcome until it is settled at any server', async () => {
