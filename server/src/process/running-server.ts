@@ -111,6 +111,7 @@ export async function startServer(config: ServerConfig, context: ServerContext):
     onIntentEvent: intentMetrics.record,
     serviceSettings: () => ({ ...config.serviceSettings, ...access.fileSummaries }),
     ...{ core, nodes, clock, random, quotas },
+    sharesKeys: opened.sharesKeys ?? false,
     settings: config.rpc,
     certificates: access.certificates,
     authenticate: access.authenticate,

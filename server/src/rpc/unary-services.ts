@@ -50,6 +50,8 @@ export interface ServiceOptions {
   readonly auditCommand?: AuditCommand;
   /** The settings that `Diagnose` compares between servers, by flag. Default: none. */
   readonly serviceSettings?: () => Readonly<Record<string, string>>;
+  /** Whether other lock libraries may use the store's keys. Default: no. */
+  readonly sharesKeys?: boolean;
   /** Default: reports no symptoms. */
   readonly diagnose?: Diagnose;
   /** Returns why a store without nodes grants nothing for now. Default: it never pauses. */
@@ -99,8 +101,17 @@ export function unaryServices(
     toStatus: wireStatus,
   });
   const outage = (): string | undefined => (nodes === undefined ? options.pauseReason?.() : grantProblem(nodes));
-  const { serviceSettings = () => ({}) } = options;
-  const admin = adminHandlers({ ...common, nodes, replicas, diagnose, serviceSettings, isDraining, outage });
+  const { serviceSettings = () => ({}), sharesKeys } = options;
+  const admin = adminHandlers({
+    ...common,
+    nodes,
+    replicas,
+    diagnose,
+    serviceSettings,
+    isDraining,
+    outage,
+    sharesKeys,
+  });
   const schedule = { getTicks: getTicks(clock, authorizer) };
   // The `queue…Calls` wrappers make new work wait in admission queues while the server is busy.
   // The console and `doctor` try `list` on every service, so its failures say nothing about the clients.

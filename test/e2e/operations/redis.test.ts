@@ -11,7 +11,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '#support/redis-server.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
-import { itWith, V0_2 } from '#support/releases.js';
+import { itWith, V0_2, V0_6 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
@@ -98,10 +98,27 @@ describe('operating Redis nodes', () => {
       await node.restart({ empty: true });
       const waited = await holdfast(server, 'admin', 'wait', '--settle', '2s');
       expect(waited.code, waited.stderr).to.equal(0);
+      expect(waited.stdout).to.equal('safe to restart one node: all nodes have voted for 2s\n');
       expect(await node.client.exists('holdfast:default:lock:leader')).to.equal(1);
     }
     expect(lease.state).to.equal('held');
     expect((await holdfast(server, 'ls')).stdout).to.include('worker-7');
+  });
+
+  it('does not call a restart safe while keys are shared, and says to stop the waiters of the library', async () => {
+    const flags = nodesFlag(await Promise.all([redis(), redis(), redis()]));
+    const { server } = await serve([...flags, '--redis-key-template', '{name}', '--redis-foreign-max-ttl', '3s']);
+    const { code, stdout } = await holdfast(server, 'admin', 'wait', '--settle', '0');
+    expect(stdout).to.include('stop such waiters first').and.not.include('safe');
+    expect(code).to.equal(0);
+  });
+
+  itWith(V0_6, 'makes admin wait say that an older server does not tell whether keys are shared', async () => {
+    const args = [...STORE, ...nodesFlag(await Promise.all([redis(), redis(), redis()]))];
+    const server = await started(startServer({ program: V0_6.program, args }));
+    const { code, stdout } = await holdfast(server, 'admin', 'wait', '--settle', '0');
+    expect(stdout).to.include('safe to restart one node, unless keys are shared with a library');
+    expect(code).to.equal(0);
   });
 
   it('makes admin wait outlast the mask of a disputed lock', async () => {

@@ -15,6 +15,7 @@ interface Observation {
   /** The version of the store's membership; `undefined` if a node cannot store leases. A quarantined node can. */
   readonly generation: number | undefined;
   readonly problem: string | undefined;
+  readonly sharesKeys?: boolean | undefined;
 }
 
 /**
@@ -30,14 +31,18 @@ export async function waitCommand(options: WaitOptions, { json, output }: Io): P
   let stable: { readonly generation: number | undefined; readonly sinceMs: number } | undefined;
   for (;;) {
     const listing = firstServer(options, (server) => listNodes(server, clock.wallMs() + connectTimeoutMs));
-    const { generation, problem } = await listing.then(observe, unreachable);
+    const { generation, problem, sharesKeys } = await listing.then(observe, unreachable);
     const nowMs = clock.nowMs();
     // Start over if the generation changed, which reveals a vote lost even between two polls. A brief check of a
     // node's clock does not change the generation.
     if (generation !== stable?.generation) stable = undefined;
     if (problem === undefined) {
       stable ??= { generation, sinceMs: nowMs };
-      if (nowMs - stable.sinceMs >= settleMs) break;
+      if (nowMs - stable.sinceMs >= settleMs) {
+        const message = verdict(`all nodes have voted for ${durationText(settleMs)}`, sharesKeys);
+        output.write(`${json ? JSON.stringify({ message }) : message}\n`);
+        return;
+      }
     }
     if (nowMs >= deadlineMs) {
       const reason = problem ?? `the nodes have not all voted for ${durationText(settleMs)} yet`;
@@ -48,11 +53,17 @@ export async function waitCommand(options: WaitOptions, { json, output }: Io): P
     await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
     keepAlive.set(false);
   }
-  const message = `safe to restart one node: all nodes have voted for ${durationText(settleMs)}`;
-  output.write(`${json ? JSON.stringify({ message }) : message}\n`);
 }
 
-function observe({ nodes, quorum, generation }: ListedNodes): Observation {
+/** A library's waiter can keep its own value on one node for as long as it retries, which no server notices. */
+function verdict(voted: string, sharesKeys: boolean | undefined): string {
+  if (sharesKeys === false) return `safe to restart one node: ${voted}`;
+  if (sharesKeys === undefined) return `safe to restart one node, unless keys are shared with a library: ${voted}`;
+  const advice = 'stop such waiters first, and restart a node only after a run of this command without them';
+  return `${voted}, but keys are shared, and a library that waits for a lock can block its repair: ${advice}`;
+}
+
+function observe({ nodes, quorum, generation, sharesKeys }: ListedNodes): Observation {
   if (nodes.length <= quorum) {
     const message = 'no node to spare: every restart interrupts this store; use three or five Redis nodes';
     throw new HoldfastError('REFUSED', message, false);
@@ -62,6 +73,7 @@ function observe({ nodes, quorum, generation }: ListedNodes): Observation {
   return {
     generation: unready.every(({ state }) => state === 'quarantined') ? generation : undefined,
     problem: unready.map(({ node, state, detail }) => `${node} ${detail || `is ${state}`}`).join('; ') || undefined,
+    sharesKeys,
   };
 }
 

@@ -31,6 +31,8 @@ export interface ListedNodes {
   readonly generation: number;
   /** Why the server grants nothing; missing if it can grant. */
   readonly problem?: string;
+  /** Whether other lock libraries may use the same keys; `undefined` if the server is too old to say. */
+  readonly sharesKeys: boolean | undefined;
 }
 
 /**
@@ -64,12 +66,12 @@ const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
  */
 export async function listNodes(server: Destination, deadline: number): Promise<ListedNodes> {
   const client = await AdminClient.open(server);
-  const { nodes, quorum, generation, problem } = await client
+  const { nodes, quorum, generation, problem, sharesKeys } = await client
     .call<ListNodesResponse>(deadline, (service, metadata, options, done) =>
       service.listNodes({}, metadata, options, done),
     )
     .finally(() => client.close());
-  return { nodes: nodes.map(toListedNode), quorum, generation, ...(problem && { problem }) };
+  return { nodes: nodes.map(toListedNode), quorum, generation, sharesKeys, ...(problem && { problem }) };
 }
 
 /** A lock has no holder for a moment while it passes to the next waiter, so shorter waits do not count. */

@@ -565,7 +565,11 @@ export interface ListNodesResponse {
   /** The membership generation, which increases with each change of nodes or settings. 0 if there is none. */
   generation: number;
   /** Why this server grants nothing; absent if it can grant. */
-  problem?: string | undefined;
+  problem?:
+    | string
+    | undefined;
+  /** Whether other lock libraries may use the same Redis keys. Absent from servers older than 0.14.0. */
+  sharesKeys?: boolean | undefined;
 }
 
 /** One node of the store as the server sees it. */
@@ -3873,7 +3877,7 @@ export const ListNodesRequest: MessageFns<ListNodesRequest> = {
 };
 
 function createBaseListNodesResponse(): ListNodesResponse {
-  return { nodes: [], quorum: 0, generation: 0, problem: undefined };
+  return { nodes: [], quorum: 0, generation: 0, problem: undefined, sharesKeys: undefined };
 }
 
 export const ListNodesResponse: MessageFns<ListNodesResponse> = {
@@ -3889,6 +3893,9 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     }
     if (message.problem !== undefined) {
       writer.uint32(34).string(message.problem);
+    }
+    if (message.sharesKeys !== undefined) {
+      writer.uint32(40).bool(message.sharesKeys);
     }
     return writer;
   },
@@ -3938,6 +3945,14 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
             message.problem = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.sharesKeys = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3959,6 +3974,7 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     message.quorum = object.quorum ?? 0;
     message.generation = object.generation ?? 0;
     message.problem = object.problem ?? undefined;
+    message.sharesKeys = object.sharesKeys ?? undefined;
     return message;
   },
 };

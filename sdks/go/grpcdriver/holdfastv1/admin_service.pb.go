@@ -2719,7 +2719,9 @@ type ListNodesResponse struct {
 	// The membership generation, which increases with each change of nodes or settings. 0 if there is none.
 	Generation uint32 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Why this server grants nothing; absent if it can grant.
-	Problem       *string `protobuf:"bytes,4,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
+	Problem *string `protobuf:"bytes,4,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
+	// Whether other lock libraries may use the same Redis keys. Absent from servers older than 0.14.0.
+	SharesKeys    *bool `protobuf:"varint,5,opt,name=shares_keys,json=sharesKeys,proto3,oneof" json:"shares_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2780,6 +2782,13 @@ func (x *ListNodesResponse) GetProblem() string {
 		return *x.Problem
 	}
 	return ""
+}
+
+func (x *ListNodesResponse) GetSharesKeys() bool {
+	if x != nil && x.SharesKeys != nil {
+		return *x.SharesKeys
+	}
+	return false
 }
 
 // One node of the store as the server sees it.
@@ -3643,16 +3652,19 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\b_permitsB\r\n" +
 	"\v_permits_ofB\b\n" +
 	"\x06_unary\"\x12\n" +
-	"\x10ListNodesRequest\"\xa3\x01\n" +
+	"\x10ListNodesRequest\"\xd9\x01\n" +
 	"\x11ListNodesResponse\x12+\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x15.holdfast.v1.NodeInfoR\x05nodes\x12\x16\n" +
 	"\x06quorum\x18\x02 \x01(\rR\x06quorum\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x1d\n" +
-	"\aproblem\x18\x04 \x01(\tH\x00R\aproblem\x88\x01\x01B\n" +
+	"\aproblem\x18\x04 \x01(\tH\x00R\aproblem\x88\x01\x01\x12$\n" +
+	"\vshares_keys\x18\x05 \x01(\bH\x01R\n" +
+	"sharesKeys\x88\x01\x01B\n" +
 	"\n" +
-	"\b_problem\"\x9a\x04\n" +
+	"\b_problemB\x0e\n" +
+	"\f_shares_keys\"\x9a\x04\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x121\n" +

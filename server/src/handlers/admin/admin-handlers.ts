@@ -36,6 +36,7 @@ export interface AdminParts extends HealthParts {
   readonly random: Pick<Random, 'unit'>;
   readonly authorizer: Authorizer;
   readonly auditCommand: AuditCommand;
+  readonly sharesKeys?: boolean | undefined;
 }
 
 type Permission = 'inspect' | 'admin';
@@ -54,7 +55,7 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
   const explain = (key: ResourceKey): Promise<ExplainResourceResponse> => explainer.explain(key, () => true);
   const timeouts = new TimedOutWaits(core, replicas, explain, () => clock.wallMs());
   const health = new ServiceHealth(parts, losses, timeouts);
-  const cluster = new NodeAdministration(nodes);
+  const cluster = new NodeAdministration(nodes, parts.sharesKeys);
   const checks = new Checks(parts);
   return {
     listLeases: checks.rateLimited((request, call) => {

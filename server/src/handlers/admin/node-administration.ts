@@ -30,16 +30,18 @@ interface Done {
  * store has none. Each method validates its request and leaves the work to `StoreNodes`.
  */
 export class NodeAdministration {
-  constructor(private readonly nodes: StoreNodes | undefined) {}
+  constructor(
+    private readonly nodes: StoreNodes | undefined,
+    private readonly sharesKeys = false,
+  ) {}
 
   list(): Answer<ListNodesResponse> {
-    const { nodes } = this;
+    const { nodes, sharesKeys } = this;
     if (nodes === undefined) return NO_NODES;
     // The generation increases with every change of the cluster's membership.
     const generation = nodes.members?.generation ?? 0;
-    return {
-      response: { nodes: nodes.report().map(nodeInfo), quorum: nodes.quorum, generation, problem: grantProblem(nodes) },
-    };
+    const problem = grantProblem(nodes);
+    return { response: { nodes: nodes.report().map(nodeInfo), quorum: nodes.quorum, generation, problem, sharesKeys } };
   }
 
   /** Declares a new cluster, so that its empty nodes may vote at once instead of waiting out a quarantine. */

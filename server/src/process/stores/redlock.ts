@@ -31,7 +31,7 @@ async function openRedlock(
   { serverId, clock, logger, startNodeSpan: asked, onRefusal }: StoreContext,
 ): Promise<OpenedStore> {
   const options = await redlockOptions(settings, config, serverId);
-  const { openRedlockStore } = await import('../../store/redlock/open-redlock-store.js');
+  const { openRedlockStore, sharesKeys } = await import('../../store/redlock/open-redlock-store.js');
   const { NODE_FAULTS, VOTES_AGAINST } = await import('../../store/redlock/observed-node.js');
   const counts = new NodeMetrics(NODE_FAULTS, VOTES_AGAINST);
   const store = openRedlockStore({
@@ -48,6 +48,7 @@ async function openRedlock(
   const intents = await openIntents(config, logger);
   return {
     store,
+    sharesKeys: sharesKeys(settings),
     intents,
     ...(typeof intents !== 'string' && {
       agreement: new IntentsAgreement({ intents, clock, logger }),

@@ -35,6 +35,8 @@ export interface StoreContext {
 /** An open lease store, with its metrics and intent store. */
 export interface OpenedStore {
   readonly store: LeaseStore;
+  /** Whether other lock libraries may use the same Redis keys. */
+  readonly sharesKeys?: boolean;
   /** Returns the current values of the store's metrics. */
   readonly readings: MetricSource;
   /** Returns the problems that only the running store knows of. */

@@ -66,7 +66,8 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
   }
   if (nodes.length > 1 && sharesKeys(settings)) {
     const finding = `shares its keys with other libraries, ${NO_COPY}`;
-    symptoms.push({ severity: 'warning', subject: 'store', finding, remedy: WAIT_INSTEAD });
+    const remedy = `stop the processes that wait for locks with those libraries, and then ${WAIT_INSTEAD}`;
+    symptoms.push({ severity: 'warning', subject: 'store', finding, remedy });
   }
   if (nodes.length === 1 && first?.facts.hasReplicas === true) {
     symptoms.push({

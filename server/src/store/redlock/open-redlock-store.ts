@@ -15,6 +15,7 @@ import { addressAt, type GroupOptions, type NodeAddress, type NodeTls } from './
 import { type NodeCounts, ObservedNode } from './observed-node.js';
 
 export type { MembershipEvent } from './coordinator/members/membership-events.js';
+export { sharesKeys } from './coordinator/settings.js';
 
 /**
  * How long a node keeps a lock's ballot, the highest fencing token that the node has accepted for the lock. Much longer

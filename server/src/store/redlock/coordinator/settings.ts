@@ -33,8 +33,8 @@ export interface GroupSettings {
 }
 
 /**
- * Whether other lock libraries may use the same keys. If so, leases are not restored on nodes that lack them, and a
- * hand-off always assumes that a client of such a library is waiting.
+ * Whether other lock libraries may use the same keys. If so, a quarantined node gets no copy of the locks, so leases
+ * return to it only by repairs, and a hand-off always assumes that a client of such a library is waiting.
  */
 export function sharesKeys(settings: Pick<RedlockSettings, 'keyTemplate'>): boolean {
   return !settings.keyTemplate.includes('{ns}');
