@@ -6,7 +6,9 @@ import gc
 import os
 import unittest
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
+from unittest import mock
 
 import flask
 import flask_sqlalchemy
@@ -14,8 +16,8 @@ import holdfast
 import psycopg
 import sqlalchemy as sa
 from holdfast import LeaseLostError
-from holdfast.postgres import GUARD_SCHEMA, fence, fenced, fenced_async, guarded
-from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guarded
+from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from sqlalchemy.orm import Session, declarative_base
 from sqlalchemy.sql.expression import Delete, TextClause, Update
 from support import PATIENCE, SERVER
@@ -210,7 +212,28 @@ class DeprecatedBlock(Fixture):
         self.assertEqual(self.notes(), ["a", "unguarded"])
 
 
+class MockSession(unittest.TestCase):
+    def test_fence_accepts_a_mock_with_the_specification_of_a_session(self) -> None:
+        session = mock.MagicMock(spec=Session, identity_map={})
+        fence(session, {"notes": 1}, within=PATIENCE)
+        self.assertIn("holdfast_guard.pass", "".join(str(call.args[0]) for call in session.execute.call_args_list))
+
+
 class AsynchronousSession(Fixture):
+    async def test_a_lost_lease_fails_the_session_that_is_scoped_to_the_calling_task(self) -> None:
+        with holdfast.Client(SERVER) as client, client.lock("notes") as lease:
+            pass
+        engine = create_async_engine(URL.set(drivername="postgresql+asyncpg"), poolclass=sa.pool.NullPool)
+        session = async_scoped_session(partial(AsyncSession, engine), scopefunc=asyncio.current_task)
+        for refuse in (fence_async, lambda *given: fenced_async(*given).__aenter__()):
+            await session.execute(sa.update(Note).values(text="stale"))
+            with self.assertRaises(LeaseLostError):
+                await refuse(session, lease)
+            await session.commit()
+            await session.remove()
+            self.assertEqual(self.notes(), ["a"])
+            self.assertEqual(session.registry.registry, {})
+
     async def test_pending_changes_are_guarded_after_an_error_or_a_cancellation(self) -> None:
         async def work(session: AsyncSession, error: type[BaseException]) -> None:
             async with fenced_async(session, {"notes": 1}, within=PATIENCE):

@@ -204,6 +204,20 @@ class Refusals(unittest.IsolatedAsyncioTestCase):
 
         await self.check_each(steps, only="asyncpg")
 
+    async def test_a_library_with_a_connection_for_each_task_gets_the_statement_in_the_calling_task(self) -> None:
+        class Database:
+            """Chooses its connection as the package `databases` does."""
+
+            async def execute(self, statement: str) -> None:
+                await connections[asyncio.current_task()].execute(statement)
+
+        self.database.execute("delete from refused")
+        async with await psycopg.AsyncConnection.connect(DATABASE) as connection:
+            connections = {asyncio.current_task(): connection}
+            await connection.execute(WRITE)
+            await self.refuse(Transaction(partial(fence_async, Database()), connection.execute, connection.commit))
+        self.assertEqual(self.database.execute("select from refused").rowcount, 0)
+
     def test_invalid_arguments_the_deprecated_guard_and_a_savepoint_leave_the_transaction_alone(self) -> None:
         with psycopg.connect(DATABASE) as connection:
             connection.execute("select 1")

@@ -50,7 +50,8 @@ def has_transaction(value: Any) -> bool:
 @contextlib.contextmanager
 def routing_to_writer(session: Any) -> Iterator[None]:
     """Makes a custom `get_bind` choose as it does for a flush. SQLAlchemy's recipe for replicas reads this flag."""
-    was_flushing, session._flushing = session._flushing, True
+    # A mock of a session lacks the flag.
+    was_flushing, session._flushing = getattr(session, "_flushing", False), True
     try:
         yield
     finally:

@@ -42,16 +42,24 @@ def fail_transaction(cursor: Any) -> None:
 
 
 async def fail_transaction_async(cursor: Any) -> None:
-    """Like `fail_transaction`. Delays a cancellation, which could otherwise keep the statement from being sent."""
+    """Like `fail_transaction`. Delays a cancellation, which could otherwise keep the statement from being sent.
+
+    That takes another task, so whatever depends on the current one, such as a scoped session, is resolved first.
+    """
+    target = _orm.session_of(cursor) or cursor
+    is_sqlalchemy = hasattr(target, "run_sync")
 
     async def send() -> None:
         with contextlib.suppress(Exception):
-            if hasattr(target := _orm.session_of(cursor) or cursor, "run_sync"):
+            if is_sqlalchemy:
                 await target.run_sync(fail_transaction)
             else:
-                with _disconnecting_unless_answered(cursor):
-                    await cursor.execute(STATEMENT)
+                with _disconnecting_unless_answered(target):
+                    await target.execute(STATEMENT)
 
+    # Another library may choose its connection by the task, and has no limit that would end the delay.
+    if not is_sqlalchemy and _driver_of(target) is None:
+        return await send()
     task, cancellation = asyncio.create_task(send()), None
     while not task.done():
         try:
@@ -71,14 +79,23 @@ def sqlstate(error: BaseException) -> object:
     return None
 
 
+def _driver_of(cursor: Any) -> Any:
+    """Returns the driver's connection behind a cursor or a connection, or `None` if this module cannot close it."""
+    with contextlib.suppress(Exception):
+        connection = getattr(cursor, "connection", cursor)
+        driver = getattr(connection, "driver_connection", connection)
+        if hasattr(driver, "is_in_transaction") or hasattr(driver, "fileno"):
+            return driver
+    return None
+
+
 @contextlib.contextmanager
 def _disconnecting_unless_answered(cursor: Any) -> Iterator[None]:
     """Closes the connection if the block is late, or fails without an answer from the database.
 
     That ends the wait and the transaction together. A mere timeout could leave the statement unsent.
     """
-    connection = getattr(cursor, "connection", cursor)
-    driver = getattr(connection, "driver_connection", connection)
+    driver = _driver_of(cursor)
     with contextlib.ExitStack() as stack:
         disconnect = None
         # Other drivers get no limit, and neither does a process that cannot start a thread.
@@ -87,7 +104,7 @@ def _disconnecting_unless_answered(cursor: Any) -> Iterator[None]:
                 # asyncpg does not show its socket.
                 disconnect = driver.terminate
                 stack.callback(asyncio.get_running_loop().call_later(ANSWER_WAIT, disconnect).cancel)
-            else:
+            elif driver is not None:
                 # The driver may close its own descriptor at any time, so this uses a copy.
                 copy = stack.enter_context(socket.fromfd(driver.fileno(), socket.AF_INET, socket.SOCK_STREAM))
                 disconnect = partial(_shut_down, copy)
