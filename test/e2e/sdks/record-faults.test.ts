@@ -104,8 +104,8 @@ describe('every SDK, when calls on records fail,', () => {
 
   /** Starts a worker behind a proxy. `refuse` sets which calls on records fail there, counted from 1. */
   async function proxied(sdk: Sdk, ...others: readonly ServerProcess[]) {
-    let [calls, rule] = [0, ignore as (number: number) => Refusal | undefined];
-    const decide: Decide = (path) => (path?.includes('IdempotencyService') ? rule(++calls) : undefined);
+    let [calls, rule] = [0, ignore as (number: number, path: string) => Refusal | undefined];
+    const decide: Decide = (path) => (path?.includes('IdempotencyService') ? rule(++calls, path) : undefined);
     const proxy = usesHttp(sdk) ? httpProxy(server.httpUrl, decide) : grpcProxy(server.address, decide);
     proxies.push(proxy);
     await once(proxy.listen(0, '127.0.0.1'), 'listening');
@@ -223,9 +223,12 @@ describe('every SDK, when calls on records fail,', () => {
         const [, step] = steps(`${sdk}/overtaking`, { at: Date.now() - 60_000 })[index] as [string, Step];
         refuse(fromBeginOn);
         await worker.does(step, 'refused');
-        // The first try of the withdrawal fails meanwhile, and the retry comes before the second.
-        await sleep(100);
-        refuse(ignore);
+        // The withdrawal fails until the retry's Begin, which therefore finds the record of the first attempt.
+        let hasBegun = false;
+        refuse((_, path) => {
+          hasBegun ||= path.endsWith('/Begin');
+          return !hasBegun && path.endsWith('/Fail') ? DENIED : undefined;
+        });
         await worker.does(step, successOf(step));
       }));
   }
