@@ -57,7 +57,7 @@
         <configuration>
           <target>
             <copy todir="${project.build.directory}/proto" encoding="UTF-8">
-              <fileset dir="${repository.root}/proto" includes="holdfast/v1/*.proto" excludes="**/admin_*,**/idempotency_*,**/schedule_*"/>
+              <fileset dir="${repository.root}/proto" includes="holdfast/v1/*.proto" excludes="**/admin_*"/>
               <filterchain>
                 <replaceregex pattern="(java_package = .)holdfast.v1" replace="\1holdfast.client.internal.wire"/>
               </filterchain>

@@ -6,13 +6,12 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { pageText } from '#support/markdown-blocks.js';
-import { sdksWith, usesHttp } from '#support/sdks/clients.js';
+import { SDKS, usesHttp } from '#support/sdks/clients.js';
+import { JobDeployment } from '#support/sdks/job-deployment.js';
 import type { Act, Outcome, RunStep } from '#support/sdks/protocol.js';
 import { type Endpoint, proxyFor, Worker } from '#support/sdks/worker.js';
 import type { TcpProxy } from '#support/tcp-proxy.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
-
-const SDKS = sdksWith('jobs');
 
 type Row = readonly [ending: string, meanwhile: string, record: string, answer: string, retry: string];
 
@@ -41,7 +40,8 @@ const ANSWERS: Readonly<Record<string, Outcome>> = {
 const isPython = (language: Language): boolean => /python|asyncio/.test(language);
 
 function isReachable(language: Language, [ending, meanwhile]: Row): boolean {
-  return ending === 'stopped early' ? isPython(language) : language !== 'nestjs' || meanwhile !== 'a cancellation';
+  if (ending === 'stopped early') return isPython(language) || language === 'java';
+  return language !== 'nestjs' || meanwhile !== 'a cancellation';
 }
 
 function answerOf(language: Language, [ending, , , answer]: Row): Outcome | undefined {
@@ -51,8 +51,8 @@ function answerOf(language: Language, [ending, , , answer]: Row): Outcome | unde
 
 describe('every SDK follows the table of outcomes:', function () {
   this.timeout(3 * PATIENCE_MS);
-  const config = { store: 'postgres', servers: 1, args: ['--http-listen', '127.0.0.1:0'] } as const;
-  const [deployment, paused] = [new Deployment(config), new Deployment(config)];
+  const deployment = new JobDeployment('postgres');
+  const paused = new Deployment({ store: 'postgres', servers: 1, args: ['--http-listen', '127.0.0.1:0'] });
   const workers = new Map<Language, Worker>();
   const starts: (() => void)[] = [];
   let lastStart: Promise<unknown> = Promise.resolve();

@@ -1,15 +1,15 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
-import { freePort } from '#support/free-port.js';
 import { type CommandRun, runHoldfast } from '#support/holdfast-command.js';
+import { JobDeployment } from '#support/sdks/job-deployment.js';
 import { Worker } from '#support/sdks/worker.js';
-import { type ServerProcess, startServer } from '#support/server-process.js';
+import type { ServerProcess } from '#support/server-process.js';
 
 const name = 'billing';
 const timeZone = 'UTC';
 const PERIOD_MS = 2_000;
-const REPLICAS = ['typescript', 'python', 'go', 'go-grpc', 'shell'] as const;
+const REPLICAS = ['typescript', 'python', 'go', 'go-grpc', 'java', 'shell'] as const;
 type Replica = (typeof REPLICAS)[number];
 
 interface Schedule {
@@ -17,27 +17,24 @@ interface Schedule {
   readonly since: number;
 }
 
-describe('one job on TypeScript, Python, Go and shell replicas', function () {
+describe('one job on TypeScript, Python, Go, Java and shell replicas', function () {
   this.timeout(3 * PATIENCE_MS);
-  const servers: ServerProcess[] = [];
+  const deployment = new JobDeployment('embedded');
   const workers = new Map<Replica, Worker>();
   const runs: { readonly by: Replica; readonly at: number; readonly token: number }[] = [];
   /** Stops a running replica gracefully. */
   const running = new Map<Replica, () => Promise<unknown>>();
-  let args: readonly string[];
   let server: ServerProcess;
 
   beforeEach(async () => {
-    args = ['--listen', `127.0.0.1:${await freePort()}`, '--http-listen', `127.0.0.1:${await freePort()}`];
-    server = await startServer({ args });
-    servers.push(server);
+    server = (await deployment.start()).server();
     for (const sdk of REPLICAS) if (sdk !== 'shell') workers.set(sdk, new Worker(sdk, [server], { command: 'steps' }));
     await awaitAll([...workers.values()].map((worker) => worker.next('started')));
   });
   afterEach(async () => {
     await Worker.killAll();
     await running.get('shell')?.();
-    for (const each of servers.reverse()) await each.stop();
+    await deployment.stop();
   });
 
   async function tick({ cron, since }: Schedule): Promise<CommandRun> {
@@ -112,7 +109,7 @@ describe('one job on TypeScript, Python, Go and shell replicas', function () {
     await sleep(night.getTime() - Date.now());
     const machines = [tick(daily), tick(daily)];
     await sleep(1_000);
-    servers.push(await startServer({ args, dataDir: server.dataDir }));
+    await deployment.restart(1);
     for (const { code, stderr } of await Promise.all(machines)) expect(code, stderr).to.equal(0);
     await stop(REPLICAS);
 

@@ -9,13 +9,12 @@ import { ErrorInfo, Status } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { type Sdk, usesHttp } from '#support/sdks/clients.js';
+import { has, type Sdk, usesHttp } from '#support/sdks/clients.js';
+import { JobDeployment } from '#support/sdks/job-deployment.js';
 import type { Step } from '#support/sdks/protocol.js';
-import { eachSdkWith, Worker } from '#support/sdks/worker.js';
-import { type ServerProcess, startServer } from '#support/server-process.js';
+import { eachSdkWith, Worker, withEachSdk } from '#support/sdks/worker.js';
+import type { ServerProcess } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
-
-const withEachSdk = eachSdkWith('records');
 
 const INFO_TYPE = 'google.rpc.ErrorInfo';
 const TOKEN = { reason: 'UNAUTHENTICATED', code: status.UNAUTHENTICATED, http: 401 };
@@ -29,6 +28,7 @@ const BEGIN = 2;
 
 /** With `isApplied`, the server gets the call, and the refusal replaces its answer. */
 type Refusal = typeof TOKEN & { readonly isApplied?: boolean };
+type KeyedStep = readonly [key: string, step: Step];
 type Decide = (path: string | undefined) => Refusal | undefined;
 
 const ignore = (): undefined => undefined;
@@ -86,11 +86,12 @@ function grpcProxy(address: string, decide: Decide): Server {
 
 describe('every SDK, when calls on records fail,', () => {
   const proxies: Server[] = [];
+  const deployment = new JobDeployment('embedded');
   let server: ServerProcess;
   let client: Client;
 
   before(async () => {
-    server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
+    server = (await deployment.start()).server();
     client = await connect(server.address);
   });
   afterEach(async () => {
@@ -99,7 +100,7 @@ describe('every SDK, when calls on records fail,', () => {
   });
   after(async () => {
     await client.close();
-    await server.stop();
+    await deployment.stop();
   });
 
   /** Starts a worker behind a proxy. `refuse` sets which calls on records fail there, counted from 1. */
@@ -125,26 +126,22 @@ describe('every SDK, when calls on records fail,', () => {
   const crash = (key: string) => client.once(key, {}, () => Promise.reject(new Error('crash'))).catch(ignore);
   const fromBeginOn = (number: number) => (number < BEGIN ? undefined : { ...DENIED, isApplied: number === BEGIN });
 
-  /** Returns a step of `once` and one of a job, each with the key of its record. */
-  function steps(
-    name: string,
-    options: { ifUnknown?: 'retry'; at?: number } = {},
-  ): readonly (readonly [string, Step])[] {
-    const { at = Date.now(), ...rest } = options;
-    return [
-      [name, { step: 'once', key: name, ...rest }],
-      [tickKey(name, at), { step: 'tick', name, at, tolerance: 1, within: 600, ...rest }],
-    ];
+  /** Returns a step of a job and, if the SDK has that call, one of `once`, each with the key of its record. */
+  function steps(sdk: Sdk, topic: string, options: { ifUnknown?: 'retry'; at?: number } = {}): readonly KeyedStep[] {
+    const [name, { at = Date.now(), ...rest }] = [`${sdk}/${topic}`, options];
+    const tick: KeyedStep = [tickKey(name, at), { step: 'tick', name, at, tolerance: 1, within: 600, ...rest }];
+    return has(sdk, 'once') ? [tick, [name, { step: 'once', key: name, ...rest }]] : [tick];
   }
 
   it('records an outcome after a refused token or a lost route', () =>
     withEachSdk(async (sdk) => {
       const { refuse, worker } = await proxied(sdk);
       for (const refusal of [TOKEN, NO_ROUTE]) {
-        const key = `${sdk}/${refusal.http}`;
-        for (const [, step] of [...steps(key), ['', { step: 'once', key: `${key}/final`, work: 'final' }] as const]) {
+        const final: Step = { step: 'once', key: `${sdk}/${refusal.http}/final`, work: 'final' };
+        const succeeding = steps(sdk, String(refusal.http)).map(([, step]) => step);
+        for (const step of has(sdk, 'once') ? [...succeeding, final] : succeeding) {
           refuse((number) => (number > BEGIN && number <= BEGIN + 3 ? refusal : undefined));
-          await worker.does(step, 'work' in step ? 'final' : successOf(step));
+          await worker.does(step, step === final ? 'final' : successOf(step));
         }
       }
     }));
@@ -193,14 +190,16 @@ describe('every SDK, when calls on records fail,', () => {
     withEachSdk(async (sdk) => {
       const { refuse, worker } = await proxied(sdk, server);
       refuse(() => NO_STORE);
-      for (const [, step] of steps(`${sdk}/elsewhere`)) await worker.does(step, successOf(step));
+      for (const [, step] of steps(sdk, 'elsewhere')) await worker.does(step, successOf(step));
     }));
 
-  for (const [index, kind] of ['once', 'a job'].entries()) {
+  for (const [index, kind] of ['a job', 'once'].entries()) {
+    const withEachSdkOfKind = kind === 'once' ? eachSdkWith('once') : withEachSdk;
+
     it(`withdraws an attempt of ${kind} that gave up on Begin`, () =>
-      withEachSdk(async (sdk) => {
+      withEachSdkOfKind(async (sdk) => {
         const { refuse, worker } = await proxied(sdk);
-        const [key, step] = steps(`${sdk}/abandoned`)[index] as [string, Step];
+        const [key, step] = steps(sdk, 'abandoned')[index] as KeyedStep;
         const startMs = performance.now();
         refuse(fromBeginOn);
         await worker.does(step, 'refused');
@@ -218,9 +217,9 @@ describe('every SDK, when calls on records fail,', () => {
       }));
 
     it(`completes the withdrawal of an attempt of ${kind} before its retry`, () =>
-      withEachSdk(async (sdk) => {
+      withEachSdkOfKind(async (sdk) => {
         const { refuse, worker } = await proxied(sdk);
-        const [, step] = steps(`${sdk}/overtaking`, { at: Date.now() - 60_000 })[index] as [string, Step];
+        const [, step] = steps(sdk, 'overtaking', { at: Date.now() - 60_000 })[index] as KeyedStep;
         refuse(fromBeginOn);
         await worker.does(step, 'refused');
         // The withdrawal fails until the retry's Begin, which therefore finds the record of the first attempt.
@@ -236,8 +235,8 @@ describe('every SDK, when calls on records fail,', () => {
   it('keeps the record of another attempt at a key that it is withdrawing from (S7)', () =>
     withEachSdk(async (sdk) => {
       const { refuse, worker } = await proxied(sdk);
-      const step = { step: 'once', key: `${sdk}/foreign` } as const;
-      await crash(step.key);
+      const [key, step] = steps(sdk, 'foreign').at(-1) as KeyedStep;
+      await crash(key);
       refuse(fromBeginOn);
       await worker.does(step, 'refused');
       refuse(ignore);
@@ -247,21 +246,24 @@ describe('every SDK, when calls on records fail,', () => {
   it('tries a withdrawal for the last time when it closes', () =>
     withEachSdk(async (sdk) => {
       const { refuse, worker } = await proxied(sdk);
+      const [key, step] = steps(sdk, 'closing').at(-1) as KeyedStep;
       refuse(fromBeginOn);
-      await worker.does({ step: 'once', key: `${sdk}/closing` }, 'refused');
+      await worker.does(step, 'refused');
       await sleep(100);
       refuse(ignore);
       await worker.finish();
-      expect(await hasRecord(`${sdk}/closing`), sdk).to.equal(false);
+      expect(await hasRecord(key), sdk).to.equal(false);
     }));
 
   it('keeps an unknown outcome after a takeover that failed or did nothing (S7)', () =>
     withEachSdk(async (sdk) => {
       const { refuse, worker } = await proxied(sdk);
-      const [idle, failing] = [`${sdk}/idle`, steps(`${sdk}/takeover`, { ifUnknown: 'retry' })];
-      await crash(idle);
-      await worker.does({ step: 'once', key: idle, ifUnknown: 'retry', work: 'nothing-done' }, 'nothing-done');
-      await worker.does({ step: 'once', key: idle }, 'unknown');
+      const [idle, failing] = [`${sdk}/idle`, steps(sdk, 'takeover', { ifUnknown: 'retry' })];
+      if (has(sdk, 'once')) {
+        await crash(idle);
+        await worker.does({ step: 'once', key: idle, ifUnknown: 'retry', work: 'nothing-done' }, 'nothing-done');
+        await worker.does({ step: 'once', key: idle }, 'unknown');
+      }
       for (const [key, step] of failing) {
         await crash(key);
         refuse((number) => (number === BEGIN + 1 ? { ...DENIED, isApplied: true } : undefined));

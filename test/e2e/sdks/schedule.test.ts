@@ -7,15 +7,13 @@ import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { V0_6 } from '#support/releases.js';
-import { type Sdk, sdksWith, usesHttp } from '#support/sdks/clients.js';
+import { has, SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
+import { JobDeployment } from '#support/sdks/job-deployment.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
-import { addressFor, type Endpoint, eachSdkWith, proxyFor, Worker } from '#support/sdks/worker.js';
+import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
-
-const SDKS = sdksWith('jobs');
-const withEachSdk = eachSdkWith('jobs');
 
 type Options = Partial<ScheduleStep>;
 
@@ -29,6 +27,7 @@ const CATCH_UP = { within: 3 * 3_600 };
 /** In seconds. Short enough to outlast in a test, long enough for a busy machine. */
 const TTL = 30;
 
+const modesOf = (sdk: Sdk): readonly Options[] => (has(sdk, 'unrecordedTicks') ? [{}, CATCH_UP] : [CATCH_UP]);
 const latestSecond = (): number => Math.floor(Date.now() / 1_000) * 1_000;
 
 describe('every SDK follows the rules of schedule:', () => {
@@ -60,7 +59,8 @@ describe('every SDK follows the rules of schedule:', () => {
     ) {
       this.worker = workers.get(sdk) as Worker;
       this.name = options.name ?? `${sdk}-${jobCount++}`;
-      this.worker.send({ step: 'schedule', name: this.name, server: usesHttp(sdk) ? httpUrl : address, ...options });
+      const settings = has(sdk, 'unrecordedTicks') ? options : { ...CATCH_UP, ...options };
+      this.worker.send({ step: 'schedule', name: this.name, server: usesHttp(sdk) ? httpUrl : address, ...settings });
     }
 
     next(kind: WorkerEvent['event']): Promise<WorkerEvent> {
@@ -118,17 +118,15 @@ describe('every SDK follows the rules of schedule:', () => {
 
   /** Runs a scenario for all SDKs at once, with and without records. */
   const inBothModes = <Result>(scenario: (sdk: Sdk, options: Options) => Promise<Result>): Promise<Result[]> =>
-    awaitAll(SDKS.flatMap((sdk) => [{}, CATCH_UP].map((mode) => scenario(sdk, { ...EACH_SECOND, ...mode }))));
+    awaitAll(SDKS.flatMap((sdk) => modesOf(sdk).map((mode) => scenario(sdk, { ...EACH_SECOND, ...mode }))));
 
-  async function expectRefusals(...calls: readonly Options[]): Promise<void> {
-    await withEachSdk(async (sdk) => {
-      for (const options of calls) {
-        const job = new Job(sdk, options);
-        const { outcome } = await job.next('done');
-        expect([outcome, job.has('held')], `${sdk}: ${JSON.stringify(options)}`).to.deep.equal(['refused', false]);
-        expect((await job.error()).outcome, `the handler of ${job.name}`).to.equal('refused');
-      }
-    });
+  async function expectRefusals(sdk: Sdk, calls: readonly Options[], { hasHandler = true } = {}): Promise<void> {
+    for (const options of calls) {
+      const job = new Job(sdk, options);
+      const { outcome } = await job.next('done');
+      expect([outcome, job.has('held')], `${sdk}: ${JSON.stringify(options)}`).to.deep.equal(['refused', false]);
+      if (hasHandler) expect((await job.error()).outcome, `the handler of ${job.name}`).to.equal('refused');
+    }
   }
 
   /** Kills a server, and lets a run of each SDK end without it. */
@@ -146,7 +144,9 @@ describe('every SDK follows the rules of schedule:', () => {
 
   before(async () => {
     folder = mkdtempSync(join(tmpdir(), 'holdfast-schedule-'));
-    server = await own(startServer({ args: HTTP }));
+    const deployment = await new JobDeployment('embedded').start();
+    owned.push(deployment);
+    server = deployment.server();
     client = await connect(server.address);
     await withEachSdk(async (sdk) => {
       workers.set(sdk, new Worker(sdk, [server], { command: 'steps', token }));
@@ -186,14 +186,15 @@ describe('every SDK follows the rules of schedule:', () => {
   });
 
   it('1: it refuses H, an expression that never fires, and a missing or unknown zone', () =>
-    expectRefusals(
-      { ...EACH_SECOND, cron: 'H 3 * * *' },
-      { ...EACH_SECOND, cron: '0 3 30 2 *' },
-      { ...EACH_SECOND, timeZone: 'Europe/Atlantis' },
-      { cron: EACH_SECOND.cron },
-      { ...EACH_SECOND, every: 1 },
-      {},
-    ));
+    withEachSdk(async (sdk) => {
+      await expectRefusals(sdk, [
+        { ...EACH_SECOND, cron: 'H 3 * * *' },
+        { ...EACH_SECOND, cron: '0 3 30 2 *' },
+        { ...EACH_SECOND, timeZone: 'Europe/Atlantis' },
+      ]);
+      // In Java, these do not compile.
+      if (sdk !== 'java') await expectRefusals(sdk, [{ cron: EACH_SECOND.cron }, { ...EACH_SECOND, every: 1 }, {}]);
+    }));
 
   it('2: it reports servers that cannot compute ticks, and keeps the ticks that it has asked for', async () => {
     const old = await own(V0_6.startServer({ args: HTTP }));
@@ -274,15 +275,21 @@ describe('every SDK follows the rules of schedule:', () => {
     }));
 
   it('5: a bad option fails the call at once and reaches the handler, also if only the server knows the limit', () =>
-    expectRefusals(
-      { ...YEARLY, tolerance: 0.1 },
-      { ...YEARLY, within: 5 },
-      { ...YEARLY, ttl: 3_600 },
-      { ...YEARLY, ttl: 3_600, ...CATCH_UP },
-      { ...YEARLY, tolerance: 3_600 },
-      { ...YEARLY, within: 300 * 86_400 },
-      { every: 0.01 },
-    ));
+    withEachSdk(async (sdk) => {
+      await expectRefusals(sdk, [
+        { ...YEARLY, ttl: 3_600 },
+        { ...YEARLY, ttl: 3_600, ...CATCH_UP },
+        { ...YEARLY, within: 300 * 86_400 },
+      ]);
+      // Java's builder throws before it has a handler.
+      await expectRefusals(sdk, [{ every: 0.01 }], { hasHandler: sdk !== 'java' });
+      if (!has(sdk, 'unrecordedTicks')) return;
+      await expectRefusals(sdk, [
+        { ...YEARLY, tolerance: 0.1 },
+        { ...YEARLY, within: 5 },
+        { ...YEARLY, tolerance: 3_600 },
+      ]);
+    }));
 
   it('5: errors go to the handler, and a failed tick is not repeated', () =>
     inBothModes(async (sdk, options) => {
@@ -303,7 +310,8 @@ describe('every SDK follows the rules of schedule:', () => {
       const job = new Job(sdk, { ...options, name: `${sdk} #${jobCount++} @100%*` }, strict);
       const { message, outcome } = await job.error();
       const lines = message.match(/^<identity> .*/gm) ?? [];
-      expect([outcome, lines.length], message).to.deep.equal(['refused', 'within' in options ? 3 : 2]);
+      const locks = 1 + Number(has(sdk, 'unrecordedTicks')) + Number('within' in options);
+      expect([outcome, lines.length], message).to.deep.equal(['refused', locks]);
       appendFileSync(permissions, `${lines.join('\n').replaceAll('<identity>', 'jobs')}\n`);
       await job.next('freed');
       await job.end();

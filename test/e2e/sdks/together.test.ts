@@ -7,7 +7,8 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { endPool } from '#support/postgres/postgres-server.js';
-import { SDKS, SDKS_AND_RELEASED, type Sdk, sdksWith } from '#support/sdks/clients.js';
+import { has, SDKS, SDKS_AND_RELEASED, type Sdk, sdksWith } from '#support/sdks/clients.js';
+import { jobStore } from '#support/sdks/job-deployment.js';
 import type { Job, OnceStep, TickStep } from '#support/sdks/protocol.js';
 import { type Endpoint, eachSdkWith, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { startServer } from '#support/server-process.js';
@@ -19,7 +20,7 @@ const namespace = 'billing';
 
 describe('every SDK, together with the others,', function () {
   this.timeout(3 * PATIENCE_MS);
-  const deployment = new FeatureDeployment('postgres');
+  const deployment = new FeatureDeployment(jobStore('postgres'));
   const cleanups: (() => Promise<unknown>)[] = [];
   let client: Client;
   let database: pg.Pool;
@@ -42,6 +43,8 @@ describe('every SDK, together with the others,', function () {
   before(async () => {
     await deployment.start();
     client = await deployment.connect({ namespace });
+    // With another store, only the scenarios for jobs can run.
+    if (deployment.config.store !== 'postgres') return;
     database = new pg.Pool({ connectionString: deployment.database.url });
     await installGuard(database);
     await database.query('create table writes (id serial, writer text)');
@@ -51,7 +54,7 @@ describe('every SDK, together with the others,', function () {
     await awaitAll(cleanups.splice(0).map((cleanup) => cleanup()));
   });
   after(async () => {
-    await endPool(database);
+    if (database !== undefined) await endPool(database);
     await deployment.closeClients();
     await deployment.stop();
   });
@@ -151,11 +154,11 @@ describe('every SDK, together with the others,', function () {
   });
 
   describe('with a scheduled job,', () => {
-    const withEachSdk = eachSdkWith('jobs');
+    const withEachSdk = eachSdkWith('unrecordedTicks');
     const tick = (name: string, at = Date.now()): TickStep => ({ step: 'tick', name, at, tolerance: 28 });
 
     it('runs each tick once, also beside the last release, and skips an overlap and a late tick', async () => {
-      const workers = await awaitAll(sdksWith('jobs', SDKS_AND_RELEASED).map((sdk) => ready(sdk)));
+      const workers = await awaitAll(sdksWith('unrecordedTicks', SDKS_AND_RELEASED).map((sdk) => ready(sdk)));
       for (const first of workers) {
         const step = tick(`first/${first.sdk}`);
         await first.does(step, 'ran');
@@ -210,7 +213,6 @@ describe('every SDK, together with the others,', function () {
   });
 
   describe('with a job that catches up,', () => {
-    const [sdks, withEachSdk] = [sdksWith('jobs'), eachSdkWith('jobs')];
     const owed = (name: string, agoMs = 60_000): TickStep => ({
       step: 'tick',
       name: `owed@${name}`,
@@ -246,12 +248,14 @@ describe('every SDK, together with the others,', function () {
         await worker.does(owed(sdk, 601_000), 'late');
         await worker.does({ ...owed(sdk), since: Date.now() - 30_000 }, 'late');
         await worker.does({ ...owed(`long/${sdk}`, -5_000), within: 7 * 86_400 }, 'refused');
-        expect(worker.output).to.match(/job cannot run: .*--intents-keep/);
+        expect(worker.output).to.match(
+          has(sdk, 'runScheduled') ? /job cannot run: .*--intents-keep/ : /--intents-keep/,
+        );
       });
     });
 
     it('keeps the last release from a timely tick', async () => {
-      await withEachSdk(async (sdk) => {
+      await eachSdkWith('unrecordedTicks')(async (sdk) => {
         const [worker, released] = await awaitAll([ready(sdk), ready('typescript-0.6.0')]);
         const { within: _, ...step } = { ...owed(`timely/${sdk}`, 0), tolerance: 28 };
         await worker?.does({ ...step, within: 600 }, 'ran');
@@ -278,7 +282,7 @@ describe('every SDK, together with the others,', function () {
 
     it('leaves a crashed run unknown for every language, until one retries it', async () => {
       await withEachSdk(async (sdk) => {
-        const [victim, worker] = (await awaitAll([ready(sdk), ready(sdks.at(sdks.indexOf(sdk) - 1) as Sdk)])) as [
+        const [victim, worker] = (await awaitAll([ready(sdk), ready(SDKS.at(SDKS.indexOf(sdk) - 1) as Sdk)])) as [
           Worker,
           Worker,
         ];
@@ -292,7 +296,7 @@ describe('every SDK, together with the others,', function () {
     });
 
     it('begins an interval with its latest tick, and reports an unknown outcome only once', async () => {
-      await withEachSdk(async (sdk) => {
+      await eachSdkWith('runScheduled')(async (sdk) => {
         const worker = await ready(sdk);
         // The latest tick of this interval was a minute ago, and the next comes in 30 s.
         const nowMs = Date.now();
@@ -338,14 +342,14 @@ describe('every SDK, together with the others,', function () {
   });
 
   describe('with idempotency keys,', () => {
-    const withEachSdk = eachSdkWith('records');
+    const withEachSdk = eachSdkWith('once');
     /** Work that fails shows that it ran. */
     const retry = (key: string, rest?: Partial<OnceStep>): OnceStep => ({ step: 'once', key, work: 'fail', ...rest });
 
     // This test comes first, because the next one would fill doctor's list with other clients.
     it('lets doctor name a client whose keys keep being refused', async () => {
       await client.once('taken', { fingerprint: 1 }, () => 1);
-      for (const [index, sdk] of sdksWith('records').entries()) {
+      for (const [index, sdk] of sdksWith('once').entries()) {
         const worker = start(sdk, { command: 'steps', name: `reuser-${sdk}` });
         await worker.next('started');
         // Doctor names only the worst clients, so each is refused more often than the previous one.

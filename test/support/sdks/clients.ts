@@ -12,8 +12,11 @@ function required(variable: string): string {
   return value;
 }
 
-/** What only some clients have. `records` are those of `once`. */
-export type Capability = 'session' | 'jobs' | 'records' | 'partitions' | 'preferFirst';
+/**
+ * What only some clients have. Every client schedules jobs whose ticks are recorded. `unrecordedTicks` include tick
+ * locks and the tolerance, and `runScheduled` is the public call for a single tick.
+ */
+export type Capability = 'session' | 'unrecordedTicks' | 'runScheduled' | 'once' | 'partitions' | 'preferFirst';
 
 /** How to start a client's worker. */
 interface WorkerProgram {
@@ -40,7 +43,7 @@ const CURRENT = {
     // Java 17 decodes its arguments and encodes its output by the locale.
     env: { LC_ALL: 'C.UTF-8' },
     transport: 'grpc',
-    lacks: ['jobs', 'records', 'partitions', 'preferFirst'],
+    lacks: ['unrecordedTicks', 'runScheduled', 'once', 'partitions', 'preferFirst'],
   },
 } satisfies Record<string, WorkerProgram>;
 

@@ -12,6 +12,7 @@ import holdfast.client.HoldfastBuilder;
 import holdfast.client.Lease;
 import holdfast.client.LeaseLostException;
 import holdfast.client.LockHeldException;
+import holdfast.client.OutcomeUnknownException;
 import holdfast.client.Protected;
 import holdfast.client.RefusedException;
 import holdfast.client.Request;
@@ -79,7 +80,20 @@ public final class Worker {
             String database,
             String sequencer,
             boolean isSemaphore,
-            double grace,
+            Double grace,
+            String server,
+            String cron,
+            String timeZone,
+            Double every,
+            long at,
+            long since,
+            Double within,
+            Double ttl,
+            Double maxHold,
+            String ifUnknown,
+            String work,
+            double lasts,
+            String act,
             boolean escapes) {}
 
     private static final Gson JSON = new Gson();
@@ -96,6 +110,10 @@ public final class Worker {
             "refused",
             WaitInterruptedException.class,
             "cancelled",
+            OutcomeUnknownException.class,
+            "unknown",
+            JobRuns.WorkFailed.class,
+            "failed",
             ClientClosedException.class,
             "closed");
 
@@ -103,6 +121,7 @@ public final class Worker {
     private final Holdfast client;
     private final ExecutorService threads = Executors.newCachedThreadPool();
     private final BlockingQueue<Step> steps = new LinkedBlockingQueue<>();
+    private final Map<String, JobRuns> jobs = new HashMap<>();
     private final CountDownLatch endOfInput = new CountDownLatch(1);
 
     private interface Work {
@@ -124,7 +143,7 @@ public final class Worker {
         Job job = JSON.fromJson(arguments[0], Job.class);
         useTestAddresses(job);
         report("ended", () -> {
-            try (Holdfast client = connect(job)) {
+            try (Holdfast client = connect(job, job.servers())) {
                 new Worker(job, client).run();
             }
         });
@@ -142,7 +161,7 @@ public final class Worker {
         }
     }
 
-    private static Holdfast connect(Job job) {
+    private static Holdfast connect(Job job, List<String> servers) {
         HoldfastBuilder builder = Holdfast.builder().clientName(job.name());
         if (job.fromEnv()) {
             return builder.fromEnv().build();
@@ -153,7 +172,7 @@ public final class Worker {
         if (job.cert() != null) {
             builder.clientCertificate(Path.of(job.cert()), Path.of(job.key()));
         }
-        return builder.servers(job.servers().toArray(String[]::new)).build();
+        return builder.servers(servers.toArray(String[]::new)).build();
     }
 
     private Request request() {
@@ -240,7 +259,7 @@ public final class Worker {
 
     private void takeStep(Lease lease) throws Exception {
         Step step = steps.poll(20, TimeUnit.MILLISECONDS);
-        if (step == null) {
+        if (step == null || takeJobStep(step)) {
             return;
         }
         Work work = switch (step.step()) {
@@ -263,6 +282,28 @@ public final class Worker {
         } catch (RuntimeException failure) {
             throw new ExecutionException("step failed", failure);
         }
+    }
+
+    private boolean takeJobStep(Step step) {
+        switch (step.step()) {
+            case "tick" -> JobRuns.tick(client, step);
+            case "run" ->
+                jobs.computeIfAbsent(step.name(), name -> newJob(step)).run(step);
+            case "schedule" -> {
+                jobs.put(step.name(), newJob(step));
+                JobRuns.inBackground(jobs.get(step.name())::schedule);
+            }
+            case "act" -> jobs.get(step.name()).acts.add(step.act());
+            case "end" -> JobRuns.inBackground(jobs.get(step.name())::end);
+            default -> {
+                return false;
+            }
+        }
+        return true;
+    }
+
+    private JobRuns newJob(Step step) {
+        return new JobRuns(step, connect(job, step.server() == null ? job.servers() : List.of(step.server())));
     }
 
     private void write(Step step, Lease lease) throws SQLException {
@@ -316,24 +357,26 @@ public final class Worker {
             emit(event, Map.of("outcome", "ok"));
         } catch (RuntimeException | ExecutionException thrown) {
             Throwable failure = thrown instanceof ExecutionException ? thrown.getCause() : thrown;
-            String outcome = OUTCOMES.get(failure.getClass());
-            if (outcome == null) {
+            if (!OUTCOMES.containsKey(failure.getClass())) {
                 throw thrown;
             }
-            String how = failure instanceof LeaseLostException loss ? loss.how().name() : "";
-            emit(
-                    event,
-                    Map.of("outcome", outcome, "message", failure.getMessage(), "how", how.toLowerCase(Locale.ROOT)));
+            emit(event, describe(failure));
         }
     }
 
-    private static void emit(String event, Map<String, ?> fields) {
+    static Map<String, String> describe(Throwable failure) {
+        String outcome = OUTCOMES.getOrDefault(failure.getClass(), failure.toString());
+        String how = failure instanceof LeaseLostException loss ? loss.how().name() : "";
+        return Map.of("outcome", outcome, "message", failure.getMessage(), "how", how.toLowerCase(Locale.ROOT));
+    }
+
+    static void emit(String event, Map<String, ?> fields) {
         var line = new HashMap<String, Object>(fields);
         line.put("event", event);
         System.out.println(JSON.toJson(line));
     }
 
-    private static Duration seconds(double seconds) {
+    static Duration seconds(double seconds) {
         return Duration.ofMillis(Math.round(seconds * 1_000));
     }
 }

@@ -25,6 +25,8 @@ final class Acquisition implements Claimant {
     /** Decides who gets further locks during a shutdown, and explains a wait for the thread's own lease. */
     final Thread thread = Thread.currentThread();
 
+    final @Nullable StopNotice notice = StopNotice.current();
+
     final EventLoop loop;
     final String namespace;
     final Request request;
@@ -200,6 +202,11 @@ final class Acquisition implements Claimant {
     }
 
     @Override
+    public void onCapped(boolean isCapped) {
+        lease().isCapped = isCapped;
+    }
+
+    @Override
     public void onObstacle(Failure failure) {
         lease().obstacle = failure.message();
     }
@@ -235,6 +242,9 @@ final class Acquisition implements Claimant {
             boolean wasLost = how != LossCause.RELEASED && how != LossCause.CLOSED;
             lifetime.session.release(requireNonNull(claim), wasLost, lease()::onReleased);
             isReleasing = true;
+        }
+        if (how != LossCause.RELEASED) {
+            lease().afterLoss.run();
         }
         lifetime.remove(this);
     }

@@ -11,8 +11,6 @@ import org.jspecify.annotations.Nullable;
 final class Election implements Campaign {
     private static final long FIRST_PAUSE = SECOND;
     private static final long MAX_PAUSE = 30 * SECOND;
-    /** Bounds the search in a chain of causes, which can be circular. */
-    private static final int MAX_CAUSES = 32;
 
     private final String name;
     private final Supplier<Acquisition> join;
@@ -106,12 +104,10 @@ final class Election implements Campaign {
         if (failure instanceof ClientClosedException && (stopping.isDone() || lifetime.stopping.isDone())) {
             return 0;
         }
-        Throwable cause = failure;
-        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++, cause = cause.getCause()) {
-            if (cause instanceof LeaseLostException) {
-                EventLoop.LOG.log(Level.WARNING, "term of " + name + " ended: " + cause.getMessage());
-                return FIRST_PAUSE;
-            }
+        LeaseLostException loss = LeaseLostException.causeOf(failure);
+        if (loss != null) {
+            EventLoop.LOG.log(Level.WARNING, "term of " + name + " ended: " + loss.getMessage());
+            return FIRST_PAUSE;
         }
         long pause = backoff;
         backoff = Math.min(2 * backoff, MAX_PAUSE);

@@ -110,9 +110,12 @@ public final class Guard {
     private static HoldfastException translate(SQLException failure, Sequencer terms) {
         String names = String.join(", ", terms.names);
         return switch (String.valueOf(failure.getSQLState())) {
-            case "HF001" ->
-                new LeaseLostException(
-                        "lease lost: the fencing token of " + names + " is stale", LossCause.DISPLACED, failure);
+            case "HF001" -> {
+                String message = "lease lost: the fencing token of " + names + " is stale";
+                var loss = new LeaseLostException(message, LossCause.DISPLACED, failure);
+                loss.displaced = terms.names;
+                yield loss;
+            }
             // These are statement_timeout and the database's own lock_timeout.
             case "57014", "55P03" ->
                 new UnavailableException(

@@ -59,6 +59,17 @@ public interface Holdfast extends AutoCloseable {
     /** Joins a leader election and returns at once. The request's wait is ignored. */
     Campaign campaign(Request request, Campaign.Leader leader);
 
+    /**
+     * Starts a job on a thread of its own, and returns at once. Each tick runs on one of the replicas that schedule the
+     * job, and gets a record at the server. After an outage or a long run, only the latest tick runs.
+     *
+     * @throws IllegalArgumentException if this client has an open schedule with the job's name
+     * @see Schedule#awaitStart
+     */
+    default Schedule schedule(ScheduledJob job) {
+        throw new UnsupportedOperationException("schedule");
+    }
+
     /** Returns up to 1,000 holders of a name, which may be outdated. This needs the permission {@code inspect}. */
     List<Holder> holders(String name);
 
@@ -74,13 +85,13 @@ public interface Holdfast extends AutoCloseable {
     }
 
     /**
-     * Ends the campaigns, asks every present and future holder to {@link Lease#awaitStop stop}, and returns at once.
+     * Ends the campaigns and schedules, asks every present and future holder to {@link Lease#awaitStop stop}, and returns at once.
      * Locks are still granted. Call this before you wait for your own threads, and {@link #shutdown} afterwards.
      */
     default void announceShutdown() {}
 
     /**
-     * Closes the client once its leases are closed. This ends the waits of threads without a lease, and asks every holder to
+     * Closes the client once its leases are closed and its jobs have recorded their runs. This ends the waits of threads without a lease, and asks every holder to
      * {@link Lease#awaitStop stop}. Only a thread that acquired a lease which is still held gets further locks. Leases
      * that outlast the grace period are lost and released. An interrupt does not shorten the wait.
      *

@@ -50,7 +50,8 @@ public interface Lease extends AutoCloseable {
     boolean isRevoked();
 
     /**
-     * Waits until the work should stop: the lease has ended or is revoked, or its client or campaign is closing.
+     * Waits until the work should stop: the lease has ended or is revoked, or its client, campaign or schedule is closing.
+     * If this returns true in the run of a {@link ScheduledJob job}, the outcome of that tick is unknown.
      *
      * @return false if the timeout passed first
      * @throws WaitInterruptedException if the thread is interrupted

@@ -40,12 +40,15 @@ final class Lifetime {
     final Set<Runnable> backgroundStops = ConcurrentHashMap.newKeySet();
 
     private final Dialer dialer;
+    /** The threads of jobs. The drain waits for them, because a run or its record can outlast the leases. */
+    private final Set<Thread> workers = ConcurrentHashMap.newKeySet();
     /** The waits, and the leases whose release has not begun. */
     private final Set<Acquisition> active = new LinkedHashSet<>();
     /** The granted ones among those, by the thread that asked. */
     private final Map<Thread, Set<Acquisition>> granted = new HashMap<>();
 
     private boolean isUsed;
+    private boolean isOverdue;
     private boolean isClosing;
     private boolean wasGraceful = true;
 
@@ -53,6 +56,40 @@ final class Lifetime {
         this.loop = loop;
         this.dialer = dialer;
         this.session = session;
+    }
+
+    /** Runs work on a new thread that keeps the JVM alive, and that the drain waits for. Any thread may call this. */
+    void startWorker(String name, Runnable work, Runnable stop) {
+        // The work does not inherit the caller's request context, but keeps its class loader.
+        var thread = new Thread(null, () -> runWorker(work, stop), name, 0, false);
+        thread.setContextClassLoader(Thread.currentThread().getContextClassLoader());
+        thread.setDaemon(false);
+        backgroundStops.add(stop);
+        workers.add(thread);
+        try {
+            if (stopping.isDone()) {
+                throw new ClientClosedException();
+            }
+            thread.start();
+        } catch (RuntimeException | Error failure) {
+            stop.run();
+            removeWorker(thread, stop);
+            throw failure;
+        }
+    }
+
+    private void runWorker(Runnable work, Runnable stop) {
+        try {
+            work.run();
+        } finally {
+            removeWorker(Thread.currentThread(), stop);
+        }
+    }
+
+    private void removeWorker(Thread thread, Runnable stop) {
+        backgroundStops.remove(stop);
+        workers.remove(thread);
+        loop.execute(this::closeIfDrained);
     }
 
     void admit(Acquisition acquisition) {
@@ -145,11 +182,14 @@ final class Lifetime {
             wasGraceful &= !acquisition.isHeld();
             acquisition.abort();
         }
+        isOverdue = true;
+        closeIfDrained();
     }
 
     private void closeIfDrained() {
+        boolean isBusy = !active.isEmpty() || (!workers.isEmpty() && !isOverdue);
         // A warm-up needs the loop until it has ended.
-        if (!draining.isDone() || !active.isEmpty() || isClosing || (isUsed && !warm.isDone())) {
+        if (!draining.isDone() || isBusy || isClosing || (isUsed && !warm.isDone())) {
             return;
         }
         isClosing = true;

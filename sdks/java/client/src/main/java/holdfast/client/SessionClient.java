@@ -36,9 +36,12 @@ class SessionClient implements Holdfast {
     private static final long TRY_PAUSE = 50 * MILLISECOND;
     private static final int SEED_BYTES = 32;
 
+    final Lifetime lifetime;
+    final Jobs jobs;
+
     private final EventLoop loop = new EventLoop();
     private final String namespace;
-    private final Lifetime lifetime;
+    private final SessionJobPorts jobPorts;
     private final UnaryCalls calls;
     private final int maxTries;
 
@@ -50,6 +53,8 @@ class SessionClient implements Holdfast {
         calls = new UnaryCalls(dialer);
         maxTries = servers.size() + 2;
         lifetime = new Lifetime(loop, dialer, session);
+        jobPorts = new SessionJobPorts(lifetime, calls, namespace);
+        jobs = new Jobs(jobPorts, namespace, clientName);
         loop.setRecovery(lifetime::recover);
     }
 
@@ -99,6 +104,13 @@ class SessionClient implements Holdfast {
         var election = new Election(request.toString(), () -> start(request, NEVER), leader, lifetime);
         election.start();
         return election;
+    }
+
+    @Override
+    public Schedule schedule(ScheduledJob job) {
+        JobLoop schedule = jobs.add(requireNonNull(job, "job"));
+        lifetime.startWorker("holdfast-job-" + job.name(), schedule, schedule::close);
+        return schedule;
     }
 
     @Override
@@ -164,6 +176,8 @@ class SessionClient implements Holdfast {
         long nanos = Arguments.waitNanos("grace", grace);
         loop.execute(() -> lifetime.drain(nanos));
         lifetime.closed.awaitUninterruptibly(nanos + Lifetime.WARM_UP_LIMIT + SessionLease.RELEASE_WAIT);
+        jobs.close();
+        jobPorts.close();
         loop.execute(calls::close);
         loop.stop();
         return lifetime.closed.isDone() && lifetime.closed.get();

@@ -24,6 +24,12 @@ final class SessionLease implements Lease {
     final long margin;
     /** What has prevented an extension since the last one. */
     volatile @Nullable String obstacle;
+    /** Whether a maximum hold has shortened the latest grant or extension. */
+    volatile boolean isCapped;
+    /** The run of a job that this lease belongs to. */
+    volatile @Nullable StopNotice notice;
+    /** Runs on the loop when the lease is released after a loss. */
+    volatile Runnable afterLoss = () -> {};
 
     private final Acquisition acquisition;
     private final Granted grant;
@@ -46,6 +52,7 @@ final class SessionLease implements Lease {
         this.acquisition = acquisition;
         this.grant = grant;
         this.margin = margin;
+        notice = acquisition.notice;
         state = new AtomicReference<>(new State(deadline, null));
     }
 
@@ -109,6 +116,16 @@ final class SessionLease implements Lease {
     @Override
     public boolean awaitStop(Duration timeout) {
         long nanos = requireNonNull(timeout, "timeout").isNegative() ? 0 : Arguments.waitNanos("timeout", timeout);
+        boolean shouldStop = waitForStop(nanos);
+        // A lease that its own holder has closed tells a run nothing.
+        if (shouldStop && current().end() != LossCause.RELEASED) {
+            StopNotice.give(notice);
+            StopNotice.give(StopNotice.current());
+        }
+        return shouldStop;
+    }
+
+    private boolean waitForStop(long nanos) {
         long start = System.nanoTime();
         // The wait ends at each deadline, so that the holder hears of a loss even if the loop is stuck.
         for (long held = remaining(); held > 0; held = remaining()) {
@@ -126,6 +143,15 @@ final class SessionLease implements Lease {
     @Override
     public void onStop(Runnable listener) {
         requireNonNull(listener, "listener");
+        StopNotice ofCaller = StopNotice.current();
+        addListener(() -> {
+            StopNotice.give(notice);
+            StopNotice.give(ofCaller);
+            listener.run();
+        });
+    }
+
+    private void addListener(Runnable listener) {
         while (true) {
             List<Runnable> before = listeners.get();
             if (before == null) {
@@ -145,6 +171,17 @@ final class SessionLease implements Lease {
         if (isClosed.getAndSet(true)) {
             return;
         }
+        LossCause how = release();
+        if (how != LossCause.RELEASED) {
+            throw new LeaseLostException(explain(how), how, null);
+        }
+        if (released.isDone() && released.get()) {
+            throw new LeaseLostException(explain(LossCause.EXPIRED), LossCause.EXPIRED, null);
+        }
+    }
+
+    /** Ends the lease, waits for its release, and returns the cause that came first. */
+    LossCause release() {
         acquisition.isAbandoned = true;
         LossCause how = end(LossCause.RELEASED);
         stopped.complete(true);
@@ -153,12 +190,16 @@ final class SessionLease implements Lease {
             acquisition.loop.execute(() -> acquisition.release(how));
         }
         released.awaitUninterruptibly(RELEASE_WAIT);
-        if (how != LossCause.RELEASED) {
-            throw new LeaseLostException(explain(how), how, null);
-        }
-        if (released.isDone() && released.get()) {
-            throw new LeaseLostException(explain(LossCause.EXPIRED), LossCause.EXPIRED, null);
-        }
+        return how;
+    }
+
+    void askToStop() {
+        acquisition.loop.execute(this::signalStop);
+    }
+
+    /** Returns whether a maximum hold, the request's or the server's, explains the end of the lease. */
+    boolean hasReachedMaxHold() {
+        return isCapped && !isRevoked;
     }
 
     @Override

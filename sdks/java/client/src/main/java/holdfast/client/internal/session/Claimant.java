@@ -20,4 +20,7 @@ public interface Claimant {
     void onRevoked();
 
     void onLost();
+
+    /** Says after each grant and extension whether a maximum hold has shortened it. */
+    default void onCapped(boolean isCapped) {}
 }

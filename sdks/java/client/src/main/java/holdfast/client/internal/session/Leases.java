@@ -85,6 +85,14 @@ final class Leases {
         // The grant was made between these two moments. A maximum hold must not end late, nor a minimum hold early.
         claim.heldSince = (claim.terms.hasHoldLeastMs() ? now : deadline.sent()).monotonic();
         claim.claimant.onGranted(grant, deadline, margin);
+        reportCap(claim, deadline);
+    }
+
+    /** A validity well short of the TTL is the only sign of a server's maximum hold. A tenth allows for clock drift. */
+    private static void reportCap(Claim claim, Deadline deadline) {
+        long held = deadline.monotonic() + claim.ttl() / 10 - claim.heldSince;
+        boolean reachesOwn = claim.terms.hasMaxHoldMs() && held / MILLISECOND >= claim.terms.getMaxHoldMs();
+        claim.claimant.onCapped(reachesOwn || deadline.duration() < claim.ttl() / 4 * 3);
     }
 
     private static @Nullable UUID parseId(String leaseId) {
@@ -128,6 +136,7 @@ final class Leases {
         if (claim == null || deadline == null || claim.stage != Stage.HELD || claim.isLostAtServer) {
             return;
         }
+        reportCap(claim, deadline);
         if (deadline.duration() > requireNonNull(claim.deadline).remaining(deadline.sent())) {
             claim.deadline = deadline;
             claim.claimant.onExtended(deadline);

@@ -5,6 +5,7 @@ import io.grpc.CallOptions;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
+import io.grpc.Status;
 import io.grpc.stub.ClientCalls;
 import io.grpc.stub.MetadataUtils;
 import io.grpc.stub.StreamObserver;
@@ -22,8 +23,8 @@ import org.jspecify.annotations.Nullable;
 public final class UnaryCalls {
     private static final int TIMEOUT_SECONDS = 3;
 
-    /** Has either a response or a failure. */
-    public record Answer<R>(@Nullable R response, @Nullable Failure failure) {}
+    /** Has either a response or a failure. An old server, or a proxy without the route, lacks the method. */
+    public record Answer<R>(@Nullable R response, @Nullable Failure failure, boolean lacksMethod) {}
 
     private record Route(
             int turn, InetSocketAddress address, @Nullable SSLContext tls) {}
@@ -106,7 +107,7 @@ public final class UnaryCalls {
 
         void send(Route chosen, Metadata headers) {
             if (isClosed) {
-                onAnswer.accept(new Answer<>(null, Failure.unavailable("client closed")));
+                onAnswer.accept(new Answer<>(null, Failure.unavailable("client closed"), false));
                 return;
             }
             var options = CallOptions.DEFAULT.withDeadlineAfter(TIMEOUT_SECONDS, TimeUnit.SECONDS);
@@ -118,13 +119,15 @@ public final class UnaryCalls {
         @Override
         public void onNext(R response) {
             dialer.hasWorked = true;
-            onAnswer.accept(new Answer<>(response, null));
+            onAnswer.accept(new Answer<>(response, null, false));
         }
 
         @Override
         public void onError(Throwable error) {
             turn.compareAndSet(ownTurn, ownTurn + 1);
-            onAnswer.accept(new Answer<>(null, dialer.describe(server, error)));
+            Failure failure = dialer.describe(server, error);
+            boolean isUnimplemented = Status.fromThrowable(error).getCode() == Status.Code.UNIMPLEMENTED;
+            onAnswer.accept(new Answer<>(null, failure, isUnimplemented && failure.is("")));
         }
 
         @Override

@@ -1,0 +1,68 @@
+package holdfast.client;
+
+import java.lang.System.Logger.Level;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.atomic.AtomicBoolean;
+
+/** What the scheduled jobs of one client share. They follow docs/internals/jobs.md, as the other clients do. */
+final class Jobs {
+    /** Beyond this many names or rules, the client forgets those that it does not use. */
+    private static final int MAX_REMEMBERED = 10_000;
+
+    /** What outlasts a schedule, because its job can be scheduled again while a run is still going. */
+    static final class State {
+        /** Set while a tick requests the locks, or runs. */
+        final AtomicBoolean isBusy = new AtomicBoolean();
+        /** The latest tick whose run has reached a maximum hold. This client does not repeat it. */
+        volatile long overrunAt = -1;
+    }
+
+    final JobPorts ports;
+    final Records records;
+    final Withdrawals withdrawals;
+
+    private final Map<String, State> states = new HashMap<>();
+    private final Map<String, JobLoop> loops = new HashMap<>();
+    private final Map<TickTimes.Rule, TickTimes> times = new HashMap<>();
+
+    Jobs(JobPorts ports, String namespace, String clientName) {
+        this.ports = ports;
+        records = new Records(ports, namespace, clientName);
+        withdrawals = new Withdrawals(ports, records);
+    }
+
+    /** Returns a loop that has not been started. It keeps the job's name until it is stopped. */
+    synchronized JobLoop add(ScheduledJob job) {
+        loops.values().removeIf(loop -> loop.stop.hasFired());
+        String remedy = "this client has scheduled it already; give each job a name of its own";
+        Arguments.require(!loops.containsKey(job.name()), "job name " + job.name(), remedy);
+        if (times.size() >= MAX_REMEMBERED) {
+            times.clear();
+        }
+        var loop = new JobLoop(this, job, times.computeIfAbsent(job.rule, rule -> new TickTimes(ports, rule)));
+        loops.put(job.name(), loop);
+        return loop;
+    }
+
+    synchronized State stateOf(ScheduledJob job) {
+        if (states.size() >= MAX_REMEMBERED) {
+            states.entrySet()
+                    .removeIf(entry -> !loops.containsKey(entry.getKey())
+                            && !entry.getValue().isBusy.get());
+        }
+        return states.computeIfAbsent(job.name(), name -> new State());
+    }
+
+    void warn(String message) {
+        ports.log(Level.WARNING, message, null);
+    }
+
+    /** Call this when the client's leases have ended. Other threads that close the client wait for the first. */
+    void close() {
+        synchronized (records) {
+            withdrawals.finish();
+            records.closed.fire();
+        }
+    }
+}
