@@ -53,7 +53,8 @@ class Guide implements org.springframework.boot.CommandLineRunner {
   public void run(String... arguments) throws Exception {
     ${tagged('statements').join('').replace('.servers("localhost:7420")', '.fromEnv()')}
     context.getBean(Guide.class).ship(42);
-    System.out.println("shipped, and " + context.getBean("holdfastHealthIndicator", HealthIndicator.class).health().getStatus());
+    Health health = context.getBean("holdfastHealthIndicator", HealthIndicator.class).health();
+    System.out.println("shipped, and " + health.getStatus());
   }
 }`;
 

@@ -71,9 +71,8 @@ class GuardTest extends Fixture {
         Protected resource = Protected.lock(name + "/a", name + "/b").namespace("shop");
         Duration limit = Duration.ofSeconds(45);
         Connection connection = begin(DATABASE);
-        String rows =
-                "select count(*) || ' ' || current_setting('statement_timeout') from holdfast_guard.tokens where namespace = 'shop' and name like '"
-                        + name + "/_' and token = " + lease.token();
+        String rows = "select count(*) || ' ' || current_setting('statement_timeout') from holdfast_guard.tokens"
+                + " where namespace = 'shop' and name like '" + name + "/_' and token = " + lease.token();
         var recorded = new ArrayList<String>();
         for (Runnable fence : List.<Runnable>of(
                 () -> Guard.fence(connection, lease),

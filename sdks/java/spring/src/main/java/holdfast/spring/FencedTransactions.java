@@ -107,7 +107,7 @@ public class FencedTransactions {
                 : failure;
     }
 
-    /** These are no TransactionExceptions, after which Spring would skip the rollback if a commit callback threw them. */
+    /** Throws no TransactionException: if a commit callback throws one, Spring skips the rollback. */
     private static void requireNoEarlierState() {
         if (TransactionSynchronizationManager.isActualTransactionActive()) {
             throw new IllegalStateException(
