@@ -15,6 +15,8 @@ import type { Leftover, MinimumHold } from './minimum-hold.js';
 const MAX_MARKS = 10_000;
 /** The most leases that get a notice each. A notice costs a message, and a pass over the holders at each server. */
 const MAX_NOTICES = 32;
+/** The `leftMs` of a notice that covers many leases. Servers do not remember it, as for a lease with no time left. */
+const NOT_REMEMBERED = 0;
 
 /** Names one reader. Servers up to 0.3.0 ignore this topic; they would apply `LEASE_REVOKED` to older readers too. */
 const READER_REVOKED = jsonTopic(
@@ -30,7 +32,7 @@ export interface Revoked {
   readonly token: bigint;
   /** The client was connected, and so was notified. */
   readonly isNotified: boolean;
-  /** Only a minimum hold keeps the resource taken, and only an immediate revocation (`now`) frees it. */
+  /** Only a minimum hold keeps the resource taken, and only an immediate revocation frees it. */
   readonly isKept?: true;
   /** 0 if the resource is already free. */
   readonly freeWithinMs: number;
@@ -41,12 +43,12 @@ interface Mark {
   readonly lease: string;
   readonly untilMs: number;
   /** The lease must end at once. */
-  now: boolean;
+  isImmediate: boolean;
 }
 
 /**
  * Revokes leases for an operator. The client is notified and the lease is never extended again, so it ends at its
- * current deadline. Only `now` ends a lease at once, while its client may still rely on it.
+ * current deadline. Only an immediate revocation ends a lease at once, while its client may still rely on it.
  *
  * Notices to other servers may be lost, so the guarantee comes from sealing: the stored lease is moved to a hash that
  * matches no client's secret, and a server that missed the notice cannot extend it.
@@ -67,10 +69,10 @@ export class Revocations {
    * Revokes the leases that this server has on a name, which on a single-server store are all of them. Describes the
    * one that ends last, or returns `undefined` if there is none.
    */
-  revoke(key: ResourceKey, now: boolean): Revoked | undefined {
+  revoke(key: ResourceKey, isImmediate: boolean): Revoked | undefined {
     const resource = this.ctx.resources.named(key);
-    const held = resource === undefined ? [] : this.#revokeHeld(resource, now);
-    const revoked = [...held, ...this.#revokeUnheld(key, held.length > 0 ? resource?.key : undefined, now)];
+    const held = resource === undefined ? [] : this.#revokeHeld(resource, isImmediate);
+    const revoked = [...held, ...this.#revokeUnheld(key, held.length > 0 ? resource?.key : undefined, isImmediate)];
     const [first] = revoked;
     if (first === undefined) return undefined;
     const last = revoked.reduce((one, next) => (next.freeWithinMs > one.freeWithinMs ? next : one));
@@ -80,24 +82,24 @@ export class Revocations {
   }
 
   /** Like `revoke`, for the one lease of a record. */
-  revokeOnly({ resource: key, token = 0n }: HolderRecord, now: boolean): Revoked | undefined {
+  revokeOnly({ resource: key, token = 0n }: HolderRecord, isImmediate: boolean): Revoked | undefined {
     const resource = this.ctx.resources.at(key);
     const holder = resource?.holderAt(key, token);
     if (resource !== undefined && holder !== undefined && holder.state !== 'releasing') {
-      this.#remember(key, token, holder.freeWithinMs(this.ctx.nowMs()), now);
-      return this.#revokeOne(resource, holder, now);
+      this.#remember(key, token, holder.freeWithinMs(this.ctx.nowMs()), isImmediate);
+      return this.#revokeOne(resource, holder, isImmediate);
     }
     const isTarget = (lease: StoredLease | Leftover): boolean =>
       lease.token === token && (resourceOfShared(lease.resource) ?? lease.resource) === key;
-    return this.#revokeUnheld(baseKey(key), queueKey(key), now, isTarget)[0];
+    return this.#revokeUnheld(baseKey(key), queueKey(key), isImmediate, isTarget)[0];
   }
 
   /**
    * Revokes the stored leases of one lock or semaphore, here and at every server that receives the notice. The notice
    * for a reader covers all older readers, unless `sparesOthers` is set.
    */
-  announce(records: readonly HolderRecord[], now: boolean, sparesOthers = false): void {
-    const notices = noticesFor(records, now);
+  announce(records: readonly HolderRecord[], isImmediate: boolean, sparesOthers = false): void {
+    const notices = noticesFor(records, isImmediate);
     const isOneReader = sparesOthers && records.some(({ mode }) => mode === 'shared');
     this.ctx.peers.send(isOneReader ? READER_REVOKED : LEASE_REVOKED, ...notices);
     for (const notice of notices) this.#onNotice(notice, isOneReader ? onlyHolder : holdersNamedBy);
@@ -112,29 +114,29 @@ export class Revocations {
     await Promise.all(releases);
   }
 
-  #revokeHeld(resource: Resource, now: boolean): readonly Revoked[] {
+  #revokeHeld(resource: Resource, isImmediate: boolean): readonly Revoked[] {
     const holders = resource.holders.filter(({ state }) => state !== 'releasing');
     const nowMs = this.ctx.nowMs();
     const notices = holders.map((holder) => {
       const [key, { token }, leftMs] = [keyAt(resource, holder), holder.heldLease(), holder.freeWithinMs(nowMs)];
-      this.#remember(key, token, leftMs, now);
-      return toNotice(key, token, leftMs, now);
+      this.#remember(key, token, leftMs, isImmediate);
+      return toNotice(key, token, leftMs, isImmediate);
     });
     this.ctx.peers.send(LEASE_REVOKED, ...notices);
-    return holders.map((holder) => this.#revokeOne(resource, holder, now));
+    return holders.map((holder) => this.#revokeOne(resource, holder, isImmediate));
   }
 
-  #revokeOne(resource: Resource, holder: LeaseRequest, now: boolean): Revoked {
+  #revokeOne(resource: Resource, holder: LeaseRequest, isImmediate: boolean): Revoked {
     const { token } = holder.heldLease();
     const { clientName, detachedAtMs } = holder.owner;
-    this.#revokeHere(resource, holder, now);
-    const freeWithinMs = now ? 0 : holder.freeWithinMs(this.ctx.nowMs());
+    this.#revokeHere(resource, holder, isImmediate);
+    const freeWithinMs = isImmediate ? 0 : holder.freeWithinMs(this.ctx.nowMs());
     return { clientName, token, isNotified: detachedAtMs === undefined, freeWithinMs };
   }
 
   #onNotice(notice: Notice, select: typeof holdersNamedBy): void {
     const token = BigInt(notice.token);
-    if (notice.leftMs > 0) this.#remember(notice.resource, token, notice.leftMs, notice.now);
+    if (notice.leftMs > NOT_REMEMBERED) this.#remember(notice.resource, token, notice.leftMs, notice.now);
     const [kept] = notice.now ? this.minimum.keptFrom(notice.resource) : [];
     if (kept?.resource === notice.resource && kept.token === token) this.minimum.free(kept.resource);
     const resource = this.ctx.resources.at(notice.resource);
@@ -152,7 +154,8 @@ export class Revocations {
   onAdopted(request: LeaseRequest): void {
     if (request.revokedUntilMs === undefined || request.state !== 'held') return;
     const { token } = request.heldLease();
-    if (request.keys.some((key) => this.#marks.get(leaseKey(key, token))?.now)) this.leaseEnds.revokeNow(request);
+    if (request.keys.some((key) => this.#marks.get(leaseKey(key, token))?.isImmediate))
+      this.leaseEnds.revokeNow(request);
     else this.#seal(request);
   }
 
@@ -161,13 +164,13 @@ export class Revocations {
     if (request.revokedUntilMs !== undefined) request.owner.notify(request, { kind: 'revoke_requested' });
   }
 
-  #revokeHere(resource: Resource, holder: LeaseRequest, now: boolean): void {
+  #revokeHere(resource: Resource, holder: LeaseRequest, isImmediate: boolean): void {
     if (holder.state === 'releasing') return;
     const { token } = holder.heldLease();
     const isNew = holder.revokedUntilMs === undefined;
     if (isNew && (holder.extending || holder.state === 'adopting')) this.#allowForCallInFlight(holder);
     holder.revokedUntilMs ??= holder.deadlines.serverMs;
-    if (isNew || now) {
+    if (isNew || isImmediate) {
       const { leaseId, owner } = holder;
       this.ctx.telemetry.event({
         kind: 'lease_revoked',
@@ -177,10 +180,10 @@ export class Revocations {
         leaseId,
         resource: resource.key,
         token,
-        now,
+        now: isImmediate,
       });
     }
-    if (now) this.leaseEnds.revokeNow(holder);
+    if (isImmediate) this.leaseEnds.revokeNow(holder);
     else if (isNew) {
       this.#seal(holder);
       this.notify(holder);
@@ -211,7 +214,7 @@ export class Revocations {
   #revokeUnheld(
     name: ResourceKey,
     only: ResourceKey | undefined,
-    now: boolean,
+    isImmediate: boolean,
     isWanted: (lease: StoredLease | Leftover) => boolean = () => true,
   ): readonly Revoked[] {
     const stored = [...leasesNamed(name, this.ctx.ports.store.sessions?.unclaimed(name) ?? [])];
@@ -221,28 +224,28 @@ export class Revocations {
     const isTarget = (lease: StoredLease | Leftover): boolean => queueKey(lease.resource) === target && isWanted(lease);
     // A weighted lease has a record for each of its slots, and counts once.
     const byLease = new Map<string, Revoked>();
-    for (const lease of stored.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeStored(lease, now));
-    for (const lease of kept.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeKept(lease, now));
+    for (const lease of stored.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeStored(lease, isImmediate));
+    for (const lease of kept.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeKept(lease, isImmediate));
     return [...byLease.values()];
   }
 
-  #revokeStored({ clientName, hash, remainingMs, resource, token }: StoredLease, now: boolean): Revoked {
-    this.#remember(resourceOfShared(resource) ?? resource, token, remainingMs, now);
-    if (now) this.leaseEnds.freeStored({ resource, hashes: [hash], token });
-    return { clientName, token, isNotified: false, freeWithinMs: now ? 0 : remainingMs };
+  #revokeStored({ clientName, hash, remainingMs, resource, token }: StoredLease, isImmediate: boolean): Revoked {
+    this.#remember(resourceOfShared(resource) ?? resource, token, remainingMs, isImmediate);
+    if (isImmediate) this.leaseEnds.freeStored({ resource, hashes: [hash], token });
+    return { clientName, token, isNotified: false, freeWithinMs: isImmediate ? 0 : remainingMs };
   }
 
-  #revokeKept({ clientName, remainingMs, resource, token }: Leftover, now: boolean): Revoked {
-    const isFree = now && this.minimum.free(resource);
+  #revokeKept({ clientName, remainingMs, resource, token }: Leftover, isImmediate: boolean): Revoked {
+    const isFree = isImmediate && this.minimum.free(resource);
     return { clientName, token, isNotified: false, isKept: true, freeWithinMs: isFree ? 0 : remainingMs };
   }
 
-  #remember(resource: ResourceKey, token: bigint, leftMs: number, now: boolean): void {
+  #remember(resource: ResourceKey, token: bigint, leftMs: number, isImmediate: boolean): void {
     const lease = leaseKey(resource, token);
     const earlier = this.#marks.get(lease);
-    if (earlier !== undefined) earlier.now ||= now;
+    if (earlier !== undefined) earlier.isImmediate ||= isImmediate;
     if (earlier !== undefined || this.#marks.size >= MAX_MARKS) return;
-    const mark = { lease, untilMs: this.ctx.nowMs() + leftMs, now };
+    const mark = { lease, untilMs: this.ctx.nowMs() + leftMs, isImmediate };
     this.#marks.set(lease, mark);
     this.ctx.timers.set(
       new Deadline<Mark>(mark, (over) => this.#marks.delete(over.lease)),
@@ -276,16 +279,18 @@ function keyAt(resource: Resource, { places }: LeaseRequest): ResourceKey {
  * Returns one notice per lease or, for many leases, a single notice that covers all tokens up to the greatest. Servers
  * do not remember such a notice, so a holder that then moves to another server is told that its lease is lost.
  */
-function noticesFor(records: readonly HolderRecord[], now: boolean): readonly Notice[] {
+function noticesFor(records: readonly HolderRecord[], isImmediate: boolean): readonly Notice[] {
   if (records.length <= MAX_NOTICES) {
-    return records.map(({ resource, token = 0n, remainingMs = 0 }) => toNotice(resource, token, remainingMs, now));
+    return records.map(({ resource, token = 0n, remainingMs = 0 }) =>
+      toNotice(resource, token, remainingMs, isImmediate),
+    );
   }
   const newest = records.reduce((one, other) => ((other.token ?? 0n) > (one.token ?? 0n) ? other : one));
-  return [toNotice(queueKey(newest.resource), newest.token ?? 0n, 0, now)];
+  return [toNotice(queueKey(newest.resource), newest.token ?? 0n, NOT_REMEMBERED, isImmediate)];
 }
 
-function toNotice(resource: ResourceKey, token: bigint, leftMs: number, now: boolean): Notice {
-  return { resource, token: String(token), leftMs: Math.ceil(leftMs), now };
+function toNotice(resource: ResourceKey, token: bigint, leftMs: number, isImmediate: boolean): Notice {
+  return { resource, token: String(token), leftMs: Math.ceil(leftMs), now: isImmediate };
 }
 
 function leaseKey(resource: ResourceKey, token: bigint): string {
