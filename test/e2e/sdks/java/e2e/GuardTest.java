@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import holdfast.client.Guard;
 import holdfast.client.Holdfast;
 import holdfast.client.Lease;
+import holdfast.client.LeaseLostException;
 import holdfast.client.LossCause;
 import holdfast.client.Protected;
 import holdfast.client.Request;
@@ -103,6 +104,22 @@ class GuardTest extends Fixture {
         }
         assertThatThrownBy(frozen::commit).isInstanceOf(SQLException.class);
         assertLost(LossCause.DISPLACED, () -> Guard.fence(successor, stale, Protected.lock(name)));
+    }
+
+    @Test
+    void commitsNothingAfterRefusingAnEndedLease() throws SQLException {
+        Lease lease = client.acquire(name);
+        lease.close();
+        Connection connection = begin(DATABASE);
+        for (Runnable fence : List.<Runnable>of(
+                () -> Guard.fence(connection, lease), () -> Guard.fence(connection, lease, Duration.ofSeconds(1)))) {
+            String transaction = query(connection, "select txid_current()");
+            assertThatThrownBy(fence::run).isInstanceOf(LeaseLostException.class);
+            connection.commit();
+            assertThat(query(connection, "select txid_status(" + transaction + ")"))
+                    .isEqualTo("aborted");
+            assertThat(connection.getNetworkTimeout()).isZero();
+        }
     }
 
     @Test

@@ -19,9 +19,9 @@ import org.jspecify.annotations.Nullable;
  * guarded transactions on the same names then wait until this one ends. PostgreSQL ends the transaction if a statement,
  * or a pause between two, exceeds a limit, which is the lease's TTL by default.
  *
- * <p>Every method throws {@link LeaseLostException} if the database has seen a greater token, and
- * {@link UnavailableException} if an earlier transaction outlasts three times the longer of the limit and the TTL.
- * <b>Roll back after any exception.</b>
+ * <p>Every method throws {@link LeaseLostException} if its lease has ended or the database has seen a greater token,
+ * and the transaction then cannot commit. It throws {@link UnavailableException} if an earlier transaction outlasts
+ * three times the longer of the limit and the TTL. <b>Roll back after any exception.</b>
  */
 public final class Guard {
     /** A frozen predecessor can use up its limit twice: in a statement, and in the pause after it. */
@@ -41,17 +41,21 @@ public final class Guard {
             select holdfast_guard.pass(array[%3$s]::text[], array[%4$s]::bigint[], %5$s);
             set local statement_timeout = %1$s""";
 
+    private static final String FAIL_TRANSACTION = "do $$ begin raise exception"
+            + " 'holdfast: lease lost, so this transaction cannot commit' using errcode = 'HF001'; end $$";
+    private static final int FAIL_WITHIN_MS = 5_000;
+
     private Guard() {}
 
     /** Fences the connection's transaction with a lease's token. */
     public static void fence(Connection connection, Lease lease) {
-        Sequencer terms = Sequencer.of(lease);
+        Sequencer terms = termsOf(connection, lease);
         pass(connection, terms, terms.ttlMs);
     }
 
     /** Fences with a lease's token, and with another limit than its TTL. */
     public static void fence(Connection connection, Lease lease, Duration limit) {
-        pass(connection, Sequencer.of(lease), Arguments.positiveMillis("limit", limit));
+        pass(connection, termsOf(connection, lease), Arguments.positiveMillis("limit", limit));
     }
 
     /** Fences for the sender of a {@link Sequencer#check checked} sequencer. The limit is at most a minute. */
@@ -63,6 +67,27 @@ public final class Guard {
     /** Fences for the sender of a sequencer, with another limit than its TTL. */
     public static void fence(Connection connection, @Nullable String sequencer, Protected resource, Duration limit) {
         pass(connection, Sequencer.check(sequencer, resource), Arguments.positiveMillis("limit", limit));
+    }
+
+    /** Fails the transaction if the lease has ended. Otherwise a caller that catches the loss could still commit. */
+    private static Sequencer termsOf(Connection connection, Lease lease) {
+        try {
+            return Sequencer.of(lease);
+        } catch (LeaseLostException loss) {
+            try (Statement statement = connection.createStatement()) {
+                // The driver closes the connection if this limit passes.
+                int timeoutMs = connection.getNetworkTimeout();
+                connection.setNetworkTimeout(Runnable::run, FAIL_WITHIN_MS);
+                try {
+                    statement.execute(FAIL_TRANSACTION);
+                } finally {
+                    connection.setNetworkTimeout(Runnable::run, timeoutMs);
+                }
+            } catch (SQLException | RuntimeException expected) {
+                // The statement always fails, and the caller needs to hear of the loss.
+            }
+            throw loss;
+        }
     }
 
     private static void pass(Connection connection, Sequencer terms, long limitMs) {
