@@ -73,12 +73,12 @@ public class HoldfastTransactions {
      * </ul>
      */
     public void fence(Lease lease) {
-        guard(connection -> Guard.fence(connection, lease));
+        guard(connection -> Guard.fence(connection, checked(lease)));
     }
 
     /** Passes the {@link Guard} with another limit than the lease's TTL. */
     public void fence(Lease lease, Duration limit) {
-        guard(connection -> Guard.fence(connection, lease, limit));
+        guard(connection -> Guard.fence(connection, checked(lease), limit));
     }
 
     /** Passes the {@link Guard} for the sender of a sequencer. */
@@ -120,6 +120,12 @@ public class HoldfastTransactions {
         }
         Lease lease = client.acquire(request);
         TransactionSynchronizationManager.registerSynchronization(new HeldLock(client, request, lease));
+        return lease;
+    }
+
+    /** Refuses an ended lease before the guard would send SQL. The rollback is forced without the database. */
+    private static Lease checked(Lease lease) {
+        lease.check();
         return lease;
     }
 
