@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -197,6 +197,9 @@ describe('the Spring example, built from the release archive, with three replica
         return services.find(({ name }) => rows.some((row) => row.name === name));
       });
       holder.child.signal('SIGSTOP');
+      // On a busy machine, the holder could otherwise commit before the signal takes effect.
+      const status = `/proc/${holder.child.pid}/status`;
+      await eventually(PATIENCE_MS, 'the freeze', () => /^State:\s+T/m.exec(readFileSync(status, 'utf8')) ?? undefined);
       return holder;
     } finally {
       await blocker.end();
