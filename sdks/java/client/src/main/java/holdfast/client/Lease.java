@@ -46,7 +46,10 @@ public interface Lease extends AutoCloseable {
     /** Throws a {@link LeaseLostException} unless the lease {@link #isHeld is held}. */
     void check();
 
-    /** Returns whether an operator has revoked the lease, which is then no longer extended. */
+    /**
+     * Returns whether an operator has revoked the lease, which is then no longer extended. A {@link ScheduledJob job}
+     * must ask {@link #awaitStop} before it stops early, or else its tick is recorded as done.
+     */
     boolean isRevoked();
 
     /**

@@ -143,7 +143,8 @@ final class OwedTick {
 
     /** Returns null if the tick was not decided. Once it is no longer owed, this only reads the record. */
     private @Nullable Result tryOnce(boolean isOver) {
-        Intent known = jobs.records.read(job, at, Records.RETRY_MS, stop);
+        // An earlier read is not repeated here, because each failure must become the obstacle.
+        Intent known = jobs.records.read(job, at, isOver ? Records.FAILOVER_MS : 0, stop);
         if (Records.isFinished(known) || (isOver && known.getState() == Intent.State.STATE_IN_PROGRESS)) {
             return new Result(Outcome.CLAIMED, null);
         }

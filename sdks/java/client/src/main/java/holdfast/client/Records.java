@@ -11,8 +11,10 @@ import java.util.function.BiPredicate;
 
 /** Names and reads the records of ticks, and repeats calls on them through an outage. */
 final class Records {
-    /** A call is repeated for this long, which covers a restart or a failover. */
+    /** A write is repeated for this long, which covers a restart or a failover. */
     static final long RETRY_MS = 20_000;
+    /** A read that is repeated for this long gets past one silent server. */
+    static final long FAILOVER_MS = 4_000;
     /** Bounds a try whose call was never started. The deadline of a call is shorter. */
     static final long TRY_LIMIT_MS = 10_000;
 

@@ -82,7 +82,8 @@ final class SkippedTicks {
         boolean canLookUp = true;
         for (int lookups = 1; cursor <= now; ) {
             Long successor = taken.get(cursor);
-            if (successor != null) {
+            // An Error can leave a tick pending while the loop goes on to the next.
+            if (successor != null && (successor != PENDING || taken.higherKey(cursor) == null)) {
                 if (successor == PENDING) {
                     return;
                 }
@@ -100,7 +101,8 @@ final class SkippedTicks {
             boolean isSkipped = tick.at() == cursor && cursor > job.startMs;
             if (isSkipped && canLookUp && !isBeyondLimit) {
                 try {
-                    isSkipped = jobs.records.read(job, cursor, 0, stop).getState() == Intent.State.STATE_UNSPECIFIED;
+                    Intent known = jobs.records.read(job, cursor, Records.FAILOVER_MS, stop);
+                    isSkipped = known.getState() == Intent.State.STATE_UNSPECIFIED;
                 } catch (ClientClosedException stopped) {
                     return;
                 } catch (HoldfastException unanswered) {

@@ -7,6 +7,7 @@ import static holdfast.client.VirtualJobs.outage;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import holdfast.client.internal.wire.Intent;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -136,6 +137,46 @@ class JobLoopTest {
         assertThat(ticks).containsExactly(0L, 40L);
         assertThat(world.log).hasSize(40).endsWith("returned");
         assertThat(world.log.get(38)).startsWith("tick skipped: the tick of job at 2027-01-16T23:00:00Z");
+    }
+
+    @Test
+    void reportsEachTickThatAnOutageCostsAsAnErrorEvenIfTheLockIsHeldAfterwards() {
+        world.before = call -> {
+            if (world.now >= 9_000 && world.now < 125_000) {
+                throw outage();
+            } else if (world.now >= 9_000 && call.equals("Acquire job")) {
+                throw new LockHeldException("held");
+            }
+        };
+        var settings = ScheduledJob.every("job", Duration.ofSeconds(10)).startingAfter(PAST);
+        runFor(129_000, settings.within(Duration.ofHours(1)));
+        assertThat(world.log).hasSize(11).allMatch(line -> line.contains("tick missed"));
+    }
+
+    @Test
+    void keepsReviewingAfterAnErrorHasCostATick() {
+        world.before = call -> {
+            if (world.now >= HOUR && world.now < 2 * HOUR) {
+                world.now = 2 * HOUR;
+                throw new OutOfMemoryError("for the test");
+            }
+        };
+        runFor(5 * HOUR, add(hourly(PAST), (lease, at) -> world.pass(ticks.size() == 2 ? 2 * HOUR : 0)));
+        assertThat(world.log).anyMatch(line -> line.startsWith("tick skipped: the tick of job at 2027-01-15T11:00"));
+    }
+
+    @Test
+    void asksASecondServerBeforeItWarnsOfASkippedTick() {
+        var done = Intent.newBuilder().setState(Intent.State.STATE_DONE).build();
+        world.records.put(Records.keyOf("job", EPOCH + HOUR), done);
+        runFor(2 * HOUR, add(hourly(PAST), (lease, at) -> {
+            world.before = call -> {
+                world.before = later -> {};
+                throw outage();
+            };
+            world.pass(100 * MINUTE);
+        }));
+        assertThat(world.log).isEmpty();
     }
 
     @Test
