@@ -23,7 +23,7 @@ export interface Live<T> {
 
 type Snapshot<T> = Omit<Live<T>, 'refresh'> & { readonly key: string };
 
-/** Calls `load` repeatedly while the page is visible and has access. A new `key` discards the data and starts again. */
+/** Calls `load` repeatedly while the page is visible. A new `key` discards the data and starts again. */
 export function useLive<T>(
   key: string,
   load: (signal: AbortSignal) => Promise<T>,
@@ -49,9 +49,8 @@ export function useLive<T>(
     } catch (cause) {
       const error = toApiError(cause);
       if (!signal.aborted) setSnapshot((last) => ({ ...(last.key === key && !error.isDenied ? last : empty), error }));
-      if (!error.isDenied) return RETRY_MS;
-      await untilShownAgain(signal);
-      return 0;
+      // Repeating a refused call would only fill the server's log.
+      return error.isDenied ? MAX_PAUSE_MS : RETRY_MS;
     }
   };
   useEffect(() => {
@@ -72,17 +71,6 @@ export function useNow(): number {
     return () => clearInterval(timer);
   }, []);
   return Date.now();
-}
-
-/**
- * Resolves when the user next returns to this tab, and never once `signal` aborts. A refused call must wait for that,
- * or a forgotten tab would fire the alert for clients that are locked out.
- */
-export function untilShownAgain(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const onChange = (): void => resolve(document.hidden ? untilShownAgain(signal) : undefined);
-    document.addEventListener('visibilitychange', onChange, { once: true, signal });
-  });
 }
 
 export function sleep(delayMs: number): Promise<void> {

@@ -4,7 +4,7 @@ import { toApiError, watch } from '../api.js';
 import { Text } from '../components/table.js';
 import { count, duration } from '../format.js';
 import { HolderHistory } from '../holder-history.js';
-import { sleep, untilShownAgain, useNow } from '../live.js';
+import { sleep, useNow } from '../live.js';
 
 const MAX_LANES = 20;
 const RETRY_MS = 2_000;
@@ -106,7 +106,8 @@ async function follow(resource: TimelineProps, history: HolderHistory, signal: A
       }
     } catch (error) {
       history.interrupt();
-      if (toApiError(error).isDenied) await untilShownAgain(signal);
+      // A forgotten tab would fire the alert for refused clients. A visible tab that is refused removes the timeline.
+      while (toApiError(error).isDenied && document.hidden && !signal.aborted) await sleep(RETRY_MS);
     }
     clearTimeout(timer);
     await sleep(RETRY_MS);

@@ -170,7 +170,7 @@ describe('the console at three replicas on Redis', () => {
   });
 
   for (const isHidden of [true, false]) {
-    it(`stops asking in a ${isHidden ? 'hidden' : 'visible'} tab that is refused, until the user returns`, async () => {
+    it(`pauses a refused tab ${isHidden ? 'while it is hidden' : 'for two minutes if it is visible'}`, async () => {
       const name = `refused/${isHidden}`;
       await (await connect('forgetful')).acquire(name);
       const page = await open('locks');
@@ -190,12 +190,11 @@ describe('the console at three replicas on Redis', () => {
       await page.getByRole('link', { name }).click();
       await page.getByText(isHidden ? 'No events are arriving' : 'Sign in required').waitFor();
       await page.evaluate(countsCalls);
-      await page.clock.runFor(150_000);
+      await page.clock.runFor(isHidden ? 150_000 : 60_000);
       expect(await page.evaluate('calls')).to.equal(0);
 
       await page.unrouteAll();
-      await setHidden(true);
-      await setHidden(false);
+      await (isHidden ? setHidden(false) : page.clock.runFor(60_000));
       await page.getByRole('region', { name: 'Timeline' }).getByText('holding').waitFor();
     });
   }
