@@ -39,9 +39,11 @@ const INTEGRATION: readonly Part[] = [
   part('e2e/console/views', { titles: /lists the locks|as text in every view|revokes|settles/ }),
   part('e2e/sdks/scenarios', { titles: /on PostgreSQL,(?!.*500 waiters)/, needs: 'sdks' }),
   part('e2e/sdks/record-faults', { needs: 'sdks' }),
-  part('e2e/sdks/{go-modules,python}', { titles: /race detector|all its own|TypeScript client/, needs: 'sdks' }),
+  part('e2e/sdks/{go-modules,python}', { titles: /race detector|all its own|TypeScript client|fences sessions/, needs: 'sdks' }),
   part('e2e/sdks/java', { titles: /basic setup/, needs: 'sdks' }),
   part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
+  // In this seed, announcing an older waiter ends the reason to hold back a request.
+  part('simulation/simulation', { env: { SEEDS: '1', FIRST_SEED: '441640152' } }),
   ...Object.values(SEED_RANGES).map((first) =>
     part('simulation/simulation', { env: { SEEDS: '4', FIRST_SEED: String(first) } }),
   ),
@@ -140,6 +142,11 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     fencing: { command: 'queue', tests: [part('e2e/examples/fencing/*')], reads: MANUAL },
     'redis-8': otherRedis('redis'),
     valkey: otherRedis('valkey'),
+    'postgres-18': {
+      command: 'export PG_BIN=$(scripts/tools/conda-tools postgres); queue',
+      tests: [part('stores/{contract/postgres,postgres/postgres-{plans,intents}}')],
+      reads: MANUAL,
+    },
     'newest-node': { command: 'use newest-node; queue', tests: [part('unit/wire/*')], reads: MANUAL },
     'newest-libraries': { command: 'scripts/checks/test-newest-libraries', readsRegistry: true },
     model: { command: 'make model', reads: ['test/simulation/model/'] },
