@@ -62,7 +62,7 @@
                 <replaceregex pattern="(java_package = .)holdfast.v1" replace="\1holdfast.client.internal.wire"/>
               </filterchain>
             </copy>
-            <!-- gRPC and protobuf lack the Maven metadata by which vulnerability scanners recognise a bundled library. -->
+            <!-- gRPC and protobuf lack the Maven metadata by which scanners recognise a bundled library. -->
             <macrodef name="describe">
               <attribute name="group"/>
               <attribute name="artifact"/>
