@@ -39,7 +39,10 @@ const INTEGRATION: readonly Part[] = [
   part('e2e/console/views', { titles: /lists the locks|as text in every view|revokes|settles/ }),
   part('e2e/sdks/scenarios', { titles: /on PostgreSQL,(?!.*500 waiters)/, needs: 'sdks' }),
   part('e2e/sdks/record-faults', { needs: 'sdks' }),
-  part('e2e/sdks/{go-modules,python}', { titles: /race detector|all its own|TypeScript client|fences sessions/, needs: 'sdks' }),
+  part('e2e/sdks/{go-modules,python}', {
+    titles: /race detector|all its own|TypeScript client|fences sessions/,
+    needs: 'sdks',
+  }),
   part('e2e/sdks/java', { titles: /basic setup/, needs: 'sdks' }),
   part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
   // In this seed, announcing an older waiter ends the reason to hold back a request.
@@ -76,6 +79,15 @@ function otherRedis(name: string): Suite {
   return { command: `use ${name}; queue; make soak STORE=sentinel`, tests: sentinel, reads: MANUAL };
 }
 
+/** Runs Java's scenarios for jobs on another store than their usual one. */
+function javaJobsOn(store: 'postgres' | 'redis'): readonly Part[] {
+  const settings = { env: { SDKS: 'java', JOB_STORE: store }, needs: 'sdks' } as const;
+  const anyStore = part('e2e/sdks/{one-job,record-faults,schedule}', settings);
+  if (store === 'postgres') return [anyStore];
+  const together = part('e2e/sdks/together', { ...settings, titles: /a job that catches up/ });
+  return [anyStore, together, part('e2e/sdks/job-outcomes', settings)];
+}
+
 const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=long queue', tests: [part(pattern)], reads: [] });
 
 export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Record<string, Suite>>>> = {
@@ -91,6 +103,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     'image-node': { command: 'use node; use_new_seeds; make test' },
     'other-e2e': remainder(...e2e, ...GROUPS.console, ...robustness),
     'other-sdks': remainder(...sdks),
+    'java-jobs': { command: 'queue', tests: [...javaJobsOn('postgres'), ...javaJobsOn('redis')], reads: MANUAL },
     random: remainder(...stores, ...simulation),
     seeds: {
       command: `for first in 0 ${Object.values(SEED_RANGES).join(' ')}; do
@@ -129,9 +142,12 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     'sdk-upgrades': withAllReleases(...sdks),
     'previous-server': {
       command: 'SDKS=go,go-grpc,java SERVER_PROGRAM=$PWD/build/releases/$previous/server/dist/main.js queue',
-      tests: filterFiles([part('e2e/sdks/*', { titles: /every SDK/, needs: 'sdks' })], (file) =>
-        mentions(file, /\(.every SDK/),
-      ),
+      tests: [
+        ...filterFiles([part('e2e/sdks/*', { titles: /every SDK/, needs: 'sdks' })], (file) =>
+          mentions(file, /\(.every SDK/),
+        ),
+        ...javaJobsOn('redis'),
+      ],
       reads: MANUAL,
     },
     'controls-1': { command: 'make faults ROWS=A,B', reads: FAULTS },

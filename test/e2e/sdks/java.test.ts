@@ -11,7 +11,15 @@ import { startServer } from '#support/server-process.js';
 
 const [CLIENT_JAR, SPRING_JAR] = ['build/java/holdfast-client.jar', 'build/java/holdfast-spring.jar'];
 const SOURCES = 'test/e2e/sdks/java';
-const CLIENT_TESTS = ['LeaseTest', 'LifetimeTest', 'ConnectionTest', 'GuardTest', 'CommonPoolTest', 'OutOfMemoryTest'];
+const CLIENT_TESTS = [
+  'LeaseTest',
+  'LifetimeTest',
+  'ConnectionTest',
+  'GuardTest',
+  'CommonPoolTest',
+  'OutOfMemoryTest',
+  'ScheduleTest',
+];
 /** With fewer processors, Java 17 runs the stages of a CompletableFuture outside the common pool. */
 const FOUR_PROCESSORS = '-XX:ActiveProcessorCount=4';
 const SPRING_TESTS = [
@@ -20,6 +28,7 @@ const SPRING_TESTS = [
   'JpaTransactionsTest',
   'AutoConfigurationTest',
   'ShutdownTest',
+  'JobBeansTest',
 ];
 
 const libraries = (...args: string[]): Promise<string> => outputOf(['scripts/tools/java-libraries', ...args]);
@@ -57,6 +66,7 @@ describe('the Java SDK', function () {
     env = {
       ...process.env,
       TEST_SERVER: deployment.address,
+      TEST_HTTP_SERVER: deployment.httpUrl,
       TEST_SECURE_SERVER: secure.address,
       TEST_DATABASE: jdbcUrl(deployment.database.url),
       TEST_FILES: tls.authority.path(''),
@@ -121,21 +131,30 @@ describe('the Java SDK', function () {
       const file = 'META-INF/spring-configuration-metadata.json';
       await outputOf(['jar', '--extract', '--file', join(ROOT, SPRING_JAR), file], { cwd: tls.authority.path('') });
       const { properties } = JSON.parse(readFileSync(tls.authority.path(file), 'utf8'));
-      expect(properties.map(({ name }: { name: string }) => name)).to.include('holdfast.ssl-bundle');
+      expect(properties.map(({ name }: { name: string }) => name)).to.include.members([
+        'holdfast.ssl-bundle',
+        'holdfast.jobs.enabled',
+      ]);
       for (const property of properties) expect(property).to.have.property('description');
     });
 
-    it('keeps the rules of leases, campaigns, connections and the guard', () => junit(CLIENT_TESTS));
+    it('keeps the rules of leases, campaigns, schedules, connections and the guard', () => junit(CLIENT_TESTS));
 
-    it('keeps the rules of transactions and shutdown in Spring', async () =>
+    it('keeps the rules of transactions, jobs and shutdown in Spring', async () =>
       junit(SPRING_TESTS, [await libraries('boot,boot-redis')]));
   });
 
   it('keeps concurrent JPA increments only in the orders that the guide recommends', async () =>
     junit(['IncrementsTest'], [await libraries('boot')]));
 
+  it("gives a cron expression the ticks of Spring's scheduler, or refuses it", async () =>
+    junit(['SpringCronTest'], [await libraries('boot')]));
+
   it('works with Spring Boot 3.5', async () =>
-    junit([...SPRING_TESTS, 'IncrementsTest'], [await libraries('boot,boot-redis', '-Dboot.version=3.5.16')]));
+    junit(
+      [...SPRING_TESTS, 'IncrementsTest', 'SpringCronTest'],
+      [await libraries('boot,boot-redis', '-Dboot.version=3.5.16')],
+    ));
 
   it('works on the newest Java, with virtual threads and without Unsafe', async () =>
     junit([...CLIENT_TESTS, 'VirtualThreadTest'], [], [await newestJava(), '--sun-misc-unsafe-memory-access=deny']));

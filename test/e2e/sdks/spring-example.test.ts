@@ -216,7 +216,8 @@ describe('the Spring example, built from the release archive, with three replica
     const flat = (text: string): string => text.replace(/\s+/g, ' ');
     const source = flat(files.map((file) => pageText(`${EXAMPLE}/src/${file}`)).join(''));
     for (const excerpt of tagged('excerpt')) expect(source).to.contain(flat(excerpt));
-    const untested = blocks.filter(({ words }) => !/^(excerpt|member|statements)$/.test(words.join()));
+    // shedlock.test.ts runs the last two kinds.
+    const untested = blocks.filter(({ words }) => !/^(excerpt|member|statements|job|shedlock)$/.test(words.join()));
     expect(untested.map(({ language }) => language)).to.deep.equal(['sh']);
   });
 

@@ -19,7 +19,7 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.env.Environment;
 
-/** Provides a client unless the application has its own, and drains every client. */
+/** Provides a client unless the application has its own, schedules the jobs, and drains every client. */
 @AutoConfiguration
 @ConditionalOnBooleanProperty(name = "holdfast.enabled", matchIfMissing = true)
 @EnableConfigurationProperties(HoldfastProperties.class)
@@ -48,6 +48,11 @@ public final class HoldfastAutoConfiguration {
     }
 
     @Bean
+    JobBeans holdfastJobBeans(ApplicationContext context, HoldfastProperties properties) {
+        return new JobBeans(context, properties.jobs().enabled());
+    }
+
+    @Bean
     static ConfigurationPropertiesBindHandlerAdvisor holdfastEmptyProperties() {
         return EmptyProperties::new;
     }
@@ -64,7 +69,7 @@ public final class HoldfastAutoConfiguration {
         public void onFinish(
                 ConfigurationPropertyName name, Bindable<?> target, BindContext context, @Nullable Object result)
                 throws Exception {
-            if (result == null && PREFIX.isParentOf(name)) {
+            if (result == null && PREFIX.isAncestorOf(name)) {
                 super.onSuccess(name, target, context, "");
             }
             super.onFinish(name, target, context, result);

@@ -12,6 +12,7 @@ import java.util.Optional;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationUnit;
 import org.springframework.boot.ssl.SslBundles;
@@ -34,6 +35,7 @@ import org.springframework.util.StringUtils;
  * @param tlsServerName Name to verify in the server's certificate.
  * @param sslBundle Name of an SSL bundle to use instead of PEM files.
  * @param shutdownGrace How long a shutdown waits for open leases. A plain number is in seconds.
+ * @param jobs Settings of the scheduled jobs.
  */
 @ConfigurationProperties(prefix = "holdfast", ignoreUnknownFields = false)
 public record HoldfastProperties(
@@ -51,8 +53,18 @@ public record HoldfastProperties(
         @Nullable String sslBundle,
 
         @DefaultValue("20s") @DurationUnit(ChronoUnit.SECONDS)
-        Duration shutdownGrace) {
+        Duration shutdownGrace,
 
+        @DefaultValue Jobs jobs) {
+
+    /**
+     * The {@code holdfast.jobs.*} properties.
+     *
+     * @param enabled Whether to schedule the ScheduledJob beans.
+     */
+    public record Jobs(@DefaultValue("true") boolean enabled) {}
+
+    @ConstructorBinding
     public HoldfastProperties {
         require(!shutdownGrace.isNegative(), "shutdown-grace: it is negative");
         require(
@@ -66,6 +78,38 @@ public record HoldfastProperties(
         require(namespace == null || !namespace.isEmpty(), "namespace: it is empty");
         // Boot keeps a placeholder that it cannot resolve, which would become a namespace of its own.
         require(namespace == null || !namespace.contains("${"), "namespace: it has an unresolved placeholder");
+    }
+
+    /** Creates properties with which jobs are scheduled. */
+    public HoldfastProperties(
+            boolean enabled,
+            List<String> server,
+            @Nullable String namespace,
+            @Nullable String clientName,
+            @Nullable String accessToken,
+            @Nullable String accessTokenFile,
+            @Nullable Boolean tls,
+            @Nullable String ca,
+            @Nullable String clientCert,
+            @Nullable String clientKey,
+            @Nullable String tlsServerName,
+            @Nullable String sslBundle,
+            Duration shutdownGrace) {
+        this(
+                enabled,
+                server,
+                namespace,
+                clientName,
+                accessToken,
+                accessTokenFile,
+                tls,
+                ca,
+                clientCert,
+                clientKey,
+                tlsServerName,
+                sslBundle,
+                shutdownGrace,
+                new Jobs(true));
     }
 
     HoldfastBuilder toBuilder(Supplier<SslBundles> bundles) {

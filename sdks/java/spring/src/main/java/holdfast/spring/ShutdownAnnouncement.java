@@ -8,6 +8,9 @@ import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
  * waits for its executors. A job that runs until it hears of the shutdown would otherwise outlast that wait.
  */
 final class ShutdownAnnouncement implements SmartLifecycle {
+    /** Higher phases stop earlier. Those of web servers are close to the maximum. */
+    static final int PHASE = ExecutorConfigurationSupport.DEFAULT_PHASE + 1;
+
     private final ClientDrain drain;
 
     ShutdownAnnouncement(ClientDrain drain) {
@@ -27,9 +30,8 @@ final class ShutdownAnnouncement implements SmartLifecycle {
         return drain.isRunning();
     }
 
-    /** Higher phases stop earlier. Those of web servers are close to the maximum. */
     @Override
     public int getPhase() {
-        return ExecutorConfigurationSupport.DEFAULT_PHASE + 1;
+        return PHASE;
     }
 }

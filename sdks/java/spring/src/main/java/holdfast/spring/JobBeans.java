@@ -1,0 +1,96 @@
+package holdfast.spring;
+
+import holdfast.client.Holdfast;
+import holdfast.client.Schedule;
+import holdfast.client.ScheduledJob;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.context.ApplicationContext;
+import org.springframework.context.SmartLifecycle;
+import org.springframework.scheduling.annotation.Scheduled;
+
+/**
+ * Schedules the context's {@link ScheduledJob} beans while it is running. It only closes the schedules, when holders
+ * hear of a shutdown. {@link ClientDrain} waits for their runs and records.
+ */
+final class JobBeans implements SmartLifecycle {
+    /** How long the start waits for the server to check all jobs. */
+    private static final Duration START_LIMIT = Duration.ofSeconds(10);
+
+    private final ApplicationContext context;
+    private final boolean isEnabled;
+    private final Map<String, Schedule> schedules = new LinkedHashMap<>();
+
+    JobBeans(ApplicationContext context, boolean isEnabled) {
+        this.context = context;
+        this.isEnabled = isEnabled;
+    }
+
+    @Override
+    public synchronized void start() {
+        try {
+            for (ScheduledJob job : isEnabled ? findJobs() : List.<ScheduledJob>of()) {
+                // A mocked client returns null, and so adds no entry.
+                schedules.computeIfAbsent(
+                        job.name(), name -> context.getBean(Holdfast.class).schedule(job));
+            }
+            awaitStarts();
+        } catch (RuntimeException | Error failure) {
+            stop();
+            throw failure;
+        }
+    }
+
+    /** Checks all jobs before any of them starts. */
+    private List<ScheduledJob> findJobs() {
+        var beans = new LinkedHashMap<>(context.getBeansOfType(ScheduledJob.class));
+        beans.values().removeIf(job -> job.cronExpression().orElse("").equals(Scheduled.CRON_DISABLED));
+        var owners = new HashMap<String, String>();
+        beans.forEach((bean, job) -> {
+            String other = owners.put(job.name(), bean);
+            if (other != null) {
+                String message = "duplicate job %s: the beans %s and %s have that name; give each job its own";
+                throw new IllegalStateException(message.formatted(job.name(), other, bean));
+            }
+            String expression = job.cronExpression().orElse("");
+            String difference = SpringCron.findDifference(expression);
+            if (difference != null) {
+                String message = "invalid cron of the job %s: in \"%s\", %s";
+                throw new IllegalArgumentException(message.formatted(job.name(), expression, difference));
+            }
+        });
+        return List.copyOf(beans.values());
+    }
+
+    private void awaitStarts() {
+        long end = System.nanoTime() + START_LIMIT.toNanos();
+        List<String> unchecked = schedules.entrySet().stream()
+                .filter(entry -> !entry.getValue().awaitStart(Duration.ofNanos(Math.max(0, end - System.nanoTime()))))
+                .map(Map.Entry::getKey)
+                .toList();
+        if (!unchecked.isEmpty()) {
+            LogFactory.getLog(JobBeans.class)
+                    .warn("jobs not checked: " + String.join(", ", unchecked) + " will start when a server answers");
+        }
+    }
+
+    @Override
+    public synchronized void stop() {
+        schedules.values().forEach(Schedule::close);
+        schedules.clear();
+    }
+
+    @Override
+    public synchronized boolean isRunning() {
+        return !schedules.isEmpty();
+    }
+
+    @Override
+    public int getPhase() {
+        return ShutdownAnnouncement.PHASE;
+    }
+}

@@ -1,0 +1,134 @@
+package e2e;
+
+import static org.assertj.core.api.Assertions.assertThat;
+
+import holdfast.client.Holdfast;
+import holdfast.client.Lease;
+import holdfast.client.ScheduledJob;
+import holdfast.spring.HoldfastAutoConfiguration;
+import java.lang.reflect.Proxy;
+import java.time.Duration;
+import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+
+class JobBeansTest extends JobFixture {
+    private static final String EACH_SECOND = "* * * * * *";
+
+    private final ApplicationContextRunner runner = new ApplicationContextRunner()
+            .withConfiguration(AutoConfigurations.of(HoldfastAutoConfiguration.class))
+            .withPropertyValues("holdfast.server=" + SERVER);
+
+    private ScheduledJob job(String cron, ScheduledJob.Work work) {
+        return ScheduledJob.cron(name, cron, "UTC")
+                .startingAfter("2020-01-01T00:00Z")
+                .within(Duration.ofHours(2))
+                .onError((error, tick) -> events.add(error.getClass().getSimpleName()))
+                .runs(work);
+    }
+
+    private ApplicationContextRunner withJob(String cron) {
+        return runner.withBean("first", ScheduledJob.class, () -> job(cron, (lease, tick) -> events.add("ran")));
+    }
+
+    @Test
+    void aJobStartsWithTheContextAndStopsWhileThatIsPaused() throws Exception {
+        withJob(EACH_SECOND).run(context -> {
+            eventually(() -> events.contains("ran"));
+            context.stop();
+            eventually(() -> !hasThread());
+            events.clear();
+            context.start();
+            eventually(() -> events.contains("ran"));
+        });
+        eventually(() -> !hasThread());
+    }
+
+    @Test
+    void aRunFinishesAndIsRecordedBeforeBeansAreDestroyed() throws Exception {
+        var closing = new CountDownLatch(1);
+        var job = owed().runs((lease, tick) -> {
+            events.add("started");
+            closing.await();
+            events.add("finished with its lease: " + lease.isHeld());
+        });
+        runner.withBean(ScheduledJob.class, () -> job)
+                .withBean("pool", DisposableBean.class, () -> () -> events.add("pool closed"))
+                .run(context -> {
+                    assertThat(events.take()).isEqualTo("started");
+                    Lease witness = context.getBean(Holdfast.class).acquire(name + "/witness");
+                    witness.onStop(() -> {
+                        witness.close();
+                        sleep(Duration.ofMillis(500));
+                        closing.countDown();
+                    });
+                });
+        assertThat(events).containsExactly("finished with its lease: true", "pool closed");
+        assertThat(latestState()).isEqualTo("STATE_DONE");
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"holdfast.jobs.enabled=false", "holdfast.enabled=false"})
+    void aPropertyStartsNothing(String property) {
+        withJob(EACH_SECOND).withPropertyValues(property).run(context -> {
+            assertThat(context).hasNotFailed();
+            assertThat(hasThread()).isFalse();
+        });
+    }
+
+    @Test
+    void aDisabledExpressionOrAMockedClientStartsNothing() {
+        var mock = (Holdfast) Proxy.newProxyInstance(
+                getClass().getClassLoader(),
+                new Class<?>[] {Holdfast.class},
+                (proxy, method, arguments) -> switch (method.getName()) {
+                    case "hashCode" -> 0;
+                    case "equals", "shutdown" -> true;
+                    default -> null;
+                });
+        for (var each : new ApplicationContextRunner[] {
+            withJob("-"), withJob(EACH_SECOND).withBean(Holdfast.class, () -> mock)
+        }) {
+            each.run(context -> {
+                assertThat(context).hasNotFailed();
+                assertThat(hasThread()).isFalse();
+            });
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"0 0 3 1-7 * MON, MON#1", "0 0 3 * * */2, list the days", "0 0 3 1W * *, invalid schedule"})
+    void aBadExpressionFailsTheStartWithTheJobAndTheRemedy(String cron, String remedy) throws Exception {
+        withJob(cron)
+                .run(context -> assertThat(context).getFailure().rootCause().hasMessageContainingAll(name, remedy));
+        eventually(() -> !hasThread());
+    }
+
+    @Test
+    void aDuplicateNameFailsTheStartBeforeAnyRun() {
+        withJob(EACH_SECOND)
+                .withBean("second", ScheduledJob.class, () -> job("@daily", (lease, tick) -> {}))
+                .run(context ->
+                        assertThat(context).getFailure().rootCause().hasMessageContainingAll(name, "first and second"));
+        assertThat(events).isEmpty();
+    }
+
+    @Test
+    void anOutageOnlyDelaysTheJob() throws Exception {
+        var relay = own(new Relay(SERVER));
+        relay.isSilent = true;
+        withJob(EACH_SECOND)
+                .withPropertyValues("holdfast.server=" + relay.address())
+                .run(context -> {
+                    assertThat(context).hasNotFailed();
+                    assertThat(events).containsOnly("UnavailableException");
+                    relay.isSilent = false;
+                    eventually(() -> events.contains("ran"));
+                });
+    }
+}
