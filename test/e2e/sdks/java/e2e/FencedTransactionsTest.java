@@ -2,6 +2,7 @@ package e2e;
 
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
+import static org.assertj.core.api.Assertions.catchThrowable;
 
 import holdfast.client.Lease;
 import holdfast.client.LossCause;
@@ -11,6 +12,7 @@ import java.util.concurrent.FutureTask;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.core.NestedRuntimeException;
+import org.springframework.dao.DuplicateKeyException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -64,6 +66,32 @@ class FencedTransactionsTest extends JpaFixture {
                 .isSameAs(declined);
         assertThat(total()).isZero();
         assertThat(isFree(name)).isTrue();
+    }
+
+    private void insertDuplicate() {
+        jdbc.update("insert into tally values (?, 0)", name);
+    }
+
+    @Test
+    void aCaughtSqlErrorIsNotReportedAsACommit() {
+        assertThatThrownBy(() -> fenced.execute(name, lease -> {
+                    jdbc.update("update tally set total = 1 where id = ?", name);
+                    return catchThrowable(this::insertDuplicate);
+                }))
+                .hasMessageStartingWith("transaction not committed");
+        assertThat(total()).isZero();
+        assertThat(isFree(name)).isTrue();
+    }
+
+    @Test
+    void commitsAfterAnSqlErrorThatASavepointHasUndone() {
+        fenced.execute(name, lease -> {
+            jdbc.execute("savepoint attempt");
+            assertThatThrownBy(this::insertDuplicate).isInstanceOf(DuplicateKeyException.class);
+            jdbc.execute("rollback to savepoint attempt");
+            return increment();
+        });
+        assertThat(total()).isEqualTo(1);
     }
 
     @Test

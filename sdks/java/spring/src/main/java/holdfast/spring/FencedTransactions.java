@@ -6,9 +6,12 @@ import holdfast.client.Holdfast;
 import holdfast.client.Lease;
 import holdfast.client.LeaseLostException;
 import holdfast.client.Request;
+import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
+import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.transaction.support.TransactionOperations;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -24,7 +27,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * fenced. Entities that it returns are detached.
  *
  * <p>A {@link LeaseLostException} means that the transaction was not committed. A commit that fails throws Spring's own
- * exception, and may have taken effect.
+ * exception, and may have taken effect. If the work catches an SQL error, PostgreSQL cannot commit, so the call throws.
  */
 public class FencedTransactions {
     private final Holdfast client;
@@ -72,9 +75,8 @@ public class FencedTransactions {
             return template.execute(status -> {
                 transactions.fence(lease);
                 T result = work.apply(lease);
-                // JPA would write during the commit, where a failure has an unknown outcome.
-                if (HoldfastTransactions.HAS_JPA && !status.isRollbackOnly()) {
-                    JpaWrites.flush();
+                if (!status.isRollbackOnly()) {
+                    prepareCommit();
                 }
                 lease.check();
                 mayCommit.set(true);
@@ -86,6 +88,20 @@ public class FencedTransactions {
             if (HoldfastTransactions.HAS_JPA) {
                 OpenEntities.detach();
             }
+        }
+    }
+
+    private static void prepareCommit() {
+        // JPA would write during the commit, where a failure has an unknown outcome.
+        if (HoldfastTransactions.HAS_JPA) {
+            JpaWrites.flush();
+        }
+        // PostgreSQL answers the commit of a failed transaction with a rollback, which its driver reports as success.
+        try (Statement statement = TransactionConnections.find(null).createStatement()) {
+            statement.execute("select 1");
+        } catch (SQLException failure) {
+            throw new UncategorizedSQLException(
+                    "transaction not committed: a statement of the work or the connection has failed", null, failure);
         }
     }
 
