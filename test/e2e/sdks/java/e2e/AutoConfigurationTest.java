@@ -94,6 +94,10 @@ class AutoConfigurationTest extends Fixture {
                 "server=",
                 "namespace=",
                 "namespace=${MISSING}",
+                "namespace[0]=shop",
+                "ca[0]=a.pem",
+                "jobs.enable=false",
+                "jobs.enabled=",
                 "client-cert=a.pem",
                 "ssl-bundle=missing"
             })

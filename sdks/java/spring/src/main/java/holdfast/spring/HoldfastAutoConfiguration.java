@@ -69,7 +69,7 @@ public final class HoldfastAutoConfiguration {
         public void onFinish(
                 ConfigurationPropertyName name, Bindable<?> target, BindContext context, @Nullable Object result)
                 throws Exception {
-            if (result == null && PREFIX.isAncestorOf(name)) {
+            if (result == null && context.getConfigurationProperty() != null && PREFIX.isParentOf(name)) {
                 super.onSuccess(name, target, context, "");
             }
             super.onFinish(name, target, context, result);
