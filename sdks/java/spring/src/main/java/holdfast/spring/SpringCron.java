@@ -8,7 +8,8 @@ final class SpringCron {
     private static final int FIELDS = 6;
     private static final Pattern UNRESTRICTED = Pattern.compile("[*?]");
     /** Spring's weekdays go from Monday as 1 to Sunday as 7, while the server's begin with Sunday as 0. */
-    private static final Pattern COUNTS_FROM_SUNDAY = Pattern.compile("(?i)(^|,)([*?]/|SUN/|0+-SUN|SUN-0*7)");
+    private static final Pattern COUNTS_FROM_SUNDAY =
+            Pattern.compile("(?i)(^|,)([*?]/|SUN/|0+-SUN|(SUN|0*7)-(SUN|0*7))");
 
     private SpringCron() {}
 
