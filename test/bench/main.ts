@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { commitText, setupText } from '../support/machine.js';
+import { commitText, setupText, VERSION } from '../support/machine.js';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { provideRedis } from '../support/provide-redis.js';
 import { CONDA_TOOLS, GO_BUILD, JAVA_BUILD, PYTHON } from './project-files.js';
@@ -38,8 +38,8 @@ async function bench(): Promise<void> {
     try {
       const { result: figures, note } = await noteStolen(() => row.measure(contestants, settings.seconds));
       process.stdout.write(`${figuresTable(figures)}\n${note === undefined ? '' : `${note}\n`}`);
-      const result = { date: new Date().toISOString().slice(0, 10), commit: commitText(), figures };
-      if (settings.publishes) await publish(setup, { [row.name]: { ...result, ...(note && { note }) } });
+      const result = { version: VERSION, date: new Date().toISOString().slice(0, 10), commit: commitText(), figures };
+      if (settings.publishes) await publish(setup, row.name, { ...result, ...(note && { note }) });
     } catch (error) {
       printError(row.name, error);
       failed.push(row.name);

@@ -13,13 +13,14 @@ const FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'tmpfs'],
 ]);
 
+export const VERSION: string = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')).version;
+
 /** Describes the version of Holdfast, the hardware, the kernel and Node.js. */
 export function setupText(): string {
   const processors = cpus();
   const { type: fileSystem } = statfsSync(ROOT);
-  const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
   return [
-    `Holdfast ${version} on ${processors.length} × ${processors[0]?.model.trim() ?? 'unknown processor'}`,
+    `Holdfast ${VERSION} on ${processors.length} × ${processors[0]?.model.trim() ?? 'unknown processor'}`,
     `${Math.round(totalmem() / 1e9)} GB`,
     `${type()} ${release()}`,
     FILE_SYSTEMS.get(fileSystem) ?? `file system 0x${fileSystem.toString(16)}`,

@@ -47,9 +47,7 @@ function publish(name: string, result: Result): void {
 
   const lines = ROWS.map((row) => [row, ...COLUMNS.map((column) => cellText(column, saved[`${row}, current`]))]);
   const all = ROWS.flatMap((row) => saved[`${row}, current`] ?? []);
-  const origin =
-    `Measured with ${[...new Set(all.map(({ machine }) => machine))].join(' and ')}, at a load average of up to ` +
-    `${Math.max(...all.map(({ load }) => load))}.`;
+  const origin = `The figures are for ${[...new Set(all.map(({ machine }) => machine.split(' on ')[0]))].join(' and ')}.`;
   const table = markdownTable(['', ...COLUMNS.map(({ title }) => title)], lines);
   const page = readFileSync(OUTAGES_PAGE, 'utf8');
   writeFileSync(OUTAGES_PAGE, withSection(page, 'outages', `${table}\n\n${wrapped(origin)}`, 'make bench-outages'));

@@ -5,17 +5,17 @@ import { CHART, DEVELOPER_DOCUMENT, DOCUMENT, RESULTS_FILE } from '../project-fi
 import { ALL_ROWS } from '../rows/all-rows.js';
 import type { Row } from '../rows/row.js';
 import { chart } from './chart.js';
-import type { Results } from './results.js';
+import type { Results, RowResult } from './results.js';
 import { figuresTable } from './tables.js';
 
 const COLUMNS = 120;
 
-/** Adds rows to the saved results, and rewrites the tables and the chart. Drops the results of another setup. */
-export async function publish(setup: string, rows: Results['rows']): Promise<void> {
-  const saved: Results | undefined = existsSync(RESULTS_FILE)
+/** Adds a row to the saved results, and rewrites the tables and the chart. */
+export async function publish(setup: string, name: string, result: RowResult): Promise<void> {
+  const saved: Results = existsSync(RESULTS_FILE)
     ? JSON.parse(await readFile(RESULTS_FILE, 'utf8'))
-    : undefined;
-  const results = { setup, rows: { ...(saved?.setup === setup && saved.rows), ...rows } };
+    : { setups: {}, rows: {} };
+  const results = withRow(saved, setup, name, result);
   await mkdir(dirname(RESULTS_FILE), { recursive: true });
   await writeFile(RESULTS_FILE, `${JSON.stringify(results, undefined, 2)}\n`);
   await writeFile(CHART, chart(results));
@@ -25,15 +25,28 @@ export async function publish(setup: string, rows: Results['rows']): Promise<voi
   }
 }
 
-function resultsText({ setup, rows }: Results, shown: readonly Row[]): string {
+/** A version has one setup, so this drops the rows that another setup measured with the same version. */
+function withRow(saved: Results, setup: string, name: string, result: RowResult): Results {
+  const setups = { ...saved.setups, [result.version]: setup };
+  const kept = Object.entries(saved.rows).filter(([, { version }]) => saved.setups[version] === setups[version]);
+  const rows = { ...Object.fromEntries(kept), [name]: result };
+  const versions = Object.values(rows).map(({ version }) => version);
+  return { setups: Object.fromEntries(Object.entries(setups).filter(([each]) => versions.includes(each))), rows };
+}
+
+function resultsText({ setups, rows }: Results, shown: readonly Row[]): string {
   const sections = shown.flatMap(({ name, description }) => {
     const result = rows[name];
     // Other pages link to the heading.
     if (result === undefined) return [`### ${name}`, wrapped(`${description} Not measured with this setup.`)];
-    return [`### ${name}`, wrapped(`${description} ${result.note ?? ''}`), figuresTable(result.figures)];
+    const text = `${description} Measured with ${result.version}. ${result.note ?? ''}`;
+    return [`### ${name}`, wrapped(text), figuresTable(result.figures)];
   });
-  const origin = `Measured with ${setup}. \`test/bench/results/latest.json\` has the date and commit of each row.`;
-  return [wrapped(origin), ...sections].join('\n\n');
+  const used = Object.entries(setups).filter(([version]) => shown.some(({ name }) => rows[name]?.version === version));
+  const origins = used.map(([, setup]) => wrapped(`${setup}.`));
+  const introduction =
+    'Each table names its version of Holdfast. `test/bench/results/latest.json` has its date and commit. The setups were:';
+  return [wrapped(introduction), ...origins, ...sections].join('\n\n');
 }
 
 export function wrapped(paragraph: string): string {

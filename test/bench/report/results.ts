@@ -2,6 +2,8 @@ import type { Figures } from '../rows/row.js';
 
 /** The latest measurement of a row. */
 export interface RowResult {
+  /** Of Holdfast. */
+  readonly version: string;
   readonly date: string;
   readonly commit: string;
   /** By the label of each contestant. */
@@ -11,8 +13,8 @@ export interface RowResult {
 
 /** The content of `results/latest.json`. */
 export interface Results {
-  /** The machine and the versions of all programs. */
-  readonly setup: string;
+  /** The machine and the versions of all programs, by the version of Holdfast. */
+  readonly setups: Readonly<Record<string, string>>;
   readonly rows: Readonly<Record<string, RowResult>>;
 }
 

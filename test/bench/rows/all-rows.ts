@@ -173,6 +173,7 @@ export const ALL_ROWS: readonly Row[] = [
       '64 threads on Java 17 share one client, and each locks its own name. The embedded store, PostgreSQL and etcd ' +
       'flush each grant. Redis keeps it only in memory: on five nodes for Holdfast, and on one for Redisson.',
     warmUpOperations: BATCHED_WARM_UP,
+    warmsUntilSteady: true,
     load: locks(1, 64),
     contestants: JAVA_CLIENTS,
   }),
@@ -181,7 +182,7 @@ export const ALL_ROWS: readonly Row[] = [
     description:
       'One Java thread acquires and releases one name. After each measurement on the embedded store, it holds ' +
       '1,000 locks between two readings of the live heap.',
-    warmUpOperations: SHORT_WARM_UP,
+    warmsUntilSteady: true,
     load: locks(1, 1),
     contestants: JAVA_CLIENTS.map((each) =>
       each.system === embedded ? { ...each, load: locks(1, 1, { weighedLeases: 1_000 }) } : each,
@@ -190,6 +191,7 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'java-hot-name',
     description: '64 Java threads of one client take turns on one name.',
+    warmsUntilSteady: true,
     load: locks(1, 64, { sharedNames: 1 }),
     contestants: JAVA_CLIENTS,
   }),

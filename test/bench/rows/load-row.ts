@@ -1,4 +1,4 @@
-import type { Job, Load, LockLoad, Window } from '../generator/job.js';
+import type { Job, Load, LockLoad, Measurement, Window } from '../generator/job.js';
 import { GeneratorProcess } from '../generator-process.js';
 import { DEFAULT_SECONDS } from '../settings.js';
 import { median, rounded } from '../statistics.js';
@@ -11,6 +11,8 @@ export interface LoadRowSpec extends Omit<Row, 'measure'> {
   readonly load: Load;
   /** Default: `WARM_UP_OPERATIONS`. With 0, every round measures new servers from their first request on. */
   readonly warmUpOperations?: number;
+  /** For JVMs, whose compilers work for long: warms up further until the rate is steady, and measures for longer. */
+  readonly warmsUntilSteady?: true;
   /** Measures this many operations instead of a time. */
   readonly measureOperations?: number;
   /** The delay to add to every flush of a lock server. */
@@ -21,6 +23,11 @@ export interface LoadRowSpec extends Omit<Row, 'measure'> {
 const WARM_UP_OPERATIONS = 10_000;
 /** Lets the queues fill again at the start of a round. */
 const SETTLE_MS = 200;
+/** With `warmsUntilSteady`: how many times as long as other measurements a step of the warm-up and a measurement are. */
+const [STEP_LENGTHS, STEADY_LENGTHS] = [2, 4];
+/** A rate is steady when this many steps in a row have not beaten the best before them by this factor. */
+const [STEADY_STEPS, GAIN] = [3, 1.05];
+const MAX_STEPS = 40;
 
 /** A contestant that is ready for jobs. */
 interface Running {
@@ -32,8 +39,11 @@ interface Running {
 
 /** A row that reports rate, latency and CPU time under a load. */
 export function loadRow(spec: LoadRowSpec): Row {
-  const { description, warmUpOperations } = spec;
-  const warmUp = warmUpOperations ? ` The warm-up is ${warmUpOperations.toLocaleString('en')} operations.` : '';
+  const { description, warmUpOperations, warmsUntilSteady } = spec;
+  const length = warmsUntilSteady ? 'at least ' : '';
+  const warmUp = warmUpOperations
+    ? ` The warm-up is ${length}${warmUpOperations.toLocaleString('en')} operations.`
+    : '';
   return {
     ...spec,
     description: description + warmUp,
@@ -46,9 +56,9 @@ async function measure(spec: LoadRowSpec, contestants: readonly Contestant[], se
   const scaled = (operations: number): number => Math.ceil(operations * Math.min(1, seconds / DEFAULT_SECONDS));
   const warmUpOperations = scaled(spec.warmUpOperations ?? WARM_UP_OPERATIONS);
   const measureOperations = scaled(spec.measureOperations ?? 0);
+  const measureMs = seconds * 1_000 * (spec.warmsUntilSteady ? STEADY_LENGTHS : 1);
   // A window outlasts a stall, because it waits for at least one operation.
-  const length =
-    measureOperations > 0 ? { measureMs: 0, measureOperations } : { measureMs: seconds * 1_000, measureOperations: 1 };
+  const length = measureOperations > 0 ? { measureMs: 0, measureOperations } : { measureMs, measureOperations: 1 };
   const windows = Array.from({ length: ROUNDS }, (_, round) => ({
     warmUpOperations: round === 0 ? warmUpOperations : 0,
     warmUpMs: warmUpOperations > 0 ? SETTLE_MS : 0,
@@ -79,8 +89,11 @@ async function measureSeries(spec: LoadRowSpec, contestants: readonly Contestant
     const rounds: Figures[][] = [];
     for (const window of windows) {
       const round: Figures[] = [];
-      // New connections would make V8 discard optimised code.
-      for (const running of all) round.push(await measureRound(running, window, window !== windows.at(-1)));
+      for (const running of all) {
+        if (window.warmUpOperations) await warmUp(spec, running, window);
+        // New connections would make V8 discard optimised code.
+        round.push(await measureRound(running, window, window !== windows.at(-1)));
+      }
       rounds.push(round);
     }
     return rounds;
@@ -89,15 +102,25 @@ async function measureSeries(spec: LoadRowSpec, contestants: readonly Contestant
   }
 }
 
+async function warmUp(spec: LoadRowSpec, { label, generator, job }: Running, first: Window): Promise<void> {
+  const load = job.load.kind === 'locks' ? warmUpLoad(job.load) : job.load;
+  const run = (warmUpOperations: number, measureMs: number): Promise<Measurement> =>
+    generator.run({ ...job, load, window: { warmUpOperations, warmUpMs: 0, measureMs }, keepsClients: true });
+  await run(first.warmUpOperations ?? 0, 0);
+  if (!spec.warmsUntilSteady) return;
+  const rates: number[] = [];
+  while (Math.max(...rates.slice(-STEADY_STEPS), 1) > GAIN * Math.max(...rates.slice(0, -STEADY_STEPS), 0)) {
+    if (rates.length === MAX_STEPS) throw new Error(`${label} still gets faster after ${MAX_STEPS} steps of warm-up`);
+    rates.push((await run(0, (first.measureMs / STEADY_LENGTHS) * STEP_LENGTHS)).perSecond);
+  }
+  process.stdout.write(`${label} warmed up: ${rates.map(rounded).join(', ')}\n`);
+}
+
 async function measureRound(
   { label, testbed, generator, job }: Running,
-  { warmUpOperations = 0, ...window }: Window,
+  { warmUpOperations: _done, ...window }: Window,
   keepsClients: boolean,
 ): Promise<Figures> {
-  if (warmUpOperations > 0) {
-    const load = job.load.kind === 'locks' ? warmUpLoad(job.load) : job.load;
-    await generator.run({ ...job, load, window: { warmUpOperations, warmUpMs: 0, measureMs: 0 }, keepsClients: true });
-  }
   let groups: readonly (readonly number[])[] | undefined;
   const readings: { readonly atMs: number; readonly seconds: readonly (number | undefined)[] }[] = [];
   const measurement = await generator.run({ ...job, window, keepsClients }, () => {
