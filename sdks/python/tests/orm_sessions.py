@@ -18,6 +18,7 @@ import sqlalchemy as sa
 from holdfast import LeaseLostError
 from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guarded
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
+from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import Session, declarative_base
 from sqlalchemy.sql.expression import Delete, TextClause, Update
 from support import PATIENCE, SERVER
@@ -199,6 +200,23 @@ class SessionThatRoutesByStatement(SessionWithReplica):
     @staticmethod
     def is_write(session: Any, clause: Any) -> bool:
         return clause is None or isinstance(clause, Update | Delete | TextClause)
+
+
+class SessionWithShards(Fixture):
+    def test_a_lost_lease_fails_the_transaction(self) -> None:
+        with holdfast.Client(SERVER) as client, client.lock("notes") as lease:
+            pass
+        identity_chooser = "id_chooser" if sa.__version__ < "2" else "identity_chooser"
+        with ShardedSession(
+            shards={"only": sa.create_engine(URL, poolclass=sa.pool.NullPool)},
+            shard_chooser=lambda *_, **__: "only",
+            **dict.fromkeys(("execute_chooser", identity_chooser), lambda *_, **__: ["only"]),
+        ) as session:
+            session.add(Note(id=2, text="stale"))
+            session.flush()
+            self.assertRaises(LeaseLostError, fence, session, lease)
+            session.commit()
+        self.assertEqual(self.notes(), ["a"])
 
 
 class DeprecatedBlock(Fixture):

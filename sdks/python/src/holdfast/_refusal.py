@@ -28,13 +28,15 @@ ANSWER_WAIT = 5.0
 def fail_transaction(cursor: Any) -> None:
     """Makes the transaction of a cursor, a connection or a `Session` unable to commit, and ignores its errors."""
     with contextlib.suppress(Exception):
-        if session := _orm.session_of(cursor):
+        session = _orm.session_of(cursor)
+        # A `ShardedSession` has no single writer, and routes this statement as it routes the guard's.
+        if session and not hasattr(session, "execute_chooser"):
             bind = _orm.writer_of(session)
             # Taking a connection could wait for the pool, and the transaction has written nothing yet.
             if _orm.needs_connection(session, bind):
                 return _orm.on_next_begin(session, bind.engine, fail_transaction)
             cursor = session.connection(bind_arguments={"bind": bind})
-        is_sqlalchemy = hasattr(type(cursor), "exec_driver_sql")
+        is_sqlalchemy = session or hasattr(type(cursor), "exec_driver_sql")
         with _disconnecting_unless_answered(cursor):
             result = cursor.execute(sys.modules["sqlalchemy"].text(STATEMENT) if is_sqlalchemy else STATEMENT)
             if inspect.iscoroutine(result):
