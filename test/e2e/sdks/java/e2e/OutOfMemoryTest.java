@@ -9,8 +9,11 @@ import holdfast.client.Request;
 import holdfast.client.UnavailableException;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
@@ -54,6 +57,39 @@ class OutOfMemoryTest extends Fixture {
         loop.execute(OutOfMemoryTest::runOutOfMemory);
         assertThatThrownBy(() -> client.tryAcquire(name)).isInstanceOf(UnavailableException.class);
         assertThat(tries.get()).isBetween(2, (int) since(start).toMillis() / 200);
+    }
+
+    /** Lets none of the client's pools start a thread, until the result is run. */
+    private Runnable reachThreadLimit() throws ReflectiveOperationException {
+        Executor loop = loopOf(client);
+        var isLimited = new AtomicBoolean(true);
+        for (String poolName : List.of("connectors", "listeners")) {
+            var field = loop.getClass().getDeclaredField(poolName);
+            field.setAccessible(true);
+            var pool = (ThreadPoolExecutor) field.get(loop);
+            var factory = pool.getThreadFactory();
+            pool.setThreadFactory(task -> {
+                if (isLimited.get()) {
+                    runOutOfMemory();
+                }
+                return factory.newThread(task);
+            });
+        }
+        return () -> isLimited.set(false);
+    }
+
+    @Test
+    void aListenerWaitsForAThreadWhileOtherLeasesAreExtended() throws Exception {
+        try (Lease other = client.acquire(Request.exclusive(name).ttl(Duration.ofSeconds(3)))) {
+            Runnable liftLimit = reachThreadLimit();
+            own(liftLimit::run);
+            var calls = new AtomicInteger();
+            client.acquire(Request.exclusive(name + "/report").maxHold(Duration.ofSeconds(1)))
+                    .onStop(calls::incrementAndGet);
+            assertThat(other.awaitStop(Duration.ofSeconds(5))).isFalse();
+            liftLimit.run();
+            eventually(() -> calls.get() == 1);
+        }
     }
 
     @Test

@@ -114,14 +114,20 @@ public final class EventLoop implements Executor {
         return () -> planned.cancel(false);
     }
 
+    /** Runs a listener on another thread, as soon as one can be started. Call this on the loop. */
     public void callListener(Runnable listener) {
-        listeners.execute(() -> {
-            try {
-                listener.run();
-            } catch (RuntimeException | Error failure) {
-                warnUncaught(failure);
-            }
-        });
+        try {
+            listeners.execute(() -> {
+                try {
+                    listener.run();
+                } catch (RuntimeException | Error failure) {
+                    warnUncaught(failure);
+                }
+            });
+        } catch (OutOfMemoryError noThread) {
+            // A recovery would end the stream, and a new stream needs a thread too.
+            schedule(ERROR_PAUSE_MS * MILLISECOND, () -> callListener(listener));
+        }
     }
 
     /** Logs on another thread, and drops the message if the log is far behind. */

@@ -50,7 +50,14 @@ final class GrpcCarrier implements Ports.Carrier {
     }
 
     void start() {
-        post(() -> loop.connectors.execute(this::prepare));
+        post(() -> {
+            try {
+                loop.connectors.execute(this::prepare);
+            } catch (OutOfMemoryError noThread) {
+                // Only this attempt fails. A recovery would also end the stream that still extends the leases.
+                stream.onEnded(Failure.unavailable(server + ": " + noThread));
+            }
+        });
     }
 
     /** Runs outside the loop, which touches these fields only afterwards. */
