@@ -18,13 +18,17 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.context.annotation.Configurations;
+import org.springframework.boot.context.annotation.ImportCandidates;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.transaction.support.TransactionOperations;
+import org.springframework.util.ClassUtils;
 
 class AutoConfigurationTest extends Fixture {
     private static final String FILES = System.getenv("TEST_FILES");
@@ -146,6 +150,18 @@ class AutoConfigurationTest extends Fixture {
                 single.withBean("a", Holdfast.class, () -> client).withBean("b", Holdfast.class, () -> rival))) {
             other.run(context -> assertThat(context).hasNotFailed().doesNotHaveBean(FencedTransactions.class));
         }
+    }
+
+    @Test
+    void leavesTheOrderOfBootsOwnConfigurationsAlone() {
+        Class<?>[] boot = ImportCandidates.load(AutoConfiguration.class, null).getCandidates().stream()
+                .filter(each -> each.matches("org.springframework.*\\.(Aop|Transaction)AutoConfiguration"))
+                .map(each -> ClassUtils.resolveClassName(each, null))
+                .toArray(Class<?>[]::new);
+        var ours = AutoConfigurations.of(HoldfastTransactionsAutoConfiguration.class);
+        assertThat(Configurations.getClasses(AutoConfigurations.of(boot), ours))
+                .hasSize(3)
+                .containsSubsequence(Configurations.getClasses(AutoConfigurations.of(boot)));
     }
 
     @Test
