@@ -4,5 +4,7 @@ holdfast:
 spring:
   application:
     name: counter
+  jpa:
+    open-in-view: false
   datasource:
     url: jdbc:postgresql://localhost/shop
