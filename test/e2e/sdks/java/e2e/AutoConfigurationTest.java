@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import holdfast.client.Holdfast;
 import holdfast.client.Lease;
 import holdfast.spring.FencedTransactions;
+import holdfast.spring.FencedTransactionsAutoConfiguration;
 import holdfast.spring.HoldfastAutoConfiguration;
 import holdfast.spring.HoldfastProperties;
 import holdfast.spring.HoldfastTransactions;
@@ -37,6 +38,7 @@ class AutoConfigurationTest extends Fixture {
             .withConfiguration(AutoConfigurations.of(
                     HoldfastAutoConfiguration.class,
                     HoldfastTransactionsAutoConfiguration.class,
+                    FencedTransactionsAutoConfiguration.class,
                     SslAutoConfiguration.class));
     private final ApplicationContextRunner runner = bare.withPropertyValues("holdfast.server=" + SERVER);
 
@@ -158,9 +160,11 @@ class AutoConfigurationTest extends Fixture {
                 .filter(each -> each.matches("org.springframework.*\\.(Aop|Transaction)AutoConfiguration"))
                 .map(each -> ClassUtils.resolveClassName(each, null))
                 .toArray(Class<?>[]::new);
-        var ours = AutoConfigurations.of(HoldfastTransactionsAutoConfiguration.class);
+        var ours = AutoConfigurations.of(
+                HoldfastTransactionsAutoConfiguration.class, FencedTransactionsAutoConfiguration.class);
         assertThat(Configurations.getClasses(AutoConfigurations.of(boot), ours))
-                .hasSize(3)
+                .hasSize(4)
+                .startsWith(HoldfastTransactionsAutoConfiguration.class)
                 .containsSubsequence(Configurations.getClasses(AutoConfigurations.of(boot)));
     }
 
