@@ -8,8 +8,9 @@ import { StoreFuzzer } from './store-fuzzer.js';
 const DEFAULT_RUNS = 600;
 const DEFAULT_SEED = 20_261_122;
 /** Override these for long runs, or to reproduce a failure. */
-const RUNS = Number(process.env['CONFORMANCE_RUNS'] ?? DEFAULT_RUNS);
 const SEED = Number(process.env['CONFORMANCE_SEED'] ?? DEFAULT_SEED);
+/** Another seed needs more sequences to be sure of reaching the rarest answers. */
+const RUNS = Number(process.env['CONFORMANCE_RUNS'] ?? DEFAULT_RUNS * (SEED === DEFAULT_SEED ? 1 : 5));
 
 type Weights = Readonly<Record<StoreChoice['kind'], number>>;
 
