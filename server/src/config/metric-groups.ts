@@ -1,6 +1,6 @@
 import { printable } from '../core/failure.js';
 import { isInRange, type NameRange, parseNameRange, RuleSyntaxError } from '../core/name-range.js';
-import { kindOf, type ParseResult, type ValueKind } from './values.js';
+import { KEY_OR_TOKEN, kindOf, type ParseResult, redactCredentials, type ValueKind } from './values.js';
 
 const MAX_PATTERNS = 50;
 const MAX_PATTERN_LENGTH = 1_024;
@@ -23,6 +23,9 @@ function readGroups(text: string): ParseResult<MetricGroups | undefined> {
       groups.set(pattern, readPattern(pattern, groups));
     } catch (error) {
       if (!(error instanceof RuleSyntaxError)) throw error;
+      // Any pattern can be a part of a secret, because a password can contain commas.
+      if (redactCredentials(text) !== text || text.search(KEY_OR_TOKEN) >= 0)
+        return { problem: 'looks like a password, key or token, and is not a list of patterns' };
       return { problem: `has the pattern ${printable(pattern)}, which ${error.message}` };
     }
   }

@@ -3,7 +3,7 @@ import { errorCode } from '../core/error-code.js';
 import type { Check } from './check.js';
 import { CHECKS } from './checks.js';
 import { environmentNameOf, flagOf, OPTION_NAMES, OPTIONS, type OptionName, type OptionValues } from './options.js';
-import { KEY_OR_TOKEN, type Origin, type ValueKind } from './values.js';
+import { KEY_OR_TOKEN, type Origin, redactCredentials, type ValueKind } from './values.js';
 
 /** Suffix of an environment variable that points to a file containing the value. Intended for secrets. */
 const FILE_SUFFIX = '_FILE';
@@ -78,11 +78,6 @@ export function resolveSettings(
   }
   if (problems.length > 0) return { ok: false, problems };
   return { ok: true, values: values as OptionValues, settings: all };
-}
-
-/** Redacts credentials. Any setting can contain them, because a flag without a value consumes the next argument. */
-function redactCredentials(text: string): string {
-  return text.replace(/(password\s*=).*/is, '$1***').replace(/:\/\/.*@/gs, '://***@');
 }
 
 /** Redacts a setting, using its kind's formatter if there is one. Private keys and tokens are always removed. */

@@ -137,6 +137,11 @@ function readPath(text: string): ParseResult<string> {
 /** Matches a private key, certificate or access token that was passed instead of a file path. */
 export const KEY_OR_TOKEN = /-----BEGIN .*|\bhf_[\w-]{20,}/gs;
 
+/** Redacts credentials. Any setting can contain them, because a flag without a value consumes the next argument. */
+export function redactCredentials(text: string): string {
+  return text.replace(/(password\s*=).*/is, '$1***').replace(/:\/\/.*@/gs, '://***@');
+}
+
 /** A file path, or `none` for `undefined`. The file is not read until startup. */
 export function fileOrNone(): ValueKind<string | undefined, string> {
   return kindOf('<file>', 'a path or none', (text): ParseResult<string | undefined> => {

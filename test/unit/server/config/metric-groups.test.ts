@@ -40,4 +40,15 @@ describe('--metric-groups', () => {
       expect(read(text)).to.include('--metric-groups').and.to.include(message);
     });
   }
+
+  it('quotes no part of a secret that it was given by mistake', () => {
+    for (const text of [
+      'a=redis://:hunter2%zz@127.0.0.1:1,b',
+      'redis://:a,hunter2,b@127.0.0.1:1',
+      'host=db password=hunter2',
+      `hf_hunter2${'x'.repeat(30)}`,
+    ]) {
+      expect(read(text)).to.include('is not a list of patterns').and.not.to.include('hunter2');
+    }
+  });
 });
