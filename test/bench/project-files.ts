@@ -9,7 +9,6 @@ export const GENERATOR_MAIN = join(ROOT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(ROOT, 'test/bench/results/latest.json');
 export const OUTAGES_FILE = join(ROOT, 'test/bench/results/outages.json');
 export const DOCUMENT = join(ROOT, 'docs/internals/benchmark-results.md');
-export const DEVELOPER_DOCUMENT = join(ROOT, 'docs/internals/performance.md');
 export const CAPACITY = join(ROOT, 'docs/internals/capacity.md');
 export const OUTAGES_PAGE = join(ROOT, 'docs/operations/failures.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');

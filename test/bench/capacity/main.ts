@@ -20,11 +20,9 @@ import { readSettings } from '../settings.js';
 import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
 import { Holders, measureHolding, measureListing, startGoHolders, type Usage } from './holding.js';
-import { measureSchedules } from './schedules.js';
 
 const LEASES = countFrom('LEASES', 100_000);
 const SESSIONS = countFrom('SESSIONS', 10_000);
-const SCHEDULES = countFrom('SCHEDULES', 5_000);
 
 interface Table {
   readonly head: readonly string[];
@@ -52,14 +50,6 @@ const TABLES: Readonly<Record<string, Table>> = {
   },
   'unary-locks': unaryTable('Locks', 10, LEASES / 5),
   'unary-clients': unaryTable('Clients', SESSIONS / 2, SESSIONS / 2),
-  schedules: {
-    head: ['Schedules', 'Interval, CPU s', 'One expression, CPU s', 'An expression each, CPU s'],
-    contestants: [EMBEDDED],
-    measure: async (testbed, target) => {
-      const seconds = await measureSchedules(testbed, target, SCHEDULES);
-      return [numberText(SCHEDULES), ...seconds.map((each) => each.toFixed(1))];
-    },
-  },
 };
 
 function unaryTable(unit: string, clients: number, locks: number): Table {

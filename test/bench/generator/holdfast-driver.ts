@@ -1,20 +1,14 @@
-import { readFileSync } from 'node:fs';
 import { type Client, connect } from '@holdfast/client';
 import { type Driver, type LockClient, times } from './driver.js';
 
 const WAIT_MS = 60_000;
 const HOLDER_TTL_MS = 2_000;
 
-/**
- * Drives Holdfast through its client. The target is `ADDRESS[,ADDRESS…][#CA_FILE[#TOKEN]]`. With `preferFirst`, every
- * client gets all addresses.
- */
+/** Drives Holdfast through its client. The target lists the replicas. With `preferFirst`, each client gets them all. */
 export function holdfastDriver(target: string, preferFirst = false): Driver {
-  const [addresses = '', authority = '', token] = target.split('#');
-  const replicas = addresses.split(',');
-  const tls = authority !== '' && { ca: readFileSync(authority) };
+  const replicas = target.split(',');
   const connectTo = (index: number): Promise<Client> =>
-    connect(preferFirst ? replicas : (replicas[index % replicas.length] ?? ''), { tls, token, preferFirst });
+    connect(preferFirst ? replicas : (replicas[index % replicas.length] ?? ''), { preferFirst });
   return {
     locks: (load) => times(load.clients, async (index) => lockClient(await connectTo(index))),
     holders: async (count) => {

@@ -1,9 +1,8 @@
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { CHART, DEVELOPER_DOCUMENT, DOCUMENT, RESULTS_FILE } from '../project-files.js';
+import { CHART, DOCUMENT, RESULTS_FILE } from '../project-files.js';
 import { ALL_ROWS } from '../rows/all-rows.js';
-import type { Row } from '../rows/row.js';
 import { chart } from './chart.js';
 import type { Results, RowResult } from './results.js';
 import { figuresTable } from './tables.js';
@@ -19,10 +18,7 @@ export async function publish(setup: string, name: string, result: RowResult): P
   await mkdir(dirname(RESULTS_FILE), { recursive: true });
   await writeFile(RESULTS_FILE, `${JSON.stringify(results, undefined, 2)}\n`);
   await writeFile(CHART, chart(results));
-  for (const page of [DOCUMENT, DEVELOPER_DOCUMENT]) {
-    const shown = ALL_ROWS.filter((row) => (row.isForDevelopers ? DEVELOPER_DOCUMENT : DOCUMENT) === page);
-    await writeFile(page, withSection(await readFile(page, 'utf8'), 'results', resultsText(results, shown)));
-  }
+  await writeFile(DOCUMENT, withSection(await readFile(DOCUMENT, 'utf8'), 'results', resultsText(results)));
 }
 
 /** A version has one setup, so this drops the rows that another setup measured with the same version. */
@@ -34,16 +30,15 @@ function withRow(saved: Results, setup: string, name: string, result: RowResult)
   return { setups: Object.fromEntries(Object.entries(setups).filter(([each]) => versions.includes(each))), rows };
 }
 
-function resultsText({ setups, rows }: Results, shown: readonly Row[]): string {
-  const sections = shown.flatMap(({ name, description }) => {
+function resultsText({ setups, rows }: Results): string {
+  const sections = ALL_ROWS.flatMap(({ name, description }) => {
     const result = rows[name];
     // Other pages link to the heading.
     if (result === undefined) return [`### ${name}`, wrapped(`${description} Not measured with this setup.`)];
     const text = `${description} Measured with ${result.version}. ${result.note ?? ''}`;
     return [`### ${name}`, wrapped(text), figuresTable(result.figures)];
   });
-  const used = Object.entries(setups).filter(([version]) => shown.some(({ name }) => rows[name]?.version === version));
-  const origins = used.map(([, setup]) => wrapped(`${setup}.`));
+  const origins = Object.values(setups).map((setup) => wrapped(`${setup}.`));
   const introduction =
     'Each table names its version of Holdfast. `test/bench/results/latest.json` has its date and commit. The setups were:';
   return [wrapped(introduction), ...origins, ...sections].join('\n\n');

@@ -5,9 +5,6 @@ import {
   embedded,
   embeddedBesideDatabase,
   embeddedByHttp,
-  embeddedTraced,
-  embeddedWithIdentity,
-  embeddedWithTls,
   onPostgres,
   onRedis,
   onReplicatedPostgres,
@@ -226,21 +223,6 @@ export const ALL_ROWS: readonly Row[] = [
     warmUpOperations: 0,
     measureOperations: 2_000,
     contestants: [UNARY_HTTP, UNARY_POSTGRES, ETCD],
-  }),
-  loadRow({
-    name: 'features',
-    isForDevelopers: true,
-    description:
-      'The embedded store with 64 requests in flight and one feature each. Tracing includes scraped metrics.',
-    warmUpOperations: BATCHED_WARM_UP,
-    load: locks(1, 64),
-    contestants: [
-      { ...EMBEDDED, label: 'defaults' },
-      { ...EMBEDDED, label: 'three names per lock', load: locks(1, 64, { namesPerLock: 3 }) },
-      contestant('TLS', 'holdfast', embeddedWithTls),
-      contestant('token, permissions and limits', 'holdfast', embeddedWithIdentity),
-      contestant('every acquire traced', 'holdfast', embeddedTraced),
-    ],
   }),
   loadRow({
     name: 'once-new',

@@ -28,8 +28,6 @@ export interface Figures {
 export interface Row {
   readonly name: string;
   readonly description: string;
-  /** Puts the row on the internals' page instead of the users'. */
-  readonly isForDevelopers?: true;
   readonly contestants: readonly Contestant[];
   /** Measures the given contestants for `seconds` at a time. Returns their figures by label. */
   measure(contestants: readonly Contestant[], seconds: number): Promise<Record<string, Figures>>;
