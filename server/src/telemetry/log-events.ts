@@ -159,7 +159,7 @@ export const LOG_EVENTS = {
   node_admitted: event('info', 'node admitted: it now votes', 'node'),
   nodes_look_new: event(
     'warn',
-    'the nodes look new, so grants wait for their quarantine; if no client can hold a lease yet, run holdfast admin init, but never after a data loss',
+    'the nodes look new, so grants wait for their quarantine; on a first installation, if no client can hold a lease yet, run holdfast admin init, but never after a data loss',
   ),
   node_quarantined: event(
     'warn',

@@ -54,7 +54,8 @@ export class NodeMonitor {
   /** Adds the way to skip the first quarantine to the finding that nothing is granted. */
   addHint(symptoms: readonly Symptom[]): readonly Symptom[] {
     if (!this.#mayBeFirstStart(this.summary())) return symptoms;
-    const hint = 'if no client can hold a lease yet, run holdfast admin init, but never after a data loss; otherwise ';
+    const hint =
+      'on a first installation, if no client can hold a lease yet, run holdfast admin init, but never after a data loss; otherwise ';
     return symptoms.map((each) => (each.preventsGrants ? { ...each, remedy: hint + each.remedy } : each));
   }
 

@@ -90,7 +90,7 @@ describe('the node monitor', () => {
       return [logged.filter((event) => event === 'nodes_look_new').length, monitor.addHint([outage])[0]?.remedy];
     }
     const remedy =
-      'if no client can hold a lease yet, run holdfast admin init, but never after a data loss; otherwise wait';
+      'on a first installation, if no client can hold a lease yet, run holdfast admin init, but never after a data loss; otherwise wait';
     expect(await hints(true, 'connecting')).to.deep.equal([1, remedy]);
     expect(await hints(true, 'admitted')).to.deep.equal([0, 'wait']);
     expect(await hints(false, 'connecting')).to.deep.equal([0, 'wait']);
