@@ -170,6 +170,21 @@ describe('core: a contended resource after a restart', () => {
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
   });
 
+  it('lets in a session without leases whose hash has changed, as when authentication is turned off', async () => {
+    const idle = server.client('idle');
+    idle.release(idle.acquire('other', { hash: hash('idle') }));
+    await server.settle();
+    holder.acquire('flushed', { hash: hash('flushed') });
+    await server.settle();
+    server.crash();
+    const returned = new ManualClient(server, 'idle', idle.sessionId, 'without an identity');
+    returned.open();
+    returned.acquire('free', { hash: hash('free') });
+    await server.settle();
+    expect(returned.ended).to.equal(undefined);
+    expect(returned.all('granted')).to.have.length(1);
+  });
+
   it('stays locked for its TTL if written by a version without session secrets', async () => {
     server.embedded.disk.sessions.clear();
     server.crash();
