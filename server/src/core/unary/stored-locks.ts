@@ -83,11 +83,11 @@ export class StoredLocks {
     if (holders.length === 0) return NONE;
     const isOwn = isUnder(hashesOf(lock));
     const record = holders.find(isOwn);
-    if (record === undefined) {
-      // A lock key has other hashes for each mode and semaphore limit, so one of these holders may still have it.
-      const other = lock.otherUse(holders.flatMap(({ hashes }) => hashes));
-      return other === undefined ? NONE : { kind: 'other', lock: other };
-    }
+    if (record === undefined)
+      return inOtherUse(
+        lock,
+        holders.flatMap(({ hashes }) => hashes),
+      );
     const slots = ownerRecord ? await this.slotsOf(lock) : undefined;
     // A `message` means that the store could not tell.
     if (slots !== undefined && 'message' in slots) return slots;
@@ -128,10 +128,7 @@ export class StoredLocks {
     const leases = known.flatMap(({ resource }) => sessions.onlyUnclaimed(resource) ?? []);
     const [first] = leases;
     if (first === undefined) return NONE;
-    if (first.hash !== lock.hash) {
-      const other = lock.otherUse([first.hash]);
-      return other === undefined ? NONE : { kind: 'other', lock: other };
-    }
+    if (first.hash !== lock.hash) return inOtherUse(lock, [first.hash]);
     if (leases.length !== recordCount(lock) || leases.some(({ token }) => token !== first.token)) return NONE;
     const { grantedAtWallMs, leaseId, remainingMs, token } = first;
     return {
@@ -146,6 +143,13 @@ export class StoredLocks {
       ...({ kind: 'found', token } as OwnRecord),
     };
   }
+}
+
+/** A lock key has other hashes for each mode and semaphore limit, so it may still have one of these. */
+function inOtherUse(lock: UnaryLock, hashes: readonly Hash[]): Search {
+  const other = lock.otherUse(hashes);
+  if (other === 'unknown') return { kind: 'unknown', message: 'too many calls name a wrong limit for their permit' };
+  return other === undefined ? NONE : { kind: 'other', lock: other };
 }
 
 /** Returns for how long a lease has been held. */

@@ -28,8 +28,11 @@ export interface UnaryLock {
   readonly provisionalHashes: readonly Hash[];
   /** The secret hash that the embedded store records with `id`. */
   readonly idHash: Hash;
-  /** Finds the same key's lock in another mode, or with another semaphore limit or weight, by one of its hashes. */
-  otherUse(hashes: readonly Hash[]): UnaryLock | undefined;
+  /**
+   * Finds the same key's lock in another mode, or with another semaphore limit or weight, by one of its hashes. Returns
+   * `unknown` if the caller may not search now.
+   */
+  otherUse(hashes: readonly Hash[]): UnaryLock | 'unknown' | undefined;
 }
 
 /** Returns every hash under which a lock's lease may be stored, unless it is revoked. */

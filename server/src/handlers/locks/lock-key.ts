@@ -139,8 +139,8 @@ class KeyedLock implements UnaryLock {
   }
 
   /** Returns this key's lock in the other mode, if any, whose hash is among the stored `hashes`. */
-  otherUse(hashes: readonly Hash[]): UnaryLock | undefined {
-    if (this.use.kind === 'permit' && !this.maySearch()) return undefined;
+  otherUse(hashes: readonly Hash[]): UnaryLock | 'unknown' | undefined {
+    if (this.use.kind === 'permit' && !this.maySearch()) return 'unknown';
     const use = otherUses(this.use).find((other) => hashes.includes(this.derive(leaseText(other))));
     return use && new KeyedLock(this.identity, this.namespace, this.names, use, this.derive, this.maySearch);
   }

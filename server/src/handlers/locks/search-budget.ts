@@ -6,7 +6,7 @@ const SECOND_MS = 1_000;
 /**
  * Limits how often an identity's calls search for the limit with which their key took a permit. Only a call that names
  * a wrong limit searches, but that takes a thousand hashes, so one batch of them would stall the server for a second.
- * Beyond the budget, such a call finds no lease.
+ * Beyond the budget, such a call must be repeated.
  */
 export class SearchBudget {
   readonly #used = new Map<string, number>();

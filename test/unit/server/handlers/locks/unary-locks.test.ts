@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import { AcquireRequest, ExtendRequest } from '@holdfast/protocol';
+import { isDeepStrictEqual } from 'node:util';
+import { AcquireRequest, ExtendRequest, ReleaseRequest, ReleaseResponse_Outcome } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { CoreRig } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
@@ -158,6 +159,42 @@ describe('UnaryLocks', () => {
       expect([await countFound('one', 30), await countFound('two', 1)]).to.deep.equal([20, 1]);
       await clock.advance(1_000);
       expect(await countFound('one', 1)).to.equal(1);
+    });
+
+    it('reports a permit with a wrong limit as released only when it is free', async () => {
+      const rigs = CoreRig.several(2);
+      clock = rigs[0]?.clock ?? expect.fail();
+      const parts = { clock, authorizer: new Authorizer(() => undefined), maxStreamsPerConnection: 100 };
+      const [granting = expect.fail(), other = expect.fail()] = rigs.map(({ core }) =>
+        lockHandlers({ ...parts, core }),
+      );
+      const context = {
+        identity: '',
+        peer: 'peer',
+        deadlineMs: Infinity,
+        onEnd: () => undefined,
+      } as unknown as CallContext;
+      const take = async (): Promise<readonly string[]> => {
+        const key = randomUUID();
+        const request = AcquireRequest.create({ key, permit: { name: 'a', of: 30 } });
+        return 'failure' in (await answered(Promise.resolve(granting.acquire(request, context)))) ? [] : [key];
+      };
+      const takeAll = async (): Promise<readonly string[]> => {
+        const keys: string[] = [];
+        for (let tries = 0; tries < 30; tries += 1) keys.push(...(await take()));
+        return keys;
+      };
+      const releaseAll = async (keys: readonly string[]): Promise<readonly string[]> => {
+        const requests = keys.map((key) => ReleaseRequest.create({ key, permit: { name: 'a', of: 40 } }));
+        const answers = await answered(Promise.all(requests.map((request) => other.release(request, context))));
+        const released = { outcome: ReleaseResponse_Outcome.OUTCOME_RELEASED };
+        return keys.filter((_, at) => !isDeepStrictEqual(answers[at], { response: released }));
+      };
+      const unconfirmed = await releaseAll(await takeAll());
+      expect(unconfirmed).to.have.length(10);
+      await clock.advance(1_000);
+      expect(await releaseAll(unconfirmed)).to.deep.equal([]);
+      expect(await takeAll()).to.have.length(30);
     });
 
     it('reports a revoked permit with its remaining validity at every server, and grants no second one', async () => {
