@@ -79,12 +79,8 @@ export function readToken(flags: AccessFlags, environment: Environment): AccessO
 
 /** Returns a warning for each variable that Node.js has misread in an environment file. @internal */
 export function droppedVariableWarnings(environment: Environment): readonly string[] {
-  try {
-    Object.keys(environment);
-  } catch {
-    // Deno refuses to list the variables if `--allow-env` names only some.
-    return [];
-  }
+  // Deno reads such files itself. If `--allow-env` names only some variables, it prompts before it lists them all.
+  if ('Deno' in globalThis) return [];
   return hiddenVariables(environment)
     .filter(({ name, value }) => value !== (environment[name] ?? ''))
     .map(({ name, cause }) => `variable dropped: ${name} is ignored, because ${cause}; repairing the line applies it`);

@@ -2,10 +2,13 @@ import { expect } from 'chai';
 import { droppedVariableWarnings } from '../../../client/src/settings/environment.js';
 
 describe('the warning of a dropped variable', () => {
-  it('is left out if the runtime refuses to list the environment, as Deno can', () => {
+  afterEach(() => Reflect.deleteProperty(globalThis, 'Deno'));
+
+  it('is left out on Deno, which may prompt before it lists the environment', () => {
     const variables = { '\uFEFFHOLDFAST_NAMESPACE': 'shop' };
-    const ownKeys = () => expect.fail('NotCapable');
+    const ownKeys = () => expect.fail('the environment was listed');
     expect(droppedVariableWarnings(variables)).to.have.length(1);
+    Object.assign(globalThis, { Deno: {} });
     expect(droppedVariableWarnings(new Proxy(variables, { ownKeys }))).to.deep.equal([]);
   });
 });
