@@ -137,10 +137,7 @@ export class Sessions {
   #refuseNew(localId: SessionId, frame: OpenFrame): Failure | undefined {
     const { id, sessionId, identity = '' } = frame;
     if (id < 1) return frameIdNotIncreasing(id, 0);
-    // A record without leases refuses nobody, because its hash no longer matches once authentication is turned off.
-    const stored = this.ctx.ports.store.sessions;
-    if (stored?.earlier(localId) && isRecordOfOther(frame, stored.secretHashOf(localId)))
-      return secretMismatch(sessionId);
+    if (isRecordOfOther(frame, this.ctx.ports.store.sessions?.secretHashOf(localId))) return secretMismatch(sessionId);
     const { maxSessions } = this.ctx.settings;
     const count = this.ctx.sessions.size;
     if (count >= maxSessions) return tooMany('sessions', count + 1, maxSessions);

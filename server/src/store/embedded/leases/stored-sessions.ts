@@ -55,7 +55,8 @@ export class StoredSessions implements SessionMemory {
   }
 
   secretHashOf(id: SessionId): Hash | undefined {
-    return this.#records.get(id)?.secretHash;
+    const isObsolete = this.#absent.has(id) && this.earlier(id) === undefined;
+    return isObsolete ? undefined : this.#records.get(id)?.secretHash;
   }
 
   /** Returns a session from before the restart with its unclaimed leases, or `undefined` if it has none. */

@@ -185,6 +185,20 @@ describe('core: a contended resource after a restart', () => {
     expect(returned.all('granted')).to.have.length(1);
   });
 
+  it('refuses a session with the id of a held unary lock, also without authentication', async () => {
+    const granted = new UnaryLockCaller(server.core, server.clock).acquire('job', 'key');
+    await server.settle();
+    const stored = [...server.embedded.store.storedLeases()].find((each) => each.resource === resource('job'));
+    const borrower = new ManualClient(server, 'borrower', stored?.sessionId);
+    borrower.open();
+    await server.settle();
+    expect(borrower.ended?.failure?.reason).to.equal('SESSION_SECRET_MISMATCH');
+    server.crash();
+    const extended = new UnaryLockCaller(server.core, server.clock).extend('job', 'key');
+    await server.settle();
+    expect(await extended).to.equal(await granted);
+  });
+
   it('stays locked for its TTL if written by a version without session secrets', async () => {
     server.embedded.disk.sessions.clear();
     server.crash();
