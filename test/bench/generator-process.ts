@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { Child } from '../support/child.js';
 import { DRIVERS, type DriverName } from './generator/drivers.js';
 import type { Job, Measurement, Report } from './generator/job.js';
@@ -32,8 +33,11 @@ export class GeneratorProcess {
     return generator;
   }
 
-  get pid(): number {
-    return this.#child.pid;
+  /** The process ids of the generator and of its workers, which only Python has. */
+  get pids(): readonly number[] {
+    const { pid } = this.#child;
+    const workers = spawnSync('ps', ['-o', 'pid=', '--ppid', String(pid)], { encoding: 'utf8' }).stdout;
+    return [pid, ...(workers.match(/\d+/g) ?? []).map(Number)];
   }
 
   /** Runs a job. Calls `onWindowEdge` when its window opens and when it closes. */

@@ -29,6 +29,10 @@ const BUILDS = [
 const POSTGRES: DeploymentConfig = { store: 'postgres', postgres: DURABLE };
 const SERVER_EVENTS = { deploy: events.deploy, 'killed server': events.killServer };
 const SLOW_EVENTS = { 'slow store': events.slowNetwork, 'one slow server': events.slowServer };
+const POSTGRES_FAILOVERS = {
+  'planned failover': events.failOverPostgres('fast'),
+  'killed primary': events.failOverPostgres('immediate'),
+};
 
 export const CELLS: readonly Cell[] = [
   cells('Embedded', { store: 'embedded' }, { ...SERVER_EVENTS, 'slow store': events.slowDisk }),
@@ -42,18 +46,14 @@ export const CELLS: readonly Cell[] = [
     restart: events.restartPostgres,
     'standby restart': events.restartStandby,
     ...SLOW_EVENTS,
-    'planned failover': events.failOverPostgres,
+    ...POSTGRES_FAILOVERS,
   }),
   cells(
     'PostgreSQL, advisory',
     { ...POSTGRES, args: ['--postgres-scope', 'advisory'] },
     { 'standby restart': events.restartStandby, ...SLOW_EVENTS },
   ),
-  cells(
-    'PostgreSQL, lossless',
-    { ...POSTGRES, args: ['--postgres-lossless-failover'] },
-    { 'planned failover': events.failOverPostgres },
-  ),
+  cells('PostgreSQL, lossless', { ...POSTGRES, args: ['--postgres-lossless-failover'] }, POSTGRES_FAILOVERS),
   cells('Redis', { store: 'redis' }, { ...SERVER_EVENTS, 'rolling restart': events.restartRedis, ...SLOW_EVENTS }),
   cells(
     'Sentinel',

@@ -55,12 +55,15 @@ export const restartRedis: Event = async (deployment) => () =>
     await deployment.redis(index + 1).restart({ empty: true });
   });
 
-export const failOverPostgres: Event = async (deployment) => {
-  const { postgres: primary } = deployment;
-  const standby = deployment.own(await startSynchronousStandby(primary));
-  deployment.urls = [`postgres://postgres@127.0.0.1:${primary.port},127.0.0.1:${standby.port}/postgres`];
-  return () => primary.halt('fast').then(() => standby.promote());
-};
+/** Stops the primary, and promotes its synchronous standby. The mode `immediate` ends the primary like a crash. */
+export function failOverPostgres(mode: 'fast' | 'immediate'): Event {
+  return async (deployment) => {
+    const { postgres: primary } = deployment;
+    const standby = deployment.own(await startSynchronousStandby(primary));
+    deployment.urls = [`postgres://postgres@127.0.0.1:${primary.port},127.0.0.1:${standby.port}/postgres`];
+    return () => primary.halt(mode).then(() => standby.promote());
+  };
+}
 
 export const failOverGroup: Event = async (deployment) => () => deployment.group.failOver();
 

@@ -9,7 +9,7 @@ import {
   onRedis,
   onReplicatedPostgres,
 } from '../systems/holdfast.js';
-import { applicationDatabase, postgres, redisNodes } from '../systems/stores.js';
+import { applicationDatabase, postgres } from '../systems/stores.js';
 import {
   ADVISORY_LOCKS,
   concentrated,
@@ -23,6 +23,7 @@ import {
   NODE_REDLOCK,
   POSTGRES,
   POSTGRES_REPLICAS,
+  PYTHON_CLIENTS,
   REDIS,
   REDIS_REPLICAS,
   REDIS_SEMAPHORE,
@@ -121,11 +122,13 @@ export const ALL_ROWS: readonly Row[] = [
       'and neither extends its lock nor has a fencing token.',
     warmUpOperations: 6_000,
     load: locks(1, 1),
-    contestants: [
-      contestant('Holdfast, embedded, gRPC', 'python-sdk', embedded),
-      contestant('Holdfast, embedded, HTTP', 'python-sdk', embeddedByHttp),
-      contestant('redis-py', 'python-redis', (testbed) => redisNodes(testbed, 1)),
-    ],
+    contestants: [contestant('Holdfast, embedded, gRPC', 'python-sdk', embedded), ...PYTHON_CLIENTS],
+  }),
+  loadRow({
+    name: 'python-processes',
+    description: 'Eight such Python processes each lock their own name, like the workers of gunicorn or Celery.',
+    load: locks(8, 1),
+    contestants: PYTHON_CLIENTS,
   }),
   loadRow({
     name: 'go',

@@ -50,6 +50,13 @@ export const JAVA_CLIENTS = [
   contestant('Redisson, fenced lock', 'java-redisson', (testbed) => redisNodes(testbed, 1)),
 ];
 
+export const PYTHON_CLIENTS = [
+  contestant('Holdfast, embedded, HTTP', 'python-sdk', embeddedByHttp),
+  contestant('Holdfast, PostgreSQL, HTTP', 'python-sdk', onPostgres(1, ...BY_HTTP)),
+  contestant('Holdfast, Redis, HTTP', 'python-sdk', onRedis(1, ...BY_HTTP)),
+  contestant('redis-py', 'python-redis', (testbed) => redisNodes(testbed, 1)),
+];
+
 export const NODE_REDLOCK = contestant('node-redlock', 'node-redlock', redisNodes);
 export const REDIS_SEMAPHORE = contestant('redis-semaphore', 'redis-semaphore', redisNodes);
 export const ADVISORY_LOCKS = contestant('advisory locks', 'advisory-pool', postgres);

@@ -124,7 +124,7 @@ async function measureRound(
   let groups: readonly (readonly number[])[] | undefined;
   const readings: { readonly atMs: number; readonly seconds: readonly (number | undefined)[] }[] = [];
   const measurement = await generator.run({ ...job, window, keepsClients }, () => {
-    groups ??= [testbed.servers, testbed.stores(), [generator.pid]];
+    groups ??= [testbed.servers, testbed.stores(), generator.pids];
     const seconds = groups.map((pids) => (pids.length === 0 ? undefined : cpuSecondsOfAll(pids)));
     readings.push({ atMs: performance.now(), seconds });
   });

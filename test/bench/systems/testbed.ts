@@ -28,12 +28,12 @@ export class Testbed {
   }
 
   /** Starts a lock server, and waits for a line of its output that matches `ready`. */
-  startServer(command: string, args: readonly string[], ready: RegExp, env = {}): Promise<RegExpExecArray> {
+  startServer(command: string, args: readonly string[], ready: RegExp): Promise<RegExpExecArray> {
     const inherited = Object.entries(process.env).filter(([name]) => !/^(HOLDFAST|OTEL|ETCD)_/.test(name));
     const [program = '', ...rest] = [...(this.flushDelayMs > 0 ? onSlowDisk(this.flushDelayMs) : []), command, ...args];
     const index = this.servers.length;
     const start = (): Promise<RegExpExecArray> => {
-      const server = spawnServer(program, rest, ready, { ...Object.fromEntries(inherited), ...env });
+      const server = spawnServer(program, rest, ready, Object.fromEntries(inherited));
       this.servers[index] = server.child.pid;
       this.onStop(() => stopped(server.child));
       this.#restarts[index] = async (downMs) => {
