@@ -103,10 +103,20 @@ export class PatroniCluster {
    */
   async loseMachine(alsoOnMachine: () => void): Promise<void> {
     const [leader, standby] = await this.#roles();
-    leader.patroni.kill('SIGSTOP');
-    this.#signalPostgres(leader, 'SIGSTOP');
+    this.#freeze(leader);
     alsoOnMachine();
     await this.#promotion(standby);
+  }
+
+  /** Freezes the synchronous standby in the same way. Resolves when commits no longer wait for it. */
+  async loseStandby(): Promise<void> {
+    const [, standby] = await this.#roles();
+    this.#freeze(standby);
+    const successor = `select from pg_stat_replication where sync_state = 'sync' and application_name <> '${standby.name}'`;
+    await eventually(FAILOVER_MS, 'another synchronous standby', async () => {
+      await new Promise((resolve) => setTimeout(resolve, 200));
+      return (await this.sql(successor))?.[0];
+    });
   }
 
   async stop(): Promise<void> {
@@ -122,6 +132,11 @@ export class PatroniCluster {
   logs(): string {
     const tail = (name: string): string => readFileSync(this.#path(`${name}.log`), 'utf8').slice(-2_000);
     return this.#members.map(({ name }) => `${name}:\n${tail(name)}`).join('\n');
+  }
+
+  #freeze(member: Member): void {
+    member.patroni.kill('SIGSTOP');
+    this.#signalPostgres(member, 'SIGSTOP');
   }
 
   async #promotion({ port }: Member): Promise<void> {

@@ -22,8 +22,16 @@ describe('the documented settings on a Patroni cluster', function () {
   beforeEach(async () => {
     [cluster, record, servers, clients] = [new PatroniCluster(), new HistoryRecord(), [], []];
     await cluster.start();
+  });
+  afterEach(async function () {
+    if (this.currentTest?.state !== 'passed') console.log(cluster.logs());
+    await Promise.all([...clients, ...servers].map((each) => each.kill()));
+    await cluster.stop();
+  });
+
+  async function startLoad(args: readonly string[]): Promise<void> {
     for (const name of ['a', 'b', 'c']) {
-      const server = await startServer({ args: cluster.serverFlags });
+      const server = await startServer({ args });
       servers.push(server);
       await canGrant(server);
       clients.push(await Participant.start(name, record, {}));
@@ -34,12 +42,7 @@ describe('the documented settings on a Patroni cluster', function () {
       for (const ttlS of TTLS_S) await client.acquire(`${client.name}/${ttlS}`, ttlS * 1_000, 10_000);
       client.work(CONTENDED, 3_000, 50);
     }
-  });
-  afterEach(async function () {
-    if (this.currentTest?.state !== 'passed') console.log(cluster.logs());
-    await Promise.all([...clients, ...servers].map((each) => each.kill()));
-    await cluster.stop();
-  });
+  }
 
   const grantsSince = (sinceUs: number): readonly number[] =>
     record.events.flatMap(({ kind, atUs }) => (kind === 'grant' && atUs > sinceUs ? [atUs] : []));
@@ -47,7 +50,8 @@ describe('the documented settings on a Patroni cluster', function () {
     eventually(FAILOVER_MS, '200 grants', () => grantsSince(sinceUs).length >= 200 || undefined);
 
   /** Runs a failover under load, checks the history, and prints the outage. */
-  async function survives(failOver: () => Promise<void>): Promise<void> {
+  async function survives(failOver: () => Promise<void>, flags = cluster.serverFlags): Promise<void> {
+    await startLoad(flags);
     const startUs = nowUs();
     await progress(startUs);
     await failOver();
@@ -65,11 +69,10 @@ describe('the documented settings on a Patroni cluster', function () {
     const resumedUs = (grantsSince(promotedUs)[0] ?? 0) - promotedUs;
     const kept = TTLS_S.map((ttlS, at) => `${held[at]} of ${clients.length} leases of ${ttlS} s`).join(' and ');
     console.log(
-      `      no grant for ${seconds(outageUs)}, until ${seconds(resumedUs)} after the promotion; kept ${kept}`,
+      `      no grant for ${seconds(outageUs)}, until ${seconds(resumedUs)} after the failover; kept ${kept}`,
     );
     expect(record.judged({ settleSlackMs: 5_000 }).violations).to.deep.equal([]);
     expect(held[1], 'leases with the documented TTL').to.equal(clients.length);
-    expect(await cluster.sql('select ended from holdfast.promotion', 'app')).to.deep.equal([{ ended: true }]);
     const lines = servers.flatMap(({ logs }) => logs);
     expect(lines.map(({ event }) => event)).to.not.include('postgres_commits_lost');
     const loggedAsLost = lines.filter(({ event, ttlMs }) => event === 'lease_lost' && ttlMs === 60_000);
@@ -84,8 +87,28 @@ describe('the documented settings on a Patroni cluster', function () {
     });
   }
 
-  it('keep every guarantee and the leases in a switchover (S1, S2, S3)', () => survives(() => cluster.switchOver()));
+  const loseMachine = (): Promise<void> => cluster.loseMachine(() => servers[0]?.signal('SIGSTOP'));
+  /** Reads the last promotion, with whether its pause was cut short. */
+  const promotions = () => cluster.sql('select ended from holdfast.promotion', 'app');
 
-  it('keep every guarantee and the leases when a machine dies with the primary and a server (S1, S2, S3)', () =>
-    survives(() => cluster.loseMachine(() => servers[0]?.signal('SIGSTOP'))));
+  it('keep every guarantee and the leases in a switchover (S1, S2, S3)', async () => {
+    await survives(() => cluster.switchOver());
+    expect(await promotions()).to.deep.equal([{ ended: true }]);
+  });
+
+  it('keep every guarantee and the leases when a machine dies with the primary and a server (S1, S2, S3)', async () => {
+    await survives(loseMachine);
+    expect(await promotions()).to.deep.equal([{ ended: true }]);
+  });
+
+  it('do so with the full pause, if the servers lack the options for a short one (S1, S2, S3)', async () => {
+    const flags = cluster.serverFlags.filter((flag) => !flag.endsWith('-failover'));
+    await survives(loseMachine, flags);
+    expect(await promotions()).to.not.deep.include({ ended: true });
+  });
+
+  it('keep every guarantee and the leases when the synchronous standby freezes (S1, S2, S3)', async () => {
+    await survives(() => cluster.loseStandby());
+    expect(await promotions()).to.not.deep.include({ ended: true });
+  });
 });
