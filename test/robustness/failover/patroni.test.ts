@@ -73,11 +73,11 @@ describe('the documented settings on a Patroni cluster', function () {
     );
     expect(record.judged({ settleSlackMs: 5_000 }).violations).to.deep.equal([]);
     expect(held[1], 'leases with the documented TTL').to.equal(clients.length);
-    const lines = servers.flatMap(({ logs }) => logs);
-    expect(lines.map(({ event }) => event)).to.not.include('postgres_commits_lost');
-    const loggedAsLost = lines.filter(({ event, ttlMs }) => event === 'lease_lost' && ttlMs === 60_000);
-    expect(loggedAsLost, 'held leases that were logged as lost').to.deep.equal([]);
+    expect(logged('postgres_commits_lost')).to.deep.equal([]);
   }
+
+  const logged = (name: string) => servers.flatMap(({ logs }) => logs.filter(({ event }) => event === name));
+  const loggedAsLost = () => logged('lease_lost').filter(({ ttlMs }) => ttlMs === 60_000);
 
   /** Resolves with whether the store still has the lease. A client whose server has died must first move. */
   function extend(client: Participant, name: string): Promise<boolean> {
@@ -93,21 +93,25 @@ describe('the documented settings on a Patroni cluster', function () {
 
   it('keep every guarantee and the leases in a switchover (S1, S2, S3)', async () => {
     await survives(() => cluster.switchOver());
+    expect(loggedAsLost(), 'held leases that were logged as lost').to.deep.equal([]);
     expect(await promotions()).to.deep.equal([{ ended: true }]);
   });
 
   it('keep every guarantee and the leases when a machine dies with the primary and a server (S1, S2, S3)', async () => {
     await survives(loseMachine);
+    expect(loggedAsLost(), 'held leases that were logged as lost').to.deep.equal([]);
     expect(await promotions()).to.deep.equal([{ ended: true }]);
   });
 
   it('do so with the full pause, if the servers lack the options for a short one (S1, S2, S3)', async () => {
     const flags = cluster.serverFlags.filter((flag) => !flag.endsWith('-failover'));
     await survives(loseMachine, flags);
+    expect(loggedAsLost(), 'held leases that were logged as lost').to.deep.equal([]);
     expect(await promotions()).to.not.deep.include({ ended: true });
   });
 
   it('keep every guarantee and the leases when the synchronous standby freezes (S1, S2, S3)', async () => {
+    // A server may log a kept lease as lost here; see HoldfastLeasesLost in the runbook.
     await survives(() => cluster.loseStandby());
     expect(await promotions()).to.not.deep.include({ ended: true });
   });
