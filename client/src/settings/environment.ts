@@ -80,7 +80,7 @@ export function readToken(flags: AccessFlags, environment: Environment): AccessO
 /** Returns a warning for each variable that Node.js has misread in an environment file. @internal */
 export function droppedVariableWarnings(environment: Environment): readonly string[] {
   // Deno reads such files itself. If `--allow-env` names only some variables, it prompts before it lists them all.
-  if ('Deno' in globalThis) return [];
+  if ('deno' in process.versions) return [];
   return hiddenVariables(environment)
     .filter(({ name, value }) => value !== (environment[name] ?? ''))
     .map(({ name, cause }) => `variable dropped: ${name} is ignored, because ${cause}; repairing the line applies it`);
