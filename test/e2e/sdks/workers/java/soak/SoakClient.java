@@ -38,6 +38,8 @@ public final class SoakClient {
             Address resource) {}
 
     private static final Gson JSON = new Gson();
+    /** How long a call may outlast its wait while no server decides it, according to {@link Request#waitUpTo}. */
+    private static final long ANSWER_MS = 5_000;
     /** The names that these errors have in TypeScript. The checker refuses any other code. */
     private static final Map<Class<?>, String> CODES = Map.of(
             UnavailableException.class, "UnavailableError",
@@ -102,7 +104,7 @@ public final class SoakClient {
         Request request = Request.exclusive(name)
                 .ttl(Duration.ofMillis(command.ttlMs()))
                 .waitUpTo(Duration.ofMillis(command.waitMs()));
-        emit("acquiring", Map.of("name", name, "waitMs", command.waitMs(), "atUs", nowUs()));
+        emit("acquiring", Map.of("name", name, "waitMs", command.waitMs() + ANSWER_MS, "atUs", nowUs()));
         try {
             held = new ObservedLease(client.acquire(request), name);
             new Thread(held::watch).start();
