@@ -76,7 +76,8 @@ for (const { program, version } of RELEASES.filter(({ runsAlongside }) => runsAl
       const server = `holdfast-server() { '${process.execPath}' '${ROOT}/server/dist/main.js' "$@" --postgres-without-fsync; }`;
       const urls = { OWNER_URL: postgres.url(), SUBSCRIBER_URL: postgres.url('other') };
       const env = { PATH: `${postgresPrograms()}:${process.env['PATH']}`, ...urls, ...variables };
-      await promisify(execFile)('bash', ['-ec', `${server}\n${script}`], { cwd: postgres.directory, env });
+      // Without SHLVL and with a socket as its input, Bash would read the user's .bashrc.
+      await promisify(execFile)('bash', ['--norc', '-ec', `${server}\n${script}`], { cwd: postgres.directory, env });
     }
 
     const snippet = (page: string, part: string): string =>
