@@ -15,6 +15,8 @@ export interface DatabaseLink {
 export class VirtualConnection {
   onNotification: ((payload: string) => void) | undefined;
   isOver = false;
+  /** The database has ended the connection. If the server has missed that, its next statement fails. */
+  isReset = false;
   #reject: ((error: ConnectionError) => void) | undefined;
   readonly #generation: number;
 
@@ -33,7 +35,8 @@ export class VirtualConnection {
 
   async ask(call: SqlCall): Promise<readonly Row[]> {
     if (this.isOver) throw new ConnectionError('the connection was closed', undefined);
-    return fixedAnswerTo(call, '1') ?? (await this.#exchange(call));
+    const fixed = this.isReset ? undefined : fixedAnswerTo(call, '1');
+    return fixed ?? (await this.#exchange(call));
   }
 
   /** Sends a message from the database to the server. */

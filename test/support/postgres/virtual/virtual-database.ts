@@ -122,5 +122,6 @@ export class VirtualDatabase {
 }
 
 function reset(connection: VirtualConnection): void {
+  connection.isReset = true;
   connection.deliver('answer', () => connection.drop('the connection was reset'));
 }
