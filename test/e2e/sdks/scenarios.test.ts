@@ -282,10 +282,11 @@ function scenarios(this: Mocha.Suite, store: Store): void {
       const worker = new Worker(sdk, [endpoint], { names: [name], ttl: TTL + 2 });
       if (call === 'extension') await worker.next('held');
       proxy.treat('down', { kind: 'delay', ms: 1_000 });
-      await (call === 'grant' ? granted(worker, name) : checking(RULES.extend, extended(worker, name)));
+      // Requests must pass until the grant has arrived, because a try can reach its deadline on a busy machine.
+      if (call === 'grant') await checking('Accept an answer that takes a second (rule 3).', worker.next('held'));
+      else await checking(RULES.extend, extended(worker, name));
       proxy.treat('up', { kind: 'swallow' });
       const freeAt = await expiry(name);
-      if (call === 'grant') await checking('Accept an answer that takes a second (rule 3).', worker.next('held'));
       expectStopped(sdk, await checking(RULES.deadline, worker.next('stopped')), freeAt, RULES.sendTime);
     }
     await withEachSdk((sdk) => awaitAll([lastAnswerIsLate(sdk, 'grant'), lastAnswerIsLate(sdk, 'extension')]));
