@@ -137,8 +137,6 @@ export class RedisBackend implements Backend {
       addressOf: (index) => addresses[index] ?? '',
       events: { event: ignore, fatal: (why) => run.fail(why) },
     });
-    // A server that starts during a quarantine counts it again.
-    if (this.#isBootstrapping()) run.pauses.allow(this.pauseMs);
     this.#stores.set(store, links);
     server.onExit.add(() => {
       this.#stores.delete(store);
@@ -146,6 +144,11 @@ export class RedisBackend implements Backend {
     });
     store.open();
     return store;
+  }
+
+  /** A server that starts during a quarantine counts it again, and so does one that was frozen. */
+  onServerRunning(): void {
+    if (this.#isBootstrapping()) this.run.pauses.allow(this.pauseMs);
   }
 
   /** Returns when the first quorum that any running server would accept for a grant is free of the lease. */

@@ -39,6 +39,8 @@ export interface Backend extends Keeper {
   openRecords?(host: Host, keepMs: number, leases: LeaseStore): IntentStore;
   /** Prepares the store, before the servers start. */
   prepare?(servers: Servers): Promise<void>;
+  /** Called when a server starts, or continues after a freeze. */
+  onServerRunning?(): void;
 }
 
 export interface Server extends Host {
@@ -77,6 +79,7 @@ export class Servers {
     const [clock, random] = [this.run.newProcess(`S${number}`), new SteadyRandom(this.#starts)];
     const host = { id: `S${number}-${this.#starts}`, clock, random, maxTtlMs, onExit: new Set<() => void>() };
     const store = this.backend.open(host);
+    this.backend.onServerRunning?.();
     const settings = {
       ...SETTINGS,
       serverId: host.id,
@@ -116,7 +119,10 @@ export class Servers {
     if (canLeave && run.schedule.size === 1) run.pauses.allow(forMs + run.ttlMs);
     else run.allowOutage(forMs);
     clock.pause(how);
-    run.world.after(forMs, () => clock.resume());
+    run.world.after(forMs, () => {
+      this.backend.onServerRunning?.();
+      clock.resume();
+    });
   }
 
   restartAll(maxTtlMs?: number): void {
