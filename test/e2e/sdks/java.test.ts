@@ -3,6 +3,7 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GUARD_SCHEMA, installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
+import { Child } from '#support/child.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { ROOT } from '#support/project-root.js';
 import { ProxyTls } from '#support/proxy-tls.js';
@@ -95,8 +96,11 @@ describe('the Java SDK', function () {
     ];
     const selection = ['--config=junit.jupiter.execution.timeout.default=2m', ...tests.map((test) => `-c=e2e.${test}`)];
     const jvm = [...java, ...QUICK_JVM, FOUR_PROCESSORS, ...resolver];
-    const report = await outputOf([...jvm, ...classpath, ...launcher, ...selection], { env });
-    for (const [line] of report.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
+    const run = new Child([...jvm, ...classpath, ...launcher, ...selection], { cwd: ROOT, env });
+    const { code } = await run.exits(BUILD_LIMIT_MS);
+    // The failures come first, because the summary of a suite shows only the start of a message.
+    expect(code, `${/^Failures \(.*/ms.exec(run.stdout) ?? ''}${run.output}`).to.equal(0);
+    for (const [line] of run.stdout.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
   }
 
   describe('in its basic setup', () => {
