@@ -192,13 +192,15 @@ class FencedTransactionsTest extends JpaFixture {
 
     @Test
     void aLossAfterTheCheckCommitsBeforeTheSuccessor() throws Exception {
+        // The first transaction of a JVM loads classes, which can take longer than the doomed lease lasts.
+        fenced.execute(name, lease -> increment());
         var successor = new FutureTask<>(() -> fenced.execute(name, lease -> increment()));
         fenced.execute(doomed(), lease -> {
             new Thread(successor).start();
             beforeCommit(() -> lease.awaitStop(PATIENCE));
             return increment();
         });
-        assertThat(successor.get()).isEqualTo(2);
+        assertThat(successor.get()).isEqualTo(3);
     }
 
     /** Ends the lease and the connection, as a freeze beyond the TTL does. */

@@ -46,6 +46,9 @@ class ShutdownTest extends Fixture {
                 events.add("request started");
                 events.add("request was told: " + lease.awaitStop(Duration.ofSeconds(2)));
             }
+            // Boot waits only for the filters and the servlet, so Tomcat could stop before it has sent the response.
+            response.setContentLength(0);
+            response.flushBuffer();
         };
         var context = own(new SpringApplicationBuilder(Application.class)
                 .properties(
