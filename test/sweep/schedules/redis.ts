@@ -1,6 +1,7 @@
 import { redlockSettings } from '#support/redlock/model-settings.js';
 import type { SimProcess } from '#support/sim-process.js';
 import type { ResourceKey } from '../../../server/src/core/names.js';
+import type { LeaseStore } from '../../../server/src/core/ports/index.js';
 import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js';
 import type { Membership } from '../../../server/src/store/redlock/coordinator/members/membership.js';
 import { RedlockStore } from '../../../server/src/store/redlock/coordinator/redlock-store.js';
@@ -137,6 +138,8 @@ export class RedisBackend implements Backend {
       addressOf: (index) => addresses[index] ?? '',
       events: { event: ignore, fatal: (why) => run.fail(why) },
     });
+    // A server that starts during a quarantine counts it again.
+    if (this.#isBootstrapping()) run.pauses.allow(this.pauseMs);
     this.#stores.set(store, links);
     server.onExit.add(() => {
       this.#stores.delete(store);
@@ -146,9 +149,12 @@ export class RedisBackend implements Backend {
     return store;
   }
 
-  /** A server that starts during a quarantine counts it again, and so does one that was frozen. */
-  onServerRunning(): void {
-    if (this.#isBootstrapping()) this.run.pauses.allow(this.pauseMs);
+  /** A server that freezes before it has noticed a loss of data may restart the quarantine when it continues. */
+  onFreeze(store: LeaseStore): () => void {
+    const hasNoticed = this.#isBootstrapping() && /is quarantined|waits:/.test(store.nodes?.blockingReason() ?? '');
+    return () => {
+      if (!hasNoticed && this.#isBootstrapping()) this.run.pauses.allow(this.pauseMs);
+    };
   }
 
   /** Returns when the first quorum that any running server would accept for a grant is free of the lease. */

@@ -39,8 +39,8 @@ export interface Backend extends Keeper {
   openRecords?(host: Host, keepMs: number, leases: LeaseStore): IntentStore;
   /** Prepares the store, before the servers start. */
   prepare?(servers: Servers): Promise<void>;
-  /** Called when a server starts, or continues after a freeze. */
-  onServerRunning?(): void;
+  /** Called when a server freezes. Returns what to call when it continues. */
+  onFreeze?(store: LeaseStore): () => void;
 }
 
 export interface Server extends Host {
@@ -79,7 +79,6 @@ export class Servers {
     const [clock, random] = [this.run.newProcess(`S${number}`), new SteadyRandom(this.#starts)];
     const host = { id: `S${number}-${this.#starts}`, clock, random, maxTtlMs, onExit: new Set<() => void>() };
     const store = this.backend.open(host);
-    this.backend.onServerRunning?.();
     const settings = {
       ...SETTINGS,
       serverId: host.id,
@@ -113,14 +112,15 @@ export class Servers {
   /** Freezes a server. `canLeave`: every client also lists another server. */
   pause(number: number, how: 'stop' | 'sleep', forMs: number, canLeave: boolean): void {
     const { run } = this;
-    const { clock } = this.at(number);
+    const { clock, store } = this.at(number);
     if (clock.paused) return;
     // The move to that server starts so late that it leaves no time for another fault.
     if (canLeave && run.schedule.size === 1) run.pauses.allow(forMs + run.ttlMs);
     else run.allowOutage(forMs);
+    const onResume = this.backend.onFreeze?.(store);
     clock.pause(how);
     run.world.after(forMs, () => {
-      this.backend.onServerRunning?.();
+      onResume?.();
       clock.resume();
     });
   }
