@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from typing import Any, NoReturn
 
 import holdfast
+from holdfast._locks.keeper import Entry, Keeper
 
 Command = dict[str, Any]
 
@@ -49,6 +50,8 @@ def emit(kind: str, **fields: object) -> None:
 class ObservedLease:
     """Reports until when its holder would rely on a lease. It is polled even after a loss, which must be final."""
 
+    latest: "ObservedLease | None" = None
+
     def __init__(self, lease: holdfast.Lease | holdfast.AsyncLease, writer: str) -> None:
         self.lease, self._writer = lease, writer
         self._name, self._token = lease.names[0], str(lease.token)
@@ -57,6 +60,7 @@ class ObservedLease:
         self._polled_us, self._until_us = self._read()
         left_ms = (self._until_us - self._polled_us) / 1_000
         emit("granted", name=self._name, leaseId=lease.id, token=self._token, remainingMs=left_ms, atUs=self._polled_us)
+        ObservedLease.latest = self
         threading.Thread(target=self._watch).start()
 
     def write(self, command: Command) -> None:
@@ -81,6 +85,11 @@ class ObservedLease:
         except holdfast.LeaseLostError:
             outcome = "expired"
         emit("released", name=self._name, outcome=outcome, atUs=now_us())
+
+    def report_own_release(self, entry: Entry) -> None:
+        """Reports that the client releases this lease before its deadline, because a server has called it lost."""
+        if entry.state is self.lease._state and not self._is_released and now_us() < self._until_us:
+            emit("releasing", name=self._name, atUs=now_us())
 
     def _watch(self) -> None:
         while not self._is_released:
@@ -117,6 +126,18 @@ class ObservedLease:
                 self._is_lost = True
                 emit("lost", name=self._name, atUs=now_us())
             return at_us, is_held
+
+
+def observe_own_releases() -> None:
+    """No public event shows when the client releases a lost lease by itself."""
+    release = Keeper._release
+
+    def observed(keeper: Keeper, entry: Entry) -> None:
+        if ObservedLease.latest and entry.state.was_lost:
+            ObservedLease.latest.report_own_release(entry)
+        release(keeper, entry)
+
+    Keeper._release = observed
 
 
 @contextlib.contextmanager
@@ -232,6 +253,7 @@ threading.excepthook = lambda failure: crash(failure.exc_value)
 # Losses and outages are expected, and so is a fork beside the client's threads.
 logging.getLogger("holdfast").setLevel(logging.ERROR)
 warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
+observe_own_releases()
 
 emit("ready")
 first_command = next(read_commands())
