@@ -9,6 +9,7 @@ import ctypes
 import gc
 import json
 import logging
+import math
 import os
 import socket
 import sys
@@ -26,6 +27,8 @@ Command = dict[str, Any]
 
 POLL_INTERVAL = 0.01
 MAX_READING_US = 200
+# The abort margin is a twentieth of the validity. This leaves room for the resolution of timers.
+MIN_MARGIN_SHARE = 1 / 25
 # A blocking acquire may outlast its wait by one call for each server, and two more.
 CALL_TIMEOUT_MS = 3_000
 FURTHER_CALLS = 2
@@ -56,10 +59,13 @@ class ObservedLease:
         self.lease, self._writer = lease, writer
         self._name, self._token = lease.names[0], str(lease.token)
         self._mutex = threading.Lock()
-        self._is_lost = self._is_released = False
+        self._is_lost = self._has_reported_loss = self._is_released = False
+        self._ended_us = math.inf
         self._polled_us, self._until_us = self._read()
         left_ms = (self._until_us - self._polled_us) / 1_000
         emit("granted", name=self._name, leaseId=lease.id, token=self._token, remainingMs=left_ms, atUs=self._polled_us)
+        self._margin_us = (self._until_us - self._polled_us) * MIN_MARGIN_SHARE
+        lease._state.ended.add_done_callback(self._note_end)
         ObservedLease.latest = self
         threading.Thread(target=self._watch).start()
 
@@ -87,9 +93,13 @@ class ObservedLease:
         emit("released", name=self._name, outcome=outcome, atUs=now_us())
 
     def report_own_release(self, entry: Entry) -> None:
-        """Reports that the client releases this lease before its deadline, because a server has called it lost."""
-        if entry.state is self.lease._state and not self._is_released and now_us() < self._until_us:
+        """Reports the client's release after an early loss, but only if the holder has had its margin to stop."""
+        is_due = self._ended_us + self._margin_us <= now_us() < self._until_us
+        if entry.state is self.lease._state and is_due and not self._is_released:
             emit("releasing", name=self._name, atUs=now_us())
+
+    def _note_end(self) -> None:
+        self._ended_us = now_us()
 
     def _watch(self) -> None:
         while not self._is_released:
@@ -122,8 +132,10 @@ class ObservedLease:
             self._polled_us, is_held = at_us, self._is_held()
             if is_held and self._is_lost:
                 raise AssertionError(f"{self._name} is held again after its loss")
-            if not is_held and not self._is_lost:
-                self._is_lost = True
+            self._is_lost = not is_held
+            # After an early loss, the holder counts as working until the deadline or the release.
+            if self._is_lost and not self._has_reported_loss and now_us() >= self._until_us:
+                self._has_reported_loss = True
                 emit("lost", name=self._name, atUs=now_us())
             return at_us, is_held
 
@@ -133,9 +145,11 @@ def observe_own_releases() -> None:
     release = Keeper._release
 
     def observed(keeper: Keeper, entry: Entry) -> None:
-        if ObservedLease.latest and entry.state.was_lost:
-            ObservedLease.latest.report_own_release(entry)
+        was_releasing = entry.releasing_since is not None
+        # This only queues the call, so the report still comes first.
         release(keeper, entry)
+        if ObservedLease.latest and entry.releasing_since and not was_releasing:
+            ObservedLease.latest.report_own_release(entry)
 
     Keeper._release = observed
 
