@@ -1,6 +1,6 @@
 """The soak's Python client. It reads the commands of test/support/client-process.ts and writes its events as JSON.
 
-usage: soak_client.py forked|asyncio
+usage: soak_client.py forked|asyncio [advisory]
 """
 
 import asyncio
@@ -25,6 +25,8 @@ from holdfast._locks.keeper import Entry, Keeper
 
 Command = dict[str, Any]
 
+# Only in the advisory scope may a server report a loss before the lease's deadline and still keep its row.
+IS_ADVISORY = "advisory" in sys.argv
 POLL_INTERVAL = 0.01
 MAX_READING_US = 200
 # The abort margin is a twentieth of the validity. This leaves room for the resolution of timers.
@@ -93,9 +95,9 @@ class ObservedLease:
         emit("released", name=self._name, outcome=outcome, atUs=now_us())
 
     def report_own_release(self, entry: Entry) -> None:
-        """Reports the client's release after an early loss, but only if the holder has had its margin to stop."""
+        """Reports the client's release after an early loss, but only if the holder knows and has had its margin."""
         is_due = self._ended_us + self._margin_us <= now_us() < self._until_us
-        if entry.state is self.lease._state and is_due and not self._is_released:
+        if entry.state is self.lease._state and is_due and not self._is_released and not self._is_held():
             emit("releasing", name=self._name, atUs=now_us())
 
     def _note_end(self) -> None:
@@ -134,7 +136,8 @@ class ObservedLease:
                 raise AssertionError(f"{self._name} is held again after its loss")
             self._is_lost = not is_held
             # After an early loss, the holder counts as working until the deadline or the release.
-            if self._is_lost and not self._has_reported_loss and now_us() >= self._until_us:
+            is_withheld = IS_ADVISORY and now_us() < self._until_us
+            if self._is_lost and not self._has_reported_loss and not is_withheld:
                 self._has_reported_loss = True
                 emit("lost", name=self._name, atUs=now_us())
             return at_us, is_held
@@ -267,7 +270,8 @@ threading.excepthook = lambda failure: crash(failure.exc_value)
 # Losses and outages are expected, and so is a fork beside the client's threads.
 logging.getLogger("holdfast").setLevel(logging.ERROR)
 warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
-observe_own_releases()
+if IS_ADVISORY:
+    observe_own_releases()
 
 emit("ready")
 first_command = next(read_commands())

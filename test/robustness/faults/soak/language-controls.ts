@@ -29,7 +29,7 @@ export async function runLanguageControls(folder: string): Promise<readonly (Con
       ...ONE_SERVER,
       serverArgs: ['--http-listen', '127.0.0.1:0'],
       clients: CONTROLLED.length,
-      otherClient: (number) => launchOf(CONTROLLED[number - 1] ?? 'typescript', {}, patched),
+      otherClient: (number) => launchOf(CONTROLLED[number - 1] ?? 'typescript', { patched }),
     });
     await awaitAll(
       deployment.clients.map(async (client, index) => {

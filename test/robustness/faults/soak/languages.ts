@@ -34,11 +34,16 @@ export function languageOf(number: number): Language {
   return language;
 }
 
-/**
- * Returns how to start a client, or `undefined` for TypeScript. `clock` is the environment of the clients' wall clock.
- * Python and Java look for their SDK in the folder `patched` first.
- */
-export function launchOf(language: Language, clock: Launch['env'] = {}, patched?: string): Launch | undefined {
+interface LaunchOptions {
+  /** The environment of the clients' wall clock. */
+  readonly clock?: Launch['env'];
+  /** The folder in which Python and Java look for their SDK first. */
+  readonly patched?: string;
+  readonly isAdvisory?: boolean;
+}
+
+/** Returns how to start a client, or `undefined` for TypeScript. */
+export function launchOf(language: Language, { clock = {}, patched, isAdvisory }: LaunchOptions): Launch | undefined {
   const path = (usual: string): string => (patched === undefined ? usual : `${patched}${delimiter}${usual}`);
   switch (language) {
     case 'typescript':
@@ -48,7 +53,10 @@ export function launchOf(language: Language, clock: Launch['env'] = {}, patched?
     case 'forked':
     case 'asyncio':
       // Some builds of Python give the kernel deadlines on the wall clock. With `clock`, their waits would end at once.
-      return { command: [python(), PYTHON_CLIENT, language], env: { PYTHONPATH: path(PYTHON_SOURCES) } };
+      return {
+        command: [python(), PYTHON_CLIENT, language, ...(isAdvisory ? ['advisory'] : [])],
+        env: { PYTHONPATH: path(PYTHON_SOURCES) },
+      };
     case 'java':
       return { command: ['java', ...JVM_FLAGS, '-cp', path(javaClasspath()), 'soak.SoakClient'], env: clock };
   }
