@@ -38,6 +38,14 @@ const FAULTS = {
     scenario: 'wall clock',
     message: /Measure the validity on a monotonic clock.*\n.* trusted its lock \d+ ms after it was free/,
   },
+  'hangs when the wall clock is set back': {
+    replace: [
+      'if (now() >= deadline) expire();',
+      'while (Date.now() < performance.timeOrigin); if (now() >= deadline) expire();',
+    ],
+    scenario: 'wall clock',
+    message: /Measure the validity on a monotonic clock.*\n.*the stop/,
+  },
   'trusts its timer after a pause': {
     replace: ['if (now() >= deadline) expire();', ''],
     scenario: 'after a pause',
@@ -117,10 +125,13 @@ describe(`the check of ${PAGE}`, function () {
     expect(code, stdout + stderr).to.equal(0);
   });
 
-  it('neither accepts nor refuses a copy that libfaketime does not reach, or stops', async () => {
+  it('neither accepts nor refuses a copy that libfaketime does not reach, breaks or stops', async () => {
     const unreached = await shell(checkOnly('wall clock').replace(' node ', ' env -u LD_PRELOAD node '));
     const step = 'Date.now() < performance.timeOrigin || now() >= deadline';
-    for (const { code, stdout } of [unreached, await checkCopy('wall clock', ['now() >= deadline', step])]) {
+    const crash = "(process.env['LD_PRELOAD'] && process.exit(1)) || now() >= deadline";
+    const stopped = await checkCopy('wall clock', ['now() >= deadline', step]);
+    const broken = await checkCopy('wall clock', ['now() >= deadline', crash]);
+    for (const { code, stdout } of [unreached, stopped, broken]) {
       expect(stdout).to.contain('skipped stops in time when the wall clock is set back');
       expect(code).to.equal(2);
     }
