@@ -176,7 +176,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     'soak-redlock-3': longSoak('redlock-3', 10),
     'soak-sentinel': longSoak('sentinel', 10),
     'soak-advisory': longSoak('advisory', 10),
-    'soak-embedded': longSoak('embedded', 10),
+    'soak-embedded': longSoak('embedded', 40),
     'postgres-18': {
       command: 'export PG_BIN=$(scripts/tools/conda-tools postgres); queue',
       tests: [
