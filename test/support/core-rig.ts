@@ -188,6 +188,11 @@ export class ManualClient {
     this.#handler = undefined;
   }
 
+  /** Does what the RPC layer does at the maximum connection age. */
+  reachMaxAge(): void {
+    this.#handler?.drain(30_000);
+  }
+
   /** Frames of one kind, in the order they came. */
   all<K extends Kind>(kind: K): FrameOf<K>[] {
     return this.heard.filter((frame): frame is FrameOf<K> => frame.kind === kind);

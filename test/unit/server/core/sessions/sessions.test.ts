@@ -284,6 +284,15 @@ describe('core: sessions and resume', () => {
     });
   }
 
+  it('grants locks on a stream that was asked to move only because of its age', async () => {
+    const rig = new CoreRig();
+    const client = await rig.client('a');
+    client.reachMaxAge();
+    client.acquire('r');
+    await rig.clock.settle();
+    expect([client.all('draining').length, client.all('granted').length]).to.deep.equal([1, 1]);
+  });
+
   it('refuses new sessions and acquires while draining, and keeps every lease', async () => {
     const rig = new CoreRig();
     const client = await rig.client('a');
