@@ -7,6 +7,8 @@ import holdfast.client.Lease;
 import holdfast.spring.FencedTransactions;
 import holdfast.spring.FencedTransactionsAutoConfiguration;
 import holdfast.spring.HoldfastAutoConfiguration;
+import holdfast.spring.HoldfastOnce;
+import holdfast.spring.HoldfastOnceAutoConfiguration;
 import holdfast.spring.HoldfastProperties;
 import holdfast.spring.HoldfastTransactions;
 import holdfast.spring.HoldfastTransactionsAutoConfiguration;
@@ -57,6 +59,14 @@ class AutoConfigurationTest extends Fixture {
         var source = new SystemEnvironmentPropertySource("systemEnvironment", variables);
         return runner.withInitializer(
                 context -> context.getEnvironment().getPropertySources().addFirst(source));
+    }
+
+    @Test
+    void leavesTheNameHoldfastOnceToTheApplication() {
+        new ApplicationContextRunner()
+                .withConfiguration(AutoConfigurations.of(HoldfastOnceAutoConfiguration.class))
+                .withBean("holdfastOnce", String.class, () -> "own")
+                .run(context -> assertThat(context).hasSingleBean(HoldfastOnce.class));
     }
 
     @Test

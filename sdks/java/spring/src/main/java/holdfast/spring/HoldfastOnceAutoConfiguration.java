@@ -11,7 +11,8 @@ import org.springframework.jdbc.datasource.ConnectionHolder;
 @AutoConfiguration
 @ConditionalOnClass(ConnectionHolder.class)
 public final class HoldfastOnceAutoConfiguration {
-    @Bean
+    // The default name would collide with an application's own class of this name.
+    @Bean("holdfast.spring.HoldfastOnce")
     @ConditionalOnMissingBean
     HoldfastOnce holdfastOnce() {
         return new HoldfastOnce(OnceOptions.DEFAULT);
