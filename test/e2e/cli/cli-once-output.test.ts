@@ -130,6 +130,28 @@ describe('the output of holdfast once', () => {
     expect(await recordOf('terminal')).to.include({ exitCode: 0 });
   });
 
+  it('reaches a full terminal whole, also if that is non-blocking', async () => {
+    // A command can cause this only on the terminal of another user, as after su.
+    writeFileSync(join(folder, 'unblock.cjs'), 'process.stdout._handle.setBlocking(false);');
+    const once = `HOLDFAST once non-blocking -- sh -c 'echo >$DIR/non-blocking; head -c ${BYTES} /dev/zero'`;
+    const { read } = withSlowReader(`script -qec "NODE_OPTIONS=--require=$DIR/unblock.cjs ${once}" /dev/null`);
+    await textOf('non-blocking');
+    expect(await recordOf('non-blocking')).to.include({ exitCode: 0 });
+    // Its client closes now, after which only the output keeps the process alive.
+    await sleep(500);
+    expect(await read()).to.include({ code: 0, stdout: `${BYTES}\n` });
+  });
+
+  it('does not keep the process alive after its terminal has closed', async () => {
+    const work = 'echo >$DIR/begun; until [ -e $DIR/closed ]; do sleep 0.1; done; echo out; sleep 0.3; echo err >&2';
+    const once = `trap '' HUP; setsid HOLDFAST once closed -- sh -c '${work}' </dev/null; echo ended >$DIR/ended`;
+    const terminal = bash(`SHELL=bash exec script -qec "${once}" /dev/null`);
+    await textOf('begun');
+    await terminal.kill();
+    writeFileSync(join(folder, 'closed'), '');
+    expect(await textOf('ended')).to.equal('ended\n');
+  });
+
   it('can be opened as /dev/stdout and /dev/stderr, and is then recorded too', async () => {
     const line = `HOLDFAST once devices -- sh -ec 'echo out >/dev/stdout; echo err >/dev/stderr'`;
     expect(await bash(line).result()).to.include({ code: 0, stdout: 'out\n', stderr: 'err\n' });
