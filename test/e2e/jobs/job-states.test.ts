@@ -124,6 +124,15 @@ describe('the states of jobs on PostgreSQL', () => {
     expect([checked.code, checked.stderr]).to.deep.equal([0, '']);
   });
 
+  it('do not hide a failed tick from doctor if they cannot be read', async () => {
+    const fail = (): never => expect.fail('no database');
+    await client.runScheduled('failing', { at: new Date(), catchUp }, fail).catch(String);
+    await sql('begin; lock holdfast.jobs');
+    const { stdout } = await holdfast(deployment.server(1), 'doctor');
+    await sql('rollback');
+    expect(stdout).to.match(/job failing: .* failed\n(.*\n)*.*jobs: not all were checked/);
+  });
+
   it('end with --retire, which fails for a job that is not monitored', async () => {
     const retire = async (): Promise<unknown> =>
       (await holdfast(deployment.server(2), 'jobs', 'dead', '--retire')).code;

@@ -65,16 +65,19 @@ async function* unknownOutcomes(admin: AdminClient, deadline: number): AsyncGene
 
 /** Yields the jobs that are off their schedule, and those whose latest tick failed or has an unknown outcome. */
 async function* jobProblems(admin: AdminClient, deadline: number): AsyncGenerator<Symptom> {
+  let hasListed = false;
   try {
     for await (const job of listJobs(admin, { namespace: '', name: '' }, () => deadline, 0)) {
+      hasListed = true;
       yield* [...lateness(job), ...failure(runOf(job.latestRun)), ...earliness(runOf(job.earlyRun))];
     }
   } catch (error) {
-    if (!(error instanceof ProtocolError)) throw error;
-    // Servers before 0.16.0 list only records.
+    if (hasListed) throw error;
     const query = { keyPrefix: TICK_KEY_PREFIX, unfinished: false, pageSize: PAGE_SIZE };
     for await (const run of readRuns((after) => listIntentsAfter(admin, query, after, deadline), 'latest'))
       yield* failure(run);
+    // Servers before 0.16.0 list only records.
+    if (!(error instanceof ProtocolError)) throw error;
   }
 }
 
