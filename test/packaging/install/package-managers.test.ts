@@ -90,7 +90,11 @@ describe(`installing outside the checkout, on Node.js ${process.versions.node}`,
     it(`${manager}: from a git URL`, async () => {
       const project = newProject();
       const commit = (await run(ROOT, ['git', 'rev-parse', 'HEAD'])).trim();
-      await run(project, [...add, `@holdfast/client@git+file://${ROOT.replace(/\/$/, '')}#${commit}`]);
+      // Yarn needs a default branch, which the checkout of a tag lacks.
+      const repository = `${project}.git`;
+      await run(ROOT, ['git', 'init', '--bare', '--initial-branch', 'main', repository]);
+      await run(ROOT, ['git', 'push', repository, 'HEAD:refs/heads/main']);
+      await run(project, [...add, `@holdfast/client@git+file://${repository}#${commit}`]);
       await expectWorking(project, "import { startServer, startTestServer } from '@holdfast/client';");
     });
   }
