@@ -128,7 +128,7 @@ describe(`the check of ${PAGE}`, function () {
   it('neither accepts nor refuses a copy that libfaketime does not reach, breaks or stops', async () => {
     const unreached = await shell(checkOnly('wall clock').replace(' node ', ' env -u LD_PRELOAD node '));
     const step = 'Date.now() < performance.timeOrigin || now() >= deadline';
-    const crash = "(process.env['LD_PRELOAD'] && process.exit(1)) || now() >= deadline";
+    const crash = '(Date.now() < performance.timeOrigin && process.exit(1)) || now() >= deadline';
     const stopped = await checkCopy('wall clock', ['now() >= deadline', step]);
     const broken = await checkCopy('wall clock', ['now() >= deadline', crash]);
     for (const { code, stdout } of [unreached, stopped, broken]) {
