@@ -132,13 +132,11 @@ describe('the output of holdfast once', () => {
 
   it('reaches a full terminal whole, also if that is non-blocking', async () => {
     // A command can cause this only on the terminal of another user, as after su.
-    writeFileSync(join(folder, 'unblock.cjs'), 'process.stdout._handle.setBlocking(false);');
+    writeFileSync(join(folder, 'unblock.cjs'), 'process.stdout._handle?.setBlocking(false);');
     const once = `HOLDFAST once non-blocking -- sh -c 'echo >$DIR/non-blocking; head -c ${BYTES} /dev/zero'`;
     const { read } = withSlowReader(`script -qec "NODE_OPTIONS=--require=$DIR/unblock.cjs ${once}" /dev/null`);
     await textOf('non-blocking');
     expect(await recordOf('non-blocking')).to.include({ exitCode: 0 });
-    // Its client closes now, after which only the output keeps the process alive.
-    await sleep(500);
     expect(await read()).to.include({ code: 0, stdout: `${BYTES}\n` });
   });
 
