@@ -66,7 +66,7 @@ export function resumeEntrySizeBound(entry: ResumeEntry): number {
   return field(
     (entry.lost ? 4 : 2) +
       acquire +
-      ((entry.heldMs ?? entry.waitedMs) === undefined ? 1 : 2) * NUMBER_BYTES +
+      (1 + Number(entry.heldMs !== undefined) + Number(entry.waitedMs !== undefined)) * NUMBER_BYTES +
       text(entry.leaseId) +
       field(NUMBER_BYTES * entry.tokens.length),
   );
