@@ -188,6 +188,16 @@ describe('the states of jobs on the embedded store', () => {
     expect((await holdfast(last, 'jobs').finally(() => last.stop())).stdout).to.match(/^billing +ok /m);
   });
 
+  it('do not use up a rate limit that suffices for the ticks of one job', async () => {
+    const [tokens, token] = [join(folder.path, 'tokens'), randomUUID()];
+    writeFileSync(tokens, `monitor sha256:${hash('sha256', token)}\n`);
+    // The command makes four requests besides the one for the states.
+    const server = await startServer({ args: ['--tokens', tokens, '--max-request-rate-per-identity', '4'] });
+    const listing = holdfast(server, 'jobs', 'billing', '--access-token', token);
+    const { code, stdout, stderr } = await listing.finally(() => server.stop());
+    expect([code, stdout.includes('no recorded ticks')], stderr).to.deep.equal([0, true]);
+  });
+
   it("need the job's own permission to declare, inspect to list, and admin to retire", async () => {
     const [tokens, permissions] = [join(folder.path, 'tokens'), join(folder.path, 'permissions')];
     const users = { app: randomUUID(), viewer: randomUUID(), operator: randomUUID() };

@@ -57,11 +57,11 @@ export function jobsCommand(options: JobsOptions, io: Io): Promise<void> {
     if (name !== undefined) await history.checkPeriod(name, expectWithinMs);
     // The ticks come first, so that a rate limit can only cost the states.
     const ticks = name === undefined ? [] : await history.recent(name);
+    if (name !== undefined && ticks.length === 0) await checkInspectable(options, name);
     // A monitor's check must not wait for a second connection, and does not depend on the states.
     const jobs = expectWithinMs === undefined ? await findJobs(options, namespace, io) : undefined;
     const rows: readonly Row[] =
       name === undefined ? await history.latestOfEachJob(jobs) : ticks.map((run) => ({ name, run, job: jobs?.[0] }));
-    if (name !== undefined && rows.length === 0) await checkInspectable(options, name);
     if (json) output.write(`${JSON.stringify(rows.flatMap(jsonOf))}\n`);
     else output.write(`${textOf(rows, name === undefined ? undefined : jobs?.[0])}\n`);
     if (name === undefined || expectWithinMs === undefined) return;
