@@ -11,6 +11,9 @@ import { ROOT } from './project-root.js';
 const MAIN = fileURLToPath(new URL('../../server/src/main.ts', import.meta.url));
 const STOP_DEADLINE_MS = 10_000;
 
+/** The `program` for what only this version's server can do, because `SERVER_PROGRAM` may name an older one. */
+export const CURRENT_SERVER = join(ROOT, 'server/dist/main.js');
+
 /** A line of the server's log. */
 export interface LogLine {
   readonly level: string;

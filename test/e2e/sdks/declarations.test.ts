@@ -14,7 +14,7 @@ import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { has, SDKS, type Sdk } from '#support/sdks/clients.js';
 import type { ScheduleStep } from '#support/sdks/protocol.js';
 import { type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
-import { startServer } from '#support/server-process.js';
+import { CURRENT_SERVER, startServer } from '#support/server-process.js';
 import { WallClock } from '#support/wall-clock.js';
 
 const HTTP = ['--http-listen', '127.0.0.1:0'];
@@ -141,7 +141,7 @@ describe('every SDK declares the schedule of a job with records:', () => {
     const folder = mkdtempSync(join(tmpdir(), 'holdfast-declarations-'));
     own({ stop: async () => rmSync(folder, { recursive: true }) });
     const clock = new WallClock(folder, 'server');
-    const server = own(await startServer({ args: HTTP, env: clock.env }));
+    const server = own(await startServer({ args: HTTP, env: clock.env, program: CURRENT_SERVER }));
     const cron = { cron: '7 * * * *', timeZone: 'Asia/Tokyo' };
     const expected: Record<string, Partial<Listed>> = {};
     const parkedMs = Date.parse('2200-01-01');
@@ -227,8 +227,8 @@ describe('every SDK declares the schedule of a job with records:', () => {
   });
 
   it('jobs run while PostgreSQL stores their declarations slowly, or not at all', async () => {
-    const deployment = own(new Deployment({ store: 'postgres', postgres: { durable: true }, servers: 1, args: HTTP }));
-    const server = (await deployment.start()).server();
+    const deployment = own(new Deployment({ store: 'postgres', postgres: { durable: true }, args: HTTP }));
+    const server = await (await deployment.start()).addServer({ program: CURRENT_SERVER });
     const sql = await deployment.postgres.client();
     own({ stop: () => sql.on('error', () => undefined).end() });
     const startAll = async (seconds: number) => {

@@ -11,15 +11,13 @@ import { has, SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import { JobDeployment } from '#support/sdks/job-deployment.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
-import { type ServerProcess, startServer } from '#support/server-process.js';
+import { CURRENT_SERVER, type ServerProcess, startServer } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
 
 type Options = Partial<ScheduleStep>;
 
 const HTTP = ['--http-listen', '127.0.0.1:0'];
-/** For what only this version's server can do, because `SERVER_PROGRAM` may name an older one. */
-const CURRENT_SERVER = join(import.meta.dirname, '../../../server/dist/main.js');
 const EACH_SECOND = { cron: '* * * * * *', timeZone: 'UTC' };
 const YEARLY = { cron: '0 3 29 2 *', timeZone: 'UTC' };
 /** The window of a job that catches up, in seconds. It is far longer than the time between two ticks. */
