@@ -85,7 +85,8 @@ async function listJobs({ httpUrl }: Endpoint): Promise<readonly Listed[]> {
 }
 
 function tick(server: Endpoint, name: string, times: readonly string[], ...command: readonly string[]) {
-  const args = ['tick', name, ...times, '--within', '3h', '--since', SINCE, '--', ...command];
+  // With the default tolerance, the command would wait up to 20 s for a tick that is nearly due.
+  const args = ['tick', name, ...times, '--tolerance', '500ms', '--within', '3h', '--since', SINCE, '--', ...command];
   return runHoldfast(args, { server: server.address });
 }
 
