@@ -128,10 +128,15 @@ describe(`the check of ${PAGE}`, function () {
   it('neither accepts nor refuses a copy that libfaketime does not reach, breaks or stops', async () => {
     const unreached = await shell(checkOnly('wall clock').replace(' node ', ' env -u LD_PRELOAD node '));
     const step = 'Date.now() < performance.timeOrigin || now() >= deadline';
-    const crash = '(Date.now() < performance.timeOrigin && process.exit(1)) || now() >= deadline';
     const stopped = await checkCopy('wall clock', ['now() >= deadline', step]);
-    const broken = await checkCopy('wall clock', ['now() >= deadline', crash]);
-    for (const { code, stdout } of [unreached, stopped, broken]) {
+    const crash = "(console.error('panic'), process.exit(1))";
+    const crashIf = (condition: string) =>
+      checkCopy('wall clock', ['now() >= deadline', `(${condition} && ${crash}) || now() >= deadline`]);
+    const brokenEarly = await crashIf("process.env['LD_PRELOAD']");
+    const brokenLate = await crashIf('Date.now() < performance.timeOrigin');
+    // The crash may be the client's own fault, so its author must see it.
+    expect(brokenLate.stdout).to.contain('panic');
+    for (const { code, stdout } of [unreached, stopped, brokenEarly, brokenLate]) {
       expect(stdout).to.contain('skipped stops in time when the wall clock is set back');
       expect(code).to.equal(2);
     }

@@ -63,7 +63,8 @@ class Reporter extends Mocha.reporters.Base {
     runner.on('pass', ({ title, duration = 0 }) => console.log(`ok      ${title} (${Math.round(duration / 1_000)} s)`));
     runner.on('pending', ({ title }) => {
       skipped.push(title);
-      console.log(`skipped ${title}: libfaketime is missing, or does not work with this worker`);
+      const heading = `skipped ${title}: libfaketime is missing, does not reach this worker, or made it fail`;
+      console.log([heading, ...Worker.transcripts()].join('\n\n'));
     });
     runner.on('fail', ({ title, type }, { message }: Error) => {
       const heading = type === 'test' ? `FAILED  ${title}` : "ERROR   in the check's own servers, not in the client";
