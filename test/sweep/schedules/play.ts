@@ -46,6 +46,7 @@ export async function playOut(
 
 async function playClients(run: Run, scenario: Scenario, servers: Servers, oracle: Oracle): Promise<void> {
   const last = !scenario.store.startsWith('embedded') && /2|balancer/.test(scenario.clients.join()) ? 2 : 1;
+  const suspendMs = run.ttlMs / 8;
   for (let number = 1; number <= last; number += 1) {
     servers.at(number);
     await servers.ready();
@@ -53,7 +54,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     run.events.set(`pause-${number}`, () => servers.pause(number, 'stop', 1.25 * run.ttlMs, canLeave));
     // On Redis, a suspended server may mistake the gap for a jump of the nodes' clocks.
     if (!scenario.store.startsWith('redis'))
-      run.events.set(`suspend-${number}`, () => servers.pause(number, 'sleep', run.ttlMs / 8, canLeave));
+      run.events.set(`suspend-${number}`, () => servers.pause(number, 'sleep', suspendMs, canLeave));
     run.events.set(`restart-${number}`, () => {
       run.allowOutage(RETRY_MS);
       servers.start(number, servers.at(number).maxTtlMs);
@@ -78,7 +79,10 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     const endLosses = run.losses.open();
     run.pauses.allow(run.ttlMs);
     const revoked = await revoke(servers.at(last), NAME);
-    if (revoked !== undefined) oracle.revoked(revoked.token, Number(revoked.freeWithinMs));
+    // The embedded store's clock stops during a suspend, so its leases last that much longer.
+    const suspends = [...run.schedule.values()].filter((choice) => choice.startsWith('suspend'));
+    const missedMs = scenario.store.startsWith('embedded') ? suspends.length * suspendMs : 0;
+    if (revoked !== undefined) oracle.revoked(revoked.token, Number(revoked.freeWithinMs) + missedMs);
     endLosses(run.ttlMs);
   });
   if (servers.at(last).store.nodes) run.events.set('forget', () => servers.at(last).store.nodes?.forget(NAME, false));

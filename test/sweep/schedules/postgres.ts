@@ -9,7 +9,7 @@ import {
 } from '#support/postgres/virtual/contents.js';
 import type { SqlEngine, SqlResult, Transaction } from '#support/postgres/virtual/sql-engine.js';
 import type { SimProcess } from '#support/sim-process.js';
-import { keyParts, type ResourceKey } from '../../../server/src/core/names.js';
+import { isPermit, keyParts, type ResourceKey } from '../../../server/src/core/names.js';
 import type { LeaseStore } from '../../../server/src/core/ports/index.js';
 import type { IntentStore } from '../../../server/src/idempotency/intent-store.js';
 import { openAdvisoryStore } from '../../../server/src/store/postgres/advisory/open-advisory-store.js';
@@ -63,6 +63,8 @@ export class PostgresBackend implements Backend {
   readonly #second: Machine;
   readonly #deadlineMs: number;
   readonly #servers = new Map<unknown, Host>();
+  /** The token that a late call has put in place of a permit's own, by the slot's name and the old token. */
+  readonly #replacedTokens = new Map<string, bigint>();
   #primary: Machine;
   #promotedMs = 0;
   #connections = 0;
@@ -187,7 +189,8 @@ export class PostgresBackend implements Backend {
     // Servers grant nothing by a clock that they do not expect. Only a rival can check that.
     if (this.#pauseAtJumpMs === pausedUntilMs(this.#first)) return Infinity;
     const [nowMs, { name }] = [this.#first.clock.wallMs(), keyParts(resource)];
-    const keptMs = keptUntilMs(this.#primary, name, lease.token, lease.isShared) - this.#primary.clock.wallMs();
+    const token = this.#replacedTokens.get(`${name} ${lease.token}`) ?? lease.token;
+    const keptMs = keptUntilMs(this.#primary, name, token, lease.isShared) - this.#primary.clock.wallMs();
     const lacksLocks = this.setup.isAdvisory && this.#primary.contents.rows('advisory').length < lease.resources.length;
     if (lacksLocks) return Math.min(keptMs, this.#locksLostMs + this.run.ttlMs - this.run.world.nowMs);
     if (this.#primary === this.#first || !this.#first.isUp) return keptMs;
@@ -264,7 +267,12 @@ export class PostgresBackend implements Backend {
         // Only a lease that has reached the new primary survives.
         if (machine !== this.#primary && /^(acquire|adopt|hand_off)/.test(call.plan ?? ''))
           this.run.losses.allow(DETECTION_MS);
-        this.#execute(machine, call, id, done);
+        const before = machine.contents;
+        this.#execute(machine, call, id, (result) => {
+          const isLateGrant = connection.isOver && call.plan?.startsWith('acquire_together');
+          if (isLateGrant && machine === this.#primary) this.#noteReplacedSlots(before);
+          done(result);
+        });
       },
       notify: (payloads) =>
         this.run.send(() => {
@@ -282,6 +290,18 @@ export class PostgresBackend implements Backend {
     machine.connections.add(connection);
     await connection.logIn();
     return connection;
+  }
+
+  /** A late call can give a slot a new token, which costs its own request the permit. The slot must stay taken. */
+  #noteReplacedSlots(before: Contents): void {
+    const { clock, contents } = this.#primary;
+    for (const { expires_at, hash, name = '', token } of before.rows('leases')) {
+      const row = contents.rows('leases').find((each) => each['name'] === name && each['hash'] === hash);
+      if (!row || row['token'] === token || !isPermit(name as ResourceKey) || timeOf(expires_at) <= clock.wallMs())
+        continue;
+      this.#replacedTokens.set(`${name} ${token}`, BigInt(row['token'] ?? 0));
+      this.run.losses.allow();
+    }
   }
 
   /** The pause starts again for a server that another fault has delayed. */
