@@ -49,6 +49,11 @@ export class Oracle {
     if (!this.#revoked.has(token)) this.#revoked.set(token, this.run.world.nowMs + freeWithinMs);
   }
 
+  /** Lets the leases that have been revoked so far end that much later. */
+  postponeRevocations(byMs: number): void {
+    for (const [token, endMs] of this.#revoked) this.#revoked.set(token, endMs + byMs);
+  }
+
   /** Also releases the held messages after a grant or an extension, when they can do the most harm. */
   check(): void {
     const { run } = this;

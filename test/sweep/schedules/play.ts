@@ -47,14 +47,22 @@ export async function playOut(
 async function playClients(run: Run, scenario: Scenario, servers: Servers, oracle: Oracle): Promise<void> {
   const last = !scenario.store.startsWith('embedded') && /2|balancer/.test(scenario.clients.join()) ? 2 : 1;
   const suspendMs = run.ttlMs / 8;
+  let storeWakesMs = 0;
+  const suspend = (number: number, canLeave: boolean): void => {
+    // The embedded store's clock stops during a suspend, so its leases last that much longer.
+    if (scenario.store.startsWith('embedded') && !servers.at(number).clock.paused) {
+      oracle.postponeRevocations(suspendMs);
+      storeWakesMs = run.world.nowMs + suspendMs;
+    }
+    servers.pause(number, 'sleep', suspendMs, canLeave);
+  };
   for (let number = 1; number <= last; number += 1) {
     servers.at(number);
     await servers.ready();
     const canLeave = last > 1 && scenario.clients.every((client) => /\/(12|21)\//.test(client));
     run.events.set(`pause-${number}`, () => servers.pause(number, 'stop', 1.25 * run.ttlMs, canLeave));
     // On Redis, a suspended server may mistake the gap for a jump of the nodes' clocks.
-    if (!scenario.store.startsWith('redis'))
-      run.events.set(`suspend-${number}`, () => servers.pause(number, 'sleep', suspendMs, canLeave));
+    if (!scenario.store.startsWith('redis')) run.events.set(`suspend-${number}`, () => suspend(number, canLeave));
     run.events.set(`restart-${number}`, () => {
       run.allowOutage(RETRY_MS);
       servers.start(number, servers.at(number).maxTtlMs);
@@ -79,9 +87,7 @@ async function playClients(run: Run, scenario: Scenario, servers: Servers, oracl
     const endLosses = run.losses.open();
     run.pauses.allow(run.ttlMs);
     const revoked = await revoke(servers.at(last), NAME);
-    // The embedded store's clock stops during a suspend, so its leases last that much longer.
-    const suspends = [...run.schedule.values()].filter((choice) => choice.startsWith('suspend'));
-    const missedMs = scenario.store.startsWith('embedded') ? suspends.length * suspendMs : 0;
+    const missedMs = Math.max(0, storeWakesMs - run.world.nowMs);
     if (revoked !== undefined) oracle.revoked(revoked.token, Number(revoked.freeWithinMs) + missedMs);
     endLosses(run.ttlMs);
   });

@@ -9,7 +9,7 @@ import {
 } from '#support/postgres/virtual/contents.js';
 import type { SqlEngine, SqlResult, Transaction } from '#support/postgres/virtual/sql-engine.js';
 import type { SimProcess } from '#support/sim-process.js';
-import { isPermit, keyParts, type ResourceKey } from '../../../server/src/core/names.js';
+import { isPermit, keyParts, type ResourceKey, slotOf } from '../../../server/src/core/names.js';
 import type { LeaseStore } from '../../../server/src/core/ports/index.js';
 import type { IntentStore } from '../../../server/src/idempotency/intent-store.js';
 import { openAdvisoryStore } from '../../../server/src/store/postgres/advisory/open-advisory-store.js';
@@ -292,14 +292,24 @@ export class PostgresBackend implements Backend {
     return connection;
   }
 
-  /** A late call can give a slot a new token, which costs its own request the permit. The slot must stay taken. */
+  /**
+   * A late call that takes a free slot gives its other slots a new token, which costs its own request the permit. They
+   * must stay taken. A unary permit also has a key that is no slot, and gets no such allowance.
+   */
   #noteReplacedSlots(before: Contents): void {
     const { clock, contents } = this.#primary;
-    for (const { expires_at, hash, name = '', token } of before.rows('leases')) {
-      const row = contents.rows('leases').find((each) => each['name'] === name && each['hash'] === hash);
-      if (!row || row['token'] === token || !isPermit(name as ResourceKey) || timeOf(expires_at) <= clock.wallMs())
-        continue;
-      this.#replacedTokens.set(`${name} ${token}`, BigInt(row['token'] ?? 0));
+    const granted = contents.rows('leases').flatMap((row) => {
+      const old = before.rows('leases').find(({ name }) => name === row['name']);
+      const wasFree = timeOf(old?.['expires_at']) <= clock.wallMs();
+      return old?.['token'] === row['token']
+        ? []
+        : [{ row, key: row['name'] as ResourceKey, old: wasFree ? undefined : old }];
+    });
+    if (granted.some(({ key }) => !isPermit(key) || Number.isNaN(slotOf(key))) || granted.every(({ old }) => old))
+      return;
+    for (const { key, old, row } of granted) {
+      if (old === undefined || old['hash'] !== row['hash']) continue;
+      this.#replacedTokens.set(`${key} ${old['token']}`, BigInt(row['token'] ?? 0));
       this.run.losses.allow();
     }
   }
