@@ -123,6 +123,13 @@ export const SWEEPS: readonly Sweep[] = [
     near(1, /revoke/),
     near(3, /restart/),
   ),
+  sweep(
+    'a revocation and two suspends',
+    each(['embedded'], ['lock'], [['unary/1/long']]),
+    near(5, /revoke/),
+    near(3, /suspend/),
+    near(4, /suspend/),
+  ),
   sweep('a new primary or key template', each(CHANGING, ['lock'], [['unary/1/long']]), /promote|failover|reconfigure/),
   sweep(
     'a changed TTL or clock, and another event',
