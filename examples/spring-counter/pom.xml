@@ -12,7 +12,7 @@
   <version>1</version>
 
   <properties>
-    <holdfast.version>0.16.0</holdfast.version>
+    <holdfast.version>0.17.0</holdfast.version>
   </properties>
 
   <dependencies>

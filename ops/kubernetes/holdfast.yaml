@@ -10,7 +10,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.16.0
+    app.kubernetes.io/version: 0.17.0
 spec:
   maxUnavailable: 1
   # A store outage makes every replica unready, which would otherwise block all node drains.
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.16.0
+    app.kubernetes.io/version: 0.17.0
 spec:
   type: ClusterIP
   selector: { app: "holdfast" }
@@ -41,7 +41,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.16.0
+    app.kubernetes.io/version: 0.17.0
 spec:
   clusterIP: None
   # Operators must reach a replica that is not ready, to find out why.
@@ -58,7 +58,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.16.0
+    app.kubernetes.io/version: 0.17.0
 spec:
   replicas: 3
   serviceName: holdfast-replicas
@@ -72,7 +72,7 @@ spec:
         app: holdfast
         app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
-        app.kubernetes.io/version: 0.16.0
+        app.kubernetes.io/version: 0.17.0
     spec:
       # Covers the pause before the stop, the drain timeout, and closing the store.
       terminationGracePeriodSeconds: 40
@@ -98,7 +98,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: holdfast
-          image: registry.example/holdfast:0.16.0
+          image: registry.example/holdfast:0.17.0
           resources:
             requests:
               cpu: 250m
