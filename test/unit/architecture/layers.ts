@@ -20,6 +20,8 @@ const SERVER_LAYERS = [
   'core',
   'handlers',
   'idempotency',
+  'jobs',
+  'jobs/job-entry.ts',
   'rpc',
   'store',
   'store/embedded',
@@ -27,6 +29,9 @@ const SERVER_LAYERS = [
   'store/redlock',
   'telemetry',
 ].map((layer) => `server/src/${layer}`);
+
+/** The format in which jobs are stored. The stores know only this of jobs. */
+const JOB_ENTRY = 'server/src/jobs/job-entry.ts';
 
 const inClient = (...layers: readonly string[]): string[] => layers.map((layer) => posix.join('client/src', layer));
 
@@ -37,23 +42,42 @@ export const LAYERS: readonly Layer[] = [
   { path: 'server/src/index.ts', layers: ['server/src/config', 'server/src/process'], packages: [] },
   { path: 'server/src/process', layers: SERVER_LAYERS, packages: ['node:'] },
   { path: 'server/src/core', layers: [], packages: [] },
-  { path: 'server/src/idempotency', layers: ['server/src/core'], packages: [] },
+  { path: JOB_ENTRY, layers: [], packages: [] },
+  { path: 'server/src/idempotency', layers: ['server/src/core', JOB_ENTRY], packages: [] },
   { path: 'server/src/access', layers: ['server/src/core'], packages: ['node:', 'jose'] },
   { path: 'server/src/config', layers: ['server/src/core'], packages: ['node:', 'commander'] },
   {
     path: 'server/src/handlers',
     layers: ['server/src/access', 'server/src/core', 'server/src/idempotency'],
-    packages: ['node:', '@holdfast/protocol', 'cron-parser'],
+    packages: ['node:', '@holdfast/protocol'],
+  },
+  {
+    path: 'server/src/jobs',
+    layers: [
+      'server/src/access',
+      'server/src/core',
+      'server/src/handlers',
+      'server/src/idempotency',
+      'server/src/telemetry',
+      JOB_ENTRY,
+    ],
+    packages: ['@holdfast/protocol', 'cron-parser'],
   },
   {
     path: 'server/src/rpc',
-    layers: ['server/src/access', 'server/src/core', 'server/src/handlers', 'server/src/idempotency'],
+    layers: [
+      'server/src/access',
+      'server/src/core',
+      'server/src/handlers',
+      'server/src/idempotency',
+      'server/src/jobs',
+    ],
     packages: ['node:', '@bufbuild/protobuf', '@connectrpc/', '@grpc/', '@holdfast/protocol'],
   },
   { path: 'server/src/store', layers: ['server/src/core'], packages: ['node:'] },
   {
     path: 'server/src/store/embedded',
-    layers: ['server/src/core', 'server/src/idempotency'],
+    layers: ['server/src/core', 'server/src/idempotency', JOB_ENTRY],
     packages: ['node:', 'lmdb'],
   },
   // The quorum logic is pure like the core, and reaches Redis through a port.
@@ -70,7 +94,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     path: 'server/src/store/postgres',
-    layers: ['server/src/core', 'server/src/idempotency'],
+    layers: ['server/src/core', 'server/src/idempotency', JOB_ENTRY],
     packages: ['node:', 'pg'],
   },
   {
@@ -207,6 +231,7 @@ export const LAYERS: readonly Layer[] = [
       'server/src/core',
       'server/src/handlers',
       'server/src/idempotency',
+      'server/src/jobs',
       'server/src/rpc',
       'server/src/store/embedded',
     ],

@@ -38,9 +38,7 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
   {
     id: 'cron-repeated-time',
     title: 'a daily time that the clocks repeat is one tick',
-    edits: [
-      { file: 'server/src/handlers/schedule/cron-ticks.ts', original: ' + Math.max(0, -shiftMs)', replacement: '' },
-    ],
+    edits: [{ file: 'server/src/jobs/cron-ticks.ts', original: ' + Math.max(0, -shiftMs)', replacement: '' }],
     test: 'a daily time is one tick: the first of a repeated time, or when a skipped one would have come',
   },
   {

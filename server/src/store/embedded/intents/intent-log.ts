@@ -1,5 +1,5 @@
 import type { Intent, IntentId } from '../../../idempotency/intent.js';
-import type { JobEntry } from '../../../idempotency/job-entry.js';
+import type { JobEntry } from '../../../jobs/job-entry.js';
 
 /** Writes an intent, or deletes it if `intent` is `undefined`. */
 export interface IntentChange {

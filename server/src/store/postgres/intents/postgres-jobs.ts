@@ -1,5 +1,5 @@
 import type { JobStore } from '../../../idempotency/intent-store.js';
-import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../idempotency/job-entry.js';
+import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../jobs/job-entry.js';
 import { callOf, type Row, type SqlCall } from '../sql-call.js';
 
 const NOW: SqlCall = { text: 'select extract(epoch from clock_timestamp()) * 1000', values: [] };

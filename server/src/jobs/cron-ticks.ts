@@ -1,10 +1,10 @@
 import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
 import { type CronExpression, CronExpressionParser } from 'cron-parser';
-import { checkName, MAX_LABEL_BYTES } from '../../core/acquire/request-check.js';
-import { type Failure, printable } from '../../core/failure.js';
-import type { JobSchedule } from '../../idempotency/job-entry.js';
-import type { Answer } from '../handler.js';
+import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
+import { type Failure, printable } from '../core/failure.js';
+import type { Answer } from '../handlers/handler.js';
 import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
+import type { JobSchedule } from './job-entry.js';
 
 const DAY_MS = 86_400_000;
 const LAST_MS = 9_999_999_999_999n;

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
-import type { Intent } from '../../../../../server/src/idempotency/intent.js';
-import { JobRuns } from '../../../../../server/src/process/health/job-runs.js';
+import type { Intent } from '../../../../server/src/idempotency/intent.js';
+import { JobRuns } from '../../../../server/src/jobs/job-runs.js';
 
 const RUN: Intent = {
   ...{ namespace: 'default', key: 'holdfast-job/billing@8199999999999', leaseId: 'first', token: 1n, identity: '' },

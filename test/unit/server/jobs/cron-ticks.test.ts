@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { CronDate, CronExpressionParser } from 'cron-parser';
 import fc from 'fast-check';
-import { listTicks } from '../../../../server/src/handlers/schedule/cron-ticks.js';
+import { listTicks } from '../../../../server/src/jobs/cron-ticks.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;

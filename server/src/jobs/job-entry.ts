@@ -1,6 +1,5 @@
 // The declared schedules of jobs, which are kept beside the records of their ticks. docs/internals/jobs.md has the
 // format of the keys.
-import type { IntentId } from './intent.js';
 
 export const JOB_KEY_PREFIX = 'holdfast-job/';
 /** The keys of ticks count down from this time, so that a listing begins with a job's newest tick. */
@@ -18,8 +17,11 @@ export interface JobSchedule {
   readonly everyMs: number;
 }
 
-/** A job and its schedule. `key` is what the keys of all its records begin with. */
-export interface JobDeclaration extends IntentId, JobSchedule {
+/** A job and its schedule. */
+export interface JobDeclaration extends JobSchedule {
+  readonly namespace: string;
+  /** What the keys of all the job's records begin with. */
+  readonly key: string;
   /** The start date. Only later ticks are expected. */
   readonly sinceMs: number;
   /** The caller that created the entry, towards whose limit it counts. */

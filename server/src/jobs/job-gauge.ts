@@ -1,8 +1,8 @@
-import type { Clock } from '../../core/ports/index.js';
-import type { JobCatalog, JobReport } from '../../handlers/schedule/job-catalog.js';
-import { IntentsUnavailableError } from '../../idempotency/intent-store.js';
-import { jobName } from '../../idempotency/job-entry.js';
-import type { Reading } from '../../telemetry/metric-table.js';
+import type { Clock } from '../core/ports/index.js';
+import { IntentsUnavailableError } from '../idempotency/intent-store.js';
+import type { Reading } from '../telemetry/metric-table.js';
+import type { JobCatalog, JobReport } from './job-catalog.js';
+import { jobName } from './job-entry.js';
 
 const STATES = ['overdue', 'hung', 'early'] as const;
 const MAX_SERIES = 100;

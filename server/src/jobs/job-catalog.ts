@@ -1,7 +1,10 @@
-import type { Symptom } from '../../core/diagnostics/symptom.js';
-import type { Clock } from '../../core/ports/index.js';
-import type { Intent, IntentId } from '../../idempotency/intent.js';
-import { type IntentQuery, type IntentStore, IntentsUnavailableError } from '../../idempotency/intent-store.js';
+import type { Symptom } from '../core/diagnostics/symptom.js';
+import type { Clock } from '../core/ports/index.js';
+import type { AttemptLeases } from '../handlers/intents/attempt-leases.js';
+import { wasRunning } from '../handlers/intents/intent-listing.js';
+import type { Intent, IntentId } from '../idempotency/intent.js';
+import { type IntentQuery, type IntentStore, IntentsUnavailableError } from '../idempotency/intent-store.js';
+import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
 import {
   JOB_KEY_PREFIX,
   type JobDeclaration,
@@ -11,10 +14,7 @@ import {
   MAX_JOBS_PER_IDENTITY,
   parseTickKey,
   tickKey,
-} from '../../idempotency/job-entry.js';
-import { compareIds, type KeyRange, listWithin } from '../../idempotency/key-ranges.js';
-import type { AttemptLeases } from '../intents/attempt-leases.js';
-import { wasRunning } from '../intents/intent-listing.js';
+} from './job-entry.js';
 import { type JobFacts, type JobVerdict, judgeJob, type Run } from './job-state.js';
 
 const DAY_MS = 86_400_000;

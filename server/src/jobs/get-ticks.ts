@@ -1,7 +1,7 @@
 import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
-import type { Clock } from '../../core/ports/index.js';
-import type { Authorizer } from '../authorizer.js';
-import type { Answer, CallContext } from '../handler.js';
+import type { Clock } from '../core/ports/index.js';
+import type { Authorizer } from '../handlers/authorizer.js';
+import type { Answer, CallContext } from '../handlers/handler.js';
 
 /** Answers `GetTicks`. The first call loads the parser, which most servers never need. */
 export function getTicks(

@@ -1,6 +1,6 @@
 // Decides whether a job keeps to its schedule.
-import type { Intent } from '../../idempotency/intent.js';
-import type { JobEntry } from '../../idempotency/job-entry.js';
+import type { Intent } from '../idempotency/intent.js';
+import type { JobEntry } from './job-entry.js';
 
 const OVERDUE_MS = 5 * 60_000;
 const HUNG_MS = 60 * 60_000;

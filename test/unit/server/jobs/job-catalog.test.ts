@@ -1,9 +1,11 @@
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
 import type { AttemptLeases } from '../../../../server/src/handlers/intents/attempt-leases.js';
-import { JobCatalog, type JobReport } from '../../../../server/src/handlers/schedule/job-catalog.js';
 import type { Intent, IntentId } from '../../../../server/src/idempotency/intent.js';
 import { IntentsUnavailableError } from '../../../../server/src/idempotency/intent-store.js';
+import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js';
+import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.js';
+import { JobCatalog, type JobReport } from '../../../../server/src/jobs/job-catalog.js';
 import {
   JOB_KEY_PREFIX,
   type JobDeclaration,
@@ -12,10 +14,8 @@ import {
   MAX_JOBS,
   MAX_JOBS_PER_IDENTITY,
   tickKey,
-} from '../../../../server/src/idempotency/job-entry.js';
-import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js';
-import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.js';
-import { JobGauge } from '../../../../server/src/process/health/job-gauge.js';
+} from '../../../../server/src/jobs/job-entry.js';
+import { JobGauge } from '../../../../server/src/jobs/job-gauge.js';
 import { EmbeddedIntents } from '../../../../server/src/store/embedded/intents/embedded-intents.js';
 import type { StoredJob } from '../../../../server/src/store/embedded/intents/intent-log.js';
 
