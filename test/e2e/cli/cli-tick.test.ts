@@ -12,7 +12,6 @@ import {
   startHoldfast,
 } from '#support/holdfast-command.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
-import { itWith, V0_8 } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { run, SnippetFolder } from '#support/snippets.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -201,22 +200,6 @@ describe('holdfast tick', () => {
     const caughtUp = await patient.ended.finally(() => proxy.stop());
     expect(missed).to.include({ code: 69, stdout: '' });
     expect(caughtUp).to.include({ code: 0, stdout: `ran ${iso(atMs)}\n` });
-  });
-
-  itWith(V0_8, 'needs a new server for --cron and finds one, but needs none for --every', async () => {
-    const old = await V0_8.startServer();
-    const proxy = await TcpProxy.start(old.address);
-    try {
-      const every = ['tick', 'interval', '--every', '1h', ...OWED, '--', 'sh', '-c', ECHO];
-      expect((await startHoldfast(every, { server: old.address }).ended).stdout).to.match(/^ran .*:00:00.000Z\n$/);
-      const waiting = start('upgrade', ECHO, [], proxy.address);
-      await waiting.wrote('server too old');
-      proxy.redirect(Number(server.address.split(':')[1]));
-      expect(await waiting.ended).to.include({ code: 0, stdout: `ran ${iso(atMs)}\n` });
-    } finally {
-      await proxy.stop();
-      await old.stop();
-    }
   });
 
   it('names the flag that the server refuses', async () => {

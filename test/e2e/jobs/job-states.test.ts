@@ -6,10 +6,10 @@ import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { type CommandRun, runHoldfast } from '#support/holdfast-command.js';
-import { PREVIOUS_RELEASE, V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { SnippetFolder } from '#support/snippets.js';
-import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../server/src/idempotency/job-entry.js';
+import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../server/src/jobs/job-entry.js';
 
 const HOUR = 3_600_000;
 const HTTP = ['--http-listen', '127.0.0.1:0'];
@@ -106,15 +106,6 @@ describe('the states of jobs on PostgreSQL', () => {
     ]);
   });
 
-  it('give way to the ticks alone at an older server', async () => {
-    const old = await deployment.launch({ program: V0_6.program });
-    expect(await statesAt(old)).to.include.members(['dead undefined done', 'older undefined done']);
-    expect((await holdfast(old, 'doctor')).stdout).not.to.include('jobs: not all were checked');
-    const retired = await holdfast(old, 'jobs', 'dead', '--retire');
-    expect([retired.code, retired.stderr.includes('server too old')]).to.deep.equal([69, true]);
-    await old.stop();
-  });
-
   it('do not decide an exit code if they cannot be read, and are not read for --expect-within', async () => {
     await sql('begin; lock holdfast.jobs');
     const { code, stderr } = await holdfast(deployment.server(1), 'jobs', 'dead');
@@ -124,13 +115,11 @@ describe('the states of jobs on PostgreSQL', () => {
     expect([checked.code, checked.stderr]).to.deep.equal([0, '']);
   });
 
-  it('do not hide a failed tick from doctor if they cannot be read', async () => {
-    const fail = (): never => expect.fail('no database');
-    await client.runScheduled('failing', { at: new Date(), catchUp }, fail).catch(String);
+  it('are not taken for healthy by doctor if they cannot be read', async () => {
     await sql('begin; lock holdfast.jobs');
     const { stdout } = await holdfast(deployment.server(1), 'doctor');
     await sql('rollback');
-    expect(stdout).to.match(/job failing: .* failed\n(.*\n)*.*jobs: not all were checked/);
+    expect(stdout).to.include('jobs: not all were checked');
   });
 
   it('end with --retire, which fails for a job that is not monitored', async () => {

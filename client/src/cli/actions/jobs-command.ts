@@ -1,5 +1,5 @@
-import { HoldfastError, ProtocolError } from '../../errors.js';
-import { jobPrefix, TICK_KEY_PREFIX } from '../../jobs/tick-key.js';
+import { HoldfastError } from '../../errors.js';
+import { jobPrefix } from '../../jobs/tick-key.js';
 import { leaseName } from '../../once/once.js';
 import type { ServerRecords } from '../../once/server-records.js';
 import { SystemClock } from '../../runtime/system-clock.js';
@@ -16,7 +16,7 @@ import { firstServer } from '../first-server.js';
 import { withRecords } from '../open-session.js';
 import { escaped } from '../output/escape.js';
 import { type Column, TextTable } from '../output/text-table.js';
-import { PAGE_SIZE, type Run, readRuns, runOf } from './job-runs.js';
+import { PAGE_SIZE, type Run, runOf } from './job-runs.js';
 
 interface JobsOptions extends ServerOptions {
   readonly name: string | undefined;
@@ -24,7 +24,7 @@ interface JobsOptions extends ServerOptions {
   readonly retire: boolean;
 }
 
-/** A tick, a job that has none, or both. Servers before 0.16.0 know only ticks. */
+/** A tick, a job that has none, or both. */
 interface Row {
   readonly name: string;
   readonly run?: Run | undefined;
@@ -54,17 +54,20 @@ export function jobsCommand(options: JobsOptions, io: Io): Promise<void> {
   if (options.retire && name !== undefined) return retire(options, namespace, name, io);
   return withRecords(options, async (_client, records) => {
     const history = new JobHistory(records, namespace);
-    if (name !== undefined) await history.checkPeriod(name, expectWithinMs);
-    // The ticks come first, so that a rate limit can only cost the states.
-    const ticks = name === undefined ? [] : await history.recent(name);
-    if (name !== undefined && ticks.length === 0) await checkInspectable(options, name);
-    // A monitor's check must not wait for a second connection, and does not depend on the states.
-    const jobs = expectWithinMs === undefined ? await findJobs(options, namespace, io) : undefined;
-    const rows: readonly Row[] =
-      name === undefined ? await history.latestOfEachJob(jobs) : ticks.map((run) => ({ name, run, job: jobs?.[0] }));
-    if (json) output.write(`${JSON.stringify(rows.flatMap(jsonOf))}\n`);
-    else output.write(`${textOf(rows, name === undefined ? undefined : jobs?.[0])}\n`);
-    if (name === undefined || expectWithinMs === undefined) return;
+    const print = (rows: readonly Row[], single?: ListedJob): void =>
+      void output.write(`${json ? JSON.stringify(rows.flatMap(jsonOf)) : textOf(rows, single)}\n`);
+    if (name === undefined) return print(await history.latestOfEachJob(await findJobs(options, namespace)));
+    await history.checkPeriod(name, expectWithinMs);
+    // The ticks come first, so that a rate limit can only cost the state.
+    const ticks = await history.recent(name);
+    if (ticks.length === 0) await checkInspectable(options, name);
+    // A monitor's check must not wait for a second connection, and does not depend on the state.
+    const job = expectWithinMs === undefined ? await findJob(options, namespace, io) : undefined;
+    print(
+      ticks.map((run) => ({ name, run, job })),
+      job,
+    );
+    if (expectWithinMs === undefined) return;
     if (await history.hasSucceeded(name, new SystemClock().wallMs() - expectWithinMs)) return;
     const message = `job overdue: no run of ${name} has succeeded in the last ${durationText(expectWithinMs)}`;
     logger.log('overdue', message, { resource: name });
@@ -84,28 +87,27 @@ async function retire(options: JobsOptions, namespace: string, name: string, io:
   process.exitCode = EXIT.refused.code;
 }
 
-/** Returns `undefined` if the server cannot list jobs. The ticks, and with them the exit code, do not depend on that. */
-async function findJobs(
-  options: JobsOptions,
-  namespace: string,
-  { logger }: Io,
-): Promise<readonly ListedJob[] | undefined> {
+function findJobs(options: JobsOptions, namespace: string): Promise<readonly ListedJob[]> {
   const deadline = (): number => new SystemClock().wallMs() + options.connectTimeoutMs;
+  return firstServer(options, async (server) => {
+    const admin = await AdminClient.open(server);
+    const jobs: ListedJob[] = [];
+    try {
+      for await (const job of listJobs(admin, { namespace, name: options.name ?? '' }, deadline)) jobs.push(job);
+      return jobs;
+    } finally {
+      admin.close();
+    }
+  });
+}
+
+/** Returns `undefined` if the server cannot list the job. Its ticks, and with them the exit code, do not depend on that. */
+async function findJob(options: JobsOptions, namespace: string, { logger }: Io): Promise<ListedJob | undefined> {
   try {
-    return await firstServer(options, async (server) => {
-      const admin = await AdminClient.open(server);
-      const jobs: ListedJob[] = [];
-      try {
-        for await (const job of listJobs(admin, { namespace, name: options.name ?? '' }, deadline)) jobs.push(job);
-        return jobs;
-      } finally {
-        admin.close();
-      }
-    });
+    return (await findJobs(options, namespace))[0];
   } catch (error) {
     if (!(error instanceof HoldfastError || error instanceof NoServerError)) throw error;
-    // Servers before 0.16.0 know no states.
-    if (!(error instanceof ProtocolError)) logger.log('no_states', `states of jobs unavailable: ${error.message}`, {});
+    logger.log('no_states', `states of jobs unavailable: ${error.message}`, {});
     return undefined;
   }
 }
@@ -133,12 +135,12 @@ class JobHistory {
     throw new UsageError(`--expect-within is ${durationText(periodMs)}; it must be ${limit}`);
   }
 
-  /** Without the server's listing of jobs, finds them by their records. */
-  async latestOfEachJob(jobs: readonly ListedJob[] | undefined): Promise<readonly Row[]> {
-    const rows: Row[] = (jobs ?? []).map((job) => ({ name: job.name, job, run: runOf(job.latestRun) }));
-    if (!jobs) for await (const run of this.#runs(TICK_KEY_PREFIX, 'latest')) rows.push({ name: run.name, run });
-    for (const [index, row] of rows.entries())
-      rows[index] = { ...row, run: row.run && (await this.#withError(row.run)) };
+  async latestOfEachJob(jobs: readonly ListedJob[]): Promise<readonly Row[]> {
+    const rows: Row[] = [];
+    for (const job of jobs) {
+      const run = runOf(job.latestRun);
+      rows.push({ name: job.name, job, run: run && (await this.#withError(run)) });
+    }
     return rows;
   }
 
@@ -163,8 +165,12 @@ class JobHistory {
     return false;
   }
 
-  #runs(prefix: string, which: 'all' | 'latest' = 'all'): AsyncIterable<Run> {
-    return readRuns((after) => this.records.listAfter(this.namespace, prefix, after?.key ?? prefix, PAGE_SIZE), which);
+  async *#runs(prefix: string): AsyncGenerator<Run, void, void> {
+    for (let after: string | undefined = prefix; after !== undefined; ) {
+      const page = await this.records.listAfter(this.namespace, prefix, after, PAGE_SIZE);
+      yield* page.flatMap((intent) => runOf(intent) ?? []);
+      after = page.at(-1)?.key;
+    }
   }
 
   /** Listings have no error messages. */

@@ -1,6 +1,6 @@
 // Finds, for `holdfast doctor`, the records of all namespaces that need an operator.
-import { HoldfastError, ProtocolError } from '../../errors.js';
-import { parseTickKey, TICK_KEY_PREFIX } from '../../jobs/tick-key.js';
+import { HoldfastError } from '../../errors.js';
+import { parseTickKey } from '../../jobs/tick-key.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { AdminClient, type Destination } from '../../transport/admin-client.js';
 import type { Symptom } from '../calls/diagnosis.js';
@@ -8,7 +8,7 @@ import { listIntentsAfter } from '../calls/intent-listing.js';
 import { type ListedJob, listJobs } from '../calls/job-listing.js';
 import { roughDuration } from '../duration.js';
 import { shellWord } from '../output/shell-word.js';
-import { PAGE_SIZE, type Run, readRuns, runOf } from './job-runs.js';
+import { PAGE_SIZE, type Run, runOf } from './job-runs.js';
 
 const SEARCH_MS = 5_000;
 const MAX_FINDINGS = 20;
@@ -65,20 +65,8 @@ async function* unknownOutcomes(admin: AdminClient, deadline: number): AsyncGene
 
 /** Yields the jobs that are off their schedule, and those whose latest tick failed or has an unknown outcome. */
 async function* jobProblems(admin: AdminClient, deadline: number): AsyncGenerator<Symptom> {
-  let hasListed = false;
-  try {
-    for await (const job of listJobs(admin, { namespace: '', name: '' }, () => deadline, 0)) {
-      hasListed = true;
-      yield* [...lateness(job), ...failure(runOf(job.latestRun)), ...earliness(runOf(job.earlyRun))];
-    }
-  } catch (error) {
-    if (hasListed) throw error;
-    const query = { keyPrefix: TICK_KEY_PREFIX, unfinished: false, pageSize: PAGE_SIZE };
-    for await (const run of readRuns((after) => listIntentsAfter(admin, query, after, deadline), 'latest'))
-      yield* failure(run);
-    // Servers before 0.16.0 list only records.
-    if (!(error instanceof ProtocolError)) throw error;
-  }
+  for await (const job of listJobs(admin, { namespace: '', name: '' }, () => deadline, 0))
+    yield* [...lateness(job), ...failure(runOf(job.latestRun)), ...earliness(runOf(job.earlyRun))];
 }
 
 function lateness(job: ListedJob): readonly Symptom[] {

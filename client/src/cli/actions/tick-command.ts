@@ -136,7 +136,7 @@ class TickCall {
     return [nextMs, afterNextMs];
   }
 
-  /** Finds the latest tick up to now plus the tolerance. In a rolling upgrade, a later server may know the method. */
+  /** Finds the latest tick up to now plus the tolerance. A refusal may come from a proxy that lacks the route for now. */
   async #findTicks(untilMs: number): Promise<Ticks> {
     const { times, toleranceMs } = this.options;
     if (!('cron' in times)) return localTicks(times, clock.wallMs() + toleranceMs);

@@ -30,10 +30,7 @@ const STATES: ReadonlyMap<Job_State, ListedJob['state']> = new Map([
   [Job_State.STATE_EARLY, 'early'],
 ]);
 
-/**
- * Yields the jobs. An empty filter selects all. Each page has the limits of `AdminClient.query`. Rejects with a
- * `ProtocolError` if the server is older than 0.16.0.
- */
+/** Yields the jobs. An empty filter selects all. Each page has the limits of `AdminClient.query`. */
 export async function* listJobs(
   admin: AdminClient,
   filter: Pick<ListedJob, 'namespace' | 'name'>,
