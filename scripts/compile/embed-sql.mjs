@@ -1,9 +1,9 @@
-// Embeds server/sql in a TypeScript module, so that the schema ships in every package and survives bundling.
+// Embeds server/sql and sql in source modules, so that the schemas ship in every package and survive bundling.
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
-const SOURCES = join(import.meta.dirname, '../../server/sql');
-const OUTPUT = join(import.meta.dirname, '../../server/src/store/postgres/schema/gen/sql-files.ts');
+const ROOT = join(import.meta.dirname, '../..');
+const SOURCES = join(ROOT, 'server/sql');
 
 const versions = new Set();
 
@@ -31,13 +31,46 @@ function entry({ file, sql }) {
   return `{ version: ${Number(version)}, needsServer: ${needsServer}, ${parts} },\n`;
 }
 
+/**
+ * Leaves an unchanged file alone, so that the compiler has nothing to do.
+ * @type {(path: string, text: string) => void}
+ */
+function write(path, text) {
+  const output = join(ROOT, path);
+  if (existsSync(output) && readFileSync(output, 'utf8') === text) return;
+  mkdirSync(dirname(output), { recursive: true });
+  writeFileSync(output, text);
+}
+
 const functions = readFolder('functions').map(({ sql }) => sql);
-const text = `// Generated from server/sql by scripts/compile/embed-sql.mjs.
+write(
+  'server/src/store/postgres/schema/gen/sql-files.ts',
+  `// Generated from server/sql by scripts/compile/embed-sql.mjs.
 export const MIGRATION_FILES = [\n${readFolder('migrations').map(entry).join('')}];
 export const FUNCTIONS: string = ${literal(functions.join('\n'))};
-`;
-// An unchanged file keeps its time, so the compiler has nothing to do.
-if (!existsSync(OUTPUT) || readFileSync(OUTPUT, 'utf8') !== text) {
-  mkdirSync(dirname(OUTPUT), { recursive: true });
-  writeFileSync(OUTPUT, text);
-}
+`,
+);
+
+const guard = readFileSync(join(ROOT, 'sql/guard-schema.sql'), 'utf8');
+const records = readFileSync(join(ROOT, 'sql/records-schema.sql'), 'utf8');
+write(
+  'client/src/postgres/gen/schemas.ts',
+  `// Generated from sql by scripts/compile/embed-sql.mjs.
+/** The schema of the fencing guard, for a migration. It is safe to apply repeatedly. */
+export const GUARD_SCHEMA: string = ${literal(guard)};
+/** The schema of the idempotency records, for a migration. It is safe to apply repeatedly. */
+export const RECORDS_SCHEMA: string = ${literal(records)};
+`,
+);
+// This module is committed, like the stubs beside it, so that pip can install the SDK from a checkout.
+write(
+  'sdks/python/src/holdfast/_schemas.py',
+  `# Generated from sql by scripts/compile/embed-sql.mjs.
+# ruff: noqa: E501
+GUARD_SCHEMA = r"""${guard}"""
+"""The schema of the guard, for a migration. It is safe to apply repeatedly."""
+
+RECORDS_SCHEMA = r"""${records}"""
+"""The schema of \`once\`, for a migration. It is safe to apply repeatedly."""
+`,
+);

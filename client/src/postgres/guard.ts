@@ -17,7 +17,7 @@ import {
   type TransactionOptions,
   timeoutStatements,
 } from '../sql/transaction.js';
-import { GUARD_SCHEMA } from './guard-schema.js';
+import { GUARD_SCHEMA } from './gen/schemas.js';
 
 /** Names and their fencing tokens: a lease, a lock handle, or a `Map`, of which nothing else is checked. */
 export type Fence = GuardingLease | ReadonlyMap<string, bigint>;

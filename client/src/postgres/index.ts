@@ -13,6 +13,7 @@
 export type { Database } from '../sql/database.js';
 export { type PrismaDatabase, prismaAdapter } from '../sql/prisma-adapter.js';
 export type { Pool, PooledClient, TransactionOptions } from '../sql/transaction.js';
+export { GUARD_SCHEMA, RECORDS_SCHEMA } from './gen/schemas.js';
 export {
   type Fence,
   type FenceOptions,
@@ -23,7 +24,6 @@ export {
   guardedTransaction,
   installGuard,
 } from './guard.js';
-export { GUARD_SCHEMA } from './guard-schema.js';
 export {
   type PostgresOnce,
   type PostgresOnceCallOptions,
@@ -31,5 +31,4 @@ export {
   postgresOnce,
 } from './postgres-once.js';
 export { installRecords, type PostgresRecordsOptions, postgresRecords } from './records.js';
-export { RECORDS_SCHEMA } from './records-schema.js';
 export { type RenamedCallers, renameCallers } from './rename-callers.js';

@@ -14,8 +14,8 @@ import { callVerified, type Database, installSchema, run } from '../sql/database
 import { adapterError, isOutage, recordsError } from '../sql/sql-error.js';
 import { jsonLiteral, raising, textLiteral } from '../sql/sql-text.js';
 import { managedTransaction, markTransaction } from '../sql/transaction.js';
+import { RECORDS_SCHEMA } from './gen/schemas.js';
 import { type OpenTransaction, PoolStatements, RecordStatements, type Row } from './record-statements.js';
-import { RECORDS_SCHEMA } from './records-schema.js';
 
 const DEFAULT_KEEP_DAYS = 7;
 const DAY_MS = 86_400_000;

@@ -56,7 +56,7 @@
               <outputDirectory>${project.build.outputDirectory}/holdfast/client</outputDirectory>
               <resources>
                 <resource>
-                  <directory>${repository.root}/docs/reference</directory>
+                  <directory>${repository.root}/sql</directory>
                   <includes>
                     <include>*-schema.sql</include>
                   </includes>

@@ -16,7 +16,7 @@ import { run } from '#support/snippets.js';
 import { Fingerprint } from '../../../client/src/once/fingerprint.js';
 import { storedKey } from '../../../client/src/once/key.js';
 import { leaseName } from '../../../client/src/once/once.js';
-import { GUARD_SCHEMA } from '../../../client/src/postgres/guard-schema.js';
+import { GUARD_SCHEMA } from '../../../client/src/postgres/gen/schemas.js';
 
 /** The limit for a whole run of Python's tests. */
 const SUITE_MS = 8 * PATIENCE_MS;

@@ -121,7 +121,7 @@ describe('the Spring example, built from the release archive, with three replica
       .replace('listen 7420', 'listen LISTEN')
       .replace(/holdfast-\w:7420/g, () => addresses.shift() ?? '');
     balancer = deployment.own(await startNginx(tls.withPaths(roundRobin))).address;
-    await query(pageText('docs/reference/guard-schema.sql') + pageText(`${EXAMPLE}/schema.sql`));
+    await query(pageText('sql/guard-schema.sql') + pageText(`${EXAMPLE}/schema.sql`));
   });
   afterEach(async () => {
     await Promise.all(children.splice(0).map((child) => child.kill()));

@@ -6,7 +6,7 @@ const RECORDS = 'client/src/postgres/records.ts';
 const STATEMENTS = 'client/src/postgres/record-statements.ts';
 const SCOPE = 'client/src/sql/transaction-scope.ts';
 const ERRORS_TEST = 'test/stores/postgres/transaction-errors.test.ts';
-const SCHEMA = 'client/src/postgres/records-schema.ts';
+const SCHEMA = 'client/src/postgres/gen/schemas.ts';
 
 /** Lets a takeover begin a finished record again. */
 const REOPENS_FINISHED: Mutant['edits'] = [
@@ -96,8 +96,8 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: SCHEMA,
-        original: "if current_setting('holdfast.guard', true) is distinct from 'on' then",
-        replacement: 'if false then',
+        original: "completion.\n  if current_setting('holdfast.guard', true) is distinct from 'on' then",
+        replacement: 'completion.\n  if false then',
       },
     ],
     test: 'refuses a completion outside a transaction, and detects a missing one',

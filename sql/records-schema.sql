@@ -1,3 +1,6 @@
+-- The idempotency records (intents) of once, one row per key with its latest attempt and outcome. A caller that holds a
+-- lease writes through begin(), resume(), finish(), complete() and forget(). One without a lease uses claim() and seal().
+-- This script is safe to apply repeatedly.
 create schema if not exists holdfast_once;
 
 create table if not exists holdfast_once.intents (

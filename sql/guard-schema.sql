@@ -1,13 +1,7 @@
-/**
- * The schema of the fencing guard, which keeps a holder whose lease has ended from overwriting its successor's data.
- * `tokens` has the greatest fencing token seen for each lock name, and `pass` fails a transaction with a lower one. The
- * schema is safe to apply repeatedly and may be copied into a migration.
- *
- * `require_guard` makes a table refuse the writes of a transaction that has not passed the guard. A trigger on `tokens`
- * marks those that have, because an older client's `installGuard` replaces `pass`. Only `require_guard` creates that
- * trigger: it has to wait for every guarded transaction, which applying the schema must not.
- */
-export const GUARD_SCHEMA = `create schema if not exists holdfast_guard;
+-- The fencing guard, which keeps a holder whose lease has ended from overwriting the data of its successor. The table
+-- has the greatest fencing token seen for each lock name, and pass() fails a transaction with a lower one.
+-- This script is safe to apply repeatedly.
+create schema if not exists holdfast_guard;
 
 create table if not exists holdfast_guard.tokens (
   namespace text collate "C" not null,
@@ -57,6 +51,8 @@ begin
 end
 $function$;
 
+-- Makes a table refuse the writes of a transaction that has not passed the guard. Only this function creates the trigger
+-- that marks those that have, because creating it waits for every guarded transaction, which this script must not.
 create or replace function holdfast_guard.require_guard(target regclass) returns void language plpgsql as $function$
 declare
   refusal constant text := $when$ when (current_setting('holdfast.guard_passed', true)
@@ -85,4 +81,3 @@ begin
   end loop;
 end
 $function$;
-`;
