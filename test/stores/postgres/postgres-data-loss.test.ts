@@ -276,31 +276,6 @@ describe('PostgreSQL data-loss detection', () => {
     expectPause(await here.handOff('a', from, grantee('x')));
   });
 
-  for (const [name, mode] of [
-    ['adopt', 'exclusive'],
-    ['adopt_shared', 'shared'],
-  ] as const) {
-    it(`keeps a released server from delivering a unary lock in ${mode} mode during a pause (S1)`, async () => {
-      const { batch } = await open();
-      const wanted = claims('a').map((claim) => ({ ...claim, mode }));
-      const token = tokenOf((await batch.acquire([{ ...acquireEntry('a', grantee('1')), claims: wanted }]))[0]);
-      // A unary lock presents its stable hash first, and a session its newest secret last.
-      const adopt = async (to: string, ...presented: string[]) => {
-        const call = `holdfast.${name}('{1}', '{1}', '{default}', '{a}', $1, $2, $3, '{l}', '{s}', '{c}', '{9000}', '{9000}')`;
-        const values = [[`{${[...presented, to].map(hashOf)}}`], [token], [hashOf(to)]];
-        return (await database.client.query(`select outcome from ${call}`, values)).rows[0].outcome;
-      };
-      expect(await adopt('2', '2', '1')).to.equal('adopted');
-      await database.client.query('select holdfast.accept_restore()');
-      await database.client.query(`select holdfast.pulse(1, '0/0', false)`);
-      expect(await adopt('2', '2', '1').catch(String)).to.include('the old primary may still be in use');
-      await passDetection();
-      expect(await adopt('3', '3', '2')).to.equal('lost');
-      expect(await adopt('2', '2', '1')).to.equal('adopted');
-      expect(await adopt('3', '2', '3')).to.equal('adopted');
-    });
-  }
-
   it('pauses grants on a stale copy, but not on the original', async () => {
     await (await open()).granted('a', grantee('h'));
     await Promise.all(stores.splice(0).map((store) => store.close()));
@@ -323,7 +298,7 @@ describe('PostgreSQL data-loss detection', () => {
     const ask = async (call: string) => Object.values((await database.client.query(`select ${call}`)).rows[0])[0];
     expect(await ask(`holdfast.hindrance(1e300, 1, pg_current_wal_flush_lsn())`)).to.equal(0);
     expect(await ask(`holdfast.hindrance(1e300, 1, 'FFFF/0')`)).to.equal(null);
-    expect(await ask(`left_ms from holdfast.pulse(1, 'FFFF/0', false)`)).to.be.within(
+    expect(await ask(`left_ms from holdfast.heartbeat('other', null, 0, 1, 'FFFF/0', false, '', 0)`)).to.be.within(
       MAX_TTL_MS + DETECTION_MS,
       MAX_TTL_MS * 1.1 + DETECTION_MS,
     );

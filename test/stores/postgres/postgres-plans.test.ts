@@ -35,7 +35,7 @@ function callsOf(round: string): Record<string, string> {
   const holder = `${texts}, ${texts}, ${texts}, ${times}, ${times}`;
   const grant = (hash: string): string => `${pair(hash)}, ${pair("'{}'")}, ${holder}, '{t, t}'`;
   const adoption = (a: string, b: string): string =>
-    `'{1, 2}', '{1, 1}', ${names(a, b)}, ${list(first)}, ${token(a)}, ${pair(first)}, ${holder}`;
+    `'0/0', '{f, f}', '{1, 2}', '{1, 1}', ${names(a, b)}, ${list(first)}, ${token(a)}, ${pair(first)}, ${holder}`;
   const keys = `${spaces}, array['holdfast-job/${round}', '${round}']`;
   const listing = (filter: string): string => `list_intents(1e9, ${filter}, '', '', 5)`;
   const row = `{"namespace": "default", "key": "${round}", "attempt": "${randomUUID()}", "token": 1, "client": "",
@@ -44,7 +44,7 @@ function callsOf(round: string): Record<string, string> {
     acquire: `acquire(${caller}, true, ${names('a', 'b')}, ${grant(first)})`,
     'acquire of a held name': `acquire(${caller}, true, ${names('a', 'c')}, ${grant(second)})`,
     extend: `extend(${names('a', 'none')}, ${pair(first)}, ${token('a')}, ${times})`,
-    adopt: `adopt(${adoption('a', 'none')})`,
+    adopt_leases: `adopt_leases(${adoption('a', 'none')})`,
     hand_off: `hand_off(${caller}, ${names('a', 'none')}, ${pair(first)}, ${token('a')}, ${pair(second)}, ${holder})`,
     release: `release('server', ${names('a', 'none')}, ${list(second)}, ${token('a')}, '{t, f}')`,
     acquire_together: `acquire_together(${caller}, '{1}', '{2}', ${names('d', 'e')}, ${grant(first)})`,
@@ -53,7 +53,7 @@ function callsOf(round: string): Record<string, string> {
     'acquire_shared again': `acquire_shared(${caller}, '{1}', '{2}', ${names('f', 'g')}, ${grant(first)})`,
     'acquire_shared of a held name': `acquire_shared(${caller}, '{1}', '{2}', ${names('a', 'd')}, ${grant(second)})`,
     extend_shared: `extend_shared(${names('f', 'none')}, ${pair(first)}, ${token('f')}, ${times})`,
-    adopt_shared: `adopt_shared(${adoption('f', 'none')})`,
+    adopt_shares: `adopt_shares(${adoption('f', 'none')})`,
     release_shared: `release_shared('server', ${names('f', 'none')}, ${list(first)}, ${token('f')}, '{f, f}')`,
     seal: `seal('default', '${round} g', (${token('g')})[1], 0)`,
     forget: `forget(${names('g', 'g')}, 'infinity')`,
@@ -162,7 +162,7 @@ describe("a call in PostgreSQL reads only its own rows, if the tables' statistic
       const lists = each(`array[${hash}]::text`);
       const calls = {
         renewed: `extend_shared(${names}, ${hashes}, ${tokens}, ${times})`,
-        adopted: `adopt_shared(${each('n')}, ${ones}, ${names}, ${lists}, ${tokens}, ${hashes}, ${holder})`,
+        adopted: `adopt_shares('0/0', ${each('false')}, ${each('n')}, ${ones}, ${names}, ${lists}, ${tokens}, ${hashes}, ${holder})`,
       };
       const counts: Record<string, number> = {};
       for (const [outcome, call] of Object.entries(calls)) {

@@ -48,6 +48,8 @@ union all select description from pg_description join relations r on r.oid = obj
 order by 1`;
 const OBJECTS = `select relname as name from pg_class where relnamespace = 'holdfast'::regnamespace and relkind = 'r'
   union all select proname from pg_proc where pronamespace = 'holdfast'::regnamespace`;
+/** The functions of earlier schemas that the upgrade drops. */
+const DROPPED = ['pulse', 'adopt', 'adopt_shared'];
 /** Fills the tables that every release has. */
 const FILL = `select holdfast.pulse(600000, '0/0', false), holdfast.lock_key('numbered');
   select holdfast.acquire('old', 'infinity', 0, '0/0', false, '{default}', '{held}', array[gen_random_uuid()],
@@ -126,7 +128,8 @@ describe('the PostgreSQL store schema', () => {
   for (const release of RELEASES) {
     it(`of ${release.version} is upgraded to that of a new database, with its data and without a pause`, async () => {
       await install(release);
-      expect((await sql(OBJECTS)).map(({ name }) => name)).to.have.members(objectsAt(release.schema));
+      const objects = (await sql(OBJECTS)).map(({ name }) => name).filter((name) => !DROPPED.includes(name));
+      expect(objects).to.have.members(objectsAt(release.schema));
       await sql(FILL);
       const before = await sql(DATA);
       expect(before).to.have.length(7);
@@ -217,7 +220,9 @@ describe('the PostgreSQL store schema', () => {
     await sql(`select holdfast.count_commit('old', 1, 0, 1);
       update holdfast.state set resumes_at = now() + interval '1 day'`);
     await applyMigrations(options());
-    expect((await sql(`select left_ms from holdfast.pulse(1, '0/0', false)`))[0].left_ms).to.be.above(80_000_000);
+    expect(
+      (await sql(`select left_ms from holdfast.heartbeat('new', 'row', 0, 1, '0/0', false, '', 0)`))[0].left_ms,
+    ).to.be.above(80_000_000);
   });
 
   const FUNCTIONS = 'grant usage on schema holdfast to ROLE; grant execute on function holdfast.acquire to ROLE';
@@ -343,7 +348,7 @@ describe('the PostgreSQL store schema', () => {
   it('keeps its functions if it is newer than a server or a printed script, even if it lacks some', async () => {
     await applyMigrations(options());
     await record(SCHEMA_VERSION + 1, 1);
-    await sql('alter function holdfast.acquire reset jit; drop function holdfast.pulse');
+    await sql('alter function holdfast.acquire reset jit; drop function holdfast.seal');
     const newer = await sql(DEFINITIONS);
     await applyMigrations(options());
     expect(await sql(migrationText()).catch(String)).to.include('schema too new');

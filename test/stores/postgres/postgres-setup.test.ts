@@ -207,7 +207,7 @@ describe('a database as administrators set it up', () => {
     });
 
     it('forgets a crashed server, but a server of 0.2.0 only by command', async () => {
-      await sql(`select holdfast.pulse(${DAY_MS}, '0/0', false);
+      await sql(`select holdfast.heartbeat('legacy ${DAY_MS}', null, 0, ${DAY_MS}, '0/0', false, '', 0);
         select holdfast.heartbeat('crashed', 'row', 0, ${2 * DAY_MS}, '0/0', false, '', 0)`);
       await sql(documented('lower_ceiling'));
       expect(await ceilingMs()).to.equal(2 * DAY_MS);
