@@ -1,5 +1,6 @@
 /**
  * Generates a program that compiles only if the types in FOLDER/now are backward compatible with FOLDER/before.
+ * FOLDER/breaks.txt lists the intended exceptions.
  *
  * usage: compare-types.ts FOLDER PACKAGE_JSON_BEFORE PACKAGE_JSON_NOW
  */
@@ -52,7 +53,22 @@ function entryPoints(manifest: string): ReadonlyMap<string, string> {
   );
 }
 
-const [before, now] = [declarations('before'), declarations('now')];
+const intendedBreaks = readFileSync(join(folder, 'breaks.txt'), 'utf8').split('\n');
+
+/** Deletes what the lines `FILE: PATTERN` of the intended breaks match. */
+function withoutIntendedBreaks(files: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
+  const remaining = new Map(files);
+  for (const line of intendedBreaks.filter((each) => each !== '' && !each.startsWith('./'))) {
+    const [, file = '', pattern = ''] = /^(\S+): (.*)/.exec(line) ?? [];
+    const text = remaining.get(file) ?? '';
+    const shorter = text.replace(new RegExp(pattern, 'gm'), '');
+    if (shorter === text) throw new Error(`intended break not found in the release's declarations: ${line}`);
+    remaining.set(file, shorter);
+  }
+  return remaining;
+}
+
+const [before, now] = [withoutIntendedBreaks(declarations('before')), declarations('now')];
 const sourceBefore = [...before.values()].join('\n');
 
 /** Lists the types that an entry point exports. Generic types are checked only for existence. */
@@ -130,7 +146,8 @@ write('now', now, withoutPrivate);
 write('wide', before, (text, file) => withoutPrivate(widen(text, file)));
 
 const entriesNow = entryPoints(manifestNow);
-const files = [...entryPoints(manifestBefore)].map(([path, entry]) => {
+const entriesBefore = [...entryPoints(manifestBefore)].filter(([path]) => !intendedBreaks.includes(path));
+const files = entriesBefore.map(([path, entry]) => {
   const entryNow = entriesNow.get(path);
   if (entryNow === undefined) throw new Error(`entry point removed: ${path} is no longer exported with types`);
   const file = `${entry.replaceAll('/', '-')}.ts`;

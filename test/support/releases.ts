@@ -66,7 +66,7 @@ function findRelease(version: string | undefined): Release {
   return release;
 }
 
-/** The oldest server that runs beside today's and the previous release, or with `ALL_RELEASES=1` every release. */
+/** The previous release, or with `ALL_RELEASES=1` every release. */
 export const RELEASES: readonly Release[] = rowsOf(
   execFileSync(join(SCRIPTS, 'selected-releases'), { encoding: 'utf8' }),
 ).map(([version]) => findRelease(version));

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { ROOT } from '../project-root.js';
-import { RELEASES, V0_2, V0_3 } from '../releases.js';
+import { PREVIOUS_RELEASE } from '../releases.js';
 import type { Capability, WorkerProgram } from './worker-program.js';
 
 export type { Capability };
@@ -38,13 +38,13 @@ const CURRENT = {
   },
 } satisfies Record<string, WorkerProgram>;
 
-/** The same workers with the clients of earlier releases, which must work beside the current ones. */
+/** The same workers with the clients of the previous release, which must work beside the current ones. */
 const RELEASED: Record<`${'typescript' | 'python' | 'go'}-${number}.${number}.${number}`, WorkerProgram> = {};
-for (const release of RELEASES.filter((each) => !CHECKED && each !== V0_2 && each !== V0_3)) {
-  const { version } = release;
+if (!CHECKED) {
+  const { version } = PREVIOUS_RELEASE;
   Object.assign(RELEASED, {
-    [`typescript-${version}`]: { ...CURRENT.typescript, env: { CLIENT_DIST: release.file('client/dist') } },
-    [`python-${version}`]: { ...CURRENT.python, env: { PYTHONPATH: release.file('sdks/python/src') } },
+    [`typescript-${version}`]: { ...CURRENT.typescript, env: { CLIENT_DIST: PREVIOUS_RELEASE.file('client/dist') } },
+    [`python-${version}`]: { ...CURRENT.python, env: { PYTHONPATH: PREVIOUS_RELEASE.file('sdks/python/src') } },
     [`go-${version}`]: { ...CURRENT.go, command: [join(BUILT_WORKERS, `go-worker-${version}`)] },
   });
 }
