@@ -332,15 +332,6 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     await t.commits([once(t.key, { fingerprint: { order: 43 } })], PAID);
   },
 
-  async 'deletes expired records'(t) {
-    await t.commits([once(t.key)], PAID);
-    await t.update('expires_at = now()');
-    const sampled = Array.from({ length: 10_000 }, (_, index) => `${t.key}/${index}`).find(isSampled) ?? '';
-    await t.commits([once(sampled)], PAID);
-    await t.has(1, 1, sampled);
-    await t.has(1, 0);
-  },
-
   async "replays TypeScript's failures and missing results"(t) {
     const options = { fingerprint: { order: 42 } };
     const refuse = (): Promise<never> => Promise.reject(new FinalError('no funds', { cents: 5 }));
@@ -456,6 +447,19 @@ describe("once in the caller's transaction,", () => {
       });
 
       for (const [name, scenario] of Object.entries(SCENARIOS)) it(name, () => inEachStack(scenario));
+
+      // One stack at a time, because a purge also takes the records of the others, and may not have committed yet.
+      it('deletes expired records', async () => {
+        for (const stack of stacks) {
+          const t = new Trial(caller, stack);
+          await t.commits([once(t.key)], PAID);
+          await t.update('expires_at = now()');
+          const sampled = Array.from({ length: 10_000 }, (_, index) => `${t.key}/${index}`).find(isSampled) ?? '';
+          await t.commits([once(sampled)], PAID);
+          await t.has(1, 1, sampled);
+          await t.has(1, 0);
+        }
+      });
 
       if (isPooled) {
         it('leaves no cursor, limit or lock on a pooled connection', () =>
