@@ -45,7 +45,7 @@ type link struct {
 	moving           move
 	// attemptTimer limits the attempt of dialing, and otherwise starts the next one.
 	attemptTimer timer
-	// drainAttempts is how many more attempts may fail before the session drops a draining server anyway.
+	// drainAttempts is how many more attempts may be refused before the session drops a draining server anyway.
 	drainAttempts int
 	drainUntil    time.Duration
 	// dismissals counts the streams in a row that got a GOAWAY before a server had accepted them.
@@ -100,6 +100,7 @@ func (s *Session) dial() {
 
 func (s *Session) limitAttempt() {
 	s.set(&s.attemptTimer, attemptTimeout, func() {
+		s.dialing.hasTimedOut = true
 		s.dialing.Ended(Unavailable(s.options.Servers[s.lastServer], "no answer"))
 	})
 }
@@ -180,13 +181,31 @@ func (st *Stream) GoingAway() {
 
 func (s *Session) onDraining() {
 	if s.drainAttempts == 0 {
-		count := len(s.options.Servers)
-		s.drainAttempts, s.drainUntil = max(1, count-1), s.now()+attemptTimeout
-		if s.startsAtFirst() && s.dialing == nil {
-			s.drainAttempts, s.drainUntil, s.lastServer = count, s.now()+time.Duration(count)*attemptTimeout, -1
+		fromFirst := s.startsAtFirst() && s.dialing == nil
+		if s.beginDrainRound(fromFirst); fromFirst {
+			s.lastServer = -1
 		}
 	}
 	s.move(required)
+}
+
+// beginDrainRound allows one attempt at each other server, and with includesCurrent also at the draining one.
+func (s *Session) beginDrainRound(includesCurrent bool) {
+	count := len(s.options.Servers)
+	s.drainAttempts, s.drainUntil = max(1, count-1), s.now()+attemptTimeout
+	if includesCurrent {
+		s.drainAttempts, s.drainUntil = count, s.now()+time.Duration(count)*attemptTimeout
+	}
+}
+
+// countDrainFailure drops a draining server after a round of refusals, because its replacement may be waiting for it to
+// exit. A timeout shows a server that is only slow, so the session keeps the stream that still extends its leases.
+func (s *Session) countDrainFailure(attempt *Stream) {
+	if attempt.hasTimedOut {
+		s.beginDrainRound(s.startsAtFirst())
+	} else if s.drainAttempts--; s.drainAttempts == 0 || s.now() >= s.drainUntil {
+		s.detach()
+	}
 }
 
 // startsAtFirst is false for a young stream, because a server that drains one is stopping.
@@ -257,7 +276,9 @@ func (st *Stream) Ended(failure *driver.Failure) {
 		s.stay()
 		return
 	default:
-		s.endAttempts()
+		if s.endAttempts(); s.drainAttempts > 0 {
+			s.countDrainFailure(st)
+		}
 		s.onFailedAttempt(failure)
 	}
 	if s.dialing == nil {
@@ -269,12 +290,6 @@ func (st *Stream) Ended(failure *driver.Failure) {
 }
 
 func (s *Session) onFailedAttempt(failure *driver.Failure) {
-	if s.drainAttempts > 0 {
-		// The replacement of a draining server may be waiting for it to exit.
-		if s.drainAttempts--; s.drainAttempts == 0 || s.now() >= s.drainUntil {
-			s.detach()
-		}
-	}
 	if s.current != nil {
 		return
 	}

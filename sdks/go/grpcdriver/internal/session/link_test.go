@@ -186,6 +186,38 @@ func TestADrainingStreamStaysInUseUntilAnotherIsAccepted(t *testing.T) {
 	equal(f, next.hasEnded, true)
 }
 
+func TestADrainingStreamOutlastsAttemptsThatTimeOut(t *testing.T) {
+	// The last server is slow, and any other refuses.
+	for _, servers := range [][]string{{"balancer"}, {"a", "b"}, {"a", "b", "c"}} {
+		for _, prefersFirst := range []bool{false, true} {
+			for _, connects := range []bool{false, true} {
+				f := start(t, servers...)
+				f.options.PreferFirst = prefersFirst
+				h, old := f.hold(driver.Request{}), f.latest()
+				f.answerHeartbeats(&pb.Extended{})
+				f.pass(stableAfter)
+				refuse := func(w *wire) { w.Ended(Unavailable("", "refused")) }
+				f.onDial = func(w *wire) {
+					if w.Server < len(servers)-1 {
+						refuse(w)
+					} else if connects {
+						w.Connected()
+					}
+				}
+				old.answer(0, &pb.Draining{})
+				f.pass(20 * second)
+				equal(f, old.hasEnded, false)
+				equal(f, len(f.wires) > 4, true)
+				equal(f, h.story(), "granted")
+
+				f.onDial = refuse
+				f.pass(2*attemptTimeout + time.Duration(len(servers)+1)*maxPause)
+				equal(f, old.hasEnded, true)
+			}
+		}
+	}
+}
+
 func TestOpenSaysWhetherThereAreOtherServers(t *testing.T) {
 	for _, servers := range [][]string{{"a"}, {"a", "b"}} {
 		f := start(t, servers...)

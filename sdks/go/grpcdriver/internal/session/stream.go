@@ -34,7 +34,7 @@ type Stream struct {
 	// releases has the requests whose Release is unanswered, by the id of that frame.
 	releases map[uint64]*request
 
-	hasSentOpen, announcedResume bool
+	hasSentOpen, announcedResume, hasTimedOut bool
 	// isUnwanted is set if the move that made this stream was cancelled after Open had been sent.
 	isUnwanted bool
 	// isDismissed is set if a GOAWAY came before a server had accepted the stream.
