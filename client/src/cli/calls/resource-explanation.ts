@@ -115,18 +115,7 @@ export async function explainResource(
 }
 
 function explained(answer: ExplainResourceResponse): ResourceExplanation {
-  const {
-    alsoHeldBy,
-    lease,
-    heldElsewhere: _,
-    detachedMs,
-    freeWithinMs,
-    silentMs,
-    waiters,
-    nodeLocks,
-    history,
-    ...rest
-  } = answer;
+  const { alsoHeldBy, lease, detachedMs, freeWithinMs, silentMs, waiters, nodeLocks, history, ...rest } = answer;
   return {
     ...rest,
     lease: lease && listed(lease),

@@ -21,7 +21,6 @@ import {
 import { Timestamp } from "../../google/protobuf/timestamp.js";
 import { CircularWait } from "./circular_wait.js";
 import { LockMode, Permit } from "./client_frame.js";
-import { Holder } from "./server_frame.js";
 
 /** Which leases to list. */
 export interface ListLeasesRequest {
@@ -103,7 +102,7 @@ export enum LeaseInfo_SessionState {
   SESSION_STATE_UNCLAIMED = 3,
   /** SESSION_STATE_KEPT - The lease has ended, but its minimum hold (`hold_least_ms`) keeps the resource taken. */
   SESSION_STATE_KEPT = 4,
-  /** SESSION_STATE_UNKNOWN - The store has the lease, but no server reported its session: that server is down, unreachable or older. */
+  /** SESSION_STATE_UNKNOWN - The store has the lease, but no server reported its session: that server is down or unreachable. */
   SESSION_STATE_UNKNOWN = 5,
   UNRECOGNIZED = -1,
 }
@@ -130,13 +129,13 @@ export interface Symptom {
   remedy: string;
   /** The names of the affected servers; empty if it affects all that replied. */
   servers: string[];
-  /** Whether the problem keeps a server from granting leases. Absent from servers older than 0.6.0. */
+  /** Whether the problem keeps a server from granting leases. */
   preventsGrants?:
     | boolean
     | undefined;
   /**
-   * A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one, and none
-   * from servers older than 0.12.0. Later versions may add names.
+   * A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one. Later
+   * versions may add names.
    */
   cause?: string | undefined;
 }
@@ -202,7 +201,7 @@ export interface SessionInfo {
 export interface ListServersRequest {
 }
 
-/** The servers that share the store. Servers of version 0.2.0 and older do not announce themselves and are missing. */
+/** The servers that share the store. */
 export interface ListServersResponse {
   /** Ordered by name. A server that vanished without a clean shutdown stays listed for ten minutes. */
   servers: ServerInfo[];
@@ -213,7 +212,7 @@ export interface ListServersResponse {
   unansweredServers: string[];
   /**
    * How many clients have held or waited for a lock through `LockService` in the last minute. Clients with the same
-   * name and identity count once. Servers older than 0.6.0 contribute none.
+   * name and identity count once.
    */
   unaryClients?: number | undefined;
 }
@@ -269,10 +268,6 @@ export interface ExplainResourceResponse {
   lease?:
     | LeaseInfo
     | undefined;
-  /** The holder at another server. Only 0.2.0 and older set this; later versions report every holder in `lease`. */
-  heldElsewhere?:
-    | Holder
-    | undefined;
   /** Time since the holder disconnected; absent while it is connected. */
   detachedMs?:
     | bigint
@@ -309,7 +304,7 @@ export interface ExplainResourceResponse {
   obstacles: string[];
   /** Up to 10 other namespaces that the caller may inspect, in which a client holds or waits for the same name. */
   otherNamespaces: string[];
-  /** The last holders. Absent from servers older than 0.7.0. */
+  /** The last holders. */
   history?: LeaseHistory | undefined;
 }
 
@@ -321,7 +316,7 @@ export interface LeaseHistory {
   since?:
     | Timestamp
     | undefined;
-  /** The servers that did not reply or are older than 0.7.0. See `ListServersResponse.unanswered_servers`. */
+  /** The servers that did not reply. See `ListServersResponse.unanswered_servers`. */
   unansweredServers: string[];
 }
 
@@ -390,10 +385,7 @@ export interface ContendedResource {
 export interface GetOverviewRequest {
 }
 
-/**
- * What deserves attention first. Leases whose server is down or older than 0.4.0 are missing from `oldest` and
- * `recent_losses`.
- */
+/** What deserves attention first. Leases whose server is down are missing from `oldest` and `recent_losses`. */
 export interface GetOverviewResponse {
   /** The resources with the most waiters. */
   mostContended: ContendedResource[];
@@ -540,7 +532,7 @@ export interface WaiterInfo {
   suspectedDeadlock?:
     | boolean
     | undefined;
-  /** How many permits of the semaphore the request wants; absent for a lock, and from servers older than 0.5.0. */
+  /** How many permits of the semaphore the request wants; absent for a lock. */
   permits?:
     | number
     | undefined;
@@ -568,7 +560,7 @@ export interface ListNodesResponse {
   problem?:
     | string
     | undefined;
-  /** Whether other lock libraries may use the same Redis keys. Absent from servers older than 0.14.0. */
+  /** Whether other lock libraries may use the same Redis keys. */
   sharesKeys?: boolean | undefined;
 }
 
@@ -2036,7 +2028,6 @@ export const ExplainResourceRequest: MessageFns<ExplainResourceRequest> = {
 function createBaseExplainResourceResponse(): ExplainResourceResponse {
   return {
     lease: undefined,
-    heldElsewhere: undefined,
     detachedMs: undefined,
     freeWithinMs: undefined,
     silentMs: undefined,
@@ -2059,9 +2050,6 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
   encode(message: ExplainResourceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.lease !== undefined) {
       LeaseInfo.encode(message.lease, writer.uint32(10).fork()).join();
-    }
-    if (message.heldElsewhere !== undefined) {
-      Holder.encode(message.heldElsewhere, writer.uint32(18).fork()).join();
     }
     if (message.detachedMs !== undefined) {
       if (BigInt.asUintN(64, message.detachedMs) !== message.detachedMs) {
@@ -2139,14 +2127,6 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
             }
 
             message.lease = LeaseInfo.decode(reader, reader.uint32());
-            continue;
-          }
-          case 2: {
-            if (tag !== 18) {
-              break;
-            }
-
-            message.heldElsewhere = Holder.decode(reader, reader.uint32());
             continue;
           }
           case 3: {
@@ -2288,9 +2268,6 @@ export const ExplainResourceResponse: MessageFns<ExplainResourceResponse> = {
     const message = createBaseExplainResourceResponse();
     message.lease = (object.lease !== undefined && object.lease !== null)
       ? LeaseInfo.fromPartial(object.lease)
-      : undefined;
-    message.heldElsewhere = (object.heldElsewhere !== undefined && object.heldElsewhere !== null)
-      ? Holder.fromPartial(object.heldElsewhere)
       : undefined;
     message.detachedMs = (object.detachedMs !== undefined && object.detachedMs !== null)
       ? BigInt(object.detachedMs)
@@ -4793,7 +4770,7 @@ export const AdminServiceService = {
   },
   /**
    * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
-   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   * another reader.
    */
   revokeHolder: {
     path: "/holdfast.v1.AdminService/RevokeHolder" as const,
@@ -4944,7 +4921,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   revokeLease: handleUnaryCall<RevokeLeaseRequest, RevokeLeaseResponse>;
   /**
    * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
-   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   * another reader.
    */
   revokeHolder: handleUnaryCall<RevokeHolderRequest, RevokeHolderResponse>;
   /** Checks the store, its environment and the settings of every server for problems. */
@@ -5079,7 +5056,7 @@ export interface AdminServiceClient extends Client {
   ): ClientUnaryCall;
   /**
    * Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
-   * another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+   * another reader.
    */
   revokeHolder(
     request: RevokeHolderRequest,

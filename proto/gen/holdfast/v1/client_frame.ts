@@ -133,7 +133,7 @@ export interface ResumeEntry {
     | undefined;
   /**
    * CLAIM_OPEN: time since the request was first made, by the client's monotonic clock. Keeps its queue position at
-   * any server. Servers before 0.4.0 ignore it.
+   * any server.
    */
   waitedMs?:
     | bigint
@@ -200,14 +200,14 @@ export interface Permit {
     | undefined;
   /**
    * Lets `of` differ from the limit of other requests, for example in a rolling deploy. There are never more holders
-   * than the largest limit in use. Servers of version 0.2.0 ignore this field and refuse a different limit.
+   * than the largest limit in use.
    */
   resizable?:
     | boolean
     | undefined;
   /**
    * Takes this many permits together, at most `Limits.max_weight`. Set `capacity` and `slots` with it, and neither `of`
-   * nor `slot`: servers before 0.4.0 then refuse the request instead of acting on one permit.
+   * nor `slot`.
    */
   weight?:
     | number
@@ -305,7 +305,7 @@ export interface Cancel {
 export interface Release {
   /** The id of the `Acquire` that made the lease. */
   requestId: bigint;
-  /** The holder lost the lease before its work ended. Affects only monitoring. Servers before 0.11.0 ignore it. */
+  /** The holder lost the lease before its work ended. Affects only monitoring. */
   lost?: boolean | undefined;
 }
 

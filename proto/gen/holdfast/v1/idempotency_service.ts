@@ -88,7 +88,7 @@ export interface Intent {
     | undefined;
   /**
    * The exit code of a command, if the result is an object whose first member is `exitCode`, as `holdfast once` records
-   * it. Only in listings. Servers before 0.8.0 never set this.
+   * it. Only in listings.
    */
   exitCode?: number | undefined;
 }
@@ -176,7 +176,7 @@ export interface GetRequest {
   key: string;
   /**
    * Reports to `holdfast doctor` that the client with this name has just been refused the key, because its fingerprint
-   * differs from the record's. Ignore a failure of such a call: servers before 0.9.0 refuse this field in JSON.
+   * differs from the record's. The report is only advisory, so ignore a failure of such a call.
    */
   reusedBy?: string | undefined;
 }
@@ -187,7 +187,7 @@ export interface GetResponse {
   intent?:
     | Intent
     | undefined;
-  /** How long a finished record is kept: the `--intents-keep` that applies. Servers before 0.7.0 never set this. */
+  /** How long a finished record is kept: the `--intents-keep` that applies. */
   keepMs?: bigint | undefined;
 }
 

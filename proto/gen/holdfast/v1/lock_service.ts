@@ -57,10 +57,7 @@ export interface AcquireRequest {
   holdLeastMs?:
     | bigint
     | undefined;
-  /**
-   * Asks for a successful response with `waiting` instead of ASK_AGAIN. Servers before 0.4.0 ignore this field and
-   * `waited_ms` over gRPC, and refuse both in JSON: repeat the call without them.
-   */
+  /** Asks for a successful response with `waiting` instead of ASK_AGAIN. */
   reportWaiting?:
     | boolean
     | undefined;
@@ -85,8 +82,8 @@ export interface NamedPermit {
     | boolean
     | undefined;
   /**
-   * Takes this many permits together, at most 15. Set `capacity` with it, and not `of`: servers before 0.4.0 then refuse
-   * the call instead of acting on one permit. All calls for one key must use one weight.
+   * Takes this many permits together, at most 15. Set `capacity` with it, and not `of`. All calls for one key must use
+   * one weight.
    */
   weight?:
     | number
@@ -106,10 +103,7 @@ export interface AcquireResponse {
   validMs: bigint;
   /** For a semaphore: the permit's zero-based index. Each slot has one holder, and tokens increase per slot. */
   slot: number;
-  /**
-   * The id of the lease, as `IdempotencyService` requires it. Empty from a 0.2.0 server, which also ignores
-   * `max_hold_ms` and `hold_least_ms`.
-   */
+  /** The id of the lease, as `IdempotencyService` requires it. */
   leaseId?:
     | string
     | undefined;
@@ -145,7 +139,7 @@ export interface ExtendRequest {
   namespace: string;
   /** As in `AcquireRequest`. */
   key: string;
-  /** As in `AcquireRequest`. Used only if the store has no TTL for the lock, or by a 0.2.0 server. */
+  /** As in `AcquireRequest`. Used only if the store has no TTL for the lock. */
   ttlMs: bigint;
   /** As in `AcquireRequest`. */
   sharedNames: string[];
@@ -162,8 +156,8 @@ export interface ExtendResponse {
     | boolean
     | undefined;
   /**
-   * The fencing token of the lease that was extended; 0 from a server before 0.11.0. Any other token than that of the
-   * caller's grant means that its lease is lost, and that the key has a new one: stop the work, and do not release.
+   * The fencing token of the lease that was extended. Any other token than that of the caller's grant means that its
+   * lease is lost, and that the key has a new one: stop the work, and do not release.
    */
   token?: bigint | undefined;
 }
@@ -182,10 +176,7 @@ export interface ReleaseRequest {
   permit?:
     | NamedPermit
     | undefined;
-  /**
-   * The holder lost the lock before its work ended. Affects only monitoring. Servers before 0.11.0 refuse this field
-   * in JSON with HTTP 400: repeat the call without it.
-   */
+  /** The holder lost the lock before its work ended. Affects only monitoring. */
   lost?: boolean | undefined;
 }
 
@@ -301,10 +292,7 @@ export interface WatchRequest {
     /** All names with this prefix; empty for the whole namespace. */
     { $case: "namePrefix"; value: string }
     | //
-    /**
-     * Like `name_prefix`, but includes `NameHolder.lease` and so also reports disconnects and reconnects. Servers that
-     * do not support it answer INVALID_ARGUMENT.
-     */
+    /** Like `name_prefix`, but includes `NameHolder.lease` and so also reports disconnects and reconnects. */
     { $case: "leases"; value: WatchedLeases }
     | undefined;
   /**
@@ -2837,8 +2825,8 @@ export const LockServiceService = {
     responseDeserialize: (value: Buffer): ReleaseResponse => ReleaseResponse.decode(value),
   },
   /**
-   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+   * this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
    */
   batchLocks: {
     path: "/holdfast.v1.LockService/BatchLocks" as const,
@@ -2900,8 +2888,8 @@ export interface LockServiceServer extends UntypedServiceImplementation {
    */
   release: handleUnaryCall<ReleaseRequest, ReleaseResponse>;
   /**
-   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+   * this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
    */
   batchLocks: handleUnaryCall<BatchLocksRequest, BatchLocksResponse>;
   /**
@@ -2981,8 +2969,8 @@ export interface LockServiceClient extends Client {
     callback: (error: ServiceError | null, response: ReleaseResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-   * UNIMPLEMENTED, or HTTP status 404: use single calls there.
+   * Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+   * this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
    */
   batchLocks(
     request: BatchLocksRequest,

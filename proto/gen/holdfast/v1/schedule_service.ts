@@ -42,7 +42,7 @@ export interface GetTicksResponse {
   ticksMs: bigint[];
   /**
    * Set if other schedulers read the expression or the zone differently: the difference, an unambiguous spelling and
-   * the next three ticks. Clients log it when a schedule starts. Servers before 0.10.0 never set it.
+   * the next three ticks. Clients log it when a schedule starts.
    */
   warning?: string | undefined;
 }
@@ -930,7 +930,7 @@ export type ScheduleServiceService = typeof ScheduleServiceService;
 export const ScheduleServiceService = {
   /**
    * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+   * store and needs no permission.
    */
   getTicks: {
     path: "/holdfast.v1.ScheduleService/GetTicks" as const,
@@ -944,7 +944,6 @@ export const ScheduleServiceService = {
   /**
    * Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
    * and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-   * Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
    */
   declareJob: {
     path: "/holdfast.v1.ScheduleService/DeclareJob" as const,
@@ -986,13 +985,12 @@ export const ScheduleServiceService = {
 export interface ScheduleServiceServer extends UntypedServiceImplementation {
   /**
    * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+   * store and needs no permission.
    */
   getTicks: handleUnaryCall<GetTicksRequest, GetTicksResponse>;
   /**
    * Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
    * and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-   * Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
    */
   declareJob: handleUnaryCall<DeclareJobRequest, DeclareJobResponse>;
   /**
@@ -1010,7 +1008,7 @@ export interface ScheduleServiceServer extends UntypedServiceImplementation {
 export interface ScheduleServiceClient extends Client {
   /**
    * Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-   * store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+   * store and needs no permission.
    */
   getTicks(
     request: GetTicksRequest,
@@ -1030,7 +1028,6 @@ export interface ScheduleServiceClient extends Client {
   /**
    * Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
    * and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-   * Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
    */
   declareJob(
     request: DeclareJobRequest,

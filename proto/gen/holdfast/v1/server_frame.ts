@@ -86,7 +86,7 @@ export interface Opened {
     | undefined;
   /**
    * This server's leases cannot move: any other server reports them as lost. A client that holds one should wait for
-   * this server while it is slow, and try it first after a broken connection. Servers before 0.7.0 never set this.
+   * this server while it is slow, and try it first after a broken connection.
    */
   leasesPinned?: boolean | undefined;
 }

@@ -36,7 +36,7 @@ const (
 	LeaseInfo_SESSION_STATE_UNCLAIMED LeaseInfo_SessionState = 3
 	// The lease has ended, but its minimum hold (`hold_least_ms`) keeps the resource taken.
 	LeaseInfo_SESSION_STATE_KEPT LeaseInfo_SessionState = 4
-	// The store has the lease, but no server reported its session: that server is down, unreachable or older.
+	// The store has the lease, but no server reported its session: that server is down or unreachable.
 	LeaseInfo_SESSION_STATE_UNKNOWN LeaseInfo_SessionState = 5
 )
 
@@ -747,10 +747,10 @@ type Symptom struct {
 	Remedy string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	// The names of the affected servers; empty if it affects all that replied.
 	Servers []string `protobuf:"bytes,5,rep,name=servers,proto3" json:"servers,omitempty"`
-	// Whether the problem keeps a server from granting leases. Absent from servers older than 0.6.0.
+	// Whether the problem keeps a server from granting leases.
 	PreventsGrants *bool `protobuf:"varint,6,opt,name=prevents_grants,json=preventsGrants,proto3,oneof" json:"prevents_grants,omitempty"`
-	// A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one, and none
-	// from servers older than 0.12.0. Later versions may add names.
+	// A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one. Later
+	// versions may add names.
 	Cause         *string `protobuf:"bytes,7,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1109,7 +1109,7 @@ func (*ListServersRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_service_proto_rawDescGZIP(), []int{9}
 }
 
-// The servers that share the store. Servers of version 0.2.0 and older do not announce themselves and are missing.
+// The servers that share the store.
 type ListServersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ordered by name. A server that vanished without a clean shutdown stays listed for ten minutes.
@@ -1118,7 +1118,7 @@ type ListServersResponse struct {
 	// servers and cannot tell which exist.
 	UnansweredServers []string `protobuf:"bytes,2,rep,name=unanswered_servers,json=unansweredServers,proto3" json:"unanswered_servers,omitempty"`
 	// How many clients have held or waited for a lock through `LockService` in the last minute. Clients with the same
-	// name and identity count once. Servers older than 0.6.0 contribute none.
+	// name and identity count once.
 	UnaryClients  *uint32 `protobuf:"varint,3,opt,name=unary_clients,json=unaryClients,proto3,oneof" json:"unary_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1353,8 +1353,6 @@ type ExplainResourceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The oldest lease on it; absent if there is none. Check `store_problem` before treating the resource as free.
 	Lease *LeaseInfo `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The holder at another server. Only 0.2.0 and older set this; later versions report every holder in `lease`.
-	HeldElsewhere *Holder `protobuf:"bytes,2,opt,name=held_elsewhere,json=heldElsewhere,proto3" json:"held_elsewhere,omitempty"`
 	// Time since the holder disconnected; absent while it is connected.
 	DetachedMs *uint64 `protobuf:"varint,3,opt,name=detached_ms,json=detachedMs,proto3,oneof" json:"detached_ms,omitempty"`
 	// The longest time until the resource is free if the holder sends nothing more.
@@ -1383,7 +1381,7 @@ type ExplainResourceResponse struct {
 	Obstacles []string `protobuf:"bytes,15,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	// Up to 10 other namespaces that the caller may inspect, in which a client holds or waits for the same name.
 	OtherNamespaces []string `protobuf:"bytes,16,rep,name=other_namespaces,json=otherNamespaces,proto3" json:"other_namespaces,omitempty"`
-	// The last holders. Absent from servers older than 0.7.0.
+	// The last holders.
 	History       *LeaseHistory `protobuf:"bytes,17,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1422,13 +1420,6 @@ func (*ExplainResourceResponse) Descriptor() ([]byte, []int) {
 func (x *ExplainResourceResponse) GetLease() *LeaseInfo {
 	if x != nil {
 		return x.Lease
-	}
-	return nil
-}
-
-func (x *ExplainResourceResponse) GetHeldElsewhere() *Holder {
-	if x != nil {
-		return x.HeldElsewhere
 	}
 	return nil
 }
@@ -1545,7 +1536,7 @@ type LeaseHistory struct {
 	Leases []*EndedLease `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
 	// Leases that ended before this time may be missing, as are those that only a stopped server saw.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
-	// The servers that did not reply or are older than 0.7.0. See `ListServersResponse.unanswered_servers`.
+	// The servers that did not reply. See `ListServersResponse.unanswered_servers`.
 	UnansweredServers []string `protobuf:"bytes,3,rep,name=unanswered_servers,json=unansweredServers,proto3" json:"unanswered_servers,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -1968,8 +1959,7 @@ func (*GetOverviewRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_service_proto_rawDescGZIP(), []int{19}
 }
 
-// What deserves attention first. Leases whose server is down or older than 0.4.0 are missing from `oldest` and
-// `recent_losses`.
+// What deserves attention first. Leases whose server is down are missing from `oldest` and `recent_losses`.
 type GetOverviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The resources with the most waiters.
@@ -2548,7 +2538,7 @@ type WaiterInfo struct {
 	Mode *LockMode `protobuf:"varint,8,opt,name=mode,proto3,enum=holdfast.v1.LockMode,oneof" json:"mode,omitempty"`
 	// Whether the request is in a suspected deadlock. Set only by `ListWaits`.
 	SuspectedDeadlock *bool `protobuf:"varint,9,opt,name=suspected_deadlock,json=suspectedDeadlock,proto3,oneof" json:"suspected_deadlock,omitempty"`
-	// How many permits of the semaphore the request wants; absent for a lock, and from servers older than 0.5.0.
+	// How many permits of the semaphore the request wants; absent for a lock.
 	Permits *uint32 `protobuf:"varint,10,opt,name=permits,proto3,oneof" json:"permits,omitempty"`
 	// The request's limit of the semaphore; set with `permits`.
 	PermitsOf *uint32 `protobuf:"varint,11,opt,name=permits_of,json=permitsOf,proto3,oneof" json:"permits_of,omitempty"`
@@ -2720,7 +2710,7 @@ type ListNodesResponse struct {
 	Generation uint32 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Why this server grants nothing; absent if it can grant.
 	Problem *string `protobuf:"bytes,4,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
-	// Whether other lock libraries may use the same Redis keys. Absent from servers older than 0.14.0.
+	// Whether other lock libraries may use the same Redis keys.
 	SharesKeys    *bool `protobuf:"varint,5,opt,name=shares_keys,json=sharesKeys,proto3,oneof" json:"shares_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3393,7 +3383,7 @@ var File_holdfast_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1fholdfast/v1/admin_service.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fholdfast/v1/circular_wait.proto\x1a\x1eholdfast/v1/client_frame.proto\x1a\x1eholdfast/v1/server_frame.proto\"\x8e\x01\n" +
+	"\x1fholdfast/v1/admin_service.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fholdfast/v1/circular_wait.proto\x1a\x1eholdfast/v1/client_frame.proto\"\x8e\x01\n" +
 	"\x11ListLeasesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1f\n" +
 	"\vname_prefix\x18\x02 \x01(\tR\n" +
@@ -3504,10 +3494,9 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x0eSTATE_NO_REPLY\x10\x04\"J\n" +
 	"\x16ExplainResourceRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xaf\x06\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x89\x06\n" +
 	"\x17ExplainResourceResponse\x12,\n" +
-	"\x05lease\x18\x01 \x01(\v2\x16.holdfast.v1.LeaseInfoR\x05lease\x12:\n" +
-	"\x0eheld_elsewhere\x18\x02 \x01(\v2\x13.holdfast.v1.HolderR\rheldElsewhere\x12$\n" +
+	"\x05lease\x18\x01 \x01(\v2\x16.holdfast.v1.LeaseInfoR\x05lease\x12$\n" +
 	"\vdetached_ms\x18\x03 \x01(\x04H\x00R\n" +
 	"detachedMs\x88\x01\x01\x12)\n" +
 	"\x0efree_within_ms\x18\x04 \x01(\x04H\x01R\ffreeWithinMs\x88\x01\x01\x12 \n" +
@@ -3532,7 +3521,7 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x0f_free_within_msB\f\n" +
 	"\n" +
 	"_silent_msB\r\n" +
-	"\v_may_revoke\"\xa0\x01\n" +
+	"\v_may_revokeJ\x04\b\x02\x10\x03R\x0eheld_elsewhere\"\xa0\x01\n" +
 	"\fLeaseHistory\x12/\n" +
 	"\x06leases\x18\x01 \x03(\v2\x17.holdfast.v1.EndedLeaseR\x06leases\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12-\n" +
@@ -3792,7 +3781,6 @@ var file_holdfast_v1_admin_service_proto_goTypes = []any{
 	(*CircularWait)(nil),               // 47: holdfast.v1.CircularWait
 	(LockMode)(0),                      // 48: holdfast.v1.LockMode
 	(*Permit)(nil),                     // 49: holdfast.v1.Permit
-	(*Holder)(nil),                     // 50: holdfast.v1.Holder
 }
 var file_holdfast_v1_admin_service_proto_depIdxs = []int32{
 	7,  // 0: holdfast.v1.ListLeasesResponse.leases:type_name -> holdfast.v1.LeaseInfo
@@ -3807,61 +3795,60 @@ var file_holdfast_v1_admin_service_proto_depIdxs = []int32{
 	16, // 9: holdfast.v1.ListServersResponse.servers:type_name -> holdfast.v1.ServerInfo
 	2,  // 10: holdfast.v1.ServerInfo.state:type_name -> holdfast.v1.ServerInfo.State
 	7,  // 11: holdfast.v1.ExplainResourceResponse.lease:type_name -> holdfast.v1.LeaseInfo
-	50, // 12: holdfast.v1.ExplainResourceResponse.held_elsewhere:type_name -> holdfast.v1.Holder
-	32, // 13: holdfast.v1.ExplainResourceResponse.waiters:type_name -> holdfast.v1.WaiterInfo
-	31, // 14: holdfast.v1.ExplainResourceResponse.node_locks:type_name -> holdfast.v1.NodeLock
-	7,  // 15: holdfast.v1.ExplainResourceResponse.also_held_by:type_name -> holdfast.v1.LeaseInfo
-	19, // 16: holdfast.v1.ExplainResourceResponse.history:type_name -> holdfast.v1.LeaseHistory
-	20, // 17: holdfast.v1.LeaseHistory.leases:type_name -> holdfast.v1.EndedLease
-	46, // 18: holdfast.v1.LeaseHistory.since:type_name -> google.protobuf.Timestamp
-	46, // 19: holdfast.v1.EndedLease.granted_at:type_name -> google.protobuf.Timestamp
-	48, // 20: holdfast.v1.EndedLease.mode:type_name -> holdfast.v1.LockMode
-	49, // 21: holdfast.v1.EndedLease.permit:type_name -> holdfast.v1.Permit
-	23, // 22: holdfast.v1.ListWaitsResponse.resources:type_name -> holdfast.v1.ContendedResource
-	7,  // 23: holdfast.v1.ContendedResource.holders:type_name -> holdfast.v1.LeaseInfo
-	32, // 24: holdfast.v1.ContendedResource.waiters:type_name -> holdfast.v1.WaiterInfo
-	23, // 25: holdfast.v1.GetOverviewResponse.most_contended:type_name -> holdfast.v1.ContendedResource
-	7,  // 26: holdfast.v1.GetOverviewResponse.oldest:type_name -> holdfast.v1.LeaseInfo
-	26, // 27: holdfast.v1.GetOverviewResponse.recent_losses:type_name -> holdfast.v1.LeaseLoss
-	3,  // 28: holdfast.v1.NodeLock.state:type_name -> holdfast.v1.NodeLock.State
-	48, // 29: holdfast.v1.WaiterInfo.mode:type_name -> holdfast.v1.LockMode
-	35, // 30: holdfast.v1.ListNodesResponse.nodes:type_name -> holdfast.v1.NodeInfo
-	4,  // 31: holdfast.v1.NodeInfo.state:type_name -> holdfast.v1.NodeInfo.State
-	5,  // 32: holdfast.v1.AdminService.ListLeases:input_type -> holdfast.v1.ListLeasesRequest
-	17, // 33: holdfast.v1.AdminService.ExplainResource:input_type -> holdfast.v1.ExplainResourceRequest
-	21, // 34: holdfast.v1.AdminService.ListWaits:input_type -> holdfast.v1.ListWaitsRequest
-	24, // 35: holdfast.v1.AdminService.GetOverview:input_type -> holdfast.v1.GetOverviewRequest
-	27, // 36: holdfast.v1.AdminService.RevokeLease:input_type -> holdfast.v1.RevokeLeaseRequest
-	29, // 37: holdfast.v1.AdminService.RevokeHolder:input_type -> holdfast.v1.RevokeHolderRequest
-	8,  // 38: holdfast.v1.AdminService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	11, // 39: holdfast.v1.AdminService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
-	14, // 40: holdfast.v1.AdminService.ListServers:input_type -> holdfast.v1.ListServersRequest
-	33, // 41: holdfast.v1.AdminService.ListNodes:input_type -> holdfast.v1.ListNodesRequest
-	36, // 42: holdfast.v1.AdminService.InitCluster:input_type -> holdfast.v1.InitClusterRequest
-	38, // 43: holdfast.v1.AdminService.ResetNode:input_type -> holdfast.v1.ResetNodeRequest
-	40, // 44: holdfast.v1.AdminService.ReplaceNode:input_type -> holdfast.v1.ReplaceNodeRequest
-	42, // 45: holdfast.v1.AdminService.ReconfigureCluster:input_type -> holdfast.v1.ReconfigureClusterRequest
-	44, // 46: holdfast.v1.AdminService.ForgetResource:input_type -> holdfast.v1.ForgetResourceRequest
-	6,  // 47: holdfast.v1.AdminService.ListLeases:output_type -> holdfast.v1.ListLeasesResponse
-	18, // 48: holdfast.v1.AdminService.ExplainResource:output_type -> holdfast.v1.ExplainResourceResponse
-	22, // 49: holdfast.v1.AdminService.ListWaits:output_type -> holdfast.v1.ListWaitsResponse
-	25, // 50: holdfast.v1.AdminService.GetOverview:output_type -> holdfast.v1.GetOverviewResponse
-	28, // 51: holdfast.v1.AdminService.RevokeLease:output_type -> holdfast.v1.RevokeLeaseResponse
-	30, // 52: holdfast.v1.AdminService.RevokeHolder:output_type -> holdfast.v1.RevokeHolderResponse
-	9,  // 53: holdfast.v1.AdminService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	12, // 54: holdfast.v1.AdminService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
-	15, // 55: holdfast.v1.AdminService.ListServers:output_type -> holdfast.v1.ListServersResponse
-	34, // 56: holdfast.v1.AdminService.ListNodes:output_type -> holdfast.v1.ListNodesResponse
-	37, // 57: holdfast.v1.AdminService.InitCluster:output_type -> holdfast.v1.InitClusterResponse
-	39, // 58: holdfast.v1.AdminService.ResetNode:output_type -> holdfast.v1.ResetNodeResponse
-	41, // 59: holdfast.v1.AdminService.ReplaceNode:output_type -> holdfast.v1.ReplaceNodeResponse
-	43, // 60: holdfast.v1.AdminService.ReconfigureCluster:output_type -> holdfast.v1.ReconfigureClusterResponse
-	45, // 61: holdfast.v1.AdminService.ForgetResource:output_type -> holdfast.v1.ForgetResourceResponse
-	47, // [47:62] is the sub-list for method output_type
-	32, // [32:47] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	32, // 12: holdfast.v1.ExplainResourceResponse.waiters:type_name -> holdfast.v1.WaiterInfo
+	31, // 13: holdfast.v1.ExplainResourceResponse.node_locks:type_name -> holdfast.v1.NodeLock
+	7,  // 14: holdfast.v1.ExplainResourceResponse.also_held_by:type_name -> holdfast.v1.LeaseInfo
+	19, // 15: holdfast.v1.ExplainResourceResponse.history:type_name -> holdfast.v1.LeaseHistory
+	20, // 16: holdfast.v1.LeaseHistory.leases:type_name -> holdfast.v1.EndedLease
+	46, // 17: holdfast.v1.LeaseHistory.since:type_name -> google.protobuf.Timestamp
+	46, // 18: holdfast.v1.EndedLease.granted_at:type_name -> google.protobuf.Timestamp
+	48, // 19: holdfast.v1.EndedLease.mode:type_name -> holdfast.v1.LockMode
+	49, // 20: holdfast.v1.EndedLease.permit:type_name -> holdfast.v1.Permit
+	23, // 21: holdfast.v1.ListWaitsResponse.resources:type_name -> holdfast.v1.ContendedResource
+	7,  // 22: holdfast.v1.ContendedResource.holders:type_name -> holdfast.v1.LeaseInfo
+	32, // 23: holdfast.v1.ContendedResource.waiters:type_name -> holdfast.v1.WaiterInfo
+	23, // 24: holdfast.v1.GetOverviewResponse.most_contended:type_name -> holdfast.v1.ContendedResource
+	7,  // 25: holdfast.v1.GetOverviewResponse.oldest:type_name -> holdfast.v1.LeaseInfo
+	26, // 26: holdfast.v1.GetOverviewResponse.recent_losses:type_name -> holdfast.v1.LeaseLoss
+	3,  // 27: holdfast.v1.NodeLock.state:type_name -> holdfast.v1.NodeLock.State
+	48, // 28: holdfast.v1.WaiterInfo.mode:type_name -> holdfast.v1.LockMode
+	35, // 29: holdfast.v1.ListNodesResponse.nodes:type_name -> holdfast.v1.NodeInfo
+	4,  // 30: holdfast.v1.NodeInfo.state:type_name -> holdfast.v1.NodeInfo.State
+	5,  // 31: holdfast.v1.AdminService.ListLeases:input_type -> holdfast.v1.ListLeasesRequest
+	17, // 32: holdfast.v1.AdminService.ExplainResource:input_type -> holdfast.v1.ExplainResourceRequest
+	21, // 33: holdfast.v1.AdminService.ListWaits:input_type -> holdfast.v1.ListWaitsRequest
+	24, // 34: holdfast.v1.AdminService.GetOverview:input_type -> holdfast.v1.GetOverviewRequest
+	27, // 35: holdfast.v1.AdminService.RevokeLease:input_type -> holdfast.v1.RevokeLeaseRequest
+	29, // 36: holdfast.v1.AdminService.RevokeHolder:input_type -> holdfast.v1.RevokeHolderRequest
+	8,  // 37: holdfast.v1.AdminService.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	11, // 38: holdfast.v1.AdminService.ListSessions:input_type -> holdfast.v1.ListSessionsRequest
+	14, // 39: holdfast.v1.AdminService.ListServers:input_type -> holdfast.v1.ListServersRequest
+	33, // 40: holdfast.v1.AdminService.ListNodes:input_type -> holdfast.v1.ListNodesRequest
+	36, // 41: holdfast.v1.AdminService.InitCluster:input_type -> holdfast.v1.InitClusterRequest
+	38, // 42: holdfast.v1.AdminService.ResetNode:input_type -> holdfast.v1.ResetNodeRequest
+	40, // 43: holdfast.v1.AdminService.ReplaceNode:input_type -> holdfast.v1.ReplaceNodeRequest
+	42, // 44: holdfast.v1.AdminService.ReconfigureCluster:input_type -> holdfast.v1.ReconfigureClusterRequest
+	44, // 45: holdfast.v1.AdminService.ForgetResource:input_type -> holdfast.v1.ForgetResourceRequest
+	6,  // 46: holdfast.v1.AdminService.ListLeases:output_type -> holdfast.v1.ListLeasesResponse
+	18, // 47: holdfast.v1.AdminService.ExplainResource:output_type -> holdfast.v1.ExplainResourceResponse
+	22, // 48: holdfast.v1.AdminService.ListWaits:output_type -> holdfast.v1.ListWaitsResponse
+	25, // 49: holdfast.v1.AdminService.GetOverview:output_type -> holdfast.v1.GetOverviewResponse
+	28, // 50: holdfast.v1.AdminService.RevokeLease:output_type -> holdfast.v1.RevokeLeaseResponse
+	30, // 51: holdfast.v1.AdminService.RevokeHolder:output_type -> holdfast.v1.RevokeHolderResponse
+	9,  // 52: holdfast.v1.AdminService.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	12, // 53: holdfast.v1.AdminService.ListSessions:output_type -> holdfast.v1.ListSessionsResponse
+	15, // 54: holdfast.v1.AdminService.ListServers:output_type -> holdfast.v1.ListServersResponse
+	34, // 55: holdfast.v1.AdminService.ListNodes:output_type -> holdfast.v1.ListNodesResponse
+	37, // 56: holdfast.v1.AdminService.InitCluster:output_type -> holdfast.v1.InitClusterResponse
+	39, // 57: holdfast.v1.AdminService.ResetNode:output_type -> holdfast.v1.ResetNodeResponse
+	41, // 58: holdfast.v1.AdminService.ReplaceNode:output_type -> holdfast.v1.ReplaceNodeResponse
+	43, // 59: holdfast.v1.AdminService.ReconfigureCluster:output_type -> holdfast.v1.ReconfigureClusterResponse
+	45, // 60: holdfast.v1.AdminService.ForgetResource:output_type -> holdfast.v1.ForgetResourceResponse
+	46, // [46:61] is the sub-list for method output_type
+	31, // [31:46] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_admin_service_proto_init() }
@@ -3871,7 +3858,6 @@ func file_holdfast_v1_admin_service_proto_init() {
 	}
 	file_holdfast_v1_circular_wait_proto_init()
 	file_holdfast_v1_client_frame_proto_init()
-	file_holdfast_v1_server_frame_proto_init()
 	file_holdfast_v1_admin_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_v1_admin_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_holdfast_v1_admin_service_proto_msgTypes[8].OneofWrappers = []any{}

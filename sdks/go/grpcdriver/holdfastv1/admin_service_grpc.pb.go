@@ -64,7 +64,7 @@ type AdminServiceClient interface {
 	// ends by the deadline that the holder already has. With `now`, it ends immediately.
 	RevokeLease(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
 	// Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
-	// another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+	// another reader.
 	RevokeHolder(ctx context.Context, in *RevokeHolderRequest, opts ...grpc.CallOption) (*RevokeHolderResponse, error)
 	// Checks the store, its environment and the settings of every server for problems.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
@@ -279,7 +279,7 @@ type AdminServiceServer interface {
 	// ends by the deadline that the holder already has. With `now`, it ends immediately.
 	RevokeLease(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
 	// Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
-	// another reader. Servers of 0.3.0 and older fail with UNIMPLEMENTED and revoke nothing.
+	// another reader.
 	RevokeHolder(context.Context, *RevokeHolderRequest) (*RevokeHolderResponse, error)
 	// Checks the store, its environment and the settings of every server for problems.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)

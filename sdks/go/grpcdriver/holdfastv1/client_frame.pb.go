@@ -531,7 +531,7 @@ type ResumeEntry struct {
 	// CLAIM_HELD, and with CLAIM_GIVEN_UP if the request was granted.
 	HeldMs *int64 `protobuf:"varint,6,opt,name=held_ms,json=heldMs,proto3,oneof" json:"held_ms,omitempty"`
 	// CLAIM_OPEN: time since the request was first made, by the client's monotonic clock. Keeps its queue position at
-	// any server. Servers before 0.4.0 ignore it.
+	// any server.
 	WaitedMs *int64 `protobuf:"varint,7,opt,name=waited_ms,json=waitedMs,proto3,oneof" json:"waited_ms,omitempty"`
 	// CLAIM_GIVEN_UP: as in `Release`.
 	Lost          *bool `protobuf:"varint,8,opt,name=lost,proto3,oneof" json:"lost,omitempty"`
@@ -807,10 +807,10 @@ type Permit struct {
 	// The permit's zero-based index, from `Granted`. Only in `ResumeEntry`.
 	Slot *uint32 `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
 	// Lets `of` differ from the limit of other requests, for example in a rolling deploy. There are never more holders
-	// than the largest limit in use. Servers of version 0.2.0 ignore this field and refuse a different limit.
+	// than the largest limit in use.
 	Resizable *bool `protobuf:"varint,3,opt,name=resizable,proto3,oneof" json:"resizable,omitempty"`
 	// Takes this many permits together, at most `Limits.max_weight`. Set `capacity` and `slots` with it, and neither `of`
-	// nor `slot`: servers before 0.4.0 then refuse the request instead of acting on one permit.
+	// nor `slot`.
 	Weight *uint32 `protobuf:"varint,4,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
 	// With `weight`: the limit, in place of `of`.
 	Capacity *uint32 `protobuf:"varint,5,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
@@ -1212,7 +1212,7 @@ type Release struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the `Acquire` that made the lease.
 	RequestId uint64 `protobuf:"varint,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The holder lost the lease before its work ended. Affects only monitoring. Servers before 0.11.0 ignore it.
+	// The holder lost the lease before its work ended. Affects only monitoring.
 	Lost          *bool `protobuf:"varint,2,opt,name=lost,proto3,oneof" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -390,7 +390,7 @@ type Intent struct {
 	// The failure, for STATE_FAILED; absent in listings.
 	Failure *IntentFailure `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The exit code of a command, if the result is an object whose first member is `exitCode`, as `holdfast once` records
-	// it. Only in listings. Servers before 0.8.0 never set this.
+	// it. Only in listings.
 	ExitCode      *uint32 `protobuf:"varint,12,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -841,7 +841,7 @@ type GetRequest struct {
 	// The key.
 	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	// Reports to `holdfast doctor` that the client with this name has just been refused the key, because its fingerprint
-	// differs from the record's. Ignore a failure of such a call: servers before 0.9.0 refuse this field in JSON.
+	// differs from the record's. The report is only advisory, so ignore a failure of such a call.
 	ReusedBy      string `protobuf:"bytes,3,opt,name=reused_by,json=reusedBy,proto3" json:"reused_by,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -903,7 +903,7 @@ type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if there is no record or it has expired.
 	Intent *Intent `protobuf:"bytes,1,opt,name=intent,proto3" json:"intent,omitempty"`
-	// How long a finished record is kept: the `--intents-keep` that applies. Servers before 0.7.0 never set this.
+	// How long a finished record is kept: the `--intents-keep` that applies.
 	KeepMs        *uint64 `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3,oneof" json:"keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -162,8 +162,7 @@ type AcquireRequest struct {
 	// Minimum hold: the names stay taken for this many milliseconds after the grant, even if released earlier. At most
 	// the server's maximum TTL. Not allowed with `shared_names`.
 	HoldLeastMs uint64 `protobuf:"varint,11,opt,name=hold_least_ms,json=holdLeastMs,proto3" json:"hold_least_ms,omitempty"` // Optional.
-	// Asks for a successful response with `waiting` instead of ASK_AGAIN. Servers before 0.4.0 ignore this field and
-	// `waited_ms` over gRPC, and refuse both in JSON: repeat the call without them.
+	// Asks for a successful response with `waiting` instead of ASK_AGAIN.
 	ReportWaiting bool `protobuf:"varint,12,opt,name=report_waiting,json=reportWaiting,proto3" json:"report_waiting,omitempty"` // Optional.
 	// The time since the first call for this lock was sent. Keeps the caller's place in the queue at any replica and
 	// across restarts. With it, reduce `wait_ms` to the time that is left.
@@ -303,8 +302,8 @@ type NamedPermit struct {
 	// Lets `of` differ from the limit used with other keys, for example in a rolling deploy. There are never more holders
 	// than the largest limit in use. All calls for one key must still use one `of`.
 	Resizable bool `protobuf:"varint,3,opt,name=resizable,proto3" json:"resizable,omitempty"` // Optional.
-	// Takes this many permits together, at most 15. Set `capacity` with it, and not `of`: servers before 0.4.0 then refuse
-	// the call instead of acting on one permit. All calls for one key must use one weight.
+	// Takes this many permits together, at most 15. Set `capacity` with it, and not `of`. All calls for one key must use
+	// one weight.
 	Weight uint32 `protobuf:"varint,4,opt,name=weight,proto3" json:"weight,omitempty"` // Optional.
 	// With `weight`: the limit, in place of `of`.
 	Capacity      uint32 `protobuf:"varint,5,opt,name=capacity,proto3" json:"capacity,omitempty"` // Optional.
@@ -387,8 +386,7 @@ type AcquireResponse struct {
 	ValidMs uint64 `protobuf:"varint,2,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`
 	// For a semaphore: the permit's zero-based index. Each slot has one holder, and tokens increase per slot.
 	Slot uint32 `protobuf:"varint,3,opt,name=slot,proto3" json:"slot,omitempty"`
-	// The id of the lease, as `IdempotencyService` requires it. Empty from a 0.2.0 server, which also ignores
-	// `max_hold_ms` and `hold_least_ms`.
+	// The id of the lease, as `IdempotencyService` requires it.
 	LeaseId string `protobuf:"bytes,4,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"` // Optional.
 	// As in `ExtendResponse`, for a repeated call.
 	RevokeRequested bool `protobuf:"varint,5,opt,name=revoke_requested,json=revokeRequested,proto3" json:"revoke_requested,omitempty"` // Optional.
@@ -580,7 +578,7 @@ type ExtendRequest struct {
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// As in `AcquireRequest`.
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// As in `AcquireRequest`. Used only if the store has no TTL for the lock, or by a 0.2.0 server.
+	// As in `AcquireRequest`. Used only if the store has no TTL for the lock.
 	TtlMs uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// As in `AcquireRequest`.
 	SharedNames []string `protobuf:"bytes,5,rep,name=shared_names,json=sharedNames,proto3" json:"shared_names,omitempty"`
@@ -669,8 +667,8 @@ type ExtendResponse struct {
 	ValidMs uint64 `protobuf:"varint,1,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`
 	// An operator has revoked the lock. It was not extended, and `valid_ms` is what is left: finish the work and release.
 	RevokeRequested bool `protobuf:"varint,2,opt,name=revoke_requested,json=revokeRequested,proto3" json:"revoke_requested,omitempty"` // Optional.
-	// The fencing token of the lease that was extended; 0 from a server before 0.11.0. Any other token than that of the
-	// caller's grant means that its lease is lost, and that the key has a new one: stop the work, and do not release.
+	// The fencing token of the lease that was extended. Any other token than that of the caller's grant means that its
+	// lease is lost, and that the key has a new one: stop the work, and do not release.
 	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -740,8 +738,7 @@ type ReleaseRequest struct {
 	SharedNames []string `protobuf:"bytes,4,rep,name=shared_names,json=sharedNames,proto3" json:"shared_names,omitempty"`
 	// As in `AcquireRequest`.
 	Permit *NamedPermit `protobuf:"bytes,5,opt,name=permit,proto3" json:"permit,omitempty"`
-	// The holder lost the lock before its work ended. Affects only monitoring. Servers before 0.11.0 refuse this field
-	// in JSON with HTTP 400: repeat the call without it.
+	// The holder lost the lock before its work ended. Affects only monitoring.
 	Lost          bool `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1496,8 +1493,7 @@ type WatchRequest_NamePrefix struct {
 }
 
 type WatchRequest_Leases struct {
-	// Like `name_prefix`, but includes `NameHolder.lease` and so also reports disconnects and reconnects. Servers that
-	// do not support it answer INVALID_ARGUMENT.
+	// Like `name_prefix`, but includes `NameHolder.lease` and so also reports disconnects and reconnects.
 	Leases *WatchedLeases `protobuf:"bytes,4,opt,name=leases,proto3,oneof"`
 }
 

@@ -59,8 +59,8 @@ type LockServiceClient interface {
 	// Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
 	// replica. Exempt from the rate limit.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
-	// Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-	// UNIMPLEMENTED, or HTTP status 404: use single calls there.
+	// Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+	// this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
 	BatchLocks(ctx context.Context, in *BatchLocksRequest, opts ...grpc.CallOption) (*BatchLocksResponse, error)
 	// Reads the holders of a name from the store. The answer can be outdated when it arrives, so it is no substitute for
 	// holding the lock. Fails with UNAVAILABLE if the store cannot be read. Needs the `inspect` permission.
@@ -180,8 +180,8 @@ type LockServiceServer interface {
 	// Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
 	// replica. Exempt from the rate limit.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
-	// Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-	// UNIMPLEMENTED, or HTTP status 404: use single calls there.
+	// Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+	// this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
 	BatchLocks(context.Context, *BatchLocksRequest) (*BatchLocksResponse, error)
 	// Reads the holders of a name from the store. The answer can be outdated when it arrives, so it is no substitute for
 	// holding the lock. Fails with UNAVAILABLE if the store cannot be read. Needs the `inspect` permission.

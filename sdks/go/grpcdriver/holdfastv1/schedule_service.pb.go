@@ -158,7 +158,7 @@ type GetTicksResponse struct {
 	// bounds, the list ends with the first tick that is at least a day after `at_ms`.
 	TicksMs []int64 `protobuf:"varint,1,rep,packed,name=ticks_ms,json=ticksMs,proto3" json:"ticks_ms,omitempty"`
 	// Set if other schedulers read the expression or the zone differently: the difference, an unambiguous spelling and
-	// the next three ticks. Clients log it when a schedule starts. Servers before 0.10.0 never set it.
+	// the next three ticks. Clients log it when a schedule starts.
 	Warning       string `protobuf:"bytes,2,opt,name=warning,proto3" json:"warning,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -32,11 +32,10 @@ const (
 // The times of scheduled jobs, and the monitoring of those that record their ticks.
 type ScheduleServiceClient interface {
 	// Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-	// store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+	// store and needs no permission.
 	GetTicks(ctx context.Context, in *GetTicksRequest, opts ...grpc.CallOption) (*GetTicksResponse, error)
 	// Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
 	// and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-	// Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
 	DeclareJob(ctx context.Context, in *DeclareJobRequest, opts ...grpc.CallOption) (*DeclareJobResponse, error)
 	// Lists the jobs that have a declared schedule or a record, by namespace and the keys of their records. Leaves out
 	// jobs whose records the caller may not inspect.
@@ -101,11 +100,10 @@ func (c *scheduleServiceClient) RetireJob(ctx context.Context, in *RetireJobRequ
 // The times of scheduled jobs, and the monitoring of those that record their ticks.
 type ScheduleServiceServer interface {
 	// Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-	// store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+	// store and needs no permission.
 	GetTicks(context.Context, *GetTicksRequest) (*GetTicksResponse, error)
 	// Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
 	// and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-	// Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
 	DeclareJob(context.Context, *DeclareJobRequest) (*DeclareJobResponse, error)
 	// Lists the jobs that have a declared schedule or a record, by namespace and the keys of their records. Leaves out
 	// jobs whose records the caller may not inspect.

@@ -607,7 +607,7 @@ type Opened struct {
 	// The bounds and defaults this server enforces.
 	Limits *Limits `protobuf:"bytes,4,opt,name=limits,proto3" json:"limits,omitempty"`
 	// This server's leases cannot move: any other server reports them as lost. A client that holds one should wait for
-	// this server while it is slow, and try it first after a broken connection. Servers before 0.7.0 never set this.
+	// this server while it is slow, and try it first after a broken connection.
 	LeasesPinned  *bool `protobuf:"varint,5,opt,name=leases_pinned,json=leasesPinned,proto3,oneof" json:"leases_pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -105,8 +105,8 @@ class LockServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def BatchLocks(self, request, context):
-        """Extends and releases many locks, with an answer for each. Exempt from the rate limit. Servers before 0.4.0 answer
-        UNIMPLEMENTED, or HTTP status 404: use single calls there.
+        """Extends and releases many locks, with an answer for each. Exempt from the rate limit. A proxy without a route for
+        this method answers UNIMPLEMENTED, or HTTP status 404: use single calls then.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

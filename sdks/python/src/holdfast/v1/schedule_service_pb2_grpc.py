@@ -43,7 +43,7 @@ class ScheduleServiceServicer(object):
 
     def GetTicks(self, request, context):
         """Computes the ticks of a cron expression around a time, so that clients in every language agree on them. Reads no
-        store and needs no permission. Servers before 0.9.0 answer UNIMPLEMENTED, or HTTP status 404: ask another server.
+        store and needs no permission.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -52,7 +52,6 @@ class ScheduleServiceServicer(object):
     def DeclareJob(self, request, context):
         """Stores a job's schedule, so that the servers notice when its ticks stop. Call it when the job starts and then daily,
         and never let a tick wait for it. The latest declaration wins. Needs the acquire permission on the job's records.
-        Servers before 0.16.0 answer this and the following methods with UNIMPLEMENTED, or HTTP status 404.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
