@@ -16,7 +16,7 @@ import holdfast
 import psycopg
 import sqlalchemy as sa
 from holdfast import LeaseLostError
-from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guarded
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from sqlalchemy.ext.horizontal_shard import ShardedSession
 from sqlalchemy.orm import Session, declarative_base
@@ -217,17 +217,6 @@ class SessionWithShards(Fixture):
             self.assertRaises(LeaseLostError, fence, session, lease)
             session.commit()
         self.assertEqual(self.notes(), ["a"])
-
-
-class DeprecatedBlock(Fixture):
-    def test_guarded_ends_at_an_error(self) -> None:
-        with Session(sa.create_engine(URL, poolclass=sa.pool.NullPool)) as session:
-            with self.assertRaises(KeyError), guarded(session, {"notes": 1}):
-                session.add(Note(id=2, text="unguarded"))
-                raise KeyError
-            self.take_over()
-            session.commit()
-        self.assertEqual(self.notes(), ["a", "unguarded"])
 
 
 class MockSession(unittest.TestCase):

@@ -5,6 +5,7 @@ import os
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial
 from unittest import mock
 
 import asyncpg
@@ -12,7 +13,7 @@ import holdfast
 import psycopg
 import psycopg2
 import sqlalchemy
-from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guard, guard_async, guarded_async
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from support import PATIENCE, SERVER, until
@@ -22,6 +23,9 @@ URL = sqlalchemy.engine.make_url(DATABASE)
 LIMITS = """select array_agg(setting::int) from pg_settings
     where name in ('statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout')"""
 
+# A dict has no TTL from which the limit could come.
+guard, guard_async = partial(fence, within=PATIENCE), partial(fence_async, within=PATIENCE)
+
 
 class Guard(unittest.TestCase):
     def setUp(self):
@@ -29,9 +33,9 @@ class Guard(unittest.TestCase):
         self.database = self.enterContext(psycopg.connect(DATABASE, autocommit=True))
         self.database.execute(f"{GUARD_SCHEMA}; truncate holdfast_guard.tokens")
 
-    def write(self, fence, **options):
+    def write(self, lease, within=PATIENCE, **options):
         with self.database.transaction():
-            guard(self.database.cursor(), fence, **options)
+            fence(self.database.cursor(), lease, within=within, **options)
 
     def rows(self):
         return self.database.execute("select * from holdfast_guard.tokens order by name").fetchall()
@@ -55,8 +59,8 @@ class Guard(unittest.TestCase):
     def test_what_would_protect_nothing_is_refused(self):
         self.assertRaisesRegex(psycopg.Error, "outside of a transaction", guard, self.database, {"a": 1})
         with self.client.lock("a", shared=True) as reader:
-            for fence in (reader, {}, {"a": "1); select (1"}):
-                self.assertRaises(ValueError, self.write, fence)
+            for lease in (reader, {}, {"a": "1); select (1"}):
+                self.assertRaises(ValueError, self.write, lease)
         with self.client.lock("a") as released:
             pass
         self.assertRaises(holdfast.LeaseLostError, self.write, released)
@@ -64,7 +68,7 @@ class Guard(unittest.TestCase):
 
     def test_the_limit_ends_the_transaction_of_a_frozen_holder(self):
         frozen = self.enterContext(psycopg.connect(DATABASE))
-        guard(frozen, {"a": 1}, within=1)
+        fence(frozen, {"a": 1}, within=1)
         self.write({"a": 2}, within=30)
         self.assertRaises(psycopg.Error, frozen.commit)
         self.assertEqual(self.rows(), [("default", "a", 2)])
@@ -73,28 +77,9 @@ class Guard(unittest.TestCase):
         frozen = self.enterContext(psycopg.connect(DATABASE))
         with mock.patch("holdfast.postgres.PATIENCE", 1), self.assertLogs("holdfast") as logs:
             guard(frozen, {"a": 1})
-            self.assertRaises(psycopg.errors.QueryCanceled, self.write, {"a": 2}, within=2.5)
+            self.assertRaises(holdfast.UnavailableError, self.write, {"a": 2}, within=0.8)
         (warning,) = (line for line in logs.output if "guard blocked" in line)
-        self.assertRegex(warning, r"\['a'\].*frozen.*`fence`")
-
-    def test_the_limit_is_optional_and_applies_to_each_guarded_transaction_only(self):
-        show = sqlalchemy.text("show idle_in_transaction_session_timeout")
-
-        async def check():
-            engine = create_async_engine(sqlalchemy.engine.make_url(DATABASE).set(drivername="postgresql+asyncpg"))
-            for within, expected in ((timedelta(minutes=1), "1min"), (math.inf, "2147483647ms"), (None, "0")):
-                async with engine.begin() as connection:
-                    await guard_async(connection, {"a": 1}, within=within)
-                    self.assertEqual(await connection.scalar(show), expected)
-                async with AsyncSession(engine) as session, guarded_async(session, {"a": 1}, within=within):
-                    for _ in range(2):
-                        self.assertEqual(await session.scalar(show), expected)
-                        await session.commit()
-            await engine.dispose()
-
-        asyncio.run(check())
-        for within in (-1, math.nan):
-            self.assertRaisesRegex(ValueError, "invalid within", self.write, {"a": 1}, within=within)
+        self.assertRegex(warning, r"\['a'\].*frozen.*runbook")
 
     def test_a_leader_that_the_guard_refuses_rejoins(self):
         def lead(term):
@@ -131,7 +116,7 @@ class Guard(unittest.TestCase):
             async with engine.begin() as connection:
                 await guard_async(connection, {name: 4})
             async with AsyncSession(engine) as session:
-                self.assertRaisesRegex(TypeError, "guard_async", guard, session, {name: 9})
+                self.assertRaisesRegex(TypeError, "fence_async", guard, session, {name: 9})
                 with self.assertRaises(holdfast.LeaseLostError):
                     await guard_async(session, {name: 3})
             await engine.dispose()
@@ -142,7 +127,7 @@ class Guard(unittest.TestCase):
     def test_asyncio(self):
         async def write(token):
             async with await psycopg.AsyncConnection.connect(DATABASE) as connection:
-                self.assertRaisesRegex(TypeError, "guard_async", guard, connection, {"a": token})
+                self.assertRaisesRegex(TypeError, "fence_async", guard, connection, {"a": token})
                 await guard_async(connection, {"a": token})
 
         asyncio.run(write(2))

@@ -19,7 +19,7 @@ import holdfast
 import psycopg
 import psycopg2
 import sqlalchemy
-from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async, guard
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 from sqlalchemy.pool import NullPool
@@ -218,11 +218,10 @@ class Refusals(unittest.IsolatedAsyncioTestCase):
             await self.refuse(Transaction(partial(fence_async, Database()), connection.execute, connection.commit))
         self.assertEqual(self.database.execute("select from refused").rowcount, 0)
 
-    def test_invalid_arguments_the_deprecated_guard_and_a_savepoint_leave_the_transaction_alone(self) -> None:
+    def test_invalid_arguments_and_a_savepoint_leave_the_transaction_alone(self) -> None:
         with psycopg.connect(DATABASE) as connection:
             connection.execute("select 1")
             self.assertRaises(ValueError, fence, connection, {"a": 1})
-            self.assertRaises(holdfast.LeaseLostError, guard, connection, self.lease)
             with self.assertRaises(holdfast.LeaseLostError), connection.transaction():
                 fence(connection, self.lease)
             self.assertEqual(connection.execute("select 1").fetchone(), (1,))

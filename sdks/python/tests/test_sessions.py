@@ -4,9 +4,10 @@ import unittest
 import holdfast
 import psycopg
 import sqlalchemy as sa
-from holdfast.postgres import GUARD_SCHEMA, guard, guard_async, guarded, guarded_async
+from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from support import PATIENCE
 
 DATABASE = os.environ["TEST_DATABASE"]
 URL = sa.engine.make_url(DATABASE)
@@ -69,7 +70,7 @@ class Sessions(Shop):
         orders[1].count = 9
         self.session.add(Order(id=4, count=4))
         self.change_everything()
-        guard(self.session, {"a": 1})
+        fence(self.session, {"a": 1}, within=PATIENCE)
         self.assertIsNone(self.session.get(Order, 3))
         self.session.commit()
         self.session.close()
@@ -81,20 +82,20 @@ class Sessions(Shop):
         orders, statements = self.session.scalars(sa.select(Order)).all(), []
         self.database.execute("update orders set count = 1")
         sa.event.listen(self.engine, "before_cursor_execute", lambda *call: statements.append(call[2]))
-        guard(self.session, {"a": 1})
-        self.assertEqual((sum(order.count for order in orders), len(statements)), (1200, 5))
+        fence(self.session, {"a": 1}, within=PATIENCE)
+        self.assertEqual((sum(order.count for order in orders), len(statements)), (1200, 10))
 
     def test_a_write_to_a_newer_version_or_a_deleted_row_still_fails(self):
         item, order = self.session.get(Item, (1, 1)), self.session.get(Order, 3)
         item.amount = 1
         self.database.execute("update items set version = 2; delete from orders where id = 3")
-        guard(self.session, {"a": 1})
+        fence(self.session, {"a": 1}, within=PATIENCE)
         self.assertRaises(orm.exc.StaleDataError, self.session.commit)
         self.session.rollback()
         self.session.expunge(order)
         order = self.session.get(Order, 2)
         self.database.execute("delete from orders where id = 2")
-        guard(self.session, {"a": 1})
+        fence(self.session, {"a": 1}, within=PATIENCE)
         order.count = 1
         self.assertRaises((orm.exc.StaleDataError, orm.exc.ObjectDeletedError), self.session.commit)
 
@@ -102,7 +103,7 @@ class Sessions(Shop):
         scoped = orm.scoped_session(orm.sessionmaker(self.engine))
         self.addCleanup(scoped.remove)
         for token, (session, end) in enumerate([(self.session, "commit"), (scoped, "rollback")]):
-            with guarded(session, {"a": 10 * token}):
+            with fenced(session, {"a": 10 * token}, within=PATIENCE):
                 with session.begin():
                     session.get(Order, 1).count += 1
                 session.get(Order, 2)
@@ -117,15 +118,15 @@ class Sessions(Shop):
         self.assertEqual(self.counts(), [2, 0, 2])
 
     def test_a_change_that_is_pending_at_the_end_of_the_block_is_guarded(self):
-        with self.assertRaises(holdfast.LeaseLostError), guarded(self.session, {"a": 1}):
+        with self.assertRaises(holdfast.LeaseLostError), fenced(self.session, {"a": 1}, within=PATIENCE):
             self.overtake()
             self.session.add(Order(id=4))
 
     def test_a_savepoint_does_not_end_the_guard(self):
         with self.session.begin_nested(), self.assertRaisesRegex(RuntimeError, "savepoint open"):
-            self.enterContext(guarded(self.session, {"a": 1}))
+            self.enterContext(fenced(self.session, {"a": 1}, within=PATIENCE))
         self.session.commit()
-        with guarded(self.session, {"a": 1}):
+        with fenced(self.session, {"a": 1}, within=PATIENCE):
             savepoint = self.session.begin_nested()
             self.session.get(Order, 1)
             savepoint.rollback()
@@ -135,7 +136,9 @@ class Sessions(Shop):
     def test_a_block_needs_a_session(self):
         with self.engine.connect() as connection:
             for other in (connection, self.database, orm.sessionmaker(self.engine)):
-                self.assertRaisesRegex(TypeError, "invalid session", self.enterContext, guarded(other, {"a": 1}))
+                self.assertRaisesRegex(
+                    TypeError, "invalid session", self.enterContext, fenced(other, {"a": 1}, within=PATIENCE)
+                )
 
 
 class AsyncSessions(Shop, unittest.IsolatedAsyncioTestCase):
@@ -148,23 +151,25 @@ class AsyncSessions(Shop, unittest.IsolatedAsyncioTestCase):
         orders = (await self.session.scalars(EVERYTHING)).all()
         orders[1].count = 9
         self.change_everything()
-        await guard_async(self.session, {"a": 1})
+        await fence_async(self.session, {"a": 1}, within=PATIENCE)
         self.assert_reloaded(*orders)
 
     async def test_every_transaction_of_a_block_is_guarded(self):
-        self.assertRaisesRegex(TypeError, "guarded_async", self.enterContext, guarded(self.session, {"a": 1}))
+        self.assertRaisesRegex(
+            TypeError, "fenced_async", self.enterContext, fenced(self.session, {"a": 1}, within=PATIENCE)
+        )
         order = await self.session.get(Order, 1)
         await self.session.commit()
         self.change_everything()
         with self.assertRaises(holdfast.LeaseLostError):
-            async with guarded_async(self.session, {"a": 1}):
+            async with fenced_async(self.session, {"a": 1}, within=PATIENCE):
                 order.count += 1
                 await self.session.commit()
                 self.overtake()
                 order.count = -1
                 await self.session.commit()
         await self.session.rollback()
-        async with guarded_async(self.session, {"a": 2}):
+        async with fenced_async(self.session, {"a": 2}, within=PATIENCE):
             (await self.session.get(Order, 2)).count += 1
         await self.session.commit()
         self.assertEqual(self.counts(), [6, 6])

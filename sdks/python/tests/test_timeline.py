@@ -46,7 +46,7 @@ class Replica:
 
     def start(self, call):
         future, valid_ms = Future(), self.ttl * 990 - 5
-        response = pb.ExtendResponse(valid_ms=valid_ms)
+        response = pb.ExtendResponse(token=1, valid_ms=valid_ms)
         if isinstance(call.request, pb.BatchLocksRequest):
             response = pb.BatchLocksResponse(extensions=[{"response": response}] * len(call.request.extensions))
         if isinstance(call.request, pb.AcquireRequest):

@@ -5,6 +5,7 @@ import base64
 import contextvars
 import functools
 import json
+import socket
 import sys
 import threading
 import time
@@ -21,12 +22,15 @@ from holdfast._locks import acquisition as _acquisition
 from holdfast._locks import keeper as _keeper
 from holdfast._locks import overlap as _overlap
 from holdfast._transport import transport as _transport
+from holdfast._transport.endpoint import Call
+from holdfast._transport.http import Connection, HttpEndpoint
 from holdfast.rpc.error_details_pb2 import ErrorInfo, RetryInfo
-from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, ReleaseResponse
+from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, GetHoldersRequest, ReleaseResponse
 from support import GRPC_SERVER, HTTP_SERVER, PATIENCE, clocks, until
 
 RELEASED = ReleaseResponse(outcome=ReleaseResponse.OUTCOME_RELEASED)
 GRANT = {"token": "1", "validMs": "600000", "leaseId": "id"}
+EXTENDED = {"token": "1", "validMs": "900000"}
 
 
 class Grpc(unittest.TestCase):
@@ -62,15 +66,6 @@ class Grpc(unittest.TestCase):
             client.holders("untraced")
         self.assertIsNone(seen["holdfast"])
 
-    def test_a_hold_that_an_old_server_ignores_is_refused_and_released(self):
-        released = threading.Event()
-        client = self.scripted(
-            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=600_000).SerializeToString(),
-            Release=lambda *_: released.set() or RELEASED.SerializeToString(),
-        )
-        self.assertRaisesRegex(holdfast.HoldfastError, "server too old", client.lock("a", hold_least=5).__enter__)
-        self.assertTrue(released.wait(60))
-
     def test_waiters_beyond_the_stream_limit_block_no_other_call(self):
         waiting, over = threading.Semaphore(0), threading.Event()
 
@@ -98,7 +93,7 @@ class Grpc(unittest.TestCase):
     def test_a_slow_extension_counts(self):
         def extend(*_):
             time.sleep(1.5)  # More than a quarter of the time that remains.
-            return ExtendResponse(valid_ms=600_000).SerializeToString()
+            return ExtendResponse(token=1, valid_ms=600_000).SerializeToString()
 
         client = self.scripted(
             Acquire=lambda *_: AcquireResponse(token=1, valid_ms=6000).SerializeToString(),
@@ -165,6 +160,34 @@ class Http(unittest.TestCase):
             self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).acquire)
             self.assertLessEqual({method for method, *_ in self.calls}, {"Acquire", "Release"})
 
+    def test_an_answer_that_is_cut_off_or_only_interim_ends_its_connection_and_fails(self):
+        def serve(listener, answer):
+            with listener.accept()[0] as connection:
+                connection.sendall(answer)
+                connection.shutdown(socket.SHUT_WR)
+                while connection.recv(65_536):
+                    pass
+
+        cut_off = b"HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: 2\r\n\r\n"
+        # Only a request of this size is sent, and answered, in protobuf.
+        call = Call(GetHoldersRequest(name="a" * 70_000), PATIENCE, {}, False, None)
+        for answer in (cut_off, b"HTTP/1.1 103 Early Hints\r\n\r\n"):
+            with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+                served = pool.submit(serve, listener, answer)
+                connection = Connection(HttpEndpoint(None, f"http://127.0.0.1:{listener.getsockname()[1]}", None))
+                try:
+                    self.assertRaises(holdfast.UnavailableError, connection.start(call).result)
+                    self.assertIsNone(connection._socket)
+                finally:
+                    connection.close()
+                served.result(PATIENCE)
+
+    def test_a_value_cannot_add_a_header(self):
+        client = self.scripted(Acquire=lambda _: GRANT)
+        with mock.patch("holdfast._locks.lock.trace_headers", lambda: {"tracestate": "a\r\nHost: c"}):
+            self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).acquire)
+        self.assertEqual(self.requests("Acquire"), [])
+
     def test_the_grpc_port_is_named_as_the_mistake(self):
         with holdfast.Client(f"http://{GRPC_SERVER}") as client:
             self.assertRaisesRegex(holdfast.UnavailableError, "--http-listen", client.holders, "a")
@@ -223,7 +246,7 @@ class Http(unittest.TestCase):
         def extend(entry):
             if entry["names"] == ["7"]:
                 return {"error": {"reason": "LEASE_LOST", "message": "displaced"}}
-            return {"response": {"validMs": "600000", "revokeRequested": entry["names"] == ["8"]}}
+            return {"response": {"token": "1", "validMs": "600000", "revokeRequested": entry["names"] == ["8"]}}
 
         def batch(request):
             releases = [{"response": {"outcome": "OUTCOME_RELEASED"}} for _ in request.get("releases", [])]
@@ -257,11 +280,11 @@ class Http(unittest.TestCase):
 
     def test_a_batch_that_one_server_behind_a_balancer_refuses_is_repeated_as_a_batch(self):
         def batch(request):
-            answers = [{"response": {"validMs": "900000"}} for _ in request.get("extensions", [])]
+            answers = [{"response": EXTENDED} for _ in request.get("extensions", [])]
             releases = [{"response": {"outcome": "OUTCOME_RELEASED"}} for _ in request.get("releases", [])]
             return 404 if len(self.requests("BatchLocks")) < 4 else {"extensions": answers, "releases": releases}
 
-        client = self.scripted(Acquire=lambda _: GRANT, BatchLocks=batch, Extend=lambda _: {"validMs": "900000"})
+        client = self.scripted(Acquire=lambda _: GRANT, BatchLocks=batch, Extend=lambda _: EXTENDED)
         leases = self.hold(client, map(str, range(20)))
         with clocks(wall=300):
             until(lambda: all(lease.remaining > 600 for lease in leases))
@@ -273,7 +296,7 @@ class Http(unittest.TestCase):
 
         def extend(_):
             over.wait() if len(self.requests("Extend")) <= 2 else pair.wait()
-            return {"validMs": "900000"}
+            return EXTENDED
 
         lease = self.scripted(Acquire=lambda _: GRANT, Extend=extend).lock("a").acquire()
         patience = mock.PropertyMock(side_effect=[0.5, 0.5, 6000])
@@ -310,7 +333,7 @@ class Http(unittest.TestCase):
     def test_extensions_stop_overlapping_while_answers_are_slow(self):
         def extend(_):
             time.sleep(0.6 if counts else 1)
-            return {"validMs": "600000"}
+            return {"token": "1", "validMs": "600000"}
 
         lease, counts = self.scripted(Acquire=lambda _: GRANT, Extend=extend).lock("a").acquire(), []
         with mock.patch.object(_keeper.Entry, "patience", 0.4):
@@ -325,7 +348,7 @@ class Http(unittest.TestCase):
     def test_a_client_returns_to_a_slow_server_that_answers_before_the_next(self):
         moved, over = threading.Event(), threading.Event()
         self.addCleanup(over.set)
-        slow = self.scripted(Acquire=lambda _: GRANT, Extend=lambda _: moved.wait() and {"validMs": "900000"})
+        slow = self.scripted(Acquire=lambda _: GRANT, Extend=lambda _: moved.wait() and EXTENDED)
         frozen = self.scripted(Extend=lambda _: moved.set() or over.wait())
         client = self.enterContext(holdfast.Client([*slow._servers.addresses, *frozen._servers.addresses]))
         lease = client.lock("a").acquire()
@@ -361,7 +384,7 @@ class Http(unittest.TestCase):
         self.addCleanup(over.set)
         client = self.scripted(
             Acquire=lambda _: GRANT,
-            Extend=lambda request: over.wait() if int(request["names"][0]) % 2 else {"validMs": "900000"},
+            Extend=lambda request: over.wait() if int(request["names"][0]) % 2 else EXTENDED,
         )
         leases = self.hold(client, map(str, range(100)))
         with mock.patch.object(_keeper.Entry, "patience", 6000), clocks(wall=300):
@@ -393,7 +416,7 @@ class Http(unittest.TestCase):
             return GRANT if request["names"] == ["free"] else 503 if "wait_ms" not in request else over.wait()
 
         self.enterContext(mock.patch("os.sysconf", return_value=128))
-        client = self.scripted(Acquire=acquire, Extend=lambda _: {"validMs": "900000"})
+        client = self.scripted(Acquire=acquire, Extend=lambda _: EXTENDED)
         with ThreadPoolExecutor(100) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 6000), client:
             for index in range(100):
                 pool.submit(client.lock(str(index), wait=6000).acquire)

@@ -215,7 +215,7 @@ def owning(partition):
 
 
 def protected(step):
-    return {"name": step.get("name"), "namespace": step.get("namespace")}
+    return {"semaphore" if step.get("isSemaphore") else "lock": step.get("name"), "namespace": step.get("namespace")}
 
 
 def run_blocking(client, outside):

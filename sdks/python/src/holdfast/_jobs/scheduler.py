@@ -34,7 +34,7 @@ RETRY_MS = 1000
 # Failures are reported once they have lasted longer than a restart, and then once a minute.
 REPORT_DELAY = 3.0
 REPORT_INTERVAL = 60.0
-TOO_OLD = "server too old: it cannot compute the ticks of a cron expression; upgrade it to 0.9.0 or later"
+NO_ROUTE = "method not found: cron needs holdfast.v1.ScheduleService; check that every proxy has a route for it"
 
 
 class Scheduler:
@@ -193,7 +193,7 @@ class Scheduler:
         self._failing = self._failing or Stopwatch()
         if self._failing.elapsed >= self._report_after:
             self._report_after = self._failing.elapsed + REPORT_INTERVAL
-            self.report(HoldfastError(TOO_OLD) if self._cron and error._code == "UNIMPLEMENTED" else error, None)
+            self.report(HoldfastError(NO_ROUTE) if self._cron and error._code == "UNIMPLEMENTED" else error, None)
 
     def report(self, error: Exception, at: datetime | None) -> None:
         if isinstance(error, HoldfastError) and error is not self._work_error:

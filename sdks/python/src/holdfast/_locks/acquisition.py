@@ -139,9 +139,6 @@ class Acquisition:
 
     def _accept(self, grant: pb.AcquireResponse) -> bool:
         """Starts the lease if more than a third of its validity is left. Returns whether it has started."""
-        # Only a 0.2.0 server sends no lease id.
-        if not grant.lease_id and (self.request.hold_least_ms or self.request.max_hold_ms):
-            raise HoldfastError("server too old: it ignores hold_least and max_hold; upgrade it")
         # A waiter's validity includes its wait, and so can exceed the TTL.
         full = min(grant.valid_ms, self.request.ttl_ms or math.inf, self.request.max_hold_ms or math.inf) / 1000
         if grant.valid_ms / 1000 - self._sent.elapsed > full / 3:

@@ -306,8 +306,7 @@ class Keeper:
         return [r.response if r.HasField("response") else _error_of(address, r.error) for r in results]
 
     def _on_extension(self, entry: Entry, result: pb.ExtendResponse | HoldfastError, sent: Stopwatch) -> None:
-        # Servers before 0.11.0 send no token.
-        if isinstance(result, pb.ExtendResponse) and result.token not in (0, entry.state.grant.token):
+        if isinstance(result, pb.ExtendResponse) and result.token != entry.state.grant.token:
             entry.is_superseded, result = True, LeaseLostError("its key holds another lease")
         if isinstance(result, LeaseLostError):
             how: LossCause = "revoked" if entry.state.revoke_requested else "expired"

@@ -34,7 +34,6 @@ class Protected(NamedTuple):
 
     lock: Names | None = None
     semaphore: str | None = None
-    name: Names | None = None
 
 
 def is_sequencer(value: object) -> bool:
@@ -80,25 +79,17 @@ def read_sequencer(text: object, protected: Protected, namespace: str | None) ->
 def check_sequencer(sequencer: str, *, lock: Names, namespace: str | None = None) -> int: ...
 @overload
 def check_sequencer(sequencer: str, *, semaphore: str, namespace: str | None = None) -> tuple[int, Sequence[int]]: ...
-@overload
-def check_sequencer(sequencer: str, *, name: Names, namespace: str | None = None) -> int: ...
 def check_sequencer(
-    sequencer: str,
-    *,
-    lock: Names | None = None,
-    semaphore: str | None = None,
-    name: Names | None = None,
-    namespace: str | None = None,
+    sequencer: str, *, lock: Names | None = None, semaphore: str | None = None, namespace: str | None = None
 ) -> int | tuple[int, Sequence[int]]:
     """Checks that a sequencer comes from an exclusive lease on one `lock` or several, and returns its fencing token.
 
-    For a `semaphore`, it returns the token and the slots, because tokens rise only within a slot. The deprecated `name`
-    accepts both a lock and a permit, although neither fences the other.
+    For a `semaphore`, it returns the token and the slots, because tokens rise only within a slot.
 
     Only your store can tell whether that token is stale. For PostgreSQL, pass the sequencer to `fence` instead.
     Raises `ValueError` if the sequencer is malformed, is a reader's, or is not for what the arguments name.
     """
-    grant = read_sequencer(sequencer, Protected(lock, semaphore, name), namespace)
+    grant = read_sequencer(sequencer, Protected(lock, semaphore), namespace)
     return grant.token if semaphore is None else (grant.token, grant.slots)
 
 

@@ -6,6 +6,7 @@ import secrets
 import struct
 from collections.abc import Callable
 from functools import lru_cache
+from http.client import HTTPResponse, IncompleteRead
 from typing import Any
 
 from google.protobuf.json_format import ParseDict
@@ -14,7 +15,6 @@ from google.protobuf.message import Message
 from .._errors import HoldfastError
 from ..v1 import lock_service_pb2 as pb
 from .endpoint import METHODS, USER_AGENT, Call, translate, unavailable
-from .http_message import Response
 
 MAX_RESPONSE_BYTES = 16 * 2**20
 MAX_REQUEST_BYTES = 64 * 1024
@@ -29,7 +29,7 @@ SCALARS = (str, int)
 _compact_json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-def encode(call: Call, *, binary: bool = False) -> tuple[dict[str, str], bytes]:
+def encode(call: Call) -> tuple[dict[str, str], bytes]:
     """Returns the headers and the body of one try. Both carry a new nonce, so that no cache has an answer."""
     nonce = secrets.randbits(NONCE_BITS)
     # In the body, the nonce's bits become spaces and tabs after the opening brace, which JSON ignores.
@@ -48,14 +48,9 @@ def encode(call: Call, *, binary: bool = False) -> tuple[dict[str, str], bytes]:
         return {**headers, "Content-Type": "application/connect+json"}, ENVELOPE.pack(0, len(body)) + body
     headers["Connect-Timeout-Ms"] = str(max(1, int(call.timeout * 1000)))
     # A large result of `once` can exceed the limit, because inside JSON each of its quotes takes two bytes.
-    if binary or len(body) > MAX_REQUEST_BYTES:
+    if len(body) > MAX_REQUEST_BYTES:
         return {**headers, "Content-Type": BINARY}, call.request.SerializeToString()
     return {**headers, "Content-Type": "application/json"}, body
-
-
-def needs_binary(body: bytes, response: Response) -> bool:
-    """Whether to repeat a call in protobuf, where servers before 0.11.0 ignore `lost` instead of refusing it."""
-    return response.status == 400 and body.startswith(b"{") and b'"lost":true' in body
 
 
 def fields_of(value: Any) -> Any:
@@ -65,13 +60,17 @@ def fields_of(value: Any) -> Any:
     return value if isinstance(value, SCALARS) else [fields_of(member) for member in value]
 
 
-def decode(address: str, call: Call, headers: dict[str, str], response: Response) -> Any:
+def decode(address: str, call: Call, headers: dict[str, str], response: HTTPResponse) -> Any:
     """Returns the response message, or raises the failure. A stream always ends with a failure."""
     response_type = METHODS[type(call.request)][1]
     if response.status == 200 and call.on_response:
         raise _read_stream(address, response, response_type, call.on_response)
-    if response.status == 200 and headers["Content-Type"] == response.headers.get("content-type") == BINARY:
-        return response_type.FromString(response.read(MAX_RESPONSE_BYTES))
+    if response.status == 200 and headers["Content-Type"] == response.getheader("Content-Type") == BINARY:
+        message = response.read(MAX_RESPONSE_BYTES)
+        # `read` is silent about a body that was cut off, and the start of a protobuf message can be a valid one.
+        if response.length:
+            raise IncompleteRead(message)
+        return response_type.FromString(message)
     try:
         body = json.loads(response.read(MAX_RESPONSE_BYTES))
     except ValueError:
@@ -107,7 +106,7 @@ def _extend_result(text: str) -> Any:
 
 
 def _read_stream(
-    address: str, response: Response, message_type: Any, on_response: Callable[[Any], None]
+    address: str, response: HTTPResponse, message_type: Any, on_response: Callable[[Any], None]
 ) -> HoldfastError:
     while len(envelope := response.read(ENVELOPE.size)) == ENVELOPE.size:
         flags, length = ENVELOPE.unpack(envelope)

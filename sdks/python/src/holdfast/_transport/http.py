@@ -21,7 +21,6 @@ from ..v1.lock_service_pb2 import ExtendRequest
 from . import connect
 from .endpoint import METHODS, SERVING, USER_AGENT, Call, Tls, unavailable
 from .host import Host
-from .http_message import post
 from .proxy import proxy_for
 
 IDLE_TIMEOUT = 30.0
@@ -145,29 +144,31 @@ class Connection:
         finally:
             self._disconnect()
 
-    def _post(self, call: Call, *, binary: bool = False) -> Any:
-        headers, body = connect.encode(call, binary=binary)
+    def _post(self, call: Call) -> Any:
+        headers, body = connect.encode(call)
         was_open, is_reusable = self._http is not None, False
         try:
             connection = self._http or self._open(call.timeout)
             if self._is_closed:
                 raise ConnectionAbortedError("the call was cancelled")
             path = self._prefix + METHODS[type(call.request)][0]
-            response = post(connection.sock, path, {**headers, **self._connection_headers}, body)
-            try:
-                if not connect.needs_binary(body, response):
+            _send_post(connection.sock, path, {**headers, **self._connection_headers}, body)
+            with http.client.HTTPResponse(connection.sock) as response:
+                response.begin()
+                try:
                     return connect.decode(self._endpoint.url, call, headers, response)
-                binary = True
-            finally:
-                is_reusable = response.is_reusable
+                finally:
+                    # The final response still follows an interim one, and must not reach the next call.
+                    is_complete = response.status >= 200 and response.isclosed() and not response.length
+                    is_reusable = is_complete and not response.will_close
         except (ConnectionError, ssl.SSLEOFError):
             if not was_open or call.on_response or self._is_closed:
                 raise
         finally:
             if not is_reusable:
                 self._disconnect()
-        # The other side had closed the idle connection, or needs the other encoding.
-        return self._post(call, binary=binary)
+        # The other side had closed the idle connection.
+        return self._post(call)
 
     def _open(self, timeout: float) -> http.client.HTTPConnection:
         url = urlsplit(self._endpoint.url)
@@ -201,6 +202,15 @@ class Connection:
         if connection:
             with contextlib.suppress(OSError):
                 connection.close()
+
+
+def _send_post(sock: socket.socket, target: str, headers: dict[str, str], body: bytes) -> None:
+    """Sends a request in one write. `HTTPConnection.request` makes two, and a lock then takes a quarter longer."""
+    lines = [f"POST {target} HTTP/1.1", f"Content-Length: {len(body)}", *map(": ".join, headers.items())]
+    # A line break in a value would start another header.
+    if not "".join(lines).isprintable():
+        raise ValueError("invalid header")
+    sock.sendall("\r\n".join([*lines, "", ""]).encode("latin-1") + body)
 
 
 def _shut_down(sock: socket.socket) -> None:

@@ -1,4 +1,8 @@
-"""Reads the proxy variables, by the rules that all clients share."""
+"""Reads the proxy variables, by the rules that all clients share.
+
+`urllib.request` finds the proxy, but cannot decide on the exceptions: it knows neither `no_grpc_proxy` nor ranges of
+addresses.
+"""
 
 import base64
 import contextlib
