@@ -21,9 +21,6 @@ const SIZES = {
   timers: 0,
 };
 
-/** This metric keeps its name until the next major version. */
-const EXCEPTED = /^holdfast_event_loop_delay_seconds non-summary metrics should not have "quantile" label\n/gm;
-
 const RULES = join(ROOT, 'ops/prometheus/alerts.yml');
 const SCRAPES_PER_MINUTE = 4;
 const FAULT_STARTS = 10;
@@ -146,7 +143,7 @@ describe('Prometheus', function () {
     watch.stop();
     await endpoint.close();
     expect(text).to.include('holdfast_event_loop_lag_seconds{rank="longest"}');
-    expect(promtool(['check', 'metrics'], text).text.replace(EXCEPTED, '')).to.equal('');
+    expect(promtool(['check', 'metrics'], text).text).to.equal('');
     const wrong = '# HELP x_total A gauge.\n# TYPE x_total gauge\nx_total 1\n';
     expect(promtool(['check', 'metrics'], wrong).text).to.include('x_total');
   });

@@ -1,27 +1,22 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { fileURLToPath } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 import { expect } from 'chai';
 import { endsEarly, type Kept, type KeptLease } from '#support/compatibility/kept.js';
-import { program } from '#support/compatibility/program.js';
 import { openDirectory } from '#support/embedded-directory.js';
 import { ROOT } from '#support/project-root.js';
 import { RealCluster } from '#support/redlock/real-cluster.js';
-import { startServer } from '#support/server-process.js';
 import { grantee, resource } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
-import * as present from '../../../client/src/index.js';
 import type { LeaseStore } from '../../../server/src/core/ports/index.js';
 
 /** Made by `support/compatibility/make.ts`. */
 const KEPT = fileURLToPath(new URL('../../support/compatibility/0.1.0/', import.meta.url));
 const unpacked = (file: string): Buffer => gunzipSync(readFileSync(join(KEPT, `${file}.gz`)));
 const TTL_MS = 60_000;
-/** How long a node's admission by version 0.1.0 lasted. */
-const STAMP_TTL_MS = 300_000;
 
-describe('compatibility with 0.1.0', () => {
+describe('the data of 0.1.0', () => {
   const kept = JSON.parse(unpacked('kept.json').toString()) as Kept;
   let folder: string;
   before(() => {
@@ -56,7 +51,7 @@ describe('compatibility with 0.1.0', () => {
     await store.close();
   });
 
-  it('its Redis data opens intact, without a waiting period', async () => {
+  it('its Redis data opens intact, after one quarantine', async () => {
     const cluster = await RealCluster.start(kept.keys.length);
     try {
       await Promise.all(
@@ -64,53 +59,15 @@ describe('compatibility with 0.1.0', () => {
           for (const { key, leftMs, dump } of kept.keys[index] ?? []) {
             await client.restore(key, leftMs, Buffer.from(dump, 'base64'));
           }
-          // Use the current run id, so that the node does not look restarted.
-          const [, run] = /run_id:(\w+)/.exec(await client.info('server')) ?? [];
-          const [, history] = /master_replid:(\w+)/.exec(await client.info('replication')) ?? [];
-          await client.set('holdfast\0test\0adm', `${run}:${history}`, 'PX', STAMP_TTL_MS);
+          // The nodes forget the maximum TTL with this key, five minutes after the last server has stopped.
+          await client.del('holdfast\0test\0adm');
         }),
       );
-      const store = cluster.open({ maxTtlMs: TTL_MS });
+      const store = cluster.open({ maxTtlMs: 1_000, windowMs: 1_000 });
       await cluster.admitted(store, kept.keys.length);
       await expectIntact(store, kept.redis);
     } finally {
       await cluster.stop();
-    }
-  });
-
-  it('its programs work with the current client, and its client with the current server', async () => {
-    const file = join(folder, 'client.mjs');
-    writeFileSync(file, unpacked('client.mjs'));
-    const old = (await import(pathToFileURL(file).href)) as typeof present;
-    const server = await startServer();
-    try {
-      const then = await program(old, server.address);
-      expect(then).to.deep.equal({
-        held: {
-          name: 'orders/42',
-          hasId: true,
-          ttlMs: 10_000,
-          state: 'held',
-          isAborted: false,
-          isOneToken: true,
-          hasTimeLeft: true,
-        },
-        taken: undefined,
-        late: ['WAIT_TIMEOUT', true, 'invoicer'],
-        wrong: ['INVALID_ARGUMENT', false],
-        isCancelled: true,
-        released: 'released',
-        isNewer: true,
-        lost: ['LEASE_LOST', 'released', 'orders/42'],
-        ran: 'held',
-        ranAgain: 'orders/42',
-        closed: 'CLIENT_CLOSED',
-        states: [],
-        client: ['invoicer', 'closed', 'string'],
-      });
-      expect(await program(present, server.address)).to.deep.equal(then);
-    } finally {
-      await server.stop();
     }
   });
 });

@@ -194,7 +194,6 @@ export class NodeFaults {
     const redis = random.pick(redises);
     world.note(redis.id, 'has a new replication id');
     if (random.chance(0.5)) redis.promote();
-    else redis.changeHistory();
     world.after(random.between(0, 1_000), () => redis.recheck());
     return true;
   }

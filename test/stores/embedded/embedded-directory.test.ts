@@ -1,8 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:net';
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -40,7 +38,7 @@ describe('the embedded store’s data directory', () => {
     expect(await refusal()).to.include(`is in use by process ${other.pid}: stop it`);
   });
 
-  // A separate network namespace has separate abstract sockets, like another container.
+  // A separate network namespace stands for another container.
   const elsewhere = spawnSync('unshare', ['--net', 'true']).status === 0 ? ['unshare', '--net'] : [];
   const withoutFlock = ['env', 'PATH='];
 
@@ -65,22 +63,6 @@ describe('the embedded store’s data directory', () => {
     const second = new GranterProcess([directory, 'second', '--idle'], withoutFlock);
     expect(await second.ended()).to.equal(1);
     expect(second.complaint()).to.match(/may be in use by process \d+, .* without the flock command: install it/);
-  });
-
-  it('is mutually exclusive with 0.1 servers, which lock only an abstract socket', async () => {
-    const { dev, ino } = await stat(directory, { bigint: true });
-    const path = `\0holdfast-${createHash('sha256').update(`${dev}:${ino}`).digest('hex')}`;
-    const store = await open();
-    const old = createServer();
-    old.listen({ path });
-    expect(await once(old, 'error')).to.have.nested.property('[0].code', 'EADDRINUSE');
-    await store.close();
-    old.listen({ path });
-    await once(old, 'listening');
-    old.on('connection', (socket) => socket.end('4711'));
-    expect(await refusal()).to.include('is in use by process 4711');
-    old.close();
-    await once(old, 'close');
   });
 
   it("is not kept locked by the server's child processes", async () => {

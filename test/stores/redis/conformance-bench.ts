@@ -143,7 +143,7 @@ async function takeStep(step: Step, model: ModelSide, real: RealSide): Promise<[
 function declaration(model: ModelSide): readonly Step[] {
   const { configuration, maxTtlMs } = model.settings(0);
   const tag = nodeTag('the first', { identity: model.identity, promotion: '' });
-  const poll = { kind: 'poll', tag, v1Identity: 'none', maxTtlMs, server: 'server-1', sees: [] } as const;
+  const poll = { kind: 'poll', tag, maxTtlMs, server: 'server-1', sees: [] } as const;
   const record = recordOf({ [NODE]: { tag, at: '' } });
   return [
     { kind: 'control', server: 0, command: poll },

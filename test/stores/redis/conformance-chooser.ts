@@ -178,7 +178,7 @@ export class Chooser {
     switch (kind) {
       case 'poll':
         return {
-          ...{ kind, tag, v1Identity: more % 4 === 1 ? 'earlier' : 'none' },
+          ...{ kind, tag },
           ...{
             maxTtlMs: [60_000, 30_000, 90_000][more % 3] ?? 0,
             server: SERVERS[server] ?? '',

@@ -1,10 +1,8 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
-import { redisFlags } from '#support/deployment.js';
 import { lockKey } from '#support/redlock/node-keys.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { RealCluster } from '#support/redlock/real-cluster.js';
-import { itWith, V0_10 } from '#support/releases.js';
 import { acquireEntry, adoptEntry, extendEntry, grantee, hashOf, resource } from '#support/stores/store-entries.js';
 import { StoreOperations, tokenOf } from '#support/stores/store-operations.js';
 import type { Claim } from '../../../server/src/core/ports/index.js';
@@ -127,21 +125,6 @@ describe('copying the locks to a real Redis node', () => {
     const observer = cluster.open();
     await cluster.admitted(observer, 3);
     expect(observer.nodes.report()[2]?.detail).to.match(/^may have disputed copies of locks for another \d{3} s$/);
-  });
-
-  itWith(V0_10, 'copies no locks while a 0.10.0 server runs, and says so', async () => {
-    const nodes = redisFlags(cluster.redises.map(({ url }) => url));
-    const previous = await V0_10.startServer({ args: [...nodes, '--redis-cluster', 'test'] });
-    try {
-      await eventually(PATIENCE_MS, 'the reports of both servers', async () => {
-        const reports = await node(1).hkeys('holdfast\0test\0sights');
-        return reports.filter((report) => report.startsWith('redis-1 ')).length === 2 || undefined;
-      });
-      expect(await outcomeOfReset()).to.equal('a server older than 0.11.0 is running');
-    } finally {
-      await previous.stop();
-    }
-    await cluster.admitted(store, 3);
   });
 
   it('leaves the locks of another cluster on the node alone', async () => {

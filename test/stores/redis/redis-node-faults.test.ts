@@ -62,9 +62,8 @@ describe('a failing Redis node', () => {
     expect(rig.events.slice(from).filter(({ kind }) => kind === 'down')).to.have.length(1);
     expect(again).not.to.deep.equal(before);
     if (again.kind !== 'verified') throw new Error('not verified');
-    const { v1Identity } = again.facts;
     const tag = nodeTag('later', again.facts);
-    await rig.command({ kind: 'poll', tag, v1Identity, maxTtlMs: 1, server: 's', sees: [] });
+    await rig.command({ kind: 'poll', tag, maxTtlMs: 1, server: 's', sees: [] });
     expect(await rig.batch('acquire', nodeEntry(KEY, nextValue()))).to.deep.include({ kind: 'not_member' });
   });
 

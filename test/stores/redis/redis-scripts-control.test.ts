@@ -43,7 +43,7 @@ describe('the control scripts of a Redis node', () => {
   const outcomeOf = async (command: ControlCommand): Promise<ControlOutcome> => (await done(command)).outcome;
   const poll = (nonce: string, changed: Partial<Extract<ControlCommand, { kind: 'poll' }>> = {}) =>
     done({
-      ...{ kind: 'poll', tag: nodeTag(nonce, facts), v1Identity: facts.v1Identity, maxTtlMs: 60_000 },
+      ...{ kind: 'poll', tag: nodeTag(nonce, facts), maxTtlMs: 60_000 },
       ...{ server: 's1', sees: [], ...changed },
     });
 
@@ -161,13 +161,11 @@ describe('the control scripts of a Redis node', () => {
     await poll('one', { server: 's2', sees: ['a', 'b'], maxTtlMs: 90_000 });
     const { outcome } = await poll('two', { sees: ['a'] });
     expect(outcome).to.deep.include({ greatestTtlMs: 90_000, seenByOthers: ['a', 'b'], longestLeaseMs: 0 });
-    expect(outcome).to.deep.include({ earlier: { configuration: undefined, admission: 'none' } });
+    expect(outcome).to.deep.include({ hasV1Servers: false });
     await poll('three', { server: 's2', sees: [] });
-    await redis.client.set(bookkeeping('adm'), facts.v1Identity);
-    await redis.client.set(bookkeeping('cfg'), 'c0ffee/1');
+    await redis.client.set(bookkeeping('adm'), 'any');
     const last = (await poll('five')).outcome;
-    expect(last).to.deep.include({ earlier: { configuration: CONFIGURATION, admission: 'voter' }, seenByOthers: [] });
-    expect(last.kind === 'poll' && last.longestLeaseMs, 'theirs may stand for so long').to.be.greaterThan(90_000);
+    expect(last).to.deep.include({ hasV1Servers: true, seenByOthers: [] });
   });
 
   describe('for a group', () => {

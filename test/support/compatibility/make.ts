@@ -1,6 +1,6 @@
 /**
  * Builds the fixtures of `e2e/upgrades/compatibility.test.ts`: what version 0.1.0 leaves in a data directory and on
- * Redis nodes, and its client in one file. From the folder `test`, with that version (commit a0029be) built in
+ * Redis nodes. From the folder `test`, with that version (commit a0029be) built in
  * CHECKOUT:
  *
  *   node --import tsx --conditions @holdfast/source support/compatibility/make.ts CHECKOUT
@@ -14,7 +14,6 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import type { Redis } from 'ioredis';
 import { redisFlags } from '../deployment.js';
-import { ROOT } from '../project-root.js';
 import { type RedisServer, startRedisServers } from '../redis-server.js';
 import { acquire, WireClient, type WireStream } from '../wire/wire-client.js';
 import { endsEarly, type Kept, type KeptKey } from './kept.js';
@@ -33,7 +32,6 @@ try {
   const { keys, leases } = await keptByRedis();
   const kept: Kept = { embedded, redis: leases, keys };
   pack('kept.json', Buffer.from(JSON.stringify(kept, undefined, 1)));
-  pack('client.mjs', bundledClient());
 } finally {
   rmSync(directory, { recursive: true });
 }
@@ -130,12 +128,6 @@ async function serve(args: readonly string[]): Promise<{ readonly address: strin
     };
   }
   throw new Error(`the server ended: ${log}`);
-}
-
-function bundledClient(): Buffer {
-  const outside = ['@grpc/grpc-js', '@bufbuild/protobuf', '@opentelemetry/api'].map((name) => `--external:${name}`);
-  const flags = ['--bundle', '--minify', '--format=esm', '--platform=node', ...outside];
-  return execFileSync(join(ROOT, 'node_modules/.bin/esbuild'), [join(checkout, 'client/dist/index.js'), ...flags]);
 }
 
 function pack(file: string, content: Buffer): void {

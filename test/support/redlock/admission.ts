@@ -8,7 +8,7 @@ import type {
   NodeId,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 
-type AdmittedFacts = Pick<NodeFacts, 'identity' | 'promotion' | 'v1Identity'>;
+type AdmittedFacts = Pick<NodeFacts, 'identity' | 'promotion'>;
 
 /** Builds a cluster record with these members. */
 export function recordOf(seats: ClusterRecord['seats'], changed: Partial<ClusterRecord> = {}): ClusterRecord {
@@ -36,9 +36,8 @@ export async function admitNodesWith(
 ): Promise<ExpectedStamps> {
   const seats: Record<NodeId, { tag: NodeTag; at: string }> = {};
   for (const { id, facts, command } of nodes) {
-    const { v1Identity } = facts;
     const tag = nodeTag('test', facts);
-    const reply = await command({ kind: 'poll', tag, v1Identity, maxTtlMs: 60_000, server: 'test', sees: [] });
+    const reply = await command({ kind: 'poll', tag, maxTtlMs: 60_000, server: 'test', sees: [] });
     const there = reply.kind === 'done' ? tagOf(reply.status.stamp) : undefined;
     if (there === undefined) throw new Error(`${id} has no memory: ${JSON.stringify(reply)}`);
     seats[id] = { tag: there, at: '' };

@@ -15,7 +15,6 @@ import type {
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import {
   configurationText,
-  readConfiguration,
   readRecord,
   recordText,
 } from '../../../server/src/store/redlock/node/scripts/control-scripts.js';
@@ -86,7 +85,7 @@ const NOTHING_FOUND: PollResult = {
   record: undefined,
   longestLeaseMs: 0,
   greatestTtlMs: 0,
-  earlier: { configuration: undefined, admission: 'none' },
+  hasV1Servers: false,
   seenByOthers: [],
   otherDatabase: undefined,
   keyTemplate: '',
@@ -100,8 +99,7 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   const lapsed = expiredStamp(ctx);
   if (lapsed !== undefined && command.skipIfExpired === true) return NOTHING_FOUND;
   if (lapsed !== undefined) keys.set(BOOKKEEPING.stamp, lapsed);
-  const admission = keys.get(BOOKKEEPING.admission);
-  const isVoter = admission === command.v1Identity;
+  const hasV1Servers = keys.has(BOOKKEEPING.admission);
   let there = currentTag(ctx);
   const promotion = promotionOf(command.tag);
   if (there !== undefined && promotion !== '' && promotionOf(there) !== promotion) there = undefined;
@@ -111,7 +109,7 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   if (there === undefined || (tenure !== undefined && tenure.tag !== there)) {
     there = command.tag;
     for (const name of ['record', 'proposal', 'reachability'] as const) keys.delete(BOOKKEEPING[name]);
-    if (!isVoter) keys.delete(BOOKKEEPING.greatestTtlMs);
+    if (!hasV1Servers) keys.delete(BOOKKEEPING.greatestTtlMs);
   }
   const record = keys.get(BOOKKEEPING.record);
   bear(ctx, record === undefined ? '' : recordKeyOf(stampOf(ctx)), there);
@@ -123,17 +121,12 @@ function poll(ctx: ScriptContext, command: Extract<ControlCommand, { kind: 'poll
   if (isOwnGroup || command.sentinels === undefined) {
     greatestTtlMs = Math.max(isOwnGroup ? 0 : greatestTtlMs, recordTtl(ctx, command.maxTtlMs, record !== undefined));
   }
-  const earlierUs = nowUs(ctx) + greatestTtlMs * 1_100 + 10_000_000;
-  if (admission !== undefined && earlierUs > latestExpiryUs(ctx)) keys.set(BOOKKEEPING.latestExpiry, String(earlierUs));
   return {
     kind: 'poll',
     record: readRecord(record ?? ''),
     longestLeaseMs: Math.max(0, Math.ceil((latestExpiryUs(ctx) - nowUs(ctx)) / 1_000)),
     greatestTtlMs,
-    earlier: {
-      configuration: readConfiguration(keys.get(BOOKKEEPING.configuration) ?? ''),
-      admission: isVoter ? 'voter' : admission === undefined ? 'none' : 'present',
-    },
+    hasV1Servers,
     seenByOthers: reachabilityOfOthers(ctx, command),
     otherDatabase: undefined,
     keyTemplate: tenure?.keyTemplate ?? '',

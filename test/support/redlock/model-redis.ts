@@ -66,7 +66,6 @@ export class ModelRedis {
   #offsetMs: number;
   #rate: number;
   #life: number;
-  #history = 1;
   #promotions = 0;
   #running = true;
   #paused = false;
@@ -105,7 +104,6 @@ export class ModelRedis {
     return {
       identity: this.identity,
       promotion: this.#promotions === 0 ? '' : `p${this.#promotions}`,
-      v1Identity: `${this.identity}:${this.#history}`,
       version: 'redis 7.0.15',
       evictedKeys: this.evictedKeys,
       isFull: this.outOfMemory,
@@ -166,7 +164,6 @@ export class ModelRedis {
     this.#running = true;
     this.#life += 1;
     if (memory === 'kept') return;
-    this.#history += 1;
     this.wipe();
   }
 
@@ -190,14 +187,8 @@ export class ModelRedis {
     this.#refusal = undefined;
   }
 
-  /** Changes the replication id, as a first replica or a backup does. The process and data stay the same. */
-  changeHistory(): void {
-    this.#history += 1;
-  }
-
   /** Simulates a promotion from replica, after which the data may be another node's. */
   promote(): void {
-    this.#history += 1;
     this.#promotions += 1;
   }
 

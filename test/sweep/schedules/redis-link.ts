@@ -74,7 +74,7 @@ export class RedisLink implements RedisNode {
         pending: new Set(),
       };
       node.links.add(this);
-      listener.verified({ ...FACTS, identity: node.identity, v1Identity: `${node.identity}:1` });
+      listener.verified({ ...FACTS, identity: node.identity });
     });
   }
 

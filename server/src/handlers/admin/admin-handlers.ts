@@ -55,7 +55,7 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
   const explain = (key: ResourceKey): Promise<ExplainResourceResponse> => explainer.explain(key, () => true);
   const timeouts = new TimedOutWaits(core, replicas, explain, () => clock.wallMs());
   const health = new ServiceHealth(parts, losses, timeouts);
-  const cluster = new NodeAdministration(nodes, parts.sharesKeys);
+  const cluster = new NodeAdministration(nodes, replicas, parts.sharesKeys);
   const checks = new Checks(parts);
   return {
     listLeases: checks.rateLimited((request, call) => {

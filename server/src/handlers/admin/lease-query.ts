@@ -21,7 +21,7 @@ export interface ReportedLease {
 
 export type LeaseQuery = (leases: readonly LeaseInfo[]) => Promise<{ reported: ReportedLease[]; unanswered: string[] }>;
 
-/** Released servers send both the request and the reply as the leases of a `ListLeasesResponse`. */
+/** Both the request and the reply travel as the leases of a `ListLeasesResponse`. */
 function listCodec<Item>(
   toWire: (item: Item) => LeaseInfo,
   fromWire: (info: LeaseInfo) => Item,

@@ -12,6 +12,7 @@ import type { ResourceKey } from '../../core/names.js';
 import type { NodeReport, NodesOutcome, StoreNodes } from '../../core/ports/index.js';
 import type { Answer } from '../handler.js';
 import { uint32 } from '../wire-integers.js';
+import type { Replicas } from './replicas.js';
 
 const STATES: Readonly<Record<NodeReport['state'], NodeInfo_State>> = {
   connecting: NodeInfo_State.STATE_CONNECTING,
@@ -19,6 +20,8 @@ const STATES: Readonly<Record<NodeReport['state'], NodeInfo_State>> = {
   quarantined: NodeInfo_State.STATE_QUARANTINED,
   unavailable: NodeInfo_State.STATE_UNAVAILABLE,
 };
+
+type Members = NonNullable<StoreNodes['members']>;
 
 /** The response to a successful admin command. */
 interface Done {
@@ -32,6 +35,7 @@ interface Done {
 export class NodeAdministration {
   constructor(
     private readonly nodes: StoreNodes | undefined,
+    private readonly replicas: Pick<Replicas, 'tooOld'>,
     private readonly sharesKeys = false,
   ) {}
 
@@ -58,8 +62,7 @@ export class NodeAdministration {
   /** Replaces a member of the cluster with the node that now answers at its address. */
   async replace({ nodeId }: ReplaceNodeRequest): Promise<Answer<Done>> {
     if (this.nodes === undefined) return NO_NODES;
-    const { members } = this.nodes;
-    return unknownNode(this.nodes, 'node_id', nodeId) ?? answerTo((await members?.replace(nodeId)) ?? FIXED);
+    return unknownNode(this.nodes, 'node_id', nodeId) ?? this.#changeMembers((members) => members.replace(nodeId));
   }
 
   /** Applies this server's configuration to the cluster, leaving out the nodes in `without`. */
@@ -70,12 +73,21 @@ export class NodeAdministration {
       const unknown = unknownNode(nodes, 'without', id);
       if (unknown !== undefined) return unknown;
     }
-    return answerTo((await nodes.members?.reconfigure(without)) ?? FIXED);
+    return this.#changeMembers((members) => members.reconfigure(without));
   }
 
   /** Deletes locks on a resource that outlast any possible lease. With `always`, deletes any lock on it. */
   async forget(resource: ResourceKey, always: boolean): Promise<Answer<Done>> {
     return this.nodes === undefined ? NO_NODES : answerTo(await this.nodes.forget(resource, always));
+  }
+
+  /** An unsupported server could take the steps of a change before a new member has the leases, and so end them. */
+  async #changeMembers(change: (members: Members) => Promise<NodesOutcome>): Promise<Answer<Done>> {
+    const members = this.nodes?.members;
+    if (members === undefined) return answerTo(FIXED);
+    const tooOld = this.replicas.tooOld().map(({ name, version }) => `${name} runs ${version}`);
+    if (tooOld.length === 0) return answerTo(await change(members));
+    return answerTo({ kind: 'refused', message: `server too old: ${tooOld.join(', ')}; stop or upgrade it first` });
   }
 }
 

@@ -105,10 +105,6 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
     const finding = `lock scope mismatch: this server uses ${options.scope}, others use ${otherScopes}`;
     add('error', finding, 'give all servers the same --postgres-scope and --postgres-lock-keys');
   }
-  if (result.hasRunningLegacyServers) {
-    const finding = 'server too old: a server of 0.2.0 or older has used this database within 30 s';
-    add('warning', finding, 'stop or upgrade it; see docs/operations/upgrading.md');
-  }
   // The longest that a lease of this server can last: `--max-ttl` plus the allowance for clock error.
   const ownLongestMs = coverMs(options.maxTtlMs, options);
   if (runningLongestMs > ownLongestMs) {
@@ -127,7 +123,7 @@ function failoverSymptoms(result: DryRunResult, options: Omit<OpenPostgresStoreO
     const cause = lacksWalFunctions ? 'without the WAL functions' : 'while a server of 0.2.0 or older is registered';
     const remedy = lacksWalFunctions
       ? 'see "A short pause" in docs/operations/postgres-failover.md'
-      : `if no such server runs, remove its registration: ${lowerCeiling(options.maxTtlMs)}`;
+      : `remove its registration: ${lowerCeiling(options.maxTtlMs)}`;
     add('warning', `${LOSSLESS} has no effect ${cause}`, remedy);
   }
   return symptoms;

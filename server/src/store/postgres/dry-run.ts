@@ -39,7 +39,7 @@ const writeAndRead = (
   select (select extract(epoch from resumes_at) - extract(epoch from clock_timestamp()) from holdfast.state
       where resumes_at <= holdfast.latest_pause_end(longest_ms)) * 1000,
     h.ceiling_ms, starts_with(h.current_identity, '-/'), h.other_scopes,
-    (select bool_or(seen_at > clock_timestamp() - interval '30 s') from holdfast.servers where scope is null),
+    exists (select from holdfast.servers where scope is null),
     (select max(longest_ms) from holdfast.servers where seen_at > clock_timestamp() - interval '30 s'),
     (select coalesce(json_agg(json_build_object(
         'id', id, 'isSilent', seen_at < clock_timestamp() - interval '30 s', 'trustsFailover', trusts_failover
@@ -74,8 +74,6 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
   readonly lacksWalFunctions: boolean;
   /** Servers up to 0.2.0 stay registered after they have stopped. */
   readonly hasLegacyServers: boolean;
-  /** Whether one of them has sent a heartbeat within 30 s. */
-  readonly hasRunningLegacyServers: boolean;
   /** The other registered servers. */
   readonly servers: readonly Registration[];
   /** The servers that have not confirmed the last promotion, if its pause could still end early. */
@@ -128,8 +126,7 @@ export async function dryRun<Result>(
       hasSchema,
       isViewOutdated: oldView === 't',
       lacksWalFunctions: lacksWal === 't',
-      hasLegacyServers: legacy === 't' || legacy === 'f',
-      hasRunningLegacyServers: legacy === 't',
+      hasLegacyServers: legacy === 't',
       servers: JSON.parse(servers ?? '[]'),
       unconfirmed: JSON.parse(unconfirmed ?? '[]'),
       otherScopes: otherScopes ?? undefined,

@@ -18,7 +18,7 @@ const AFTER_FAILURE_MS = 250;
 /** Separators that cannot occur in names. */
 const BETWEEN_NAMES = '\n';
 const AFTER_NAMESPACE = '\t';
-/** Marks a peer message. Older servers ignore it as a release in the empty namespace, which cannot exist. */
+/** Marks a peer message. It has the form of a release in the empty namespace, which cannot exist. */
 const BEFORE_MESSAGE = AFTER_NAMESPACE;
 
 export interface NotificationsOptions {

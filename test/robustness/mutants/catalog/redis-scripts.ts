@@ -81,19 +81,6 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
     test: 'reports the masks of a voting node, for which admin wait waits',
   },
   {
-    id: 'copy-beside-release',
-    title: 'no locks are copied while a released server runs',
-    edits: [
-      {
-        file: 'server/src/store/redlock/coordinator/copy/copier.ts',
-        original: 'if (hasServerWithout(KNOWS_MASKS, polled))',
-        replacement: 'if (polled.length === 0)',
-      },
-    ],
-    tests: ['test/stores/redis/copy.test.ts'],
-    test: 'copies no locks while a 0.10.0 server runs, and says so',
-  },
-  {
     id: 'shared-repair-script',
     title: 'a reader is not restored beside a writer (Lua)',
     edits: [

@@ -436,8 +436,8 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/store/redlock/coordinator/members/bootstrap.ts',
-        original: 'Math.max(usedUntilMs, ...waiting',
-        replacement: 'Math.max(...waiting',
+        original: 'Math.max(usedUntilMs, ...nodes',
+        replacement: 'Math.max(...nodes',
       },
     ],
     tests: ['test/unit/server/store/redlock/coordinator/members/other-clusters.test.ts'],

@@ -128,7 +128,7 @@ describe('metrics endpoint', () => {
     expect(text).to.include('holdfast_acquire_wait_seconds_sum{outcome="granted"} 0.003\n');
     expect(text).to.include(`# HELP holdfast_leases ${METRICS.holdfast_leases.summary}\n`);
     expect(text).to.include('holdfast_sessions{state="detached"} 1\n');
-    expect(text).to.match(/^holdfast_event_loop_delay_seconds\{quantile="1"\} [\d.e-]+$/m);
+    expect(text).to.match(/^holdfast_event_loop_lag_seconds\{rank="longest"\} [\d.e-]+$/m);
   });
 
   it('answers other paths and methods without the metrics', async () => {

@@ -37,13 +37,7 @@ export class PastOutages {
   ) {
     const own = (): readonly ServiceOutage[] =>
       history.past().map((each) => ({ ...each, servers: [replicas.self.name] }));
-    this.#gather = replicas.query(
-      `${subject}-outages`,
-      DiagnoseRequest,
-      jsonCodec(arrayOf(isOutage), []),
-      own,
-      '0.12.0',
-    );
+    this.#gather = replicas.query(`${subject}-outages`, DiagnoseRequest, jsonCodec(arrayOf(isOutage), []), own);
   }
 
   /** Returns the longest outage first. Of outages that overlap at several servers, the longest stands for all. */

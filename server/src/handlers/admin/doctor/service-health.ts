@@ -27,7 +27,7 @@ import type { TimedOutWaits } from './timed-out-waits.js';
 /** A diagnosis opens new connections to the store, so it takes longer than other queries. */
 const DIAGNOSIS_TIMEOUT_MS = 7_000;
 
-/** The numbers that each server measures for itself, in the texts of servers up to 0.11.0, which send no cause. */
+/** The numbers that each server measures for itself. Some findings with a countdown have no cause to be merged by. */
 const MEASUREMENT = /(?<=(?:for another|takes|its clock is|uses) )-?\d+/g;
 
 const NAMES = jsonCodec(arrayOf(isString), []);

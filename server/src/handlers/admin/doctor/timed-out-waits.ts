@@ -10,7 +10,7 @@ import type { PastOutage } from '../../../core/diagnostics/outage-history.js';
 import { RECENT_MS } from '../../../core/diagnostics/recent-problems.js';
 import type { Symptom } from '../../../core/diagnostics/symptom.js';
 import { type ResourceKey, resourceKey, resourceParts } from '../../../core/names.js';
-import { arrayOf, isBoolean, isNumber, isString, objectOf, optional } from '../../../core/peers/shapes.js';
+import { arrayOf, isBoolean, isNumber, isString, objectOf } from '../../../core/peers/shapes.js';
 import type { ServerCoreApi } from '../../../core/session-api.js';
 import { DEFAULT_NAMESPACE } from '../../../core/sessions/sessions.js';
 import { jsonCodec } from '../json-codec.js';
@@ -34,8 +34,8 @@ interface Row {
   /** The client that waited last, and the holder at that time; empty if unknown. */
   readonly waiter: string;
   readonly holder: string;
-  /** Whether that wait was nested in a lease on the same name. Servers of 0.6.0 do not say. */
-  readonly isOwn?: boolean | undefined;
+  /** Whether that wait was nested in a lease on the same name. */
+  readonly isOwn: boolean;
 }
 
 /** A name or a prefix. `rows` has the name with the most timeouts first. */
@@ -54,7 +54,7 @@ const ROWS = jsonCodec(
       agoMs: isNumber,
       waiter: isString,
       holder: isString,
-      isOwn: optional(isBoolean),
+      isOwn: isBoolean,
     }),
   ),
   [],
@@ -122,7 +122,7 @@ export class TimedOutWaits {
   }
 }
 
-/** Finds timeouts that a server counted before it noticed an outage. Servers up to 0.11.0 count them throughout. */
+/** Finds timeouts that a server counted before it noticed an outage. */
 function isCausedBy(outage: PastOutage, { agoMs, holder }: Row): boolean {
   return holder === '' && agoMs >= outage.agoMs && agoMs <= outage.agoMs + outage.lengthMs + OUTAGE_UNNOTICED_MS;
 }

@@ -21,7 +21,7 @@ export function historyQuery(
     const { leases, sinceWallMs } = core.history(resourceKey(namespace, name));
     return { leases: leases.map(toWire), since: timestamp(sinceWallMs), unansweredServers: [] };
   };
-  return replicas.query('history', ExplainResourceRequest, LeaseHistory, answer, '0.7.0');
+  return replicas.query('history', ExplainResourceRequest, LeaseHistory, answer);
 }
 
 /** Merges the servers' histories. Lists each lease once, and omits those that live on as current `holders`. */

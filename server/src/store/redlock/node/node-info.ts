@@ -30,13 +30,11 @@ export function inspect(info: string, isReplica = false): Inspection {
   const field = (name: string): string => fields.get(name) ?? '';
   const fault = isSentinel(info) ? SENTINEL : findUnsuitability(field, isReplica);
   if (fault !== undefined) return { kind: 'unfit', fault };
-  // Servers of release 0.1.0 recognise a node by `v1Identity`.
   return {
     kind: 'fit',
     facts: {
       identity: field('run_id'),
       promotion: promotionOf(field),
-      v1Identity: `${field('run_id')}:${field('master_replid')}`,
       version: versionOf(field),
       evictedKeys: Number(field('evicted_keys')) || 0,
       isFull: isFull(field),

@@ -16,7 +16,7 @@ export interface NodeKeys {
   readonly latestExpiry: string;
   /** Which servers reach which members. */
   readonly reachability: string;
-  /** This and the next two keys serve release 0.1.0: a node's right to vote, its wait for it, and the settings. */
+  /** Release 0.1.0 wrote this and the next two keys: a node's right to vote, its wait for it, and the settings. */
   readonly v1Admission: string;
   readonly v1Quarantine: string;
   readonly v1Configuration: string;

@@ -71,9 +71,9 @@ const storm = async (stage: Stage, crowd: CrowdProcess, clients: number): Return
   stage.check('I11', `${held} of ${clients} leases came back, ${lost} were lost`, held === clients && lost === 0);
   stage.check('I3', 'what is held was granted by the other server', (await refused) !== undefined);
   stage.check('I11', 'the holder lost its lease', await holder.mayWrite(R));
-  const lag = async (quantile: string): Promise<string> =>
-    seconds(1_000 * (await deployment.metric(`holdfast_event_loop_delay_seconds\\{quantile="${quantile}"\\}`)));
-  const [p99, longest] = [await lag('0.99'), await lag('1')];
+  const lag = async (rank: string): Promise<string> =>
+    seconds(1_000 * (await deployment.metric(`holdfast_event_loop_lag_seconds\\{rank="${rank}"\\}`)));
+  const [p99, longest] = [await lag('p99'), await lag('longest')];
   await holder.release(R);
   const next = await rival.acquire(R, TTL_MS, STEP_TIMEOUT_MS);
   stage.check('I1', 'the token does not rise', BigInt(next.token) > BigInt(first.token));

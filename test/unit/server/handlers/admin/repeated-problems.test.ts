@@ -21,7 +21,7 @@ describe('the diagnosis of repeated problems on three replicas', () => {
   beforeEach(async () => {
     rigs = CoreRig.several(3) as Three<CoreRig>;
     admins = rigs.map((rig) => new AdminRig(rig)) as Three<AdminRig>;
-    for (const [index, { replicas }] of admins.entries()) replicas.join({ name: `host-${index}`, version: '0.9.0' });
+    for (const [index, { replicas }] of admins.entries()) replicas.join({ name: `host-${index}`, version: '1' });
     await pass(20_000);
   });
 

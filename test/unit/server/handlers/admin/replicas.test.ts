@@ -22,6 +22,7 @@ describe('admin handlers on three replicas', () => {
   let admins: Three<AdminRig>;
   let clients: Three<ManualClient>;
   let admin: AdminRig;
+  let nodes: Partial<StoreNodes>;
   const pass = (ms = 300) => rigs[0].clock.advance(ms);
   const explain = (name: string) => admin.call(admin.handlers.explainResource, { namespace: '', name });
   const revoke = (name: string, now: boolean) => admin.call(admin.handlers.revokeLease, { namespace: '', name, now });
@@ -31,7 +32,7 @@ describe('admin handlers on three replicas', () => {
   beforeEach(async () => {
     rigs = CoreRig.several(3) as Three<CoreRig>;
     // Sealing through the nodes never succeeds here; the feature suite covers it on real stores.
-    const nodes: Partial<StoreNodes> = {
+    nodes = {
       locks: async () => [],
       blockingReason: () => undefined,
       report: () => [],
@@ -44,14 +45,14 @@ describe('admin handlers on three replicas', () => {
     clients = (await Promise.all(rigs.map((rig, index) => rig.client(`client-${index}`)))) as Three<ManualClient>;
   });
 
-  it('report a server before 0.6.0, once in the log and in every diagnosis until it leaves', async () => {
+  it('report a server that is too old in the log and in every diagnosis, and change no member until it leaves', async () => {
     const tooOld = async () => {
       const { symptoms } = await admin.call(admin.handlers.diagnose, {});
       return symptoms.flatMap(({ finding, subject }) => (finding.startsWith('server too old') ? subject : []));
     };
     for (const [index, version] of [
-      [1, '0.5.0'],
-      [2, '0.10.0'],
+      [1, '0.15.0'],
+      [2, '0.16.0'],
     ] as const) {
       admins[index].replicas.leave();
       await pass();
@@ -60,8 +61,16 @@ describe('admin handlers on three replicas', () => {
     await pass(20_000);
     expect(admin.oldServers).to.deep.equal(['host-1']);
     expect(await tooOld()).to.deep.equal(['server host-1']);
+    const changes = async () => [
+      await admin.call(admin.handlers.reconfigureCluster, { without: [] }).catch(String),
+      await admin.call(admin.handlers.replaceNode, { nodeId: 'a' }).catch(String),
+    ];
+    const done = async () => ({ kind: 'done', message: 'changed' });
+    Object.assign(nodes, { members: { reconfigure: done, replace: done }, report: () => [{ id: 'a' }] });
+    for (const refusal of await changes()) expect(refusal).to.include('server too old: host-1 runs 0.15.0');
     admins[1].replicas.leave();
     await pass();
+    expect(await changes()).to.deep.equal(Array(2).fill({ message: 'changed' }));
     expect(await tooOld()).to.deep.equal([]);
   });
 
@@ -185,16 +194,16 @@ describe('admin handlers on three replicas', () => {
     ]);
   });
 
-  it('merge findings by their cause, and those of an older server by their text', async () => {
-    const older = { severity: 'warning', subject: 'a', finding: '53 s left', remedy: 'wait' } as const;
+  it('merge findings by their cause, and those without one by their text', async () => {
+    const plain = { severity: 'warning', subject: 'a', finding: '53 s left', remedy: 'wait' } as const;
     const merged = async () =>
       (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ cause, servers }) => `${cause} ${servers}`);
-    admins[0].symptoms = [{ ...older, cause: 'quarantine' }];
-    admins[1].symptoms = [{ ...older, cause: 'quarantine', finding: 'a minute left' }];
-    admins[2].symptoms = [older];
+    admins[0].symptoms = [{ ...plain, cause: 'quarantine' }];
+    admins[1].symptoms = [{ ...plain, cause: 'quarantine', finding: 'a minute left' }];
+    admins[2].symptoms = [plain];
     expect(await merged()).to.deep.equal(['quarantine ']);
     for (const change of [{}, { cause: 'slow' }, { cause: 'quarantine', remedy: 'start b' }] as const) {
-      admins[2].symptoms = [{ ...older, finding: '54 s left', ...change }];
+      admins[2].symptoms = [{ ...plain, finding: '54 s left', ...change }];
       expect(await merged())
         .to.have.length(2)
         .and.include('quarantine host-0,host-1');
@@ -209,7 +218,7 @@ describe('admin handlers on three replicas', () => {
     expect(symptoms.map(({ finding }) => finding)).to.deep.equal(['the clock jumped ahead']);
   });
 
-  it('merge the findings of older servers that differ only in what each has measured', async () => {
+  it('merge findings that differ only in what each has measured', async () => {
     const slow = { severity: 'warning', subject: 'a', remedy: '' } as const;
     admins[0].symptoms = [{ ...slow, finding: 'takes 319 ms to answer', cause: 'slow' }];
     admins[1].symptoms = [{ ...slow, finding: 'takes 308 ms to answer' }];

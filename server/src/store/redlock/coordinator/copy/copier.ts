@@ -1,14 +1,10 @@
 import type { Clock } from '../../../../core/ports/index.js';
 import { rememberedTtlMs } from '../members/bootstrap.js';
 import { type ClusterRecord, membershipStamp, type NodeTag, type QuarantinedEntry } from '../members/cluster-record.js';
-import { hasServerWithout, type Member } from '../members/member.js';
+import type { Member } from '../members/member.js';
 import type { MembershipEvents } from '../members/membership-events.js';
-import type { NodeId } from '../nodes/redis-node.js';
 import { type RedlockSettings, sharesKeys } from '../settings.js';
 import { CopyFailure, type CopyPlan, NodeCopy } from './node-copy.js';
-
-/** A pseudo node id in a server's list of reachable members. Servers without it count a mask as a lost lease. */
-export const KNOWS_MASKS: NodeId = '*masks';
 
 /** The delay doubles with each failure, because an attempt can scan every node. */
 const FIRST_RETRY_MS = 250;
@@ -86,7 +82,6 @@ export class Copier {
     const sources = voters.filter(({ member }) => member.canVoteNow && member.tracker.isRecordRead).slice(0, needed);
     if (sources.length < needed || !target.tracker.isRecordRead) return undefined;
     const polled = sources.map(({ member }) => member);
-    if (hasServerWithout(KNOWS_MASKS, polled)) return 'a server older than 0.11.0 is running';
     // A bootstrap must outlast the copied leases. A greater TTL that no lease has any more need not be passed on.
     const longestMs = Math.max(...polled.map(({ tracker }) => tracker.lastPoll?.longestLeaseMs ?? 0));
     const maxTtlMs = Math.min(rememberedTtlMs(polled), longestMs);

@@ -7,7 +7,7 @@ const MASK = 'ffffffff';
 /** The hash of a mask for conflicting values, which no holder can release. */
 const NO_HOLDER = MASK.repeat(4);
 
-/** The zero before the token makes servers up to 0.10.0 read a mask as another program's lock. */
+/** The zero before the token is part of the stored format, which all servers of a cluster parse. */
 function maskOf(hash: string, token: number): string {
   return `${MASK}${hash.slice(MASK.length)}:0${token}`;
 }

@@ -185,8 +185,7 @@ export class GroupNode implements RedisNode {
       return { kind: 'unverified', message: 'is not the process that its Sentinels know there' };
     }
     this.#reported = undefined;
-    // The vote that servers of release 0.1.0 have given the process says nothing about failovers.
-    return this.#listener?.verified({ ...facts, v1Identity: '', tenure: link.tenure, primary: link.primary });
+    return this.#listener?.verified({ ...facts, tenure: link.tenure, primary: link.primary });
   }
 
   #down(fault: NodeFault): void {

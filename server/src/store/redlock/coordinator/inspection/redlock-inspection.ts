@@ -38,7 +38,7 @@ interface Scan {
 
 /**
  * Looks up and lists lock holders on a quorum of Redis nodes. Listings scan the keyspace rather than an index, which
- * would cost every grant and miss the leases of older servers.
+ * would cost every grant.
  */
 export class RedlockInspection implements LeaseInspection {
   readonly #reader: LockReader;

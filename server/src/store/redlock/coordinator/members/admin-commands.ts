@@ -1,11 +1,10 @@
 import type { NodesOutcome } from '../../../../core/ports/index.js';
-import { KNOWS_MASKS } from '../copy/copier.js';
 import type { ControlReply } from '../nodes/control-command.js';
 import type { NodeId } from '../nodes/redis-node.js';
 import { sharesKeys } from '../settings.js';
 import { type ClusterRecord, memberEntries } from './cluster-record.js';
 import { type ClusterView, unknownAdvice } from './cluster-view.js';
-import { hasServerWithout, type Member } from './member.js';
+import type { Member } from './member.js';
 import type { MemberRecovery } from './member-recovery.js';
 import {
   absentMembers,
@@ -18,7 +17,6 @@ import {
   withMemberEntry,
   withSharedSettings,
 } from './next-record.js';
-import { PACES_STEPS } from './step-pacer.js';
 
 /** Short enough for a waiting operator, and long enough to scan many keys. */
 const ADMIN_DEADLINE_MS = 3_000;
@@ -124,9 +122,7 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
   if (unknown.length > 0) return refused(unknownAdvice(unknown));
   const message =
     'the cluster is configured as this server is; restart the other servers with the same settings, and see `holdfast ls --nodes`';
-  const warning =
-    (hasServerWithout(PACES_STEPS, members) ? unpacedWarning(Object.keys(view.record?.seats ?? {}), goal) : '') +
-    uncopiedWarning(ports, goal);
+  const warning = uncopiedWarning(ports, goal);
   const change = (record: ClusterRecord): RecordChange | NodesOutcome | string => {
     const ids = memberEntries(record).map(([id]) => id);
     const isSameList = ids.length === goal.length && goal.every((id) => ids.includes(id));
@@ -147,23 +143,13 @@ export async function reconfigure(ports: AdminCommandPorts, without: readonly No
   return changed(ports, change, message + warning);
 }
 
-/** A new member starts empty, and a server up to 0.11.0 takes the next step before that member has the leases. */
-function unpacedWarning(ids: readonly NodeId[], goal: readonly NodeId[]): string {
-  const kept = ids.filter((id) => goal.includes(id)).length;
-  const exchangesMost = kept < goal.length && 2 * kept <= ids.length;
-  if (!exchangesMost && goal.length - kept <= 2) return '';
-  const what = exchangesMost ? 'exchanging most nodes' : 'adding more than two nodes';
-  return `; warning: ${what} at once can end leases while a server older than 0.12.0 runs: see "Changing the nodes" in docs/operations/redis-nodes.md`;
-}
-
 /** If the working members are too few for the larger quorum, only a copy lets their leases be extended. */
-function uncopiedWarning({ members, recovery, view }: AdminCommandPorts, goal: readonly NodeId[]): string {
+function uncopiedWarning({ recovery, view }: AdminCommandPorts, goal: readonly NodeId[]): string {
   const { record, terms } = view;
-  if (record === undefined || (!sharesKeys(terms) && !hasServerWithout(KNOWS_MASKS, members))) return '';
+  if (record === undefined || !sharesKeys(terms)) return '';
   const working = memberEntries(record).length - absentMembers(record, recovery.nodes).length;
   if (working >= (towardsGoal({ ...record, goal }, recovery.nodes)?.quorum ?? 0)) return '';
-  const cause = sharesKeys(terms) ? 'keys are shared with other libraries' : 'a server older than 0.11.0 runs';
-  return `; warning: this ends the current leases, because new nodes get no copy of the locks while ${cause}`;
+  return '; warning: this ends the current leases, because new nodes get no copy of the locks while keys are shared with other libraries';
 }
 
 function noQuorumText(absent: readonly NodeId[]): string {

@@ -1,6 +1,6 @@
 import { ONLY_IF_SEPARATE } from '../../../../core/diagnostics/symptom.js';
 import type { PollResult } from '../nodes/control-command.js';
-import type { ClusterConfiguration, NodeId } from '../nodes/redis-node.js';
+import type { NodeId } from '../nodes/redis-node.js';
 import { quorum } from '../quorum.js';
 import { quarantineMs, type RedlockSettings } from '../settings.js';
 import type { ClusterRecord, MemberEntry, SharedSettings, VotingEntry } from './cluster-record.js';
@@ -33,7 +33,6 @@ export interface LocationChecks {
 export function bootstrapProblem(
   nodes: readonly Member[],
   view: ClusterView,
-  settings: RedlockSettings,
   { isInPlace, isSeenElsewhere }: LocationChecks,
 ): string | undefined {
   const unrelated = nodes.find(({ node }) => view.stored.isUnrelated(node.id));
@@ -52,7 +51,7 @@ export function bootstrapProblem(
   if (absent.length > 0) return `${names(absent)} must answer as well: bootstrapping a cluster needs all its nodes`;
   if (view.record !== undefined) return relocationProblem(nodes, view.record, { isInPlace, isSeenElsewhere });
   return nodes
-    .map(({ tracker, node }) => tracker.lastPoll && foreignClusterProblem(node.id, tracker.lastPoll, settings))
+    .map(({ tracker, node }) => tracker.lastPoll && foreignClusterProblem(node.id, tracker.lastPoll))
     .find(Boolean);
 }
 
@@ -81,30 +80,16 @@ export function relocationProblem(
     : undefined;
 }
 
-/** Returns why a node without a record appears to belong to another cluster or database. */
-function foreignClusterProblem(
-  id: NodeId,
-  { earlier, otherDatabase }: PollResult,
-  settings: RedlockSettings,
-): string | undefined {
-  // `earlier` is the state left by servers of release 0.1.0, which kept no record. `voter`: the node voted for them.
-  if (earlier.admission === 'voter') {
-    const { configuration } = earlier;
-    if (configuration === undefined || isSame(configuration, settings.configuration)) return undefined;
-    return `${id} belongs to a cluster whose servers have another id, other nodes, or another window, clock drift or key template`;
-  }
+/** Returns why a node without a record appears to belong to a cluster in another database. */
+function foreignClusterProblem(id: NodeId, { otherDatabase }: PollResult): string | undefined {
   if (otherDatabase === undefined) return undefined;
   return `${id} has this cluster in its database ${otherDatabase}: use that database; choose another --redis-cluster ${ONLY_IF_SEPARATE}`;
-}
-
-function isSame(one: ClusterConfiguration, other: ClusterConfiguration): boolean {
-  return one.hash === other.hash && one.generation === other.generation;
 }
 
 /**
  * Returns when every lease that the nodes may have lost has expired, or `undefined` if that is not yet known. The wait
  * starts when this server first saw the newest tag (`sinceMs`), or when another server last used a replaced node
- * (`usedUntilMs`), whichever is later. A node that voted for servers of release 0.1.0 has lost nothing.
+ * (`usedUntilMs`), whichever is later.
  */
 export function bootstrapEndMs(
   nodes: readonly Member[],
@@ -116,9 +101,7 @@ export function bootstrapEndMs(
   // makes it cover the old window plus the new one.
   const windowMs = (settings.windowMs + (before?.windowMs ?? settings.windowMs)) / 2;
   const greatestTtlMs = rememberedTtlMs(nodes);
-  const waiting = nodes.filter(({ tracker }) => tracker.lastPoll?.earlier.admission !== 'voter');
-  if (waiting.length === 0) return Number.NEGATIVE_INFINITY;
-  const startMs = Math.max(usedUntilMs, ...waiting.map(({ tracker }) => tracker.sinceMs));
+  const startMs = Math.max(usedUntilMs, ...nodes.map(({ tracker }) => tracker.sinceMs));
   const endMs = startMs + quarantineMs({ ...settings, windowMs }, greatestTtlMs);
   return Number.isFinite(endMs) ? endMs : undefined;
 }

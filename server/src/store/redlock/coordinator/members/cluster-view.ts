@@ -13,7 +13,10 @@ import {
 } from './cluster-record.js';
 import { type StoredRecord, StoredRecords } from './stored-records.js';
 
-/** Follows the key template in a group's record. Servers up to 0.8.0 then report a conflict, and grant nothing. */
+/**
+ * Follows the key template in a group's record. It is stored and compared, so a server that knows no groups grants
+ * nothing.
+ */
 const GROUP_MARK = ' (on Redis with Sentinel)';
 
 /**

@@ -1,6 +1,5 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
 import type { Copier } from '../copy/copier.js';
-import type { PollResult } from '../nodes/control-command.js';
 import type { NodeId } from '../nodes/redis-node.js';
 import type { RedlockSettings } from '../settings.js';
 import {
@@ -132,8 +131,7 @@ export class MemberRecovery {
 
   /** Returns why the nodes cannot bootstrap, or `undefined` if at most the quarantine remains. */
   bootstrapProblem(): string | undefined {
-    const { view, settings } = this.ports;
-    return bootstrapProblem(this.#bootstrapNodes(), view, settings, this.#locationChecks);
+    return bootstrapProblem(this.#bootstrapNodes(), this.ports.view, this.#locationChecks);
   }
 
   /** Proposes a bootstrap record, which all nodes must accept. Returns true if it was chosen. */
@@ -209,7 +207,7 @@ export class MemberRecovery {
 
   /** Returns a refusal while servers of release 0.1.0 are present. They ignore the record, so it must not change. */
   v1ServersProblem(): string | undefined {
-    const isThere = this.ports.members.some(({ tracker }) => hasV1Servers(tracker.lastPoll));
+    const isThere = this.ports.members.some(({ tracker }) => tracker.lastPoll?.hasV1Servers === true);
     if (!isThere) return undefined;
     return 'servers of an earlier version have used these nodes within the last five minutes: stop them first, and wait that long';
   }
@@ -367,8 +365,4 @@ export class MemberRecovery {
 
 function idsOf(members: readonly Member[]): readonly NodeId[] {
   return members.map(({ node }) => node.id);
-}
-
-function hasV1Servers(lastPoll: PollResult | undefined): boolean {
-  return lastPoll !== undefined && lastPoll.earlier.admission !== 'none';
 }

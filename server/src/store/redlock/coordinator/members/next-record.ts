@@ -58,7 +58,7 @@ export function towardsGoal(record: ClusterRecord, nodes: NodeLookup): RecordCha
 
 /**
  * Returns a change that stores a goal. It also takes the vote from one member that is to leave and does not work,
- * because servers up to 0.10.0 could begin with one that does.
+ * so that no server begins with one that does.
  */
 export function withGoal(record: ClusterRecord, goal: readonly NodeId[], nodes: NodeLookup): RecordChange {
   const isAbsentLeaving = absentMembers(record, nodes).some((id) => !goal.includes(id));
@@ -66,8 +66,8 @@ export function withGoal(record: ClusterRecord, goal: readonly NodeId[], nodes: 
 }
 
 /**
- * Whether every step to the record's goal leaves a working quorum, if the nodes stay as they are. A server up to 0.10.0
- * may take any of the steps. It checks nothing, and removes members in the order of their ids.
+ * Whether every step to the record's goal leaves a working quorum, if the nodes stay as they are. This holds whether
+ * the absent members leave first, or all leave in the order of their ids.
  */
 export function keepsWorkingQuorum(record: ClusterRecord, nodes: NodeLookup): boolean {
   if (!hasWorkingQuorum(record, nodes)) return false;

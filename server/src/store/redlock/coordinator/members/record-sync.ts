@@ -1,5 +1,5 @@
 import type { Clock, Random } from '../../../../core/ports/index.js';
-import { Copier, KNOWS_MASKS } from '../copy/copier.js';
+import { Copier } from '../copy/copier.js';
 import type { ControlCommand, PollResult } from '../nodes/control-command.js';
 import type { NodeId, NodeReplyStatus } from '../nodes/redis-node.js';
 import { clockJumpText } from '../refusal-text.js';
@@ -11,7 +11,6 @@ import { ClusterView } from './cluster-view.js';
 import type { Member, VotingStatus } from './member.js';
 import { MemberRecovery } from './member-recovery.js';
 import type { MembershipEvents } from './membership-events.js';
-import { PACES_STEPS } from './step-pacer.js';
 import { UNRELATED, unrelatedRemedy } from './stored-records.js';
 import type { PollReport } from './tag-tracker.js';
 
@@ -27,6 +26,11 @@ export interface RecordSyncPorts {
 }
 
 const VOTES: VotingStatus = { votes: true };
+/**
+ * Pseudo node ids in a server's list of reachable members. Only the previous release reads them: beside a server
+ * without them, it copies no locks to a restarted node, and warns of every large change of nodes.
+ */
+const ABILITIES: readonly NodeId[] = ['*masks', '*paces'];
 const SERVER_BYTES = 8;
 /** A group's foreign record is discarded when none of its servers has been seen for this long. They poll every 2 s. */
 const ABANDONED_MS = 5_000;
@@ -195,7 +199,7 @@ export class RecordSync {
     const maxTtlMs = Math.max(this.#maxTtlFor(member), sees.includes(member.node.id) ? 0 : this.#greatestTtlMs);
     const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
     const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
-    const abilities = sees.length > 0 && group === undefined ? [KNOWS_MASKS, PACES_STEPS] : [];
+    const abilities = sees.length > 0 && group === undefined ? ABILITIES : [];
     return { maxTtlMs, server: this.#server, sees: [...sees, ...abilities], ...group };
   }
 

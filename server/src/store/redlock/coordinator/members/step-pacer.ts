@@ -1,11 +1,7 @@
 import type { Clock } from '../../../../core/ports/index.js';
-import type { NodeId } from '../nodes/redis-node.js';
 import type { ClusterRecord } from './cluster-record.js';
 import type { Member } from './member.js';
 import type { RecordChange } from './next-record.js';
-
-/** A pseudo node id in a server's list of reachable members. Servers without it take every step at once. */
-export const PACES_STEPS: NodeId = '*paces';
 
 interface StepPacerPorts {
   readonly clock: Pick<Clock, 'nowMs'>;

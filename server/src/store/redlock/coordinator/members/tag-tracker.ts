@@ -168,7 +168,7 @@ export class TagTracker {
     const skipIfExpired = isClockSuspect || Boolean(this.#stamp);
     const report = terms();
     this.#sentTtlMs = report.maxTtlMs;
-    return { kind: 'poll', tag: this.#newTag(facts), v1Identity: facts.v1Identity, skipIfExpired, ...report };
+    return { kind: 'poll', tag: this.#newTag(facts), skipIfExpired, ...report };
   }
 
   /** Tags are unique, so that a node that lost data is never mistaken for one that still has it. */

@@ -14,8 +14,6 @@ export type ControlCommand =
       readonly kind: 'poll';
       /** The tag to assign if the node has none, or has one from before a restart or a promotion to primary. */
       readonly tag: NodeTag;
-      /** The node's identity for servers of release 0.1.0 (wire version 1). */
-      readonly v1Identity: string;
       readonly maxTtlMs: number;
       /** This server's id. `sees` lists the voting members that it reaches. */
       readonly server: string;
@@ -71,8 +69,8 @@ export interface PollResult {
   readonly longestLeaseMs: number;
   /** The greatest maximum TTL of the servers that have polled the node, and whose leases may remain. */
   readonly greatestTtlMs: number;
-  /** State written by servers of wire version 1. */
-  readonly earlier: V1State;
+  /** Whether a server of release 0.1.0 has used the node within the last five minutes. */
+  readonly hasV1Servers: boolean;
   /** The voting members that other servers reach. */
   readonly seenByOthers: readonly NodeId[];
   /** Another database of the same Redis that has a record of this cluster. */
@@ -81,12 +79,6 @@ export interface PollResult {
   readonly keyTemplate: string;
   /** The time until every mask that a copy has written to the node has expired. */
   readonly masksLeftMs: number;
-}
-
-export interface V1State {
-  readonly configuration: ClusterConfiguration | undefined;
-  /** `voter`: those servers admitted the node's current data. `present`: some used it in the last few minutes. */
-  readonly admission: 'voter' | 'present' | 'none';
 }
 
 export type ControlOutcome =

@@ -63,8 +63,6 @@ export interface NodeFacts {
    * The replication id from before the node's last promotion to primary. Empty if there is none, or Redis cleared it.
    */
   readonly promotion: string;
-  /** The id by which servers of release 0.1.0 (wire version 1) recognise the node. */
-  readonly v1Identity: string;
   /** `redis 7.0.15`, `valkey 8.0.1`. */
   readonly version: string;
   readonly evictedKeys: number;

@@ -26,12 +26,6 @@ export function configurationText({ hash, generation }: ClusterConfiguration): s
   return `${hash}/${generation}`;
 }
 
-export function readConfiguration(text: string): ClusterConfiguration | undefined {
-  if (text === '') return undefined;
-  const at = text.lastIndexOf('/');
-  return { hash: text.slice(0, at), generation: Number(text.slice(at + 1)) };
-}
-
 type ControlKind = ControlCommand['kind'];
 
 /** The codec of a control script, which takes plain arguments and replies `[status, ...details]`. */
@@ -65,12 +59,10 @@ const pulse: ControlScript<'pulse'> = {
  */
 const poll: ControlScript<'poll'> = {
   name: 'poll',
-  args: ({ tag, v1Identity, maxTtlMs, server, sees, skipIfExpired, sentinels, ...group }) => [
+  args: ({ tag, maxTtlMs, server, sees, skipIfExpired, sentinels, ...group }) => [
     // Used only if the node has no valid tag.
     tag,
     String(Math.ceil(maxTtlMs)),
-    // The id under which servers of release 0.1.0, which use no record or tags, know this Redis process.
-    v1Identity,
     // This server's id, and the voting nodes that it reaches. Other servers read that list as `seenByOthers`.
     server,
     sees.join(' '),
@@ -90,8 +82,7 @@ const poll: ControlScript<'poll'> = {
       longestLeaseMs: details.number(),
       // A setting: the greatest `maxTtlMs` of the servers that may have leases. It bounds any lost lease.
       greatestTtlMs: details.number(),
-      // What servers of release 0.1.0 have stored on the node.
-      earlier: { configuration: readConfiguration(details.text()), admission: admissionOf(details.text()) },
+      hasV1Servers: details.text() === 'yes',
       seenByOthers: details.text().split(' ').filter(Boolean),
       // Another database of this Redis that has a record of the same cluster. Its servers would not see these locks.
       otherDatabase: details.numberIfAny(),
@@ -100,14 +91,6 @@ const poll: ControlScript<'poll'> = {
     };
   },
 };
-
-/**
- * `voter`: servers of release 0.1.0 have given the node's current data a vote. `present`: they used the node recently,
- * but admitted it under another `v1Identity`. `none`: there is no sign of such servers.
- */
-function admissionOf(text: string): 'voter' | 'present' | 'none' {
-  return text === 'voter' || text === 'present' ? text : 'none';
-}
 
 /** Gives the node's data a new tag, so that the node loses its vote as if it had lost that data. */
 const retag: ControlScript<'retag'> = {

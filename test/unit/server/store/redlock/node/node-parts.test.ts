@@ -31,7 +31,6 @@ describe('a Redis INFO reply', () => {
       facts: {
         identity: 'a'.repeat(40),
         promotion: '',
-        v1Identity: `${'a'.repeat(40)}:${'b'.repeat(40)}`,
         version: 'redis 7.0.15',
         evictedKeys: 12,
         isFull: false,

@@ -1,7 +1,7 @@
 -- The membership poll. Renews the node's stamp, tags data that is new, and returns the node's view of the cluster.
 --#include lib/membership
-local newTag, serverMaxTtl, v1Identity, server, reachableNodes, leaveExpired, sentinels = unpack(ARGV)
-local serverConfirmedAt, confirmedWithinMs, serverTemplate = tonumber(ARGV[8]), tonumber(ARGV[9]), ARGV[10]
+local newTag, serverMaxTtl, server, reachableNodes, leaveExpired, sentinels = unpack(ARGV)
+local serverConfirmedAt, confirmedWithinMs, serverTemplate = tonumber(ARGV[7]), tonumber(ARGV[8]), ARGV[9]
 -- Servers report the nodes that they can reach every two seconds.
 local REACHABILITY_MS = 5000
 
@@ -12,14 +12,14 @@ local renewedAt, text = string.match(call('GET', MEMBERSHIP_BACKUP_KEY) or '', '
 -- Restore a stamp that expired because no server was running. If it expired early, the clock jumped: leave it lost.
 if membership == '' then
   if renewedAt and clock >= tonumber(renewedAt) + tonumber(MEMBERSHIP_PX) * 1000 then
-    if leaveExpired == '1' then return { status(), '', '0', '0', '', 'none', '', '', '', '0' } end
+    if leaveExpired == '1' then return { status(), '', '0', '0', 'no', '', '', '', '0' } end
     membership = text
   end
 end
 
+local hasV1Servers = call('EXISTS', V1_ADMISSION_KEY) == 1
+
 -- Data counts as new if it has no tag, another process's tag, or a tag from before the last promotion.
-local v1Admission = call('GET', V1_ADMISSION_KEY)
-local isV1Voter = v1Admission == v1Identity
 local tag = ownTag()
 if tag and promotionOf(newTag) ~= '' and promotionOf(tag) ~= promotionOf(newTag) then tag = nil end
 -- A group's primary that is back in a later term has missed the other primary's leases. A server must not disturb a
@@ -41,7 +41,8 @@ end
 if not tag then
   tag = newTag
   call('DEL', RECORD_KEY, PROPOSAL_KEY, REACHABILITY_KEY)
-  if not isV1Voter then call('DEL', MAX_TTL_KEY) end
+  -- The first quarantine must outlast the leases of 0.1.0, which stored its maximum TTL here.
+  if not hasV1Servers then call('DEL', MAX_TTL_KEY) end
 end
 
 local record = call('GET', RECORD_KEY)
@@ -69,13 +70,6 @@ if isOwnGroup or sentinels == '' then
   end
 end
 
--- Servers of wire version 1 record no expiry bound. Assume their maximum TTL plus 10 % and 10 s.
-local v1Expiry = now + maxTtl * 1100 + 1e7
-if v1Admission and v1Expiry > latestExpiry then
-  latestExpiry = v1Expiry
-  call('SET', LATEST_EXPIRY_KEY, format('%.0f', latestExpiry))
-end
-
 local reachedByOthers, reports = {}, call('HGETALL', REACHABILITY_KEY)
 for i = 1, #reports, 2 do
   local field, age = reports[i], clock - tonumber(reports[i + 1])
@@ -98,8 +92,7 @@ return {
   record or '',
   format('%.0f', math.max(0, math.ceil((latestExpiry - now) / 1000))),
   format('%.0f', maxTtl),
-  call('GET', V1_CONFIGURATION_KEY) or '',
-  isV1Voter and 'voter' or v1Admission and 'present' or 'none',
+  hasV1Servers and 'yes' or 'no',
   table.concat(reachedByOthers, ' '),
   otherDatabase(),
   keyTemplate,

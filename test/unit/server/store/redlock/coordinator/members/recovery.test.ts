@@ -246,24 +246,21 @@ describe('a cluster of nodes', () => {
     await rig.until(() => server.votes().every(Boolean), 2 * rig.waitMs);
   });
 
-  it('takes over the votes and data of the previous wire version', async () => {
+  it('outlasts the leases of 0.1.0, changes no member while it runs, and stops it with the first change', async () => {
     const rig = new MembershipRig(3).withoutCopies();
     for (const redis of rig.redises) {
-      redis.keys.set('\u0000admission', redis.facts.v1Identity, 5_000);
+      redis.keys.set('\u0000admission', 'any', 90_000);
       redis.keys.set('\u0000configuration', `${rig.settings.configuration.hash}/1`);
       redis.keys.set('\u0000greatest time to live', '60000');
     }
     const server = rig.server();
-    await rig.until(() => server.votes().every(Boolean), 300);
+    expect(await rig.until(() => server.votes().every(Boolean), 80_000)).to.be.above(60_000);
     rig.redis(2).wipe();
     await rig.world.advance(1_000);
     const message = 'servers of an earlier version have used these nodes within the last five minutes';
     expect((await rig.during(server.membership.replace('redis-3'))).message).to.contain(message);
     expect(rig.redis(0).keys.get('\u0000configuration'), 'they go on').to.match(/\/1$/);
-    await rig.until(() => rig.redis(0).keys.get('\u0000configuration')?.endsWith('/2') === true, 10_000);
-    await rig.world.advance(30_000);
-    expect(server.votes()[2], 'a lease of theirs may still stand').to.equal(false);
-    await rig.until(() => server.votes()[2] === true, 60_000);
+    await rig.until(() => rig.redis(0).keys.get('\u0000configuration')?.endsWith('/2') === true, 40_000);
   });
 });
 
@@ -282,13 +279,10 @@ describe('a member of a cluster', () => {
     }
   });
 
-  it('keeps its vote after a first replica or a backup', async () => {
+  it('keeps its vote when it is examined again', async () => {
     const rig = new MembershipRig();
     const server = await rig.ready();
-    for (const redis of rig.redises) {
-      redis.changeHistory();
-      redis.recheck();
-    }
+    for (const redis of rig.redises) redis.recheck();
     for (let passedMs = 0; passedMs < 10_000; passedMs += 100) {
       await rig.world.advance(100);
       expect(server.votes()).to.not.include(false);
@@ -429,30 +423,6 @@ describe('reconfiguring a cluster', () => {
     expect(await rig.during(server.membership.reconfigure(gone))).to.include({ kind: 'done' });
     await rig.until(() => again.membership.blockingReason() === undefined, 5_000);
     expect(server.votes()).to.deep.equal([true, false, false]);
-  });
-
-  it('warns of exchanging most nodes or adding more than two, but only beside an older server', async () => {
-    for (const [size, listed, without, warning] of [
-      [3, 5, ['redis-1', 'redis-2'], 'exchanging most nodes'],
-      [1, 5, [], 'adding more than two nodes'],
-      [1, 5, ['redis-4', 'redis-5'], undefined],
-      [3, 4, ['redis-1'], undefined],
-      [3, 3, ['redis-1', 'redis-2'], undefined],
-    ] as const) {
-      for (const isOlder of [false, true]) {
-        const rig = new MembershipRig(listed);
-        const server = await serverWithMembers(rig, size);
-        for (const node of rig.server().nodes.filter(() => isOlder)) {
-          const send = node.command.bind(node);
-          node.command = (sent, answered) =>
-            send(sent.kind === 'poll' ? { ...sent, sees: sent.sees.filter((id) => id !== '*paces') } : sent, answered);
-        }
-        await rig.world.advance(3_000);
-        const { kind, message } = await rig.during(server.membership.reconfigure(without));
-        const found = /warning: (.*) at once/.exec(message)?.[1];
-        expect([kind, found], message).to.deep.equal(['done', isOlder ? warning : undefined]);
-      }
-    }
   });
 
   it('warns of a growth that ends leases for want of a copy', async () => {

@@ -4,7 +4,7 @@
 local MAX_WAITERS = 32
 -- The node-wide flag outlasts every lock's waiter list.
 local WAITERS_PX, ANY_WAITERS_PX = '1000', '2000'
--- Servers up to 0.8.0 keep a released lock for the marker with the lowest rank. Nothing is kept for this one, 2^53 - 1.
+-- The stored format of a waiter's marker has a rank. Every marker gets the last one, 2^53 - 1.
 local LAST_RANK = '9007199254740991'
 
 -- Stores a lock's waiter list: the given lines, to which it adds the calling server's if that waits.
