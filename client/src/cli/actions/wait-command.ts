@@ -15,7 +15,7 @@ interface Observation {
   /** The version of the store's membership; `undefined` if a node cannot store leases. A quarantined node can. */
   readonly generation: number | undefined;
   readonly problem: string | undefined;
-  readonly sharesKeys?: boolean | undefined;
+  readonly sharesKeys?: boolean;
 }
 
 /**
@@ -31,7 +31,7 @@ export async function waitCommand(options: WaitOptions, { json, output }: Io): P
   let stable: { readonly generation: number | undefined; readonly sinceMs: number } | undefined;
   for (;;) {
     const listing = firstServer(options, (server) => listNodes(server, clock.wallMs() + connectTimeoutMs));
-    const { generation, problem, sharesKeys } = await listing.then(observe, unreachable);
+    const { generation, problem, sharesKeys = true } = await listing.then(observe, unreachable);
     const nowMs = clock.nowMs();
     // Start over if the generation changed, which reveals a vote lost even between two polls. A brief check of a
     // node's clock does not change the generation.
@@ -56,9 +56,8 @@ export async function waitCommand(options: WaitOptions, { json, output }: Io): P
 }
 
 /** A library's waiter can keep its own value on one node for as long as it retries, which no server notices. */
-function verdict(voted: string, sharesKeys: boolean | undefined): string {
-  if (sharesKeys === false) return `safe to restart one node: ${voted}`;
-  if (sharesKeys === undefined) return `safe to restart one node, unless keys are shared with a library: ${voted}`;
+function verdict(voted: string, sharesKeys: boolean): string {
+  if (!sharesKeys) return `safe to restart one node: ${voted}`;
   const advice = 'stop such waiters first, and restart a node only after a run of this command without them';
   return `${voted}, but keys are shared, and a library that waits for a lock can block its repair: ${advice}`;
 }

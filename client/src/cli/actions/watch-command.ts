@@ -147,7 +147,7 @@ export async function allLeases(
 
 /**
  * Wakes the polling loop of `holdfast watch` early when a watched name is acquired or released on any server. That
- * command polls if the server does not support or permit watching lease details, but watching names may still work.
+ * command polls if the server does not permit watching lease details, but watching names may still work.
  */
 export class ChangeNotifier {
   #hasChanged = false;
@@ -155,7 +155,7 @@ export class ChangeNotifier {
 
   constructor(private readonly clock: Pick<SystemClock, 'after'>) {}
 
-  /** Watches until the signal aborts. Does nothing if watching fails, as on an older server. */
+  /** Watches until the signal aborts. Does nothing if watching fails. */
   async listen(
     {
       access,

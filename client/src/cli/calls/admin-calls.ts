@@ -32,8 +32,8 @@ export interface ListedNodes {
   readonly generation: number;
   /** Why the server grants nothing; missing if it can grant. */
   readonly problem?: string;
-  /** Whether other lock libraries may use the same keys; `undefined` if the server is too old to say. */
-  readonly sharesKeys: boolean | undefined;
+  /** Whether other lock libraries may use the same keys. */
+  readonly sharesKeys: boolean;
 }
 
 /**
@@ -67,7 +67,7 @@ const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
  */
 export async function listNodes(server: Destination, deadline: number): Promise<ListedNodes> {
   const client = await AdminClient.open(server);
-  const { nodes, quorum, generation, problem, sharesKeys } = await client
+  const { nodes, quorum, generation, problem, sharesKeys = true } = await client
     .call<ListNodesResponse>(deadline, (service, metadata, options, done) =>
       service.listNodes({}, metadata, options, done),
     )

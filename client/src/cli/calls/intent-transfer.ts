@@ -1,5 +1,4 @@
 import { BinaryReader } from '@bufbuild/protobuf/wire';
-import { status } from '@grpc/grpc-js';
 import {
   ExportResponse,
   IdempotencyServiceService,
@@ -104,20 +103,15 @@ export class IntentTransfer {
     const decode = (bytes: Buffer): Response => codec.decode(new BinaryReader(bytes, (text) => utf8.decode(text)));
     const untilMs = clock.nowMs() + RETRY_FOR_MS;
     for (;;) {
-      let code: status | undefined;
       try {
         return await this.client.call<Response>(clock.wallMs() + CALL_TIMEOUT_MS, (client, metadata, options, done) =>
           client.makeUnaryRequest(path, requestSerialize, decode, request, metadata, options, (error, response) => {
-            code = error?.code;
             this.#hasAnswered ||= error === null;
             done(error, response as Response);
           }),
         );
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
-        if (code === status.UNIMPLEMENTED && error.reason === undefined) {
-          throw new HoldfastError('REFUSED', 'server too old: upgrade it to export or import intents', false);
-        }
         // A server that has never answered may be a wrong address, so that failure is not retried.
         const isTransient =
           error.reason === 'LIMIT_REACHED' || (this.#hasAnswered && error instanceof UnavailableError);

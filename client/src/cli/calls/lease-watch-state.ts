@@ -110,7 +110,7 @@ export class LeaseWatchState {
     };
   }
 
-  /** Returns placeholder details for a lease whose server is too old to send them, or is down. */
+  /** Returns placeholder details for a lease whose server is down. */
   #unknown(): ReturnType<typeof timesOf> {
     const times = { grantedAtWallMs: this.clock.wallMs(), ttlMs: 0, remainingMs: 0, waiters: 0 };
     return { ...times, identity: '', sessionId: '', sessionState: 'attached' };

@@ -38,7 +38,7 @@ export interface ResourceExplanation {
   readonly obstacles?: readonly string[];
   /** The other namespaces in which the same name is in use. */
   readonly otherNamespaces?: readonly string[];
-  /** The last holders; `undefined` from a server older than 0.7.0. */
+  /** The last holders. */
   readonly history?: ResourceHistory | undefined;
 }
 

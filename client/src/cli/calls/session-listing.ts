@@ -14,7 +14,7 @@ export interface ListedSession {
   readonly silentMs: number | undefined;
   readonly leases: number;
   readonly waiters: number;
-  /** The server that has the session. Older servers leave it empty. */
+  /** The server that has the session. */
   readonly server?: string;
 }
 

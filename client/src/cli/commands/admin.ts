@@ -1,7 +1,6 @@
 import { type Definition, defineCommand } from '../args/definition.js';
 import { requireYes } from '../args/usage-error.js';
 import { HOUR_MS, readDuration } from '../duration.js';
-import { forget } from './forget.js';
 
 const MAX_WAIT_MS = 48 * HOUR_MS;
 const NODE = ['<id>', 'The logical name of the node, as in ls --nodes.'] as const;
@@ -72,5 +71,5 @@ const node: Definition = { name: 'node', description: 'Manage one node.', subcom
 export const admin: Definition = {
   name: 'admin',
   description: 'Manage the nodes of the store.',
-  subcommands: [init, replace, reconfigure, node, { ...forget, description: 'Deprecated: use holdfast forget.' }, wait],
+  subcommands: [init, replace, reconfigure, node, wait],
 };

@@ -182,7 +182,6 @@ describe('the command line', () => {
   for (const [line, order] of [
     ['admin init', { kind: 'init' }],
     ['admin node reset redis-1 --yes', { kind: 'reset', nodeId: 'redis-1' }],
-    ['admin forget orders/42', { kind: 'forget', name: 'orders/42', always: false }],
     ['forget orders/42', { kind: 'forget', name: 'orders/42', always: false }],
     ['forget orders/42 --yes', { kind: 'forget', name: 'orders/42', always: false }],
     ['forget --always orders/42 --yes', { kind: 'forget', name: 'orders/42', always: true }],
