@@ -29,7 +29,7 @@ const INTEGRATION: readonly Part[] = [
   ...sweep,
   ...packaging,
   part(
-    'e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),upgrades/{compatibility,postgres-upgrade,retention}}',
+    'e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),upgrades/{compatibility,kept-commands,postgres-upgrade,retention}}',
     {
       needs: 'releases',
     },

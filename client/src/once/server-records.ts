@@ -29,10 +29,17 @@ type RecordCall<Answer> = (calls: IntentCalls, deadline: number) => Promise<Answ
 
 /** The result of `settle`. An intent is the server's record of one idempotency key. */
 export interface Settled {
-  /** False if there was nothing to settle: no record, or a finished one. */
+  /** False if there was nothing to settle: no record, or a finished one that stays. */
   readonly settled: boolean;
   /** The record as it was before the call. */
   readonly before: ServerIntent | undefined;
+}
+
+/** A retention period in place of the server's. */
+interface OwnKeep {
+  readonly keepMs: bigint;
+  /** Called if a server has begun a record without the period. */
+  readonly onIgnored: () => void;
 }
 
 /** Stores idempotency records through the session's server, or through another if that one fails. */
@@ -46,7 +53,13 @@ export class ServerRecords implements IntentRecords {
     private readonly clientName = '',
     /** Makes calls on a connection of their own. */
     private readonly elsewhere?: IntentCalls,
+    private readonly own?: OwnKeep,
   ) {}
+
+  /** Returns a store whose new records have their own retention period. */
+  withKeep(own: OwnKeep): ServerRecords {
+    return new ServerRecords(this.calls, this.clock, this.clientName, this.elsewhere, own);
+  }
 
   async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
     const { intent: found } = await this.lookUp(key, wait);
@@ -70,9 +83,10 @@ export class ServerRecords implements IntentRecords {
   }
 
   async begin(attempt: IntentAttempt, { fingerprint, clientName, takeOver }: BeginOptions): Promise<IntentRecord> {
-    const beginning = { fingerprint, clientName, takeOver };
+    const beginning = { fingerprint, clientName, takeOver, ...(this.own && { keepMs: this.own.keepMs }) };
     const begun = await this.#withRetries((calls) => calls.begin(serverAttempt(attempt), beginning));
     if (begun === undefined) throw new HoldfastError('SERVER', 'invalid response: the server returned no record', true);
+    if (begun.state === 'new' && begun.keepMs === undefined) this.own?.onIgnored();
     return record(begun);
   }
 

@@ -1,5 +1,6 @@
 import {
   type BatchResponse,
+  type BeginRequest,
   type Intent,
   type IntentAttempt,
   type IntentFailure,
@@ -25,13 +26,15 @@ export interface ServerIntent {
   readonly finishedAt: Date | undefined;
   /** The exit code of a command of `holdfast once`. Only in lists. */
   readonly exitCode?: number | undefined;
+  /** The record's own retention period, as `holdfast once` sets it. Absent in lists. */
+  readonly keepMs?: bigint | undefined;
   /** Absent in lists. */
   readonly result: { readonly json: string | undefined } | { readonly missing: string } | undefined;
   /** Absent in lists. */
   readonly failure: { readonly message: string; readonly json: string | undefined } | undefined;
 }
 
-/** A key's record, if any, and how long the server keeps finished records. Servers before 0.7.0 do not tell that. */
+/** A key's record, if any, and how long the server keeps finished records. */
 export interface Lookup {
   readonly intent: ServerIntent | undefined;
   readonly keepMs: number | undefined;
@@ -87,10 +90,7 @@ export class IntentCalls {
     return this.connected() !== undefined;
   }
 
-  async begin(
-    attempt: ServerAttempt,
-    beginning: { readonly fingerprint: string; readonly clientName: string; readonly takeOver: boolean },
-  ): Promise<ServerIntent | undefined> {
+  async begin(attempt: ServerAttempt, beginning: Omit<BeginRequest, 'attempt'>): Promise<ServerIntent | undefined> {
     const answer = await this.#batches.enqueue({ $case: 'begin', value: { attempt, ...beginning } });
     return answer.$case === 'begin' ? serverIntent(answer.value.intent) : undefined;
   }

@@ -1,5 +1,9 @@
 -- Idempotency records. Batches lock their keys in sorted order, so that they cannot deadlock. A finished record expires
 -- after the longest retention period of any server. keep_ms is the period of the calling server.
+--
+-- A record can have its own period instead. Its column outcome then begins with the member keepMs, also while it is
+-- unfinished, and its column finished_at is later than its end by that period. So the purge finds all records by one
+-- index, and never reads those that stay. New columns would need a migration that waits for dumps with the table locked.
 
 -- Registers a server's retention period, once a minute, and returns the period that applies. Each registration is a new
 -- row. With a shared row, a commit that waits for a standby would block the calls of all servers.
@@ -33,6 +37,26 @@ language sql volatile as $function$
   select clock_timestamp() - greatest(keep_ms, max(r.period_ms)) * interval '1 ms' from holdfast.retentions r
 $function$;
 
+-- Returns a record's own retention period, or null.
+-- since: 30
+create or replace function holdfast.own_keep_ms(outcome text) returns bigint language sql immutable as $function$
+  select case when starts_with(outcome, '{"keepMs":') then substring(left(outcome, 32) from '[0-9]+')::bigint end
+$function$;
+
+-- start is the time by which a record without its own period must have finished.
+-- since: 30
+create or replace function holdfast.has_expired(finished_at timestamptz, outcome text, start timestamptz)
+returns boolean language sql stable as $function$
+  select finished_at <= case when starts_with(outcome, '{"keepMs":') then statement_timestamp() else start end
+$function$;
+
+-- Returns what to store for the outcome of an unfinished record, which may already have its own retention period.
+-- since: 30
+create or replace function holdfast.finished_outcome(unfinished text, outcome text)
+returns text language sql immutable as $function$
+  select coalesce(left(unfinished, -1) || ',' || substr(outcome, 2), outcome)
+$function$;
+
 -- Converts a record to the columns that servers read.
 -- since: 10
 create or replace function holdfast.intent_row(i holdfast.intents) returns table (
@@ -41,7 +65,8 @@ create or replace function holdfast.intent_row(i holdfast.intents) returns table
 )
 language sql stable as $function$
   select i.namespace, i.key, i.fingerprint, extract(epoch from i.begun_at)::double precision * 1000, i.lease_id,
-    i.token, i.identity, i.client_name, extract(epoch from i.finished_at)::double precision * 1000, i.outcome
+    i.token, i.identity, i.client_name,
+    extract(epoch from i.finished_at)::double precision * 1000 - coalesce(holdfast.own_keep_ms(i.outcome), 0), i.outcome
 $function$;
 
 -- PostgreSQL's JSON operators reject a document with an escaped zero byte, which an error message may contain.
@@ -67,7 +92,7 @@ declare
 begin
   select * into known from holdfast.intents i
     where i.namespace = intent_for_update.namespace and i.key = intent_for_update.key for update;
-  if known.finished_at <= clock_timestamp() - keep_ms * interval '1 ms' then
+  if holdfast.has_expired(known.finished_at, known.outcome, clock_timestamp() - keep_ms * interval '1 ms') then
     delete from holdfast.intents i where i.namespace = known.namespace and i.key = known.key;
     known := null;
   end if;
@@ -130,6 +155,34 @@ begin
 end
 $function$;
 
+-- Like begin_intents(), and gives the records of the attempts that may start their own retention periods, unless null.
+-- since: 30
+create or replace function holdfast.begin_kept_intents(
+  keep_ms double precision, namespaces text[], keys text[], fingerprints text[], lease_ids text[], tokens numeric[],
+  identities text[], client_names text[], take_overs boolean[], own_keeps bigint[]
+) returns table (
+  entry integer, state text, namespace text, key text, fingerprint text, begun_ms double precision, lease_id text,
+  token numeric, identity text, client_name text, finished_ms double precision, outcome text
+)
+language plpgsql volatile
+set enable_seqscan = off
+set jit = off
+as $function$
+begin
+  for entry, state, namespace, key, fingerprint, begun_ms, lease_id, token, identity, client_name, finished_ms, outcome in
+    select * from holdfast.begin_intents(
+      keep_ms, namespaces, keys, fingerprints, lease_ids, tokens, identities, client_names, take_overs)
+  loop
+    if state = 'new' and own_keeps[entry] is not null then
+      outcome := '{"keepMs":' || own_keeps[entry] || '}';
+      update holdfast.intents i set outcome = begin_kept_intents.outcome
+        where i.namespace = namespaces[entry] and i.key = keys[entry];
+    end if;
+    return next;
+  end loop;
+end
+$function$;
+
 -- Records outcomes, unless another attempt has taken over. An empty outcome means that nothing was done, and deletes
 -- the record.
 -- since: 10
@@ -168,7 +221,8 @@ begin
       if a.outcome = '' then
         delete from holdfast.intents i where i.namespace = a.namespace and i.key = a.key;
       else
-        update holdfast.intents i set finished_at = clock_timestamp(), outcome = a.outcome
+        update holdfast.intents i set outcome = holdfast.finished_outcome(i.outcome, a.outcome),
+            finished_at = clock_timestamp() + coalesce(holdfast.own_keep_ms(i.outcome), 0) * interval '1 ms'
           where i.namespace = a.namespace and i.key = a.key;
       end if;
     end if;
@@ -177,7 +231,8 @@ begin
 end
 $function$;
 
--- Gives an outcome to the unfinished attempt of an earlier lease, or deletes the record if new_outcome is empty.
+-- Gives an outcome to the unfinished attempt of an earlier lease, or deletes the record if new_outcome is empty. An
+-- empty new_outcome also deletes a finished record that has its own retention period. by_client is not stored.
 -- since: 10
 create or replace function holdfast.settle_intent(
   keep_ms double precision, in_namespace text, at_key text, by_lease text, by_token numeric, by_identity text,
@@ -203,7 +258,7 @@ begin
     return;
   end if;
   state := 'left';
-  if known.finished_at is not null then
+  if known.finished_at is not null and (new_outcome <> '' or holdfast.own_keep_ms(known.outcome) is null) then
     if known.lease_id = by_lease and known.token = by_token then
       state := 'settled';
     end if;
@@ -213,8 +268,8 @@ begin
       delete from holdfast.intents i where i.namespace = known.namespace and i.key = known.key;
     else
       update holdfast.intents i set lease_id = by_lease, token = by_token,
-          identity = by_identity, client_name = by_client, finished_at = clock_timestamp(),
-          outcome = new_outcome
+          identity = by_identity, outcome = holdfast.finished_outcome(i.outcome, new_outcome),
+          finished_at = clock_timestamp() + coalesce(holdfast.own_keep_ms(i.outcome), 0) * interval '1 ms'
         where i.namespace = known.namespace and i.key = known.key;
     end if;
   end if;
@@ -238,6 +293,7 @@ as $function$
 declare
   a record;
   known holdfast.intents;
+  stored_end timestamptz;
 begin
   perform set_config('synchronous_commit', 'on', true);
   keep_ms := holdfast.retention_ms(keep_ms);
@@ -249,16 +305,17 @@ begin
     )
     order by a.namespace collate "C", a.key collate "C", a.entry
   loop
+    stored_end := to_timestamp((a.finished_ms + coalesce(holdfast.own_keep_ms(a.outcome), 0)) / 1000);
     loop
       state := 'existing';
       known := holdfast.intent_for_update(a.namespace, a.key, keep_ms);
       exit when known.key is not null;
       state := 'expired';
-      exit when to_timestamp((a.finished_ms + keep_ms) / 1000) <= clock_timestamp();
+      exit when holdfast.has_expired(stored_end, a.outcome, clock_timestamp() - keep_ms * interval '1 ms');
       state := 'imported';
       insert into holdfast.intents
         values (a.namespace, a.key, a.fingerprint, to_timestamp(a.begun_ms / 1000), a.lease_id, a.token, a.identity,
-          a.client_name, to_timestamp(a.finished_ms / 1000), nullif(a.outcome, ''))
+          a.client_name, stored_end, nullif(a.outcome, ''))
         on conflict do nothing;
       exit when found;
     end loop;
@@ -285,7 +342,7 @@ as $function$
   from unnest(namespaces, keys) with ordinality as a (namespace, key, entry)
   join holdfast.intents i on i.namespace = any (array[a.namespace]) and i.key = a.key
   cross join lateral holdfast.intent_row(i) r
-  where (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
+  where holdfast.has_expired(i.finished_at, i.outcome, (select holdfast.retention_start(keep_ms))) is not true
 $function$;
 
 -- Of an outcome, a listing has only the kind and a command's exit code, because results can be large.
@@ -324,14 +381,14 @@ begin
         where i.namespace = s.name and i.key like pattern escape '!'
           and i.key > case when s.name = after_namespace then after_key else '' end
           and (not unfinished or i.finished_at is null)
-          and (i.finished_at <= (select holdfast.retention_start(keep_ms))) is not true
+          and holdfast.has_expired(i.finished_at, i.outcome, (select holdfast.retention_start(keep_ms))) is not true
         order by i.key limit most) listed
       where s.name >= after_namespace limit most
     )
     select 1, 'found', r.namespace, r.key, r.fingerprint, r.begun_ms, r.lease_id, r.token, r.identity, r.client_name,
       r.finished_ms,
       json_strip_nulls(json_build_object('kind', holdfast.outcome_kind(r.outcome), 'message', '', 'json',
-        '{"exitCode":' || substring(left(r.outcome, 64) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
+        '{"exitCode":' || substring(left(r.outcome, 96) from '"json":"[{] ?."exitCode.": ?([0-9]{1,3}) ?[,}]') || '}'
       ))::text
     from page cross join lateral holdfast.intent_row(page.i) r
     order by (page.i).namespace, (page.i).key;
@@ -357,7 +414,8 @@ begin
 end
 $function$;
 
--- Deletes expired records, the oldest first. Returns their number.
+-- Deletes expired records, the oldest first, and returns their number. A record with its own retention period is deleted
+-- one common period after it has expired.
 -- since: 10
 create or replace function holdfast.forget_intents(keep_ms double precision, most integer)
 returns integer language plpgsql volatile

@@ -1,5 +1,6 @@
 -- needs-server: 29
--- functions: 77364b4dfebb1fae
+-- functions: 98a6f9bf9f33b78d
 -- Refuses the servers that know no schema from 29 on, and drops the functions that only they called.
+-- Lets a record have its own retention period.
 
 drop function if exists holdfast.pulse, holdfast.adopt, holdfast.adopt_shared;

@@ -15,11 +15,11 @@ export interface Decision<Answer> {
 export function begin(
   record: Intent | undefined,
   attempt: IntentAttempt,
-  { fingerprint, clientName, takeOver }: BeginOptions,
+  { fingerprint, clientName, takeOver, keepMs }: BeginOptions,
   nowMs: number,
 ): Decision<BeginState> {
   const { namespace, key, leaseId, token, identity } = attempt;
-  const latest = { namespace, key, leaseId, token, identity, clientName, end: undefined };
+  const latest = { namespace, key, leaseId, token, identity, clientName, end: undefined, ...(keepMs && { keepMs }) };
   if (record === undefined) {
     return { answer: 'new', next: { intent: { ...latest, fingerprint, begunAtMs: nowMs } } };
   }
@@ -53,19 +53,21 @@ export function finish(
 /**
  * Records the outcome of an earlier attempt that never finished, as an operator has determined it. `attempt` is the
  * operator's own, under a newer lease. Answers whether this call, or an earlier copy of it, settled the record.
+ *
+ * A finished record with its own retention period may never expire, so the verdict "not done" deletes that too.
  */
 export function settle(
   record: Intent | undefined,
   attempt: IntentAttempt,
-  clientName: string,
   outcome: IntentOutcome | undefined,
   nowMs: number,
 ): Decision<boolean> {
   if (record === undefined) return { answer: false };
-  if (record.end !== undefined) return { answer: belongsTo(record, attempt) };
+  const isCleared = record.keepMs !== undefined && outcome === undefined;
+  if (record.end !== undefined && !isCleared) return { answer: belongsTo(record, attempt) };
   if (record.token >= attempt.token) return { answer: false };
   const { leaseId, token, identity } = attempt;
-  const settled = outcome && { ...record, leaseId, token, identity, clientName, end: { atMs: nowMs, outcome } };
+  const settled = outcome && { ...record, leaseId, token, identity, end: { atMs: nowMs, outcome } };
   return { answer: true, next: { intent: settled } };
 }
 

@@ -8,7 +8,7 @@ import type { Intent, IntentAttempt, IntentId, IntentOutcome } from './intent.js
  * suite checks every store against them. Each call is atomic and idempotent, and resolves once it is durable. A call
  * rejects with `IntentsUnavailableError` if its outcome is unknown.
  *
- * A finished record expires after `keepMs`, and its key then counts as unused.
+ * A finished record expires after its own `keepMs` or else the store's, and its key then counts as unused.
  */
 export interface IntentStore {
   readonly keepMs: number;
@@ -17,8 +17,8 @@ export interface IntentStore {
   begin(attempt: IntentAttempt, beginning: BeginOptions): Promise<BeginResult>;
   /** Records an attempt's outcome, or deletes the record if there is none. Returns whether that was applied. */
   finish(attempt: IntentAttempt, outcome: IntentOutcome | undefined): Promise<boolean>;
-  /** Like `finish`, but on behalf of an earlier attempt that never finished. */
-  settle(attempt: IntentAttempt, clientName: string, outcome: IntentOutcome | undefined): Promise<Settled>;
+  /** Like `finish`, but on behalf of an earlier attempt that never finished. Also see the rule `settle`. */
+  settle(attempt: IntentAttempt, outcome: IntentOutcome | undefined): Promise<Settled>;
   /** Adds a record from another store, with its original times. Never overwrites. */
   insert(intent: Intent): Promise<Inserted>;
   /** Lists records. Of their outcomes, only the kind and a result's leading `exitCode` are reliable. */
@@ -50,6 +50,8 @@ export interface BeginOptions {
   readonly clientName: string;
   /** Whether to take over from an earlier, unfinished attempt. */
   readonly takeOver: boolean;
+  /** The record's own retention period. A takeover without one leaves that of the earlier attempt. */
+  readonly keepMs?: number | undefined;
 }
 
 /**

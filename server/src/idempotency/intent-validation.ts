@@ -10,6 +10,9 @@ const MAX_MISSING_BYTES = 1_024;
 const MAX_MESSAGE_BYTES = 4 * 1_024;
 /** The end of the year 9999, the limit of a protobuf timestamp. */
 const MAX_TIME_MS = 253_402_300_799_999;
+const MIN_KEEP_MS = 1_000;
+/** A thousand years. */
+const MAX_KEEP_MS = 365_000 * 86_400_000;
 const LEASE_ID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 
 /**
@@ -44,11 +47,11 @@ export function checkQuery({
 
 /** Validates a record that is to be imported. */
 export function checkRecord(intent: Intent): Failure | undefined {
-  const { begunAtMs, clientName, end, fingerprint, leaseId } = intent;
+  const { begunAtMs, clientName, end, fingerprint, keepMs, leaseId } = intent;
   if (!LEASE_ID.test(leaseId)) return invalid('lease_id', printable(leaseId), 'the id of a lease');
   return (
     checkId('', intent) ??
-    checkBeginning(fingerprint, clientName) ??
+    checkBeginning(fingerprint, clientName, keepMs) ??
     checkTime('begun_at', begunAtMs) ??
     (end && checkTime('finished_at', end.atMs)) ??
     checkOutcome(end?.outcome)
@@ -64,7 +67,9 @@ function checkOptional(field: string, text: string): Failure | undefined {
 }
 
 /** Validates the fields of `Begin`. The fingerprint is the client's text that identifies the operation's parameters. */
-export function checkBeginning(fingerprint: string, clientName: string): Failure | undefined {
+export function checkBeginning(fingerprint: string, clientName: string, keepMs?: number): Failure | undefined {
+  if (keepMs !== undefined && (keepMs < MIN_KEEP_MS || keepMs > MAX_KEEP_MS))
+    return invalid('keep_ms', String(keepMs), `${MIN_KEEP_MS} to ${MAX_KEEP_MS}`);
   if (fingerprint.includes('\0')) return invalid('fingerprint', 'text with a zero byte', 'text without');
   return checkBytes('fingerprint', fingerprint, MAX_FINGERPRINT_BYTES) ?? checkClientName(clientName);
 }

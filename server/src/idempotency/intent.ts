@@ -28,6 +28,8 @@ export interface Intent extends IntentAttempt {
   readonly clientName: string;
   /** When the first attempt began. */
   readonly begunAtMs: number;
+  /** How long the record is kept once it has finished, in place of the store's retention period. */
+  readonly keepMs?: number;
   /** `undefined` until the latest attempt finishes. */
   readonly end: { readonly atMs: number; readonly outcome: IntentOutcome } | undefined;
 }

@@ -1,6 +1,6 @@
 import type { Intent, IntentId } from '../idempotency/intent.js';
 import { compareBytes } from '../idempotency/key-ranges.js';
-import type { IntentChange, IntentLog } from '../store/embedded/intents/intent-log.js';
+import { type IntentChange, type IntentLog, indexTimeOf } from '../store/embedded/intents/intent-log.js';
 
 /** Keeps idempotency records in memory. */
 export class MemoryIntents implements IntentLog {
@@ -18,9 +18,10 @@ export class MemoryIntents implements IntentLog {
     }
   }
 
-  *finishedBy(atMs: number): Iterable<{ readonly id: IntentId; readonly endedAtMs: number }> {
+  *finishedBy(atMs: number, fromMs = 0): Iterable<{ readonly id: IntentId; readonly endedAtMs: number }> {
     for (const intent of this.#intents.values()) {
-      if (intent.end !== undefined && intent.end.atMs <= atMs) yield { id: intent, endedAtMs: intent.end.atMs };
+      const endedAtMs = indexTimeOf(intent);
+      if (endedAtMs !== undefined && endedAtMs >= fromMs && endedAtMs <= atMs) yield { id: intent, endedAtMs };
     }
   }
 

@@ -156,6 +156,27 @@ describe('the output of holdfast once', () => {
     expect(await recordOf('devices')).to.include({ stdout: 'out\n', stderr: 'err\n' });
   });
 
+  it('goes straight to an empty file, so that a Node.js script that exits loses none of it', async () => {
+    const script = `console.log('x'.repeat(${BYTES - 1})); console.error('made'); process.exit(0)`;
+    const line = `HOLDFAST once report -- ${process.execPath} -e "${script}" >$DIR/report 2>$DIR/report.log`;
+    expect((await bash(line).result()).code).to.equal(0);
+    expect([(await textOf('report')).length, await textOf('report.log')]).to.deep.equal([BYTES, 'made\n']);
+    expect(await recordOf('report')).to.include({ stdout: 'x'.repeat(20 * 1_024), stderr: 'made\n', cut: true });
+  });
+
+  it('passes through a pipe to a file that may hold other output, which is not recorded', async () => {
+    const once = (key: string): string => `HOLDFAST once ${key} -- sh -c 'stat -L -c %F /dev/stdout; echo err >&2'`;
+    const lines = {
+      appended: `${once('appended')} >>$DIR/appended`,
+      merged: `${once('merged')} >$DIR/merged 2>&1`,
+      continued: `{ echo before; ${once('continued')}; } >$DIR/continued`,
+    };
+    for (const [key, line] of Object.entries(lines)) {
+      await bash(line).result();
+      expect(await recordOf(key), key).to.include({ stdout: 'fifo\n', stderr: 'err\n' });
+    }
+  });
+
   it('breaks the pipe of a command whose reader has closed, even if the command opens it again', async () => {
     const { code, stdout } = await bash(`HOLDFAST once head -- sh -c 'yes; echo >/dev/stdout' | head -1`).result();
     expect([code, stdout]).to.deep.equal([141, 'y\n']);

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect } from '@holdfast/client';
 import { expect } from 'chai';
+import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type CommandRun, runHoldfast, startHoldfast } from '#support/holdfast-command.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
@@ -50,9 +51,51 @@ describe('holdfast once', () => {
     const repeated = await holdfast('once', 'report', '--', 'sh', '-c', script);
     expect(repeated).to.include({ code: 4, stderr: 'holdfast: report was done before\n' });
     expect(done('report')).to.equal(1);
-    const late = await holdfast('intents', 'settle', 'report', '--not-done');
+    const late = await holdfast('intents', 'settle', 'report', '--done', '{"exitCode":0}');
     expect(late.code).to.equal(78);
     expect(late.stderr).to.include('it has ended already: done');
+    expect((await holdfast('intents', 'settle', 'report', '--not-done')).code).to.equal(0);
+    expect((await holdfast('once', 'report', '--', 'echo', 'again')).stdout).to.equal('again\n');
+  });
+
+  it('keeps its record beyond --intents-keep, also through an export, unless --keep says otherwise', async () => {
+    const args = ['--intents-keep', '1s'];
+    const servers = await Promise.all([startServer({ args }), startServer({ args })]);
+    const [from, to] = servers.map(({ address }) => address);
+    const once = async (server: string, text: string, ...flags: readonly string[]): Promise<string> => {
+      const { stdout, stderr } = await runHoldfast(['once', ...flags, '--', 'echo', text], { server });
+      expect(stderr).not.to.include('will expire');
+      return stdout;
+    };
+    try {
+      await once(from, 'first', 'lasting');
+      await once(from, 'first', 'recurring', '--keep', '2s');
+      await eventually(PATIENCE_MS, 'the expiry', async () =>
+        (await once(from, 'second', 'recurring')) === 'second\n' ? true : undefined,
+      );
+      const file = join(folder, 'export');
+      await writeFile(file, (await runHoldfast(['intents', 'export'], { server: from })).stdout);
+      expect(await runHoldfast(['intents', 'import', file], { server: to })).to.include({ code: 0, stderr: '' });
+      for (const server of [from, to]) expect(await once(server, 'second', 'lasting')).to.equal('first\n');
+      expect((await runHoldfast(['intents', 'settle', 'lasting', '--not-done'], { server: to })).code).to.equal(0);
+    } finally {
+      await Promise.all(servers.map((each) => each.stop()));
+    }
+  });
+
+  it('lists the exit code of a settled result wherever it stands, and the client that made the attempt', async () => {
+    await using client = await connect(server.address, { name: 'payer' });
+    const results = {
+      'declined/last': ['{"stdout":"\\"exitCode\\":1,","step":{"exitCode":2},"exitCode":3}', 3],
+      'declined/nested': ['{"steps":[{"exitCode":2}]}', undefined],
+    } as const;
+    for (const [key, [json, exitCode]] of Object.entries(results)) {
+      await client.once(key, {}, () => Promise.reject(new Error('crash'))).catch(() => undefined);
+      await holdfast('intents', 'settle', key, '--done', json);
+      const [listed] = JSON.parse((await holdfast('intents', key, '--json')).stdout);
+      expect([listed.clientName, listed.exitCode]).to.deep.equal(['payer', exitCode]);
+      expect((await client.once(key, {}, () => 0)).result).to.deep.equal(JSON.parse(json));
+    }
   });
 
   it('settles a key that a client has stored as a hash', async () => {
@@ -99,15 +142,14 @@ describe('holdfast once', () => {
     expect((await signalled('SIGTERM', 3, '--again-on', '3')).next.stdout).to.equal('again\n');
   });
 
-  it('records exit code 0 after a stop signal with a warning, unless --unknown-if-stopped is set', async () => {
-    const [plain, strict] = await Promise.all([
+  it('leaves exit code 0 after a stop signal unknown, unless --no-unknown-if-stopped is set', async () => {
+    const [trusted, ...strict] = await Promise.all([
+      signalled('SIGTERM', 0, '--no-unknown-if-stopped'),
       signalled('SIGTERM', 0),
       signalled('SIGTERM', 0, '--unknown-if-stopped'),
     ]);
-    expect(plain.first.stderr).to.include('returned 0 after SIGTERM');
-    expect([plain.first.code, plain.next.code, plain.next.stdout]).to.deep.equal([0, 0, 'begun\n']);
-    expect([strict.first.code, strict.next.code]).to.deep.equal([79, 79]);
-    expect((await holdfast('once', 'undisturbed', '--unknown-if-stopped', '--', 'true')).code).to.equal(0);
+    expect([trusted.first.code, trusted.next.code, trusted.next.stdout]).to.deep.equal([0, 0, 'begun\n']);
+    for (const { first, next } of strict) expect([first.code, next.code]).to.deep.equal([79, 79]);
   });
 
   it('reruns a command that reported no effect or failed to start', async () => {

@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { EmbeddedIntents } from '../../../server/src/store/embedded/intents/embedded-intents.js';
+import { OWN_KEEP_BASE_MS } from '../../../server/src/store/embedded/intents/intent-log.js';
 import { LmdbLog } from '../../../server/src/store/embedded/lmdb/lmdb-log.js';
 import { openDataDirectory } from '../../../server/src/store/embedded/open-embedded-store.js';
 import { describeIntentStore, type IntentsUnderTest, KEEP_MS } from './intent-store-contract.js';
@@ -89,7 +90,12 @@ async function open(): Promise<IntentsUnderTest & { readonly directory: string }
       // The sweep runs shortly after startup.
       await restart();
       await eventually(PATIENCE_MS, 'a sweep', () =>
-        [...opened.intentLog.finishedBy(clock.wallMs() - KEEP_MS)].length === 0 ? true : undefined,
+        [
+          ...opened.intentLog.finishedBy(clock.wallMs() - KEEP_MS),
+          ...opened.intentLog.finishedBy(OWN_KEEP_BASE_MS + clock.wallMs(), OWN_KEEP_BASE_MS),
+        ].length === 0
+          ? true
+          : undefined,
       );
     },
     cleanUp: async () => {

@@ -241,20 +241,20 @@ export function describeIntentStore(name: string, open: () => Promise<IntentsUnd
 
     it('lets an operator settle an unfinished intent', async () => {
       await begin(attempt(1));
-      const settled = await subject.store.settle(attempt(2), 'ops', DONE);
+      const settled = await subject.store.settle(attempt(2), DONE);
       expect(settled.settled).to.equal(true);
       expect(settled.before).to.deep.include({ leaseId: attempt(1).leaseId, clientName: 'c' });
       expect(await finish(attempt(1), OTHER)).to.equal(false);
-      expect(await found()).to.deep.include({ leaseId: attempt(2).leaseId, clientName: 'ops', fingerprint: 'f' });
-      expect((await subject.store.settle(attempt(3), 'ops', undefined)).settled).to.equal(false);
+      expect(await found()).to.deep.include({ leaseId: attempt(2).leaseId, clientName: 'c', fingerprint: 'f' });
+      expect((await subject.store.settle(attempt(3), undefined)).settled).to.equal(false);
       expect((await found())?.end?.outcome).to.deep.equal(DONE);
     });
 
     it('settles an intent as not done, but not a missing or newer one', async () => {
-      expect(await subject.store.settle(attempt(1), 'ops', DONE)).to.deep.equal({ settled: false, before: undefined });
+      expect(await subject.store.settle(attempt(1), DONE)).to.deep.equal({ settled: false, before: undefined });
       await begin(attempt(2));
-      expect((await subject.store.settle(attempt(1), 'ops', undefined)).settled).to.equal(false);
-      expect((await subject.store.settle(attempt(3), 'ops', undefined)).settled).to.equal(true);
+      expect((await subject.store.settle(attempt(1), undefined)).settled).to.equal(false);
+      expect((await subject.store.settle(attempt(3), undefined)).settled).to.equal(true);
       expect(await begin(attempt(4), { fingerprint: 'g' })).to.equal('new');
     });
 
@@ -270,6 +270,54 @@ export function describeIntentStore(name: string, open: () => Promise<IntentsUnd
       await subject.swept();
       expect(await begin(attempt(4, 'finished'), { fingerprint: 'g' })).to.equal('new');
       expect(await begin(attempt(4, 'unfinished'))).to.equal('unknown');
+    });
+
+    it('keeps an intent for its own retention period, however it was finished (S7)', async () => {
+      const periods = { short: KEEP_MS / 4, finished: 3 * KEEP_MS, settled: 3 * KEEP_MS, 'taken over': 3 * KEEP_MS };
+      const begun = Object.entries(periods).map(([key, keepMs]) => begin(attempt(1, key), { keepMs }));
+      await Promise.all([...begun, begin(attempt(1, 'plain'))]);
+      const exited: IntentOutcome = { kind: 'done', json: '{"exitCode":3}' };
+      for (const key of ['short', 'finished', 'plain']) await finish(attempt(1, key), exited);
+      await subject.store.settle(attempt(2, 'settled'), exited);
+      await begin(attempt(2, 'taken over'), { takeOver: true });
+      await finish(attempt(2, 'taken over'), exited);
+      const finished = (await found('finished')) as Intent;
+      expect(finished).to.deep.include({ keepMs: periods.finished });
+      expect(finished.end?.atMs).to.be.within(finished.begunAtMs, finished.begunAtMs + KEEP_MS / 4);
+      const end = { atMs: finished.begunAtMs - 1.25 * KEEP_MS, outcome: exited };
+      const imported = { ...finished, key: 'imported', keepMs: 4 * KEEP_MS, end };
+      expect(await subject.store.insert(imported)).to.equal('imported');
+      expect(await found('imported')).to.deep.equal(imported);
+
+      const kept = async (): Promise<readonly string[]> => {
+        const query = { namespace: '', keyPrefix: '', unfinished: false, after: undefined, limit: 9 };
+        const { intents } = await subject.store.list(query);
+        for (const intent of intents) expect(intent.end?.outcome).to.deep.equal(exited);
+        return intents.map(({ key }) => key);
+      };
+      await subject.passTime(KEEP_MS / 2);
+      expect(await kept()).to.deep.equal(['finished', 'imported', 'plain', 'settled', 'taken over']);
+      expect(await begin(attempt(3, 'short'), { fingerprint: 'g' })).to.equal('new');
+      expect(await found('short')).not.to.have.property('keepMs');
+      await finish(attempt(3, 'short'), undefined);
+      await subject.passTime(2 * KEEP_MS);
+      await subject.swept();
+      expect(await kept()).to.deep.equal(['finished', 'imported', 'settled', 'taken over']);
+      expect(await begin(attempt(3, 'finished'))).to.equal('finished');
+      await subject.passTime(2 * KEEP_MS);
+      await subject.swept();
+      expect([await kept(), await found('finished')]).to.deep.equal([[], undefined]);
+    });
+
+    it('lets only a later lease delete a finished intent with its own retention period (S7)', async () => {
+      await begin(attempt(2), { keepMs: KEEP_MS });
+      await finish(attempt(2), DONE);
+      const settled = async (token: number, outcome?: IntentOutcome): Promise<boolean> =>
+        (await subject.store.settle(attempt(token), outcome)).settled;
+      expect([await settled(1), await settled(3, OTHER)]).to.deep.equal([false, false]);
+      expect(await finish(attempt(2), undefined)).to.equal(false);
+      expect((await found())?.end?.outcome).to.deep.equal(DONE);
+      expect([await settled(3), await found()]).to.deep.equal([true, undefined]);
     });
 
     describe('lists', () => {

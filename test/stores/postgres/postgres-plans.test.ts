@@ -59,6 +59,8 @@ function callsOf(round: string): Record<string, string> {
     forget: `forget(${names('g', 'g')}, 'infinity')`,
     retired_keys: `retired_keys(array[${first}, ${second}])`,
     begin_intents: `begin_intents(1e9, ${keys}, ${texts}, ${texts}, '{1, 1}', ${texts}, ${texts}, '{f, f}')`,
+    begin_kept_intents: `begin_kept_intents(1e9, ${keys}, ${texts}, ${texts}, '{1, 1}', ${texts}, ${texts}, '{f, f}',
+      '{null, 60000}')`,
     find_intents: `find_intents(1e9, ${keys})`,
     'list of ticks': listing(`'default', 'holdfast-job/', false`),
     'list of ticks in all namespaces': listing(`'', 'holdfast-job/', false`),

@@ -49,9 +49,9 @@ class OneIntent implements IntentStore {
     return answer;
   }
 
-  async settle(...[attempt, clientName, outcome]: Parameters<IntentStore['settle']>) {
+  async settle(...[attempt, outcome]: Parameters<IntentStore['settle']>) {
     const before = this.known;
-    const { answer: settled, next } = settle(this.known, attempt, clientName, outcome, 0);
+    const { answer: settled, next } = settle(this.known, attempt, outcome, 0);
     if (next !== undefined) this.known = next.intent;
     return { settled, before };
   }

@@ -67,7 +67,13 @@ const STATES: ReadonlyMap<NodeInfo_State, ListedNode['state']> = new Map([
  */
 export async function listNodes(server: Destination, deadline: number): Promise<ListedNodes> {
   const client = await AdminClient.open(server);
-  const { nodes, quorum, generation, problem, sharesKeys = true } = await client
+  const {
+    nodes,
+    quorum,
+    generation,
+    problem,
+    sharesKeys = true,
+  } = await client
     .call<ListNodesResponse>(deadline, (service, metadata, options, done) =>
       service.listNodes({}, metadata, options, done),
     )

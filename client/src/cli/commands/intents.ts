@@ -10,7 +10,8 @@ const settle: Definition = defineCommand({
   argument: ['<key>', 'The idempotency key.'],
   flags: {
     '--done <result>': 'Mark the work as done. Retries get this result (JSON or text).',
-    '--not-done': 'Mark the work as not done, so the next call runs it.',
+    '--not-done':
+      'Mark the work as not done, so the next call runs it. Also clears a finished command of holdfast once.',
   },
   epilogue: `Example: holdfast intents settle report-2026-12-21 --done '{"exitCode":0}'`,
   read: ({ argument, flags: { done, notDone = false }, server }) => {

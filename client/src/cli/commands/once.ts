@@ -3,7 +3,11 @@ import { type Definition, defineCommand } from '../args/definition.js';
 import { LEASE_FLAGS, MAX_HOLD, readLease, WAIT } from '../args/lease-flags.js';
 import { readName } from '../args/names.js';
 import { UsageError } from '../args/usage-error.js';
+import { DAY_MS, readDuration } from '../duration.js';
 import { MAX_EXIT_CODE } from '../exit-codes.js';
+
+/** A thousand years, the longest period that a server accepts. */
+const FOREVER_MS = 365_000 * DAY_MS;
 
 export const IF_UNKNOWN = {
   '--if-unknown <what>': {
@@ -26,13 +30,17 @@ export const once: Definition = defineCommand({
     ...IF_UNKNOWN,
     '--again-on <codes>':
       'Exit codes or ranges, such as 3,75 or 1-255, after which the next call runs the command again.',
-    '--unknown-if-stopped': 'After SIGINT, SIGQUIT or SIGTERM, treat even exit code 0 as an unknown outcome.',
+    '--keep <duration>': 'Let the key run again this long after its command has ended. Default: never.',
+    '--unknown-if-stopped': 'After SIGINT, SIGQUIT or SIGTERM, treat even exit code 0 as an unknown outcome. Default.',
+    '--no-unknown-if-stopped': 'For a command that exits with 0 after such a signal only if its work is finished.',
   },
   epilogue: 'Example: holdfast once import-2026-12 --wait 10m -- ./import.sh',
   read: ({ argument, flags, child, server }) => {
-    const { againOn, fingerprint, ifUnknown, unknownIfStopped = false } = flags;
+    const { againOn, fingerprint, ifUnknown, keep, unknownIfStopped = true } = flags;
+    const keepMs = keep === undefined ? FOREVER_MS : readDuration('--keep', keep, 1_000, FOREVER_MS);
     const request = { key: readName('the key', argument), ...child(), ...server(), ...readLease(flags) };
-    return { ...request, ...readAgainOn(againOn), fingerprint, ifUnknown: readIfUnknown(ifUnknown), unknownIfStopped };
+    const record = { fingerprint, ifUnknown: readIfUnknown(ifUnknown), keepMs, unknownIfStopped };
+    return { ...request, ...readAgainOn(againOn), ...record };
   },
   run: async (options, io) => (await import('../actions/once-command.js')).onceCommand(options, io),
 });

@@ -14,8 +14,9 @@ const STATES: readonly ServerIntent['state'][] = ['in_progress', 'unknown', 'don
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Formats a record. The token is a string because JSON parsers round large numbers. */
-export function recordLine(intent: ServerIntent): string {
-  return `${JSON.stringify({ ...intent, token: String(intent.token) })}\n`;
+export function recordLine({ keepMs, ...intent }: ServerIntent): string {
+  const numbers = { token: String(intent.token), keepMs: keepMs === undefined ? undefined : Number(keepMs) };
+  return `${JSON.stringify({ ...intent, ...numbers })}\n`;
 }
 
 /** Parses an export. Throws a `UsageError` at the first invalid line, or at the end if records are missing. */
@@ -82,6 +83,7 @@ function parseRecord(fields: Fields): ServerIntent {
     clientName: text(fields, 'clientName'),
     begunAt: date(fields, 'begunAt'),
     finishedAt: 'finishedAt' in fields ? date(fields, 'finishedAt') : undefined,
+    keepMs: 'keepMs' in fields ? wholeNumber(fields, 'keepMs') : undefined,
     result: result && ('missing' in result ? { missing: text(result, 'missing') } : { json: optionalJson(result) }),
     failure: failure && { message: text(failure, 'message'), json: optionalJson(failure) },
   };
@@ -97,6 +99,12 @@ function text(fields: Fields, name: string): string {
   // `\p{Cs}` matches a lone surrogate, which UTF-8 cannot encode.
   if (typeof value !== 'string' || /\p{Cs}/u.test(value)) throw new Error(`${name} must be a well-formed string`);
   return value;
+}
+
+function wholeNumber(fields: Fields, name: string): bigint {
+  const value = fields[name];
+  if (!Number.isSafeInteger(value) || Number(value) < 0) throw new Error(`${name} must be a whole number`);
+  return BigInt(Number(value));
 }
 
 function optionalJson(fields: Fields): string | undefined {

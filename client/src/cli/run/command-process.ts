@@ -1,11 +1,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { constants } from 'node:os';
 import type { Readable } from 'node:stream';
 import { EXIT, SIGNAL_BASE } from '../exit-codes.js';
 import { type CommandGroup, OwnSession, TerminalGroup, terminalSession, trySignal } from './command-group.js';
 import { INHERITED_DESCRIPTORS } from './inheritance.js';
-import type { OutputPipe } from './output-pipes.js';
 import { Watchdog, type WatchdogClock } from './watchdog.js';
 
 /** How a command ended. */
@@ -17,10 +16,10 @@ export type CommandEnd =
 
 /** Receives a command's output streams. */
 export interface CommandOutput {
-  /** The pipes for stdout and stderr. Without them, the command gets sockets. */
-  readonly pipes: readonly OutputPipe[];
-  /** Called with stdout and stderr before the command can write anything. */
-  follow(streams: readonly (Readable | null)[]): void;
+  /** Called just before the start. Returns the command's stdout and stderr, where `pipe` makes a socket. */
+  open(): readonly ('inherit' | 'pipe' | number)[];
+  /** Called with those sockets, if any, before the command can write anything. */
+  follow(sockets: readonly (Readable | null)[]): void;
   /** Called when the command has exited. Resolves when both streams are closed. */
   readRest(): Promise<unknown>;
 }
@@ -60,7 +59,7 @@ export class CommandProcess {
     this.#watchdog = new Watchdog(group, clock);
     // Sharing the terminal's group needs the watchdog, which tells whether a signal has already reached the command.
     this.#group = this.#watchdog.works ? group : new OwnSession(variable);
-    const outputs = [0, 1].map((index) => (output === undefined ? 'inherit' : (output.pipes[index]?.writer ?? 'pipe')));
+    const outputs = output?.open() ?? (['inherit', 'inherit'] as const);
     const stdio: ('inherit' | 'pipe' | 'ignore' | number)[] = ['inherit', ...outputs];
     // Pass on the further file descriptors that `holdfast` was started with, under the same numbers.
     while (stdio.length <= Math.max(...INHERITED_DESCRIPTORS)) {
@@ -69,8 +68,7 @@ export class CommandProcess {
     this.#child = spawn(program, args, { stdio, detached: this.#group.ownSession, env: environment });
     if (this.#child.pid !== undefined) this.#watchdog.watch(this.#child.pid);
     process.on('exit', this.#kill);
-    output?.follow([this.#child.stdout, this.#child.stderr].map((own, index) => output.pipes[index]?.reader ?? own));
-    for (const { writer } of output?.pipes ?? []) closeSync(writer);
+    output?.follow([this.#child.stdout, this.#child.stderr]);
     this.ended = new Promise((resolve) => {
       const settle = (end: CommandEnd): void => {
         this.#running = false;

@@ -90,7 +90,15 @@ export interface Intent {
    * The exit code of a command, if the result is an object whose first member is `exitCode`, as `holdfast once` records
    * it. Only in listings.
    */
-  exitCode?: number | undefined;
+  exitCode?:
+    | number
+    | undefined;
+  /** The record's own retention period, if an attempt gave one in `Begin`; absent in listings. */
+  keepMs?:
+    | bigint
+    | undefined;
+  /** Whether the caller may settle the record. Only for STATE_UNKNOWN in listings. */
+  maySettle?: boolean | undefined;
 }
 
 /** The state of the operation. */
@@ -125,6 +133,11 @@ export interface BeginRequest {
   clientName: string;
   /** Whether to take over from an earlier, unfinished attempt. */
   takeOver: boolean;
+  /**
+   * How long to keep the record once it has finished, in place of the server's `--intents-keep`: 1 s to 1,000 years.
+   * `holdfast once` sets this. `Settle` can delete such a record even after it has finished.
+   */
+  keepMs?: bigint | undefined;
 }
 
 /** The result of `Begin`. */
@@ -228,10 +241,10 @@ export interface SettleRequest {
     /** The work was done, with this result. */
     { $case: "done"; value: IntentResult }
     | //
-    /** The work was not done, or was rolled back. Deletes the record. */
+    /** The work was not done, or was rolled back. Deletes the record, even a finished one if it has `keep_ms`. */
     { $case: "notDone"; value: NothingDone }
     | undefined;
-  /** The caller's display name; at most 256 bytes. */
+  /** The caller's display name for the audit log; at most 256 bytes. The record keeps the name of the attempt's client. */
   clientName: string;
 }
 
@@ -241,7 +254,7 @@ export interface NothingDone {
 
 /** The result of `Settle`. */
 export interface SettleResponse {
-  /** False when there was nothing to settle: no record, or one that is finished. */
+  /** False when there was nothing to settle: no record, or a finished one that stays. */
   settled: boolean;
   /** The previous record, if any. */
   before?: Intent | undefined;
@@ -271,6 +284,8 @@ export interface ImportRequest {
 export interface ImportResponse {
   /** One outcome per record, in order. */
   outcomes: ImportResponse_Outcome[];
+  /** Always true. A server that leaves this unset has ignored the `keep_ms` of the records. */
+  knowsKeepMs: boolean;
 }
 
 /** What happened to one record. */
@@ -283,7 +298,7 @@ export enum ImportResponse_Outcome {
   OUTCOME_PRESENT = 2,
   /** OUTCOME_CONFLICT - The store has a different record for the key, and keeps it. */
   OUTCOME_CONFLICT = 3,
-  /** OUTCOME_EXPIRED - The record finished before this server's retention period, and was not added. */
+  /** OUTCOME_EXPIRED - The record's retention period is over, so it was not added. */
   OUTCOME_EXPIRED = 4,
   UNRECOGNIZED = -1,
 }
@@ -597,6 +612,8 @@ function createBaseIntent(): Intent {
     result: undefined,
     failure: undefined,
     exitCode: undefined,
+    keepMs: undefined,
+    maySettle: undefined,
   };
 }
 
@@ -640,6 +657,15 @@ export const Intent: MessageFns<Intent> = {
     }
     if (message.exitCode !== undefined) {
       writer.uint32(96).uint32(message.exitCode);
+    }
+    if (message.keepMs !== undefined) {
+      if (BigInt.asUintN(64, message.keepMs) !== message.keepMs) {
+        throw new globalThis.Error("value provided for field message.keepMs of type uint64 too large");
+      }
+      writer.uint32(104).uint64(message.keepMs);
+    }
+    if (message.maySettle !== undefined) {
+      writer.uint32(112).bool(message.maySettle);
     }
     return writer;
   },
@@ -753,6 +779,22 @@ export const Intent: MessageFns<Intent> = {
             message.exitCode = reader.uint32();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.keepMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.maySettle = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -790,12 +832,14 @@ export const Intent: MessageFns<Intent> = {
       ? IntentFailure.fromPartial(object.failure)
       : undefined;
     message.exitCode = object.exitCode ?? undefined;
+    message.keepMs = (object.keepMs !== undefined && object.keepMs !== null) ? BigInt(object.keepMs) : undefined;
+    message.maySettle = object.maySettle ?? undefined;
     return message;
   },
 };
 
 function createBaseBeginRequest(): BeginRequest {
-  return { attempt: undefined, fingerprint: "", clientName: "", takeOver: false };
+  return { attempt: undefined, fingerprint: "", clientName: "", takeOver: false, keepMs: undefined };
 }
 
 export const BeginRequest: MessageFns<BeginRequest> = {
@@ -811,6 +855,12 @@ export const BeginRequest: MessageFns<BeginRequest> = {
     }
     if (message.takeOver !== false) {
       writer.uint32(32).bool(message.takeOver);
+    }
+    if (message.keepMs !== undefined) {
+      if (BigInt.asUintN(64, message.keepMs) !== message.keepMs) {
+        throw new globalThis.Error("value provided for field message.keepMs of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.keepMs);
     }
     return writer;
   },
@@ -860,6 +910,14 @@ export const BeginRequest: MessageFns<BeginRequest> = {
             message.takeOver = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.keepMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -883,6 +941,7 @@ export const BeginRequest: MessageFns<BeginRequest> = {
     message.fingerprint = object.fingerprint ?? "";
     message.clientName = object.clientName ?? "";
     message.takeOver = object.takeOver ?? false;
+    message.keepMs = (object.keepMs !== undefined && object.keepMs !== null) ? BigInt(object.keepMs) : undefined;
     return message;
   },
 };
@@ -1914,7 +1973,7 @@ export const ImportRequest: MessageFns<ImportRequest> = {
 };
 
 function createBaseImportResponse(): ImportResponse {
-  return { outcomes: [] };
+  return { outcomes: [], knowsKeepMs: false };
 }
 
 export const ImportResponse: MessageFns<ImportResponse> = {
@@ -1925,6 +1984,9 @@ export const ImportResponse: MessageFns<ImportResponse> = {
         writer.int32(v);
       }
       writer.join();
+    }
+    if (message.knowsKeepMs !== false) {
+      writer.uint32(16).bool(message.knowsKeepMs);
     }
     return writer;
   },
@@ -1960,6 +2022,14 @@ export const ImportResponse: MessageFns<ImportResponse> = {
 
             break;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.knowsKeepMs = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1978,6 +2048,7 @@ export const ImportResponse: MessageFns<ImportResponse> = {
   fromPartial(object: DeepPartial<ImportResponse>): ImportResponse {
     const message = createBaseImportResponse();
     message.outcomes = object.outcomes?.map((e) => e) || [];
+    message.knowsKeepMs = object.knowsKeepMs ?? false;
     return message;
   },
 };

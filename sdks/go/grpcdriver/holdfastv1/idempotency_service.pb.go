@@ -100,7 +100,7 @@ const (
 	ImportResponse_OUTCOME_PRESENT ImportResponse_Outcome = 2
 	// The store has a different record for the key, and keeps it.
 	ImportResponse_OUTCOME_CONFLICT ImportResponse_Outcome = 3
-	// The record finished before this server's retention period, and was not added.
+	// The record's retention period is over, so it was not added.
 	ImportResponse_OUTCOME_EXPIRED ImportResponse_Outcome = 4
 )
 
@@ -391,7 +391,11 @@ type Intent struct {
 	Failure *IntentFailure `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The exit code of a command, if the result is an object whose first member is `exitCode`, as `holdfast once` records
 	// it. Only in listings.
-	ExitCode      *uint32 `protobuf:"varint,12,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	ExitCode *uint32 `protobuf:"varint,12,opt,name=exit_code,json=exitCode,proto3,oneof" json:"exit_code,omitempty"`
+	// The record's own retention period, if an attempt gave one in `Begin`; absent in listings.
+	KeepMs *uint64 `protobuf:"varint,13,opt,name=keep_ms,json=keepMs,proto3,oneof" json:"keep_ms,omitempty"`
+	// Whether the caller may settle the record. Only for STATE_UNKNOWN in listings.
+	MaySettle     *bool `protobuf:"varint,14,opt,name=may_settle,json=maySettle,proto3,oneof" json:"may_settle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +514,20 @@ func (x *Intent) GetExitCode() uint32 {
 	return 0
 }
 
+func (x *Intent) GetKeepMs() uint64 {
+	if x != nil && x.KeepMs != nil {
+		return *x.KeepMs
+	}
+	return 0
+}
+
+func (x *Intent) GetMaySettle() bool {
+	if x != nil && x.MaySettle != nil {
+		return *x.MaySettle
+	}
+	return false
+}
+
 // Starts an attempt.
 type BeginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -521,7 +539,10 @@ type BeginRequest struct {
 	// The caller's display name; at most 256 bytes.
 	ClientName string `protobuf:"bytes,3,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
 	// Whether to take over from an earlier, unfinished attempt.
-	TakeOver      bool `protobuf:"varint,4,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	TakeOver bool `protobuf:"varint,4,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// How long to keep the record once it has finished, in place of the server's `--intents-keep`: 1 s to 1,000 years.
+	// `holdfast once` sets this. `Settle` can delete such a record even after it has finished.
+	KeepMs        *uint64 `protobuf:"varint,5,opt,name=keep_ms,json=keepMs,proto3,oneof" json:"keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +603,13 @@ func (x *BeginRequest) GetTakeOver() bool {
 		return x.TakeOver
 	}
 	return false
+}
+
+func (x *BeginRequest) GetKeepMs() uint64 {
+	if x != nil && x.KeepMs != nil {
+		return *x.KeepMs
+	}
+	return 0
 }
 
 // The result of `Begin`.
@@ -1103,7 +1131,7 @@ type SettleRequest struct {
 	//	*SettleRequest_Done
 	//	*SettleRequest_NotDone
 	Outcome isSettleRequest_Outcome `protobuf_oneof:"outcome"`
-	// The caller's display name; at most 256 bytes.
+	// The caller's display name for the audit log; at most 256 bytes. The record keeps the name of the attempt's client.
 	ClientName    string `protobuf:"bytes,4,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1188,7 +1216,7 @@ type SettleRequest_Done struct {
 }
 
 type SettleRequest_NotDone struct {
-	// The work was not done, or was rolled back. Deletes the record.
+	// The work was not done, or was rolled back. Deletes the record, even a finished one if it has `keep_ms`.
 	NotDone *NothingDone `protobuf:"bytes,3,opt,name=not_done,json=notDone,proto3,oneof"`
 }
 
@@ -1236,7 +1264,7 @@ func (*NothingDone) Descriptor() ([]byte, []int) {
 // The result of `Settle`.
 type SettleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False when there was nothing to settle: no record, or one that is finished.
+	// False when there was nothing to settle: no record, or a finished one that stays.
 	Settled bool `protobuf:"varint,1,opt,name=settled,proto3" json:"settled,omitempty"`
 	// The previous record, if any.
 	Before        *Intent `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
@@ -1439,7 +1467,9 @@ func (x *ImportRequest) GetIntents() []*Intent {
 type ImportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One outcome per record, in order.
-	Outcomes      []ImportResponse_Outcome `protobuf:"varint,1,rep,packed,name=outcomes,proto3,enum=holdfast.v1.ImportResponse_Outcome" json:"outcomes,omitempty"`
+	Outcomes []ImportResponse_Outcome `protobuf:"varint,1,rep,packed,name=outcomes,proto3,enum=holdfast.v1.ImportResponse_Outcome" json:"outcomes,omitempty"`
+	// Always true. A server that leaves this unset has ignored the `keep_ms` of the records.
+	KnowsKeepMs   bool `protobuf:"varint,2,opt,name=knows_keep_ms,json=knowsKeepMs,proto3" json:"knows_keep_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1479,6 +1509,13 @@ func (x *ImportResponse) GetOutcomes() []ImportResponse_Outcome {
 		return x.Outcomes
 	}
 	return nil
+}
+
+func (x *ImportResponse) GetKnowsKeepMs() bool {
+	if x != nil {
+		return x.KnowsKeepMs
+	}
+	return false
 }
 
 // Independent calls that run concurrently.
@@ -1849,7 +1886,7 @@ const file_holdfast_v1_idempotency_service_proto_rawDesc = "" +
 	"\rIntentFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x17\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x88\x01\x01B\a\n" +
-	"\x05_json\"\xe5\x04\n" +
+	"\x05_json\"\xc2\x05\n" +
 	"\x06Intent\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12/\n" +
@@ -1865,7 +1902,10 @@ const file_holdfast_v1_idempotency_service_proto_rawDesc = "" +
 	"\x06result\x18\n" +
 	" \x01(\v2\x19.holdfast.v1.IntentResultR\x06result\x124\n" +
 	"\afailure\x18\v \x01(\v2\x1a.holdfast.v1.IntentFailureR\afailure\x12 \n" +
-	"\texit_code\x18\f \x01(\rH\x00R\bexitCode\x88\x01\x01\"y\n" +
+	"\texit_code\x18\f \x01(\rH\x00R\bexitCode\x88\x01\x01\x12\x1c\n" +
+	"\akeep_ms\x18\r \x01(\x04H\x01R\x06keepMs\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"may_settle\x18\x0e \x01(\bH\x02R\tmaySettle\x88\x01\x01\"y\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSTATE_NEW\x10\x01\x12\x15\n" +
@@ -1875,13 +1915,19 @@ const file_holdfast_v1_idempotency_service_proto_rawDesc = "" +
 	"STATE_DONE\x10\x04\x12\x10\n" +
 	"\fSTATE_FAILED\x10\x05B\f\n" +
 	"\n" +
-	"_exit_code\"\xa4\x01\n" +
+	"_exit_codeB\n" +
+	"\n" +
+	"\b_keep_msB\r\n" +
+	"\v_may_settle\"\xce\x01\n" +
 	"\fBeginRequest\x124\n" +
 	"\aattempt\x18\x01 \x01(\v2\x1a.holdfast.v1.IntentAttemptR\aattempt\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12\x1f\n" +
 	"\vclient_name\x18\x03 \x01(\tR\n" +
 	"clientName\x12\x1b\n" +
-	"\ttake_over\x18\x04 \x01(\bR\btakeOver\"<\n" +
+	"\ttake_over\x18\x04 \x01(\bR\btakeOver\x12\x1c\n" +
+	"\akeep_ms\x18\x05 \x01(\x04H\x00R\x06keepMs\x88\x01\x01B\n" +
+	"\n" +
+	"\b_keep_ms\"<\n" +
 	"\rBeginResponse\x12+\n" +
 	"\x06intent\x18\x01 \x01(\v2\x13.holdfast.v1.IntentR\x06intent\"z\n" +
 	"\x0fCompleteRequest\x124\n" +
@@ -1935,9 +1981,10 @@ const file_holdfast_v1_idempotency_service_proto_rawDesc = "" +
 	"\aintents\x18\x01 \x03(\v2\x13.holdfast.v1.IntentR\aintents\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\">\n" +
 	"\rImportRequest\x12-\n" +
-	"\aintents\x18\x01 \x03(\v2\x13.holdfast.v1.IntentR\aintents\"\xcb\x01\n" +
+	"\aintents\x18\x01 \x03(\v2\x13.holdfast.v1.IntentR\aintents\"\xef\x01\n" +
 	"\x0eImportResponse\x12?\n" +
-	"\boutcomes\x18\x01 \x03(\x0e2#.holdfast.v1.ImportResponse.OutcomeR\boutcomes\"x\n" +
+	"\boutcomes\x18\x01 \x03(\x0e2#.holdfast.v1.ImportResponse.OutcomeR\boutcomes\x12\"\n" +
+	"\rknows_keep_ms\x18\x02 \x01(\bR\vknowsKeepMs\"x\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10OUTCOME_IMPORTED\x10\x01\x12\x13\n" +
@@ -2086,6 +2133,7 @@ func file_holdfast_v1_idempotency_service_proto_init() {
 	}
 	file_holdfast_v1_idempotency_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_v1_idempotency_service_proto_msgTypes[3].OneofWrappers = []any{}
+	file_holdfast_v1_idempotency_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_holdfast_v1_idempotency_service_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_v1_idempotency_service_proto_msgTypes[14].OneofWrappers = []any{
 		(*SettleRequest_Done)(nil),

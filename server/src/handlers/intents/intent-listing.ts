@@ -1,4 +1,4 @@
-import type { ListRequest, ListResponse } from '@holdfast/protocol';
+import { type ListRequest, type ListResponse, Intent_State as WireState } from '@holdfast/protocol';
 import { intentName } from '../../access/intent-permissions.js';
 import type { Intent } from '../../idempotency/intent.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
@@ -15,10 +15,14 @@ import { stateOf, wireIntent } from './wire-intent.js';
 export async function list(request: ListRequest, context: IntentContext): Promise<Answer<ListResponse>> {
   const page = await readPage(request, context);
   if ('failure' in page) return page;
+  const { authorizer, identity, leases, store } = context;
   const intents = await Promise.all(
-    page.response.intents.map(async (intent) =>
-      wireIntent(intent, stateOf(intent, await wasRunning(intent, context.leases, context.store)), false),
-    ),
+    page.response.intents.map(async (intent) => {
+      const listed = wireIntent(intent, stateOf(intent, await wasRunning(intent, leases, store)), false);
+      if (listed.state !== WireState.STATE_UNKNOWN) return listed;
+      const resource = { namespace: intent.namespace, name: intentName(intent.key) };
+      return { ...listed, maySettle: authorizer.allows(identity, 'admin', resource) };
+    }),
   );
   return { response: { ...page.response, intents } };
 }

@@ -63,7 +63,7 @@ async function insertAll(
     intents.push(read);
   }
   const outcomes = await Promise.all(intents.map(async (intent) => outcomeOf(intent, await store.insert(intent))));
-  return { response: { outcomes } };
+  return { response: { outcomes, knowsKeepMs: true } };
 }
 
 /** A key that already has a record counts as present if both records agree, and as a conflict otherwise. */

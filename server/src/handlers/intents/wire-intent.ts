@@ -19,6 +19,8 @@ const MS_PER_S = 1_000;
 const NS_PER_MS = 1_000_000;
 /** How the result of a command begins. `holdfast.list_intents` has the same pattern. */
 const EXIT_CODE = /^\{ ?"exitCode": ?(\d{1,3}) ?[,}]/;
+/** An exit code as a member of an object, or else any string or bracket. */
+const JSON_TOKEN = /(?:,\s*)?"exitCode"\s*:\s*(\d{1,3})\s*(?=[,}])|"(?:[^"\\]|\\.)*"|[{}[\]]/g;
 
 /** Decodes an attempt. Missing fields become empty, which validation then rejects. */
 export function attemptOf(wire: WireAttempt | undefined, identity: string): IntentAttempt {
@@ -28,6 +30,11 @@ export function attemptOf(wire: WireAttempt | undefined, identity: string): Inte
 
 export function namespaceOf(namespace: string): string {
   return namespace === '' ? DEFAULT_NAMESPACE : namespace;
+}
+
+/** Decodes a record's own retention period. */
+export function ownKeep({ keepMs }: Pick<WireIntent, 'keepMs'>): Pick<Intent, 'keepMs'> {
+  return keepMs === undefined ? {} : { keepMs: Number(keepMs) };
 }
 
 /** Decodes a success. `missing` says why the work's result could not be stored. An empty `json` is no result. */
@@ -48,7 +55,7 @@ export function failedOutcome(failure: WireFailure | undefined): IntentOutcome |
 
 /** Encodes a record. Listings leave out the outcome, except for a command's exit code. */
 export function wireIntent(intent: Intent, state: WireState, withOutcome = true): WireIntent {
-  const { namespace, key, fingerprint, begunAtMs, leaseId, token, clientName, end } = intent;
+  const { namespace, key, fingerprint, begunAtMs, leaseId, token, clientName, keepMs, end } = intent;
   const outcome = withOutcome ? end?.outcome : undefined;
   return {
     namespace,
@@ -63,12 +70,30 @@ export function wireIntent(intent: Intent, state: WireState, withOutcome = true)
     result: outcome?.kind === 'done' ? wireResult(outcome) : undefined,
     failure: outcome?.kind === 'failed' ? { message: outcome.message, json: outcome.json } : undefined,
     exitCode: withOutcome ? undefined : exitCodeOf(end?.outcome),
+    keepMs: withOutcome && keepMs !== undefined ? BigInt(keepMs) : undefined,
   };
 }
 
 function exitCodeOf(outcome: IntentOutcome | undefined): number | undefined {
   const match = outcome?.kind === 'done' && 'json' in outcome && EXIT_CODE.exec(outcome.json ?? '');
   return match ? Number(match[1]) : undefined;
+}
+
+/** Moves the exit code of a valid, hand-written result to where listings read it. Parsing would round large numbers. */
+export function withExitCodeFirst(outcome: IntentOutcome): IntentOutcome {
+  const json = ('json' in outcome && outcome.json) || '';
+  let depth = 0;
+  for (const { 0: token, 1: exitCode, index } of json.matchAll(JSON_TOKEN)) {
+    if (token === '{' || token === '[') depth += 1;
+    if (token === '}' || token === ']') depth -= 1;
+    if (exitCode === undefined || depth !== 1) continue;
+    const before = json.slice(json.indexOf('{') + 1, index).trim();
+    return {
+      kind: 'done',
+      json: `{"exitCode":${exitCode}${before && `,${before}`}${json.slice(index + token.length)}`,
+    };
+  }
+  return outcome;
 }
 
 /** The state of a record for an observer. `isRunning`: its latest attempt still holds the lease. */
@@ -88,9 +113,10 @@ export function importedIntent(wire: WireIntent): Intent | Failure {
     leaseId,
     clientName,
     identity: '',
-    // Fencing tokens of two stores are not comparable, so an unfinished record gets token 0. Any new lease can then
-    // take the record over or supply its outcome, and the old attempt cannot finish it.
-    token: outcome === undefined ? 0n : wire.token,
+    // Fencing tokens of two stores are not comparable, so a record that can still change gets token 0. Any new lease
+    // can then take the record over or settle it, and the old attempt cannot finish it.
+    token: outcome === undefined || wire.keepMs !== undefined ? 0n : wire.token,
+    ...ownKeep(wire),
     begunAtMs: epochMs(wire.begunAt),
     end: outcome && { atMs: epochMs(wire.finishedAt), outcome },
   };

@@ -47,16 +47,18 @@ class BatchResponse(_message.Message):
     def __init__(self, answers: _Optional[_Iterable[_Union[BatchAnswer, _Mapping]]] = ...) -> None: ...
 
 class BeginRequest(_message.Message):
-    __slots__ = ["attempt", "client_name", "fingerprint", "take_over"]
+    __slots__ = ["attempt", "client_name", "fingerprint", "keep_ms", "take_over"]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     CLIENT_NAME_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
+    KEEP_MS_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     attempt: IntentAttempt
     client_name: str
     fingerprint: str
+    keep_ms: int
     take_over: bool
-    def __init__(self, attempt: _Optional[_Union[IntentAttempt, _Mapping]] = ..., fingerprint: _Optional[str] = ..., client_name: _Optional[str] = ..., take_over: bool = ...) -> None: ...
+    def __init__(self, attempt: _Optional[_Union[IntentAttempt, _Mapping]] = ..., fingerprint: _Optional[str] = ..., client_name: _Optional[str] = ..., take_over: bool = ..., keep_ms: _Optional[int] = ...) -> None: ...
 
 class BeginResponse(_message.Message):
     __slots__ = ["intent"]
@@ -131,20 +133,22 @@ class ImportRequest(_message.Message):
     def __init__(self, intents: _Optional[_Iterable[_Union[Intent, _Mapping]]] = ...) -> None: ...
 
 class ImportResponse(_message.Message):
-    __slots__ = ["outcomes"]
+    __slots__ = ["knows_keep_ms", "outcomes"]
     class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = []
+    KNOWS_KEEP_MS_FIELD_NUMBER: _ClassVar[int]
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_CONFLICT: ImportResponse.Outcome
     OUTCOME_EXPIRED: ImportResponse.Outcome
     OUTCOME_IMPORTED: ImportResponse.Outcome
     OUTCOME_PRESENT: ImportResponse.Outcome
     OUTCOME_UNSPECIFIED: ImportResponse.Outcome
+    knows_keep_ms: bool
     outcomes: _containers.RepeatedScalarFieldContainer[ImportResponse.Outcome]
-    def __init__(self, outcomes: _Optional[_Iterable[_Union[ImportResponse.Outcome, str]]] = ...) -> None: ...
+    def __init__(self, outcomes: _Optional[_Iterable[_Union[ImportResponse.Outcome, str]]] = ..., knows_keep_ms: bool = ...) -> None: ...
 
 class Intent(_message.Message):
-    __slots__ = ["begun_at", "client_name", "exit_code", "failure", "fingerprint", "finished_at", "key", "lease_id", "namespace", "result", "state", "token"]
+    __slots__ = ["begun_at", "client_name", "exit_code", "failure", "fingerprint", "finished_at", "keep_ms", "key", "lease_id", "may_settle", "namespace", "result", "state", "token"]
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = []
     BEGUN_AT_FIELD_NUMBER: _ClassVar[int]
@@ -153,8 +157,10 @@ class Intent(_message.Message):
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     FINGERPRINT_FIELD_NUMBER: _ClassVar[int]
     FINISHED_AT_FIELD_NUMBER: _ClassVar[int]
+    KEEP_MS_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    MAY_SETTLE_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     STATE_DONE: Intent.State
@@ -171,13 +177,15 @@ class Intent(_message.Message):
     failure: IntentFailure
     fingerprint: str
     finished_at: _timestamp_pb2.Timestamp
+    keep_ms: int
     key: str
     lease_id: str
+    may_settle: bool
     namespace: str
     result: IntentResult
     state: Intent.State
     token: int
-    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., state: _Optional[_Union[Intent.State, str]] = ..., fingerprint: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lease_id: _Optional[str] = ..., token: _Optional[int] = ..., client_name: _Optional[str] = ..., finished_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., result: _Optional[_Union[IntentResult, _Mapping]] = ..., failure: _Optional[_Union[IntentFailure, _Mapping]] = ..., exit_code: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., key: _Optional[str] = ..., state: _Optional[_Union[Intent.State, str]] = ..., fingerprint: _Optional[str] = ..., begun_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., lease_id: _Optional[str] = ..., token: _Optional[int] = ..., client_name: _Optional[str] = ..., finished_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., result: _Optional[_Union[IntentResult, _Mapping]] = ..., failure: _Optional[_Union[IntentFailure, _Mapping]] = ..., exit_code: _Optional[int] = ..., keep_ms: _Optional[int] = ..., may_settle: bool = ...) -> None: ...
 
 class IntentAttempt(_message.Message):
     __slots__ = ["key", "lease_id", "namespace", "token"]

@@ -14,7 +14,14 @@ import {
   type Settled,
 } from '../../../idempotency/intent-store.js';
 import { EmbeddedJobs } from './embedded-jobs.js';
-import type { IntentChange, IntentLog, JobChange, StoredJob } from './intent-log.js';
+import {
+  type IntentChange,
+  type IntentLog,
+  indexTimeOf,
+  type JobChange,
+  OWN_KEEP_BASE_MS,
+  type StoredJob,
+} from './intent-log.js';
 
 /** Expired intents deleted per write, which takes a few milliseconds. */
 const PURGE_BATCH = 500;
@@ -89,9 +96,9 @@ export class EmbeddedIntents implements IntentStore {
   }
 
   /** Like `finish`, but on behalf of an earlier attempt that never finished. */
-  async settle(attempt: IntentAttempt, clientName: string, outcome: IntentOutcome | undefined): Promise<Settled> {
+  async settle(attempt: IntentAttempt, outcome: IntentOutcome | undefined): Promise<Settled> {
     const nowMs = this.options.clock.wallMs();
-    const rule = (known: Intent | undefined) => settle(known, attempt, clientName, outcome, nowMs);
+    const rule = (known: Intent | undefined) => settle(known, attempt, outcome, nowMs);
     const { answer: settled, before } = await this.#decide(attempt, rule);
     return { settled, before };
   }
@@ -133,13 +140,13 @@ export class EmbeddedIntents implements IntentStore {
     const before = stored === undefined || this.#isExpired(stored) ? undefined : stored;
     const { answer, next } = rule(before);
     if (next !== undefined) {
-      this.#checkOpen(before);
+      this.#checkOpen(before, next.intent);
       // The log needs the end time of the record on disk, so a second change in one batch keeps that of the first.
       const first = this.#upcoming?.changes.get(name);
       this.#change(name, {
         id,
         intent: next.intent,
-        endedAtMs: first === undefined ? stored?.end?.atMs : first.endedAtMs,
+        endedAtMs: first === undefined ? indexTimeOf(stored) : first.endedAtMs,
       });
     }
     await this.#durable(name);
@@ -147,7 +154,9 @@ export class EmbeddedIntents implements IntentStore {
   }
 
   /** Stops the store if a finished intent would change, since its work could then run twice (guarantee S7). */
-  #checkOpen(before: Intent | undefined): void {
+  #checkOpen(before: Intent | undefined, after: Intent | undefined): void {
+    // An operator may delete an intent with its own retention period.
+    if (before?.keepMs !== undefined && after === undefined) return;
     try {
       invariant(before?.end === undefined, 'S7', () => `${before?.key} would end twice`);
     } catch (error) {
@@ -210,8 +219,8 @@ export class EmbeddedIntents implements IntentStore {
     this.options.onFailure(error);
   }
 
-  #isExpired({ end }: Intent): boolean {
-    return end !== undefined && end.atMs + this.options.keepMs <= this.options.clock.wallMs();
+  #isExpired({ end, keepMs = this.options.keepMs }: Intent): boolean {
+    return end !== undefined && end.atMs + keepMs <= this.options.clock.wallMs();
   }
 
   #sweepAfter(ms: number): void {
@@ -225,14 +234,30 @@ export class EmbeddedIntents implements IntentStore {
   #forget(): number {
     const { log, clock, keepMs } = this.options;
     let count = 0;
-    for (const { id, endedAtMs } of log.finishedBy(clock.wallMs() - keepMs)) {
-      const name = nameOf(id);
-      const isChanging = this.#upcoming?.changes.has(name) === true || this.#writing?.changes.has(name) === true;
-      if (!isChanging) this.#change(name, { id, intent: undefined, endedAtMs });
-      count += 1;
-      if (count === PURGE_BATCH) break;
+    for (const [fromMs, toMs] of [
+      [0, clock.wallMs() - keepMs],
+      [OWN_KEEP_BASE_MS, OWN_KEEP_BASE_MS + clock.wallMs()],
+    ] as const) {
+      for (const { id, endedAtMs } of log.finishedBy(toMs, fromMs)) {
+        const name = nameOf(id);
+        const isChanging = this.#upcoming?.changes.has(name) === true || this.#writing?.changes.has(name) === true;
+        // A server that knows only the first part of the index may have replaced the intent, and left its entry.
+        const stored = fromMs === 0 ? undefined : readUnlessDamaged(log, id);
+        const intent = indexTimeOf(stored) === endedAtMs ? undefined : stored;
+        if (!isChanging) this.#change(name, { id, intent, endedAtMs });
+        count += 1;
+        if (count === PURGE_BATCH) return count;
+      }
     }
     return count;
+  }
+}
+
+function readUnlessDamaged(log: IntentLog, id: IntentId): Intent | undefined {
+  try {
+    return log.read(id);
+  } catch {
+    return undefined;
   }
 }
 

@@ -1,11 +1,24 @@
 import type { Intent, IntentId } from '../../../idempotency/intent.js';
 import type { JobEntry } from '../../../jobs/job-entry.js';
 
+/** Where the second part of the index of finished intents begins, beyond every real time. */
+export const OWN_KEEP_BASE_MS = 2 ** 50;
+
+/**
+ * Returns the place of a finished intent in the index by which expired ones are found. The first part is ordered by the
+ * end time. Intents with their own retention period follow, ordered by their expiry, where the sweep of a server that
+ * knows no such periods never arrives.
+ */
+export function indexTimeOf(intent: Intent | undefined): number | undefined {
+  if (intent?.end === undefined) return undefined;
+  return intent.keepMs === undefined ? intent.end.atMs : OWN_KEEP_BASE_MS + Math.floor(intent.end.atMs) + intent.keepMs;
+}
+
 /** Writes an intent, or deletes it if `intent` is `undefined`. */
 export interface IntentChange {
   readonly id: IntentId;
   readonly intent: Intent | undefined;
-  /** The end time of the record being replaced, needed to remove its index entry. */
+  /** The `indexTimeOf` the record being replaced, needed to remove its index entry. */
   readonly endedAtMs: number | undefined;
 }
 
@@ -26,8 +39,8 @@ export interface IntentLog {
   read(id: IntentId): Intent | undefined;
   /** Yields intents and their stored sizes, ordered by namespace and key, from `start` inclusive. */
   from(start: IntentId): Iterable<{ readonly intent: Intent; readonly bytes: number }>;
-  /** Yields the intents that had finished by `atMs`, oldest first. */
-  finishedBy(atMs: number): Iterable<{ readonly id: IntentId; readonly endedAtMs: number }>;
+  /** Yields the index entries from `fromMs` to `atMs`, oldest first. See `indexTimeOf`. */
+  finishedBy(atMs: number, fromMs?: number): Iterable<{ readonly id: IntentId; readonly endedAtMs: number }>;
   /** Yields the entries of jobs, ordered by namespace and key. Absent if the log does not keep them. */
   jobs?(): Iterable<StoredJob>;
   /** Resolves when all changes would survive a power cut. Calls must not overlap. A failure is permanent. */

@@ -2,7 +2,13 @@ import { crc32 } from 'node:zlib';
 import type { RootDatabase } from 'lmdb';
 import type { Intent, IntentId } from '../../../idempotency/intent.js';
 import { outcomeFromJson } from '../../../idempotency/outcome-json.js';
-import type { IntentChange, IntentLog, JobChange, StoredJob } from '../intents/intent-log.js';
+import {
+  type IntentChange,
+  type IntentLog,
+  indexTimeOf,
+  type JobChange,
+  type StoredJob,
+} from '../intents/intent-log.js';
 import type { FileReserve } from './file-reserve.js';
 import { DamagedValueError } from './record-codec.js';
 
@@ -35,8 +41,8 @@ export class LmdbIntents implements IntentLog {
     }
   }
 
-  *finishedBy(atMs: number): Generator<{ readonly id: IntentId; readonly endedAtMs: number }> {
-    for (const key of this.db.getKeys({ start: finishedKey(0), end: finishedKey(atMs + 1) })) {
+  *finishedBy(atMs: number, fromMs = 0): Generator<{ readonly id: IntentId; readonly endedAtMs: number }> {
+    for (const key of this.db.getKeys({ start: finishedKey(fromMs), end: finishedKey(atMs + 1) })) {
       yield readFinishedKey(Buffer.from(key));
     }
   }
@@ -54,7 +60,7 @@ export class LmdbIntents implements IntentLog {
       key: intentKey(id),
       value: intent && encodeIntent(intent),
       wasFinished: endedAtMs === undefined ? undefined : finishedKey(endedAtMs, id),
-      isFinished: intent?.end && finishedKey(intent.end.atMs, id),
+      isFinished: intent?.end && finishedKey(indexTimeOf(intent) ?? 0, id),
     }));
     for (const { id, entry } of jobs) {
       const value = entry && withChecksum(entry);

@@ -18,9 +18,12 @@ export function attemptColumns(attempts: readonly IntentAttempt[]): readonly str
   ];
 }
 
-/** Encodes an outcome as JSON, which escapes the characters that PostgreSQL text cannot store. */
-export function outcomeText(outcome: IntentOutcome | undefined): string {
-  return outcome === undefined ? NOTHING : JSON.stringify(outcome);
+/**
+ * Encodes an outcome as JSON, which escapes the characters that PostgreSQL text cannot store. A record's own
+ * retention period comes first, where `holdfast.own_keep_ms` reads it.
+ */
+export function outcomeText(outcome: IntentOutcome | undefined, keepMs?: number): string {
+  return outcome === undefined && keepMs === undefined ? NOTHING : JSON.stringify({ keepMs, ...outcome });
 }
 
 /** Returns the state column of a result row. */
@@ -32,6 +35,7 @@ export function stateOf(row: Row): string {
 export function intentOf(row: Row): Intent {
   const [namespace, key, fingerprint, begunMs, leaseId, token, identity, clientName, finishedMs, outcome] =
     row.slice(2);
+  const stored = JSON.parse(outcome ?? '{}') as IntentOutcome & Pick<Intent, 'keepMs'>;
   return {
     namespace: namespace ?? '',
     key: key ?? '',
@@ -41,9 +45,10 @@ export function intentOf(row: Row): Intent {
     token: BigInt(token ?? 0),
     identity: identity ?? '',
     clientName: clientName ?? '',
+    ...(stored.keepMs && { keepMs: stored.keepMs }),
     end:
       finishedMs == null || outcome == null
         ? undefined
-        : { atMs: Math.round(Number(finishedMs)), outcome: outcomeFromJson(JSON.parse(outcome) as IntentOutcome) },
+        : { atMs: Math.round(Number(finishedMs)), outcome: outcomeFromJson(stored) },
   };
 }

@@ -66,6 +66,10 @@ const RECORD_OBJECTS = plainArray([
   'declare_job',
   'retire_job',
   'list_jobs',
+  'own_keep_ms',
+  'has_expired',
+  'finished_outcome',
+  'begin_kept_intents',
 ]);
 
 /** A query for the privileges that a server needs and a role lacks. `role` is an SQL expression for its name. */
