@@ -7,7 +7,9 @@ import {
   percentDecode,
   RuleSyntaxError,
 } from '../core/name-range.js';
+import { jobKey } from '../jobs/job-entry.js';
 import { IDENTITY_FORM, isIdentity } from './identity.js';
+import { intentName } from './intent-permissions.js';
 import { parseLimits } from './limits.js';
 import { decodeTextFile } from './text-file.js';
 import { InvalidFileError } from './watched-files.js';
@@ -86,6 +88,8 @@ function allowedBy(rules: readonly Rule[], permission: Permission, namespace: st
 
 export const RULE_FORM = 'write WHO VERBS WHERE, like: invoicer acquire default/orders/*';
 const LIMIT = 'limit';
+/** Stands for `acquire`, and makes the line apply to all the names that a scheduled job uses. */
+const SCHEDULE = 'schedule';
 
 /** Reads a file of lines like `invoicer acquire,inspect default/orders/*`; `#` begins a comment. */
 export function readPermissions(path: string, content: Buffer): Permissions {
@@ -100,7 +104,7 @@ export function readPermissions(path: string, content: Buffer): Permissions {
     if (words.length === 1 && words[0] === '') continue;
     try {
       if (words[1]?.toLowerCase() === LIMIT) limits.push(parseLimitRule(words));
-      else rules.push(parseRule(words));
+      else rules.push(...parseRules(words));
     } catch (error) {
       if (error instanceof RuleSyntaxError) throw new InvalidFileError(`line ${index + 1} of ${path} ${error.message}`);
       throw error;
@@ -128,9 +132,14 @@ function parseLimitRule([who = '', , text, ...rest]: readonly string[]): LimitRu
   return { identity: parseIdentity(who), limits };
 }
 
-function parseRule([who = '', what = '', where, ...rest]: readonly string[]): Rule {
+function parseRules([who = '', what = '', where, ...rest]: readonly string[]): readonly Rule[] {
   if (where === undefined || rest.length > 0) throw new RuleSyntaxError(`is not made of three words: ${RULE_FORM}`);
-  return { identity: parseIdentity(who), verbs: new Set(parsePermissionList(what)), ...parseNameRange(where) };
+  const rule = { identity: parseIdentity(who), verbs: new Set(parsePermissionList(what)), ...parseNameRange(where) };
+  if (!what.toLowerCase().split(',').includes(SCHEDULE) || rule.name === '') return [rule];
+  // A job uses its own lock, the locks of its ticks, and their records. A prefix of its name covers the first two.
+  const records = intentName(jobKey(rule.name));
+  const prefixes = rule.isPrefix ? [records.slice(0, -1)] : [`${rule.name}/tick/`, records];
+  return [rule, ...prefixes.map((name) => ({ ...rule, name, isPrefix: true }))];
 }
 
 function parseIdentity(who: string): string | undefined {
@@ -144,10 +153,11 @@ function parseIdentity(who: string): string | undefined {
 
 function parsePermissionList(text: string): readonly Permission[] {
   return text.split(',').map((word) => {
+    if (word.toLowerCase() === SCHEDULE) return 'acquire';
     const permission = PERMISSIONS.find((each) => each === word.toLowerCase());
     if (permission === undefined) {
       throw new RuleSyntaxError(
-        `allows ${JSON.stringify(word)}; there are ${PERMISSIONS.join(', ')}, with commas between and no spaces`,
+        `allows ${JSON.stringify(word)}; there are ${PERMISSIONS.join(', ')}, ${SCHEDULE}, with commas between and no spaces`,
       );
     }
     return permission;

@@ -44,7 +44,7 @@ export const LAYERS: readonly Layer[] = [
   { path: 'server/src/core', layers: [], packages: [] },
   { path: JOB_ENTRY, layers: [], packages: [] },
   { path: 'server/src/idempotency', layers: ['server/src/core', JOB_ENTRY], packages: [] },
-  { path: 'server/src/access', layers: ['server/src/core'], packages: ['node:', 'jose'] },
+  { path: 'server/src/access', layers: ['server/src/core', JOB_ENTRY], packages: ['node:', 'jose'] },
   { path: 'server/src/config', layers: ['server/src/core'], packages: ['node:', 'commander'] },
   {
     path: 'server/src/handlers',

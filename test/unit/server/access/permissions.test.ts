@@ -33,6 +33,20 @@ describe('The permissions file', () => {
     expect(() => read('repo:shop/* acquire *')).to.throw(/has a \* inside an identity/);
   });
 
+  it('allows a job with one word, and no other job or key', () => {
+    const rulesOf = (line: string): readonly string[] => read(line).rules.map(formatRule);
+    expect(rulesOf('app schedule,inspect shop/bill@eu')).to.deep.equal([
+      'app acquire,inspect shop/bill@eu',
+      'app acquire,inspect shop/bill@eu/tick/*',
+      'app acquire,inspect shop/intent:holdfast-job/bill%2540eu@*',
+    ]);
+    expect(rulesOf('app Schedule shop/mail/*')).to.deep.equal([
+      'app acquire shop/mail/*',
+      'app acquire shop/intent:holdfast-job/mail/*',
+    ]);
+    expect(rulesOf('app schedule *')).to.deep.equal(['app acquire *']);
+  });
+
   it('allows the hashed lease of a long idempotency key only with that key as proof', () => {
     const permissions = read('app acquire default/intent:orders/*\nops admin *');
     const allows = (identity: string, name: string, value?: string): boolean =>
