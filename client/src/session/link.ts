@@ -50,6 +50,14 @@ interface Connection {
   isDismissed?: boolean;
 }
 
+/** The old stream of a drain is dropped once attempts in a row have been refused `attempts` times, or for `limitMs`. */
+interface Leaving {
+  readonly attempts: number;
+  readonly limitMs: number;
+  refusals: number;
+  sinceMs: number;
+}
+
 /**
  * Keeps a session connected to one of the targets, the server addresses given to `connect`. After a disconnection it
  * tries each target once without backoff, then with capped, jittered backoff.
@@ -72,8 +80,8 @@ export class Link {
   /** The target that a move is leaving, which dialling skips; -1 if there is none. */
   #avoided = -1;
   #failures = 0;
-  /** Set during a drain. A failed attempt drops the old stream if it uses up `attempts` or ends after `untilMs`. */
-  #leaving: { attempts: number; readonly untilMs: number } | undefined;
+  /** Set during a drain. */
+  #leaving: Leaving | undefined;
   /** Targets that rejected the session permanently since it was last accepted. */
   readonly #refusing = new Set<number>();
   #wasAccepted = false;
@@ -129,8 +137,9 @@ export class Link {
 
   /**
    * Leaves a draining server, connecting elsewhere first. A single target is redialled, since it may be a load balancer
-   * or accept a new connection. If that fails, disconnects anyway: the server restarts sooner, which leaves more time
-   * to resume the leases.
+   * or accept a new connection. If that is refused, disconnects anyway: the server restarts sooner, which leaves more
+   * time to resume the leases. A timeout is no refusal: the next server may only be busy, while the old stream still
+   * extends the leases.
    */
   drain(): void {
     if (this.#current === undefined) return;
@@ -139,17 +148,17 @@ export class Link {
     const { targetCount } = this.#transport;
     const wasStable = this.#wasStable(this.#current);
     if (wasStable) this.#failures = 0;
+    const start = { refusals: 0, sinceMs: clock.nowMs() };
     // `preferFirst` starts over at the first target, but only from a stable stream: one open for `maxBackoffMs`. A
     // server that drains a younger stream is stopping, and the client would otherwise dial that server again and again.
     if (options.preferFirst && wasStable && this.#dialing === undefined) {
-      // Allow a full attempt for each target, so that silent targets do not make the client drop its working stream.
-      this.#leaving ??= { attempts: targetCount, untilMs: clock.nowMs() + targetCount * options.attemptTimeoutMs };
+      this.#leaving ??= { attempts: targetCount, limitMs: targetCount * options.attemptTimeoutMs, ...start };
       this.#lastTarget = -1;
       this.ctx.alarms.clear(this.#retry);
       this.#dial();
       return;
     }
-    this.#leaving ??= { attempts: targetCount - 1, untilMs: clock.nowMs() + options.attemptTimeoutMs };
+    this.#leaving ??= { attempts: targetCount - 1, limitMs: options.attemptTimeoutMs, ...start };
     this.move();
   }
 
@@ -264,10 +273,10 @@ export class Link {
     const { attemptTimeoutMs } = this.ctx.options;
     const target = this.#transport.targetName(connection.target);
     const message = `${target} did not answer within ${attemptTimeoutMs} ms`;
-    this.#closed(connection, { statusCode: UNAVAILABLE, message, failure: undefined });
+    this.#closed(connection, { statusCode: UNAVAILABLE, message, failure: undefined }, true);
   }
 
-  #closed(connection: Connection, end: StreamEnd): void {
+  #closed(connection: Connection, end: StreamEnd, hasTimedOut = false): void {
     if (this.#stopped || (connection !== this.#current && connection !== this.#dialing)) return;
     const wasCurrent = connection === this.#current;
     // The new stream has reached the same server and replaced the old one there. The reply to its `Open` is coming.
@@ -302,7 +311,9 @@ export class Link {
       return;
     }
     this.events.unreachable(end);
-    if (this.#recordDrainFailure()) this.drop(`server draining, and no other server is reachable: ${end.message}`);
+    if (this.#recordDrainFailure(hasTimedOut)) {
+      this.drop(`server draining, and no other server is reachable: ${end.message}`);
+    }
   }
 
   #isPermanent(end: StreamEnd): boolean {
@@ -310,11 +321,17 @@ export class Link {
   }
 
   /** Counts a failed attempt to leave a draining server, and returns whether to stop trying. */
-  #recordDrainFailure(): boolean {
+  #recordDrainFailure(hasTimedOut: boolean): boolean {
     const leaving = this.#leaving;
     if (leaving === undefined) return false;
-    leaving.attempts -= 1;
-    return leaving.attempts <= 0 || this.ctx.clock.nowMs() >= leaving.untilMs;
+    const nowMs = this.ctx.clock.nowMs();
+    if (hasTimedOut) {
+      leaving.refusals = 0;
+      leaving.sinceMs = nowMs;
+      return false;
+    }
+    leaving.refusals += 1;
+    return leaving.refusals >= leaving.attempts || nowMs - leaving.sinceMs >= leaving.limitMs;
   }
 
   /**

@@ -39,14 +39,42 @@ describe('client: draining', () => {
     expect(harness.streams.slice(1).map(({ target }) => target)).to.deep.equal([1, 2, 0]);
   });
 
-  it('leaves within seconds if other servers do not respond', async () => {
+  for (const targets of [1, 2, 9]) {
+    it(`keeps its stream while attempts to move time out, with ${targets} targets`, async () => {
+      const harness = await ClientHarness.connected({}, targets);
+      const [old] = harness.streams;
+      old?.say(0, { $case: 'draining', value: { remainingMs: 30_000 } });
+      for (let second = 0; second < 20; second += 1) {
+        await harness.clock.advance(1_000);
+        old?.say(0, { $case: 'extended', value: { anchor: 0n, groups: [], heartbeatIntervalMs: 0 } });
+      }
+      expect(harness.streams.length).to.be.greaterThan(4);
+      expect(old?.ended).to.equal(false);
+    });
+  }
+
+  it('keeps its stream while one server is slow and another refuses', async () => {
+    const harness = await ClientHarness.connected({ maxBackoffMs: 100 }, 3);
+    const [old] = harness.streams;
+    old?.say(0, { $case: 'draining', value: { remainingMs: 30_000 } });
+    for (let round = 0; round < 3; round += 1) {
+      await harness.clock.advance(3_200);
+      expect(harness.stream.target).to.equal(2);
+      harness.stream.close();
+      old?.say(0, { $case: 'extended', value: { anchor: 0n, groups: [], heartbeatIntervalMs: 0 } });
+    }
+    expect(old?.ended).to.equal(false);
+  });
+
+  it('leaves within seconds if other servers refuse slowly', async () => {
     const harness = await ClientHarness.connected({}, 9);
     const [old] = harness.streams;
     old?.say(0, { $case: 'draining', value: { remainingMs: 30_000 } });
-    await harness.clock.advance(2_999);
-    expect(old?.ended).to.equal(false);
-    await harness.clock.advance(1);
-    expect(old?.ended).to.equal(true);
+    for (const isEnded of [false, true]) {
+      await harness.clock.advance(2_000);
+      harness.stream.close();
+      expect(old?.ended).to.equal(isEnded);
+    }
   });
 
   it('reconnects on GOAWAY before the connection closes', async () => {
