@@ -23,6 +23,7 @@ async function work(
   clients: readonly Acquire[],
   waitMs: number,
   slow: 'calls' | 'answers',
+  perAge = 1,
 ): Promise<readonly Lease[]> {
   const leases: Lease[] = [];
   let turn = 0;
@@ -32,10 +33,13 @@ async function work(
     else await lease?.release();
   };
   for (let age = 0; age < 5; age += 1) {
-    for (const acquire of clients) await take(acquire, age % 2 === 1, true);
+    for (const acquire of clients)
+      await Promise.all(
+        Array.from({ length: perAge }, (_, index) => take(acquire, index === 0 && age % 2 === 1, true)),
+      );
     await run.sleep(TTL_MS / 11);
   }
-  assert.equal(leases.length, 5 * clients.length);
+  assert.equal(leases.length, 5 * perAge * clients.length);
   run.slowDown(LAG_MS, slow);
   const repeat = async (acquire: Acquire, loop: number): Promise<void> => {
     while (run.lagMs > 0) {
@@ -115,6 +119,15 @@ describe('sessions lose no lease on a slow path to the store', () => {
     });
     assert.equal(run.violation, undefined);
   }
+
+  it('if a busy server has 2,000 of them on PostgreSQL', async () => {
+    const run = new Run(new Map(), TTL_MS);
+    await play(run, 'postgres-defaults', ['1'], async (clients) => {
+      const leases = await work(run, clients, TTL_MS, 'calls', 400);
+      assert.ok(leases.length > 2_000, 'nothing was granted meanwhile');
+      return leases;
+    });
+  });
 
   // Redis grants nothing meanwhile, so its load comes from requests that give up.
   for (const [store, waitMs] of [

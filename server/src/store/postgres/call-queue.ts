@@ -21,6 +21,29 @@ export interface CallSource {
   next(): PendingCall;
 }
 
+/** Combines queues that change leases into one source, whose turns they take in rotation. */
+export function inRotation(...queues: readonly (CallSource & { readonly changesLeases: true })[]): CallSource {
+  const sources: CallSource[] = [...queues];
+  return {
+    changesLeases: true,
+    get hasCall() {
+      return sources.some(hasCall);
+    },
+    next: () => nextInTurn(sources),
+  };
+}
+
+/** Takes a call from the first source that has one, and moves that source to the end. */
+export function nextInTurn(sources: CallSource[]): PendingCall {
+  const [source] = sources.splice(sources.findIndex(hasCall), 1) as [CallSource];
+  sources.push(source);
+  return source.next();
+}
+
+export function hasCall(source: CallSource): boolean {
+  return source.hasCall;
+}
+
 export interface CallQueueOptions<Request> {
   /** Builds one statement. If it is for a batch, the first column of each row is the 1-based index of its request. */
   readonly call: (requests: readonly Request[]) => SqlCall;

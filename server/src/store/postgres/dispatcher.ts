@@ -1,5 +1,5 @@
 import { chooseByPriority, type Overtakable } from '../../core/structures/priority.js';
-import { type CallSource, type PendingCall, statementQueue } from './call-queue.js';
+import { type CallSource, hasCall, nextInTurn, type PendingCall, statementQueue } from './call-queue.js';
 import { SLOW_MS } from './commit-probe.js';
 import type { Connection } from './connection/connection.js';
 import { ConnectionError, connectionError } from './connection/connection-error.js';
@@ -120,10 +120,7 @@ export class Dispatcher {
     const chosen = chooseByPriority(this.#classes.filter(({ sources }) => sources.some(hasCall)));
     if (chosen === undefined) return undefined;
     const { sources } = chosen;
-    if (this.#urgent.hasCall && sources.includes(this.#urgent)) return this.#urgent.next();
-    const [source] = sources.splice(sources.findIndex(hasCall), 1) as [CallSource];
-    sources.push(source);
-    return source.next();
+    return this.#urgent.hasCall && sources.includes(this.#urgent) ? this.#urgent.next() : nextInTurn(sources);
   }
 
   async #run(pending: PendingCall, connection: Connection): Promise<void> {
@@ -147,10 +144,6 @@ export class Dispatcher {
     this.pump();
     if (this.#inFlight === 0) this.#settled?.();
   }
-}
-
-function hasCall(source: CallSource): boolean {
-  return source.hasCall;
 }
 
 /** Runs a call, and repeats it after an error that is worth retrying. */

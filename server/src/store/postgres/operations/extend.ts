@@ -14,6 +14,8 @@ const GROUPING = { columns: 'outcome', order: 'outcome desc' };
  * transaction keeps the row locked (`busy`) or the call fails, the answer is `unknown`, which does not end the lease.
  */
 export const extendOperation = (name: 'extend' | 'extend_shared' = 'extend'): Operation<ExtendEntry, ExtendAnswer> => ({
+  // A slow database answers only a few calls before leases expire, and those must carry all extensions.
+  maxBatch: 1_024,
   resources: ({ resource }) => [resource],
   problem: ({ resource, hash, ttlMs }) => resourcesProblem([resource]) ?? hashesProblem([hash]) ?? ttlProblem(ttlMs),
   call: (requests, caller) => {

@@ -91,10 +91,11 @@ export class OperationQueue<Request, Answer> implements CallSource {
 
   /** Takes the next batch as a call. */
   next(): PendingCall {
+    const { maxBatch = MAX_BATCH } = this.operation;
     const entries: Entry<Request, Answer>[] = [];
     for (const queue of [this.#hurried, this.#ready]) {
       for (const entry of queue) {
-        if (entries.length === MAX_BATCH) break;
+        if (entries.length === maxBatch) break;
         queue.delete(entry);
         entries.push(entry);
       }

@@ -50,6 +50,8 @@ export function inTime(caller: Caller): Clause {
 
 /** The SQL implementation of one `LeaseStore` operation. */
 export interface Operation<Request, Answer> {
+  /** The most requests in one call, if that differs from the queue's default. */
+  readonly maxBatch?: number;
   /** Returns the resources that a request may change. */
   resources(request: Request): readonly ResourceKey[];
   /** Whether the request may run together with others of its kind on its only resource. */
