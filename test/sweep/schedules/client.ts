@@ -13,6 +13,7 @@ export interface Kind {
   readonly weight?: number;
   readonly ttlMs?: number;
   readonly holdLeastMs?: number;
+  readonly manualExtension?: boolean;
 }
 
 export interface Lease {

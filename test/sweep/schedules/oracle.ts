@@ -44,6 +44,11 @@ export class Oracle {
     this.#leases.set(lease, 0);
   }
 
+  /** Adds the minimum hold of a lease that was just added. */
+  addHold(hold: Reliance): void {
+    this.#leases.set(hold, 0);
+  }
+
   /** Records a revocation that a server has confirmed. */
   revoked(token: bigint, freeWithinMs: number): void {
     if (!this.#revoked.has(token)) this.#revoked.set(token, this.run.world.nowMs + freeWithinMs);

@@ -264,8 +264,8 @@ export class PostgresBackend implements Backend {
       execute: (call, done) => {
         if (!machine.connections.has(connection)) return;
         if (call.plan?.startsWith('heartbeat')) this.#noteHeartbeat(server, machine);
-        // Only a lease that has reached the new primary survives.
-        if (machine !== this.#primary && /^(acquire|adopt|hand_off)/.test(call.plan ?? ''))
+        // Only a lease that has reached the new primary survives. A move need not have reached it.
+        if (machine !== this.#primary && /^(acquire|hand_off)/.test(call.plan ?? ''))
           this.run.losses.allow(DETECTION_MS);
         const before = machine.contents;
         this.#execute(machine, call, id, (result) => {

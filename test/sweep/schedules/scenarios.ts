@@ -54,6 +54,7 @@ export const PLANS = {
   later: ['rest', 'acquire'],
   idle: ['try', 'work', 'work', 'work', 'work'],
   twice: ['acquire', 'release', 'acquire'],
+  retry: ['acquire', 'work', 'work', 'release', 'try'],
   extend: ['acquire', 'extend'],
   early: ['acquire', 'extend', 'work', 'work', 'work'],
   keep: ['acquire', 'keep', 'release', 'acquire'],
@@ -67,6 +68,7 @@ export const PLANS = {
 export const TRAITS = {
   reader: { isShared: true },
   short: { ttlMs: LOW_TTL_MS },
+  'expiring-hold': { ttlMs: LOW_TTL_MS, holdLeastMs: 3 * LOW_TTL_MS, manualExtension: true },
   'short-reader': { isShared: true, ttlMs: LOW_TTL_MS },
 } satisfies Record<string, Partial<Kind>>;
 

@@ -96,7 +96,12 @@ export function openStream(run: Run, route: Route, server: Server, client: Strea
       route.onRequest(({ clock, core }) => {
         const copy = core.connect({ send: ignore, end: ignore });
         copy.receive(message.frames, clock.nowMs());
-        clock.atTurnEnd(() => copy.closed());
+        // A client that does not wait for `Opened` sends more on an attempt before it gives up.
+        const id = (message.frames.at(-1)?.id ?? 0) + 1;
+        clock.after(1, () => {
+          copy.receive([{ kind: 'heartbeat', id, pushSeen: 0, heldCount: 0, heldHash: 0n }], clock.nowMs());
+          copy.closed();
+        });
       });
       up(() => isServerOpen && isAlive(server) && handler.receive(message.frames, server.clock.nowMs()), fault);
       if (breaks(fault)) reset(fault);

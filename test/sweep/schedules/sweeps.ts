@@ -117,6 +117,19 @@ export const SWEEPS: readonly Sweep[] = [
     near(1, /copy-A/),
   ),
   sweep(
+    'a restart during the minimum hold of a lease that has expired',
+    each(['embedded'], ['lock'], [['session/1/retry/expiring-hold']]),
+    { among: /hold/, at: /A > .* release/ },
+    near(3, /flush/),
+    /restart/,
+  ),
+  sweep(
+    'a move that a failover undoes',
+    each(['postgres-standby-defaults'], ['lock', 'read', 'names', 'weight'], [['session/12/long']]),
+    { among: /promote/, at: /has 8/, within: 8 },
+    near(1, /restart-1/),
+  ),
+  sweep(
     'a revocation between two restarts',
     each(BASIC, ['lock'], [['unary/1/long']]),
     near(5, /restart/),

@@ -109,15 +109,19 @@ export class Worker {
     this.#lease = lease;
     if (lease === undefined) return false;
     this.#grantedMs = this.run.world.nowMs;
-    this.#expectedMs = this.renews ? Infinity : this.#grantedMs + lease.remainingMs();
+    this.#expectedMs = this.renews && !this.kind.manualExtension ? Infinity : this.#grantedMs + lease.remainingMs();
     this.#endHold(0);
     this.#endHold = this.#holds.open();
-    const { isShared = false, names, permitsOf } = this.kind;
+    const { holdLeastMs = 0, isShared = false, names, permitsOf, ttlMs = this.run.ttlMs } = this.kind;
     const slots = lease.slots.map((slot) => slotKey(permitsKey(NAME), slot));
     const resources = permitsOf === undefined ? names.map((name) => resourceKey('default', name)) : slots;
     if (resources.length === 0) this.run.fail('a permit has no slot');
     const remainingMs = (): number => (this.#lease === lease ? lease.remainingMs() : 0);
-    this.oracle.add({ who: this.who, resources, token: lease.token, isShared, remainingMs });
+    const reliance = { who: this.who, resources, token: lease.token, isShared, remainingMs };
+    this.oracle.add(reliance);
+    // The grant is no older than the lease's TTL less its validity.
+    const endMs = this.#grantedMs + lease.remainingMs() - ttlMs + holdLeastMs;
+    if (holdLeastMs > ttlMs) this.oracle.addHold({ ...reliance, remainingMs: () => endMs - this.run.world.nowMs });
     return true;
   }
 }

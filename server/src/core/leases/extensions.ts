@@ -1,7 +1,7 @@
 import { type CoreContext, storeUnavailable } from '../core-context.js';
 import { printable } from '../failure.js';
 import type { ExtendedFrame, HeartbeatFrame, HeldListFrame } from '../frames.js';
-import type { LeaseRequest, Session } from '../model/lease-request.js';
+import type { LeaseRequest, Resource, Session } from '../model/lease-request.js';
 import type { Attachment } from '../model/session.js';
 import { type Anchor, anchoredValidity } from '../model/validity.js';
 import type { ExtendAnswer, Timer } from '../ports/index.js';
@@ -171,17 +171,38 @@ export class Extensions {
     done: (answer: ExtendAnswer, durationMs: number | undefined) => void,
   ): void {
     const { hash } = request;
+    // After a concurrent adoption or revocation the old hash is gone, but the lease may not be.
+    const hasNewHash = (): boolean => request.hash !== hash || isRevoked(request);
     request.extending = true;
-    this.ctx.store.extendAll(request, request.durationFrom(this.ctx.nowMs()), (stored, calledAtMs, lost) => {
+    const finish = (stored: ExtendAnswer, calledAtMs: number, lost: Resource | undefined): void => {
       this.ctx.recordStoreStatus(stored === 'unknown' ? 'an extension was not confirmed' : undefined);
-      // After a concurrent adoption or revocation the old hash is gone, but the lease may not be.
-      const answer = stored === 'lost' && (request.hash !== hash || isRevoked(request)) ? 'unknown' : stored;
+      const answer = stored === 'lost' && hasNewHash() ? 'unknown' : stored;
       request.extending = false;
       // A lease that was released or has lapsed meanwhile must not be revived (S4).
       const isHeld = request.state === 'held';
       if (isHeld && answer === 'lost') this.leaseEnds.onDisplaced(request, lost);
       done(answer, isHeld && answer === 'renewed' ? this.#recordRenewal(request, anchor, calledAtMs) : undefined);
+    };
+    this.ctx.store.extendAll(request, request.durationFrom(this.ctx.nowMs()), (stored, calledAtMs, lost) => {
+      const wasAdopted = request.earlierHashes.length > 0;
+      if (stored === 'lost' && wasAdopted && request.state === 'held' && !hasNewHash()) {
+        this.#adoptAgain(request, (answer, atMs) => finish(answer, atMs, lost));
+      } else finish(stored, calledAtMs, lost);
     });
+  }
+
+  /**
+   * Extends a lease under any of its hashes, and moves it to the newest. A failover can undo an adoption, and leave the
+   * lease under an earlier hash. docs/internals/protocol.md explains why this revives no lease that has ended.
+   */
+  #adoptAgain(request: LeaseRequest, done: (answer: ExtendAnswer, calledAtMs: number) => void): void {
+    const entry = {
+      claims: request.claims(),
+      presented: [...request.earlierHashes, request.hash],
+      token: request.heldLease().token,
+      grantee: request.adopter(this.ctx.nowMs()),
+    };
+    this.ctx.store.adopt(entry, ({ kind }, calledAtMs) => done(kind === 'adopted' ? 'renewed' : kind, calledAtMs));
   }
 
   /** Records a successful extension and returns the validity for the client. */

@@ -14,7 +14,7 @@ import {
 } from '../model/lease-request.js';
 import { isPending } from '../model/request-state.js';
 import type { Attachment } from '../model/session.js';
-import { queueKey, type RequestId, sealedHash } from '../names.js';
+import { queueKey, sealedHash } from '../names.js';
 import type { LeaseEnd, ReleaseAnswer, ReleaseEntry } from '../ports/index.js';
 
 /**
@@ -125,28 +125,15 @@ export class LeaseEnds {
     this.ctx.marks.addAll(request);
   }
 
-  /**
-   * Releases everything that the session has, here or in the store, but that the client did not list on reconnecting.
-   * `unlisted` has the stored leases from before a server restart: those whose request the client listed as still
-   * unanswered (`awaited`), and those that it did not list at all.
-   */
-  releaseUnlisted(session: Session, attachment: Attachment, listed?: ReadonlySet<RequestId>): void {
-    this.releaseAll(session, ({ id }) => listed?.has(id) === true);
-    for (const { requestId, lease } of attachment.unlisted.awaited) {
-      // The client never received this grant, so it is released, but the request stays ahead of later arrivals.
+  /** Releases the grants from before a restart that the client never received. Their requests keep their places. */
+  releaseUndelivered(session: Session, { undelivered }: Attachment): void {
+    for (const { requestId, lease } of undelivered.found) {
       const request = session.requests.get(requestId);
       if (request?.places.some(({ resource }) => resource.key === queueKey(lease.resource))) {
         this.scheduler.restorePlace(request, lease.token);
       }
       this.freeStored({ ...lease, hashes: [lease.hash] });
     }
-    this.releaseUnlistedStored(attachment);
-  }
-
-  /** Releases the stored leases from before a restart that the client has not listed, once its list is complete. */
-  releaseUnlistedStored({ resuming, unlisted }: Attachment): void {
-    if (resuming !== undefined) return;
-    for (const lease of unlisted.takeRest()) this.freeStored({ ...lease, hashes: [lease.hash] });
   }
 
   /** Releases a stored lease that has no request at this server. */

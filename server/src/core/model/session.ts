@@ -10,7 +10,7 @@ import { type Notice, type OwnerState, type Presence, SESSION_RULES } from './ow
 import type { Quota } from './quotas.js';
 import { type Renewable, RenewalOrder } from './renewal-order.js';
 import type { RequestState } from './request-state.js';
-import type { UnlistedLeases } from './unlisted-leases.js';
+import type { UndeliveredGrants } from './undelivered-grants.js';
 import type { Anchor, GrantTiming } from './validity.js';
 
 /** A client counts as silent after this many heartbeat intervals without a frame. */
@@ -34,8 +34,8 @@ export class Attachment {
   resumedEntries = 0;
   /** The listed leases that the store is being searched for. Frames that concern one wait for its promise. */
   readonly unproven = new Map<RequestId, Promise<void>>();
-  /** The session's stored leases from before a server restart that `Resume` has not listed. They will be released. */
-  readonly unlisted: UnlistedLeases;
+  /** The grants from before a server restart that `Resume` lists as unanswered. They will be released. */
+  readonly undelivered: UndeliveredGrants;
   /**
    * Set from a heartbeat with a mismatching held set until the client's full list has arrived. `pushSeen` is the number
    * of the last grant or loss that the client had processed, so later grants may be missing from its list.
@@ -58,7 +58,7 @@ export class Attachment {
     opened: Anchor,
     resume: boolean,
     intervalMs: number,
-    unlisted: UnlistedLeases,
+    undelivered: UndeliveredGrants,
   ) {
     this.openId = opened.frameId;
     this.anchor = opened;
@@ -66,7 +66,7 @@ export class Attachment {
     this.announcementsLeft = resume ? REPEATED_ANNOUNCEMENTS : 0;
     this.announcedAtMs = opened.receivedAtMs;
     this.sentIntervalMs = intervalMs;
-    this.unlisted = unlisted;
+    this.undelivered = undelivered;
   }
 
   /** Whether the client may have moved: it is silent, or another server has reported it since its last frame. */

@@ -671,12 +671,41 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     title: 'resuming with a revoked lease does not release it',
     edits: [
       {
-        file: 'server/src/core/model/unlisted-leases.ts',
-        original: '[...hashes, ...hashes.map(sealedHash)]',
-        replacement: 'hashes',
+        file: 'server/src/core/model/undelivered-grants.ts',
+        original: "if (stage === 'open') ",
+        replacement: '',
       },
     ],
     test: 'is neither reassigned early nor extended after revocation, since the holder still relies on it',
+  },
+  {
+    id: 'undone-move',
+    title: 'a lease survives a move that a failover has undone',
+    edits: [
+      {
+        file: 'server/src/core/leases/extensions.ts',
+        original: "'lost' && wasAdopted",
+        replacement: "'lost' && false",
+      },
+    ],
+    test: 'keeps a lease whose move a failover has undone',
+  },
+  {
+    id: 'undone-move-revives',
+    title: 'repeating an adoption revives no revoked lease',
+    edits: [
+      {
+        file: 'server/src/core/leases/extensions.ts',
+        original: 'presented: [...request.earlierHashes, request.hash]',
+        replacement: 'presented: request.allHashes().flatMap((each) => [each, sealedHash(each)])',
+      },
+      {
+        file: 'server/src/core/leases/extensions.ts',
+        original: "import { printable } from '../failure.js';",
+        replacement: "import { printable } from '../failure.js';\nimport { sealedHash } from '../names.js';",
+      },
+    ],
+    test: 'does not revive a lease that was revoked after a failover has undone its move (S4)',
   },
   {
     id: 'watch-polls-the-store',

@@ -48,9 +48,12 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
   },
   restarting(
     'late-open',
-    'an Open frees no lease from before the restart',
-    'core/model/unlisted-leases',
-    [' || !this.#isOpenedSent', ''],
+    'a restart frees no stored lease that its client does not list',
+    'core/sessions/sessions',
+    [
+      'if (!frame.resume) this.leaseEnds.releaseAll(session);',
+      'for (const lease of earlier?.leases ?? []) this.leaseEnds.freeStored({ ...lease, hashes: [lease.hash] });',
+    ],
     'is not freed by an abandoned attempt to connect that arrives late (S1)',
   ),
   restarting(

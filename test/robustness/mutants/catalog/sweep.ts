@@ -6,6 +6,8 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   'a reset, with clients that arrive during a release': ['hand-off-owner-script'],
   'a reset and two more faults': ['own-grant-replaced'],
   'two late messages, without notifications': ['postgres-hand-off-replay'],
+  'a restart during the minimum hold of a lease that has expired': ['late-open'],
+  'a move that a failover undoes': ['undone-move'],
   'a new primary or key template': ['postgres-old-primary', 'old-key-template'],
   'a changed TTL or clock, and another event': ['postgres-forget'],
   'a new primary or key template, and a late message': ['postgres-unlimited-extension'],

@@ -91,7 +91,7 @@ describe('core: listings', () => {
     expect((await listed(server, { namePrefix: 'z' })).names).to.deep.equal([]);
   });
 
-  it('include store-only leases in order until they are adopted', async () => {
+  it('include store-only leases in order until they expire', async () => {
     server.crash();
     const rival = server.client('rival');
     rival.acquire('b', { hash: hash('b') });
@@ -104,9 +104,10 @@ describe('core: listings', () => {
       'default orders/2 unclaimed',
       'default users/1 unclaimed',
     ]);
-    holder.open();
-    await server.settle();
-    holder.heartbeat();
+    await server.clock.advance(20_000);
+    rival.heartbeat();
+    await server.clock.advance(10_400);
+    rival.heartbeat();
     await server.settle();
     expect((await listed(server, { namespace: 'default' })).names).to.deep.equal([
       'default b attached',

@@ -4,6 +4,7 @@ import { resource } from '#support/stores/store-entries.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import type { ResumeEntry } from '../../../../../server/src/core/frames.js';
 import { EXCLUSIVE, SHARED } from '../../../../../server/src/core/model/lock-kind.js';
+import { type Hash, sealedHash } from '../../../../../server/src/core/names.js';
 
 const TTL_MS = 10_000;
 
@@ -62,6 +63,46 @@ class Move {
     return [...this.first.store.storedLeases()][0];
   }
 }
+
+describe('core: a move that a failover undoes', () => {
+  let move: Move;
+
+  /** Changes the stored hash of the lease, without a word to any server. */
+  async function storeUnder(newHash: Hash): Promise<void> {
+    const [lease] = move.first.store.storedLeases();
+    const claims = [{ resource: resource('r'), mode: 'exclusive' }];
+    const entry = { claims, presented: [lease.hash], token: lease.token, grantee: { ...lease, hash: newHash } };
+    move.first.store.adopt([entry], () => undefined);
+    await move.first.clock.settle();
+    expect(move.stored).to.include({ hash: newHash });
+  }
+
+  beforeEach(async () => {
+    move = await Move.begin(false);
+    move.holder.cut();
+    move.holder.moveTo(move.second, [move.heldEntry()]);
+    await move.pass(500);
+    await storeUnder(hash('h1'));
+  });
+
+  it('keeps a lease whose move a failover has undone', async () => {
+    await move.pass(3 * TTL_MS);
+    expect(move.holder.all('lost')).to.deep.equal([]);
+    expect(move.stored).to.include({ hash: hash('h2') });
+  });
+
+  for (const [what, secret, newHash] of [
+    ['was revoked', 'h1', sealedHash],
+    ['has moved on', 'h3', (same: Hash) => same],
+  ] as const) {
+    it(`does not revive a lease that ${what} after a failover has undone its move (S4)`, async () => {
+      await storeUnder(newHash(hash(secret)));
+      await move.pass(0.7 * TTL_MS);
+      expect(move.holder.all('lost').map(({ reason }) => reason)).to.deep.equal(['displaced']);
+      expect(move.stored).to.include({ hash: newHash(hash(secret)) });
+    });
+  }
+});
 
 describe('core: a session that moves between servers', () => {
   it('has no lease logged as lost if it moves during an outage, and messages return later than the store', async () => {

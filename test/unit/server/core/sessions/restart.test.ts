@@ -74,7 +74,8 @@ describe('core: a contended resource after a restart', () => {
       resumeWaiters();
       await server.settle();
       if (how === 'crash') expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
-      await returnEmpty(server, holder);
+      resumeSession(holder, again('given_up', id, 'h'));
+      await server.settle();
       const [first] = waiters;
       expect(first?.client.answer('granted', first.id).validity.durationMs).to.be.greaterThan(20_000);
       expect(rival.all('granted')).to.deep.equal([]);
@@ -161,9 +162,6 @@ describe('core: a contended resource after a restart', () => {
     const presented = request('hot', { ttlMs: 5, hash: hash('h2'), earlierHashes: [hash('h')] });
     resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.settle();
-    // Unlisted leases are freed only at a message that follows `Opened`.
-    holder.heartbeat();
-    await server.settle();
     expect(holder.all('resumed')[0]?.leases).to.deep.equal([{ requestId: id, outcome: 'lost' }]);
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
   });
@@ -177,9 +175,6 @@ describe('core: a contended resource after a restart', () => {
     const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
     resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
     await server.settle();
-    // Unlisted leases are freed only at a message that follows `Opened`.
-    holder.heartbeat();
-    await server.settle();
     expect(holder.all('resumed')[0]?.leases).to.deep.equal([{ requestId: id, outcome: 'lost' }]);
     expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
   });
@@ -187,6 +182,8 @@ describe('core: a contended resource after a restart', () => {
   for (const isResuming of [false, true]) {
     it(`is not freed by an abandoned attempt to ${isResuming ? 'resume' : 'connect'} that arrives late (S1)`, async () => {
       const { leaseId, tokens } = holder.answer('granted', id);
+      // The frame ids of the abandoned attempt are lower than those that follow.
+      holder.heartbeat();
       await server.stop();
       resumeWaiters();
       const late = new ManualClient(server, 'holder', holder.sessionId);
@@ -194,6 +191,8 @@ describe('core: a contended resource after a restart', () => {
       if (isResuming) late.resume([]);
       await server.settle();
       expect(late.all('opened')).to.have.length(1);
+      late.heartbeat();
+      await server.settle();
       expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
       const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
       resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
@@ -202,14 +201,33 @@ describe('core: a contended resource after a restart', () => {
     });
   }
 
-  it('is freed by a Resume that follows Opened and omits it', async () => {
+  it('is not freed by a Resume that omits it (S1)', async () => {
     server.crash();
     resumeWaiters();
     holder.open(true);
     await server.settle();
     holder.resume([]);
     await server.settle();
-    expect(waiters[0]?.client.all('granted')).to.have.length(1);
+    expect(waiters.flatMap(({ client }) => client.all('granted'))).to.deep.equal([]);
+  });
+
+  it('stays taken until the announced end of a revocation, through two restarts (S1)', async () => {
+    const { leaseId, tokens } = holder.answer('granted', id);
+    const revoked = revoke(server, 'hot', false);
+    await server.settle();
+    const { response } = await revoked;
+    const endMs = server.clock.nowMs() + Number(response.freeWithinMs);
+    await server.stop();
+    const presented = request('hot', { hash: hash('h2'), earlierHashes: [hash('h')] });
+    resumeSession(holder, { stage: 'held', requestId: id, leaseId, token: tokens[0] ?? 0n, request: presented });
+    await server.settle();
+    await server.stop();
+    await returnEmpty(server, holder);
+    await server.clock.advance(endMs - server.clock.nowMs() - 1);
+    const rival = server.client('rival');
+    const asked = rival.acquire('hot', { hash: hash('rival') });
+    await server.settle();
+    expect(rival.answer('denied', asked)).to.include({ reason: 'held' });
   });
 
   it("cannot be freed with only the holder's session id", async () => {
@@ -264,7 +282,7 @@ describe('core: a contended resource after a restart', () => {
     expect(waiters[0]?.client.all('granted')).to.have.length(1);
   });
 
-  it('is freed with all other resources of a lease that its client does not list', async () => {
+  it('is freed with all other resources of a grant that its client never received', async () => {
     const names = ['one', 'two', 'three'];
     const several = server.client('several');
     const lease = several.acquire('', { names, hash: hash('several') });
@@ -275,7 +293,12 @@ describe('core: a contended resource after a restart', () => {
     const ids = names.map((name) => rival.acquire(name, { waitMs: 60_000, hash: hash(`rival ${name}`) }));
     await server.settle();
     expect(rival.all('granted')).to.deep.equal([]);
-    await returnEmpty(server, several);
+    const repeated = request('', { names, hash: hash('several, newer'), earlierHashes: [hash('several')] });
+    resumeSession(several, { stage: 'open', requestId: lease, request: repeated });
+    await server.settle();
+    several.answer('granted', lease);
+    several.release(lease);
+    await server.settle();
     expect(ids.map((id) => rival.answer('granted', id).tokens.length)).to.deep.equal([1, 1, 1]);
   });
 
