@@ -705,6 +705,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
         replacement: "import { printable } from '../failure.js';\nimport { sealedHash } from '../names.js';",
       },
     ],
+    tests: ['test/unit/server/core/sessions/moved-sessions.test.ts'],
     test: 'does not revive a lease that was revoked after a failover has undone its move (S4)',
   },
   {
