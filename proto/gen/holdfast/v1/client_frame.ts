@@ -103,7 +103,10 @@ export interface Open {
 export interface Resume {
   /** The leases and requests, each in exactly one entry over all Resume frames. */
   entries: ResumeEntry[];
-  /** True in the last `Resume` frame. The server then releases everything of the session that was not listed. */
+  /**
+   * True in the last `Resume` frame. The server then releases the session's unlisted leases and requests that it has in
+   * memory. An unlisted lease that only the store has is left to expire.
+   */
   last: boolean;
 }
 

@@ -463,7 +463,8 @@ type Resume struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The leases and requests, each in exactly one entry over all Resume frames.
 	Entries []*ResumeEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// True in the last `Resume` frame. The server then releases everything of the session that was not listed.
+	// True in the last `Resume` frame. The server then releases the session's unlisted leases and requests that it has in
+	// memory. An unlisted lease that only the store has is left to expire.
 	Last          bool `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
