@@ -43,7 +43,7 @@ type Config struct {
 	// PlaintextToken allows Token with http URLs of other machines.
 	PlaintextToken bool
 	// ErrorLog reports lost leases, and calls that keep failing while they are retried. Nil logs nothing but
-	// mistakes, such as a result that Once cannot record, a leader that Guard refuses, and the errors of Schedule.
+	// mistakes, such as a result that Once cannot record, a leader that Fence refuses, and the errors of Schedule.
 	// These then go to the standard logger.
 	ErrorLog *log.Logger
 	// InjectTrace adds the W3C trace context of a call's context to its headers. With OpenTelemetry, call
@@ -120,7 +120,7 @@ const rejoinDelay = time.Second
 const maxRejoinDelay = 30 * time.Second
 
 // Campaign joins a leader election and calls lead each time this client becomes leader. It rejoins after a lost term,
-// and if lead returns or wraps the error with which Guard has refused the term. If lead returns anything else with the
+// and if lead returns or wraps the error with which Fence has refused the term. If lead returns anything else with the
 // lease still held, Campaign resigns and returns that result, unless OnError takes the error.
 func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) error, options ...Option) error {
 	// Limiting the capacity makes append copy, so the caller's slice stays unchanged.
@@ -140,7 +140,7 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 		if wasLost {
 			continue
 		}
-		// The term's lease is still held, but Guard has refused its fencing token.
+		// The term's lease is still held, but Fence has refused its fencing token.
 		if errors.Is(err, refusalOf{term}) {
 			c.warn("%v; rejoining the election", err)
 			sleep(leading, rejoinDelay)

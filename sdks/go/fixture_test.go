@@ -20,7 +20,8 @@ import (
 	"holdfast/internal/unary"
 )
 
-const granted = `{"token":"18446744073709551615","validMs":"60000"}`
+const token = `"token":"18446744073709551615"`
+const granted = `{` + token + `,"validMs":"60000"}`
 const released = `{"outcome":"OUTCOME_RELEASED"}`
 
 // fixture is a client with adjustable clocks, and a scripted server for replies that a real one gives only rarely.

@@ -104,19 +104,6 @@ func FenceSequencer(ctx context.Context, tx Tx, sequencer string, protected Prot
 	return h.fence(ctx, tx, protected.Within)
 }
 
-// Guard is the older form of Fence. It sets no limit, so a process that freezes inside the transaction blocks the next
-// holder.
-//
-// Deprecated: Use Fence.
-func (l *Lease) Guard(ctx context.Context, tx Tx) error { return l.guardTerms().guard(ctx, tx, nil) }
-
-// GuardWithin is the older form of FenceWithin. Its limit also ends its own wait, with SQLSTATE 57014.
-//
-// Deprecated: Use FenceWithin.
-func (l *Lease) GuardWithin(ctx context.Context, tx Tx, limit time.Duration) error {
-	return l.guardTerms().guard(ctx, tx, timeouts{{statementTimeout, limit}, {idleTimeout, limit}})
-}
-
 // timeToLive returns the TTL. Servers do not report their default, so the longest validity stands in for it.
 func (l *Lease) timeToLive() time.Duration {
 	if l.ttl > 0 {
@@ -132,8 +119,7 @@ func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error
 		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
 	}
 	wait := waitFactor * shorter(longer(limit, h.ttl), maxTimeout)
-	err := h.guard(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}},
-		connectionCheck)
+	err := h.pass(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
 	if err == nil {
 		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
 	}
@@ -165,7 +151,8 @@ func failTransaction(ctx context.Context, tx Tx) {
 	}
 }
 
-func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts, settings ...string) error {
+// pass sets the limits, waits for earlier transactions on the names, and checks the token.
+func (h guardTerms) pass(ctx context.Context, tx Tx, limits timeouts) error {
 	if h.shared {
 		return newError(ErrRefused, "a shared lease guards no writes: others hold it too; use an exclusive lease")
 	}
@@ -190,7 +177,7 @@ func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts, settings 
 		}
 	}
 	// The guard sees the first setting only inside a transaction. Sent together, the two would form one.
-	for _, setting := range append([]string{"set local holdfast.guard = 'on'"}, settings...) {
+	for _, setting := range []string{"set local holdfast.guard = 'on'", connectionCheck} {
 		if _, err := tx.ExecContext(ctx, setting); err != nil {
 			return err
 		}
@@ -219,8 +206,7 @@ func (h guardTerms) guard(ctx context.Context, tx Tx, limits timeouts, settings 
 // proxy, but only set_config takes parameters.
 func setTimeouts(ctx context.Context, tx Tx, limits timeouts) (err error) {
 	for _, each := range limits {
-		// PostgreSQL would take 0 as no limit.
-		setting, limit := each.setting, shorter(longer(each.limit, time.Millisecond), maxTimeout)
+		setting, limit := each.setting, shorter(each.limit, maxTimeout)
 		if keepsStatements(tx) {
 			_, err = tx.ExecContext(ctx, "select set_config($1, $2, true)", setting, fmt.Sprint(limit.Milliseconds()))
 		} else {

@@ -24,7 +24,7 @@ func TestOnlyABlockedGuardWarnsAndOnlyOnce(t *testing.T) {
 	f.transport.Log = log.New(lines, "", 0)
 	lease := f.hold(t)
 	for _, isBlocked := range []bool{false, true} {
-		expect(t, lease.Guard(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
+		expect(t, lease.Fence(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
 			if isBlocked && strings.Contains(query, "holdfast_guard.pass") {
 				eventually(t, "a warning", func() bool { return len(lines) > 0 })
 				time.Sleep(2 * guardPatience)
@@ -34,24 +34,6 @@ func TestOnlyABlockedGuardWarnsAndOnlyOnce(t *testing.T) {
 	}
 	if line := <-lines; len(lines) > 0 || !strings.Contains(line, "guard blocked") {
 		t.Fatal(line, len(lines))
-	}
-}
-
-func TestOnlyGuardWithinSetsTimeoutsAndNeverDisablesThem(t *testing.T) {
-	lease, sent := start(t, nil).hold(t), ""
-	tx := Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
-		sent += query + ";"
-		return nil, nil
-	})
-	expect(t, lease.Guard(context.Background(), tx), nil)
-	if strings.Contains(sent, "timeout") {
-		t.Fatal(sent)
-	}
-	for limit, want := range map[time.Duration]string{0: "1", time.Second: "1000", math.MaxInt64: "2147483647"} {
-		expect(t, lease.GuardWithin(context.Background(), tx, limit), nil)
-		if strings.Count(sent, "timeout = "+want+";") != 2 {
-			t.Fatal(limit, sent)
-		}
 	}
 }
 

@@ -155,8 +155,7 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 	}
 	e.Finish = func(sent instant, a unary.Answer, err *unary.Error) bool {
 		switch {
-		// Servers before 0.11.0 send no token.
-		case err == nil && a.Token != 0 && a.Token != lease.token:
+		case err == nil && a.Token != lease.token:
 			lease.isSuperseded.Store(true)
 			loss := lost(LossExpired, "the %v has ended, and its key holds another lease", lease)
 			loss.Reason = "LEASE_LOST"
@@ -185,13 +184,9 @@ func (k *keeper) extension(lease *Lease, request json.RawMessage, now instant) *
 // is given up only after a server has granted another lease since its validity ended. That also bounds their number.
 func (k *keeper) release(lock unary.LockFields, isLost bool, validity time.Duration, failed, done func(error)) {
 	c := k.client
-	request, _ := json.Marshal(lock)
+	request, _ := json.Marshal(unary.ReleaseRequest{LockFields: lock, Lost: isLost})
 	started, mayBeHeld := c.now(), validity > 0
 	e := &unary.Entry{Request: request, Rank: started.Monotonic}
-	if isLost {
-		e.OlderRequest = request
-		e.Request, _ = json.Marshal(unary.ReleaseRequest{LockFields: lock, Lost: true})
-	}
 	e.Patience = func() time.Duration { return releasePatience }
 	e.Finish = func(_ instant, _ unary.Answer, err *unary.Error) bool {
 		if err == nil {

@@ -21,7 +21,7 @@ func batchOf(r *http.Request) (batch struct{ Extensions, Releases []unary.LockFi
 }
 
 func TestAnExtensionWithAnotherTokenEndsTheLeaseWithoutARelease(t *testing.T) {
-	for answer, want := range map[string]error{`{"token":"7","validMs":"60000"}`: ErrLost, `{"validMs":"60000"}`: nil} {
+	for answer, want := range map[string]error{`{"token":"7","validMs":"60000"}`: ErrLost, granted: nil} {
 		for _, count := range []int{1, 2} {
 			f := start(t, map[string]http.HandlerFunc{
 				"Extend":     reply(200, answer),
@@ -76,7 +76,7 @@ func TestEachEntryOfABatchHasItsOwnResult(t *testing.T) {
 				"a0": results(1, granted),
 				"a1": `{"error":{"reason":"LEASE_LOST"}}`,
 				"a2": `{"error":{"reason":"STORE_UNAVAILABLE"}}`,
-				"a3": results(1, `{"validMs":"40000","revokeRequested":true}`),
+				"a3": results(1, `{`+token+`,"validMs":"40000","revokeRequested":true}`),
 			}[lock.Names[0]])
 		}
 		if answers == nil {
@@ -163,25 +163,6 @@ func TestAReleaseOutlastsAnOutageButNotAServerThatGrants(t *testing.T) {
 	f.abandon()
 }
 
-func TestAReleaseIsRepeatedWithoutItsLossForAnOlderServer(t *testing.T) {
-	var refusals atomic.Int64
-	f := start(t, map[string]http.HandlerFunc{"Release": func(w http.ResponseWriter, r *http.Request) {
-		if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), `"lost":true`) {
-			refusals.Add(1)
-			reply(400, `{"code":"invalid_argument","message":"unknown key"}`)(w, r)
-		} else {
-			io.WriteString(w, released)
-		}
-	}})
-	lease := f.hold(t)
-	f.wall.Store(int64(time.Hour))
-	expect(t, lease.Err(), ErrLost)
-	<-lease.released
-	if expect(t, lease.releaseErr, nil); refusals.Load() == 0 {
-		t.Fatal("the loss was not reported")
-	}
-}
-
 func TestUnansweredReleasesDoNotHoldUpExtensions(t *testing.T) {
 	var started atomic.Int64
 	answer := make(chan struct{})
@@ -207,9 +188,9 @@ func TestALossNamesItsReason(t *testing.T) {
 		maxHold time.Duration
 		how     LossCause
 	}{
-		"reached its maximum hold": {reply(200, `{"validMs":"20000"}`), time.Minute, LossDeadline},
-		"server's maximum hold":    {reply(200, `{"validMs":"20000"}`), 0, LossDeadline},
-		"revoked by an operator":   {reply(200, `{"validMs":"20000","revokeRequested":true}`), time.Hour, LossRevoked},
+		"reached its maximum hold": {reply(200, `{`+token+`,"validMs":"20000"}`), time.Minute, LossDeadline},
+		"server's maximum hold":    {reply(200, `{`+token+`,"validMs":"20000"}`), 0, LossDeadline},
+		"revoked by an operator":   {reply(200, `{`+token+`,"validMs":"20000","revokeRequested":true}`), time.Hour, LossRevoked},
 		"HTTP status 502":          {reply(502, ""), time.Hour, LossDeadline},
 	} {
 		f := start(t, map[string]http.HandlerFunc{"Extend": c.extend})

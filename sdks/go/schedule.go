@@ -15,7 +15,7 @@ const (
 	maxJobInterval = 366 * 24 * time.Hour
 	prepareTimeout = 5 * time.Second
 	prepareRetry   = time.Second
-	// A restart, or one old server among new ones, passes within this time and is not reported.
+	// A restart, or a proxy that briefly lacks a route, passes within this time and is not reported.
 	failureGrace          = 3 * time.Second
 	failureReportInterval = time.Minute
 )

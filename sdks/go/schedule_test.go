@@ -108,7 +108,7 @@ func TestEqualSchedulesAskForTheirTicksOnce(t *testing.T) {
 	}
 }
 
-func TestAnOldServerIsReportedEveryMinute(t *testing.T) {
+func TestAMissingRouteIsReportedEveryMinute(t *testing.T) {
 	asked := make(chan struct{})
 	f := start(t, map[string]http.HandlerFunc{"GetTicks": func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -131,7 +131,7 @@ func TestAnOldServerIsReportedEveryMinute(t *testing.T) {
 			t.Fatal(i, len(reports))
 		}
 	}
-	if err := <-reports; !strings.Contains(err.Error(), "server too old") {
+	if err := <-reports; !strings.Contains(err.Error(), "method not found") {
 		t.Fatal(err)
 	}
 	f.Close()

@@ -27,10 +27,6 @@ type Protected struct {
 	Locks []string
 	// Semaphore is the semaphore of which the sender must hold permits. A lock with that name is refused.
 	Semaphore string
-	// Names accepts both a lock and a permit, although neither fences the other.
-	//
-	// Deprecated: Use Locks or Semaphore.
-	Names []string
 	// Namespace is the namespace of the names. Empty means "default".
 	Namespace string
 	// Within is the limit of FenceSequencer, as for FenceWithin. Zero means the sender's TTL, but at most a minute.
@@ -83,11 +79,9 @@ func CheckPermits(sequencer string, protected Protected) (token uint64, slots []
 // names returns nothing unless exactly one field says what is protected.
 func (p Protected) names() []string {
 	switch {
-	case p.Semaphore == "" && len(p.Names) == 0:
+	case p.Semaphore == "":
 		return p.Locks
-	case p.Semaphore == "" && len(p.Locks) == 0:
-		return p.Names
-	case len(p.Locks) == 0 && len(p.Names) == 0:
+	case len(p.Locks) == 0:
 		return []string{p.Semaphore}
 	}
 	return nil

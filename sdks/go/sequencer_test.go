@@ -30,7 +30,10 @@ func TestSequencerVectors(t *testing.T) {
 		}
 	}
 	for _, v := range vectors.Accepted {
-		protected := Protected{Names: v.Names, Namespace: v.Namespace}
+		protected := Protected{Locks: v.Names, Namespace: v.Namespace}
+		if len(v.Slots) > 0 {
+			protected = Protected{Semaphore: v.Names[0], Namespace: v.Namespace}
+		}
 		h, err := readSequencer(v.Text, protected)
 		expect(t, err, nil)
 		want := guardTerms{v.Namespace, v.Names, false, v.Token, append([]int(nil), v.Slots...), v.TTLMs * time.Millisecond, nil}
@@ -38,17 +41,17 @@ func TestSequencerVectors(t *testing.T) {
 			t.Error(h, want)
 		}
 		for length := range v.Text {
-			_, err = CheckSequencer(v.Text[:length], protected)
+			_, err = readSequencer(v.Text[:length], protected)
 			expect(t, err, ErrRefused)
 		}
-		_, err = CheckSequencer(strings.Replace(v.Text, ".end", "~"+strings.Repeat("A", 24576)+".end", 1), protected)
+		_, err = readSequencer(strings.Replace(v.Text, ".end", "~"+strings.Repeat("A", 24576)+".end", 1), protected)
 		expect(t, err, ErrRefused)
 		_, err = CheckSequencer(v.Text, Protected{Namespace: v.Namespace})
 		expect(t, err, ErrRefused)
 	}
 	for _, v := range vectors.Refused {
 		// Any SQL on the nil transaction would panic.
-		err := FenceSequencer(context.Background(), nil, v.Text, Protected{Names: v.Names, Namespace: v.Namespace})
+		err := FenceSequencer(context.Background(), nil, v.Text, Protected{Locks: v.Names, Namespace: v.Namespace})
 		expect(t, err, ErrRefused)
 		if !strings.Contains(err.Error(), v.Why) {
 			t.Error(v.Text, err)
@@ -62,7 +65,7 @@ func TestOnlyAHeldLeaseHasASequencer(t *testing.T) {
 	lease.token = 7
 	text, err := lease.Sequencer()
 	expect(t, err, nil)
-	if token, err := CheckSequencer(text, Protected{Names: lease.target.names}); err != nil || token != lease.token {
+	if token, err := CheckSequencer(text, Protected{Locks: lease.target.names}); err != nil || token != lease.token {
 		t.Fatal(text, err)
 	}
 	expect(t, lease.Release(), nil)
@@ -85,6 +88,6 @@ func TestAReceiverRefusesTheOtherKind(t *testing.T) {
 	expect(t, err, ErrRefused)
 	_, _, err = CheckPermits(lock, ofLock)
 	expect(t, err, ErrRefused)
-	_, err = CheckSequencer(lock, Protected{Locks: []string{"a"}, Names: []string{"b"}})
-	expect(t, err, ErrRefused)
+	both := Protected{Locks: []string{"a"}, Semaphore: "a"}
+	expect(t, FenceSequencer(context.Background(), nil, lock, both), ErrRefused)
 }

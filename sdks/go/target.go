@@ -41,7 +41,7 @@ func WeightedSemaphore(name string, weight, limit int) Target {
 	if weight == 1 {
 		return Semaphore(name, limit)
 	}
-	// Without Of, a server before 0.4.0 can never take this for a request for one permit.
+	// A server refuses Weight together with Of.
 	return Target{names: []string{name}, permit: &permit{Name: name, Weight: weight, Capacity: limit}}
 }
 

@@ -88,8 +88,8 @@ func (t *tickTimes) refresh(ctx context.Context, c *Client, now time.Time) error
 	get := unary.Call{Service: "ScheduleService", Method: "GetTicks", Response: &response}
 	get.Request = func() any { return request }
 	if failure := c.transport.TryOnce(ctx, get); failure != nil && failure.IsUnimplemented() {
-		err := newError(ErrRefused, "server too old: it cannot compute the ticks of a cron expression; "+
-			"upgrade it to 0.9.0 or later (%v)", failure)
+		err := newError(ErrRefused, "method not found: Cron needs holdfast.v1.ScheduleService; "+
+			"check that every proxy has a route for it (%v)", failure)
 		err.Reason = "UNKNOWN_FRAME"
 		return err
 	} else if failure != nil {

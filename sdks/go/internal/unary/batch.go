@@ -18,25 +18,6 @@ func (l *Lane) send(ctx context.Context, f *flight, to *Server) (sent instant, r
 	for i, e := range f.entries {
 		requests[i] = e.Request
 	}
-	if sent, results, err = l.call(ctx, f, to, requests); err == nil || err.status != http.StatusBadRequest {
-		return sent, results, err
-	}
-	// One unknown field makes a server refuse the whole call.
-	hasChanged := false
-	for i, e := range f.entries {
-		if e.OlderRequest != nil {
-			requests[i], hasChanged = e.OlderRequest, true
-		}
-	}
-	if hasChanged {
-		return l.call(ctx, f, to, requests)
-	}
-	return sent, results, err
-}
-
-func (l *Lane) call(
-	ctx context.Context, f *flight, to *Server, requests []json.RawMessage,
-) (sent instant, results []result, err *Error) {
 	results = make([]result, len(f.entries))
 	send := func(method string, request, response any) *Error {
 		// The request function runs just before the call is sent. A lease's validity counts from that moment.

@@ -36,7 +36,7 @@ func newError(kind error, format string, args ...any) *Error {
 
 func (e *Error) Error() string { return e.Message }
 
-// IsUnimplemented reports whether the server lacks the method.
+// IsUnimplemented reports whether the server lacks the method, or a proxy its route.
 func (e *Error) IsUnimplemented() bool { return e.status == http.StatusNotFound }
 
 // Because returns a copy of the error that also matches cause.

@@ -37,8 +37,6 @@ const (
 // Entry is one extension or release.
 type Entry struct {
 	Request json.RawMessage
-	// OlderRequest is set if Request has a field that older servers refuse, and lacks that field.
-	OlderRequest json.RawMessage
 	// Rank orders the queue of a lane, lowest first.
 	Rank time.Duration
 	// Patience returns how long a server may be silent before the next one is asked; 0 if the entry is obsolete.

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// ProxyFor returns the proxy that the environment names for a server, or nil. Unlike http.ProxyFromEnvironment, it
-// reads no_proxy as the TypeScript and Python clients do.
+// ProxyFor returns the proxy that the environment names for a server, or nil. http.ProxyFromEnvironment would break
+// the manual's rules for all clients: it prefers NO_PROXY to no_proxy, does not match example.com with the entry
+// .example.com, and allows no port after a range.
 func ProxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
 	first := func(variables ...string) (variable, value string) {
 		for _, variable := range variables {

@@ -29,20 +29,20 @@ func TestGuard(t *testing.T) {
 	expect(t, err, nil)
 	client := connect(t, holdfast.Config{Namespace: "shop"})
 	withGORM := func(lease *holdfast.Lease) error {
-		return orm.Transaction(func(tx *gorm.DB) error { return lease.GuardWithin(ctx, tx.Statement.ConnPool, lease.Remaining()) })
+		return orm.Transaction(func(tx *gorm.DB) error { return lease.FenceWithin(ctx, tx.Statement.ConnPool, lease.Remaining()) })
 	}
 	for _, driver := range []struct {
 		guarded    func(*holdfast.Lease) error
 		autocommit holdfast.Tx
 	}{
 		{func(lease *holdfast.Lease) error {
-			return pgx.BeginFunc(ctx, native, func(tx pgx.Tx) error { return lease.Guard(ctx, holdfast.Pgx(tx.Exec)) })
+			return pgx.BeginFunc(ctx, native, func(tx pgx.Tx) error { return lease.Fence(ctx, holdfast.Pgx(tx.Exec)) })
 		}, holdfast.Pgx(native.Exec)},
 		{func(lease *holdfast.Lease) error {
 			tx, err := db.Begin()
 			expect(t, err, nil)
 			defer tx.Commit()
-			return lease.Guard(ctx, tx)
+			return lease.Fence(ctx, tx)
 		}, db},
 		{withGORM, orm.ConnPool},
 	} {
@@ -50,7 +50,7 @@ func TestGuard(t *testing.T) {
 		permit := hold(t, client, holdfast.Semaphore("pool", 1))
 		expect(t, driver.guarded(lease), nil)
 		expect(t, driver.guarded(permit), nil)
-		expectText(t, lease.Guard(ctx, driver.autocommit), "outside of a transaction")
+		expectText(t, lease.Fence(ctx, driver.autocommit), "outside of a transaction")
 		expect(t, driver.guarded(hold(t, client, holdfast.Shared("read"))), holdfast.ErrRefused)
 
 		token, _ := lease.Token()
@@ -71,16 +71,22 @@ func TestGuard(t *testing.T) {
 		t.Fatal("GORM keeps a statement for each token")
 	}
 
-	// The limit ends a wait for another transaction, and a transaction whose process does nothing.
+	// The wait for another transaction ends, and so does a transaction whose process does nothing.
 	lease := hold(t, client, holdfast.Exclusive("b"))
 	defer lease.Release()
+	sequencer, err := lease.Sequencer()
+	expect(t, err, nil)
+	// With a TTL of a second in its sequencer, a receiver waits for three.
+	fields := strings.Split(sequencer, ".")
+	fields[4] = "1000"
+	hasty, protected := strings.Join(fields, "."), holdfast.Protected{Locks: []string{"b"}, Namespace: "shop"}
 	for _, db := range []*gorm.DB{orm, unprepared} {
 		blocker, waiter, frozen := db.Begin(), db.Begin(), db.Begin()
-		expect(t, lease.GuardWithin(ctx, blocker.Statement.ConnPool, time.Minute), nil)
-		expectText(t, lease.GuardWithin(ctx, waiter.Statement.ConnPool, time.Second), "57014")
+		expect(t, lease.FenceWithin(ctx, blocker.Statement.ConnPool, time.Minute), nil)
+		expectText(t, holdfast.FenceSequencer(ctx, waiter.Statement.ConnPool, hasty, protected), "guard timed out")
 		waiter.Rollback()
 		blocker.Rollback()
-		expect(t, lease.GuardWithin(ctx, frozen.Statement.ConnPool, time.Second), nil)
+		expect(t, lease.FenceWithin(ctx, frozen.Statement.ConnPool, time.Second), nil)
 		expect(t, withGORM(lease), nil)
 		if frozen.Commit().Error == nil {
 			t.Fatal("the idle transaction has committed")
@@ -154,7 +160,7 @@ func TestFence(t *testing.T) {
 
 		blocker, err := db.Begin()
 		expect(t, err, nil)
-		expect(t, lease.Guard(ctx, blocker), nil)
+		expect(t, lease.Fence(ctx, blocker), nil)
 		_, err = transaction(func(ctx context.Context, tx holdfast.Tx) error {
 			_, err := tx.ExecContext(ctx, "set local lock_timeout = 50")
 			expect(t, err, nil)

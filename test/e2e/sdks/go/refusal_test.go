@@ -7,6 +7,7 @@ import (
 	"flag"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -70,7 +71,7 @@ func TestRefusal(t *testing.T) {
 	successor := hold(t, client, holdfast.Exclusive("refused"))
 	blocker, commit := withSQL(t)
 	t.Cleanup(func() { commit(); successor.Release() })
-	expect(t, successor.Guard(ctx, blocker), nil)
+	expect(t, successor.FenceWithin(ctx, blocker, time.Hour), nil)
 
 	libraries := map[string]library{
 		"pgx": withPgx(pgx.QueryExecModeCacheStatement), "pgx simple": withPgx(pgx.QueryExecModeSimpleProtocol),
@@ -81,9 +82,6 @@ func TestRefusal(t *testing.T) {
 		commits bool
 		run     func(*testing.T, holdfast.Tx)
 	}{
-		"the deprecated guard": {true, func(t *testing.T, tx holdfast.Tx) {
-			expect(t, ended.Guard(ctx, tx), holdfast.ErrReleased)
-		}},
 		"an invalid limit": {true, func(t *testing.T, tx holdfast.Tx) {
 			expect(t, ended.FenceWithin(ctx, tx, 0), holdfast.ErrRefused)
 		}},

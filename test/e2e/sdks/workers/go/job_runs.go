@@ -1,5 +1,3 @@
-//go:build !released
-
 // This file has the steps "run", "schedule", "act" and "end".
 
 package main
@@ -21,6 +19,8 @@ type jobRuns struct {
 	runs   atomic.Int32
 	grace  float64
 }
+
+var backgroundSteps = map[string]func(step){}
 
 func init() {
 	jobs := map[string]*jobRuns{}
@@ -56,8 +56,7 @@ func newJobRuns(config holdfast.Config, s step) *jobRuns {
 func (j *jobRuns) run(s step) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	tick := holdfast.Tick{At: time.UnixMilli(s.At)}
-	catchUp(&tick, s)
+	tick := holdfast.Tick{At: time.UnixMilli(s.At), CatchUp: s.catchUp()}
 	outcome, err := j.client.RunScheduled(ctx, s.Name, tick, func(lease *holdfast.Lease, _ time.Time) error {
 		emit(event{"event": "held", "name": s.Name})
 		if j.runs.Add(1) > 1 {
@@ -77,10 +76,8 @@ func (j *jobRuns) run(s step) {
 func (j *jobRuns) schedule(s step) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	var tick holdfast.Tick
-	catchUp(&tick, s)
 	options := holdfast.Job{
-		Cron: s.Cron, TimeZone: s.TimeZone, Every: seconds(s.Every), Tolerance: seconds(s.Tolerance), CatchUp: tick.CatchUp,
+		Cron: s.Cron, TimeZone: s.TimeZone, Every: seconds(s.Every), Tolerance: seconds(s.Tolerance), CatchUp: s.catchUp(),
 	}
 	options.OnError = func(err error, _ time.Time) {
 		fields := event{"name": s.Name}

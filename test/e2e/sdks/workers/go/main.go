@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast"
+	"holdfast/grpcdriver"
 )
 
 var job struct {
@@ -27,7 +28,7 @@ type step struct {
 	Step, Name, Database, Key, Work, IfUnknown, ID string
 	Server, Act, Cron, TimeZone                    string
 	Sequencer, Namespace                           string
-	Escapes                                        bool
+	Escapes, IsSemaphore                           bool
 	At, Since                                      int64
 	Grace, Tolerance, TTL, Every, Within, MaxHold  float64
 	Lasts                                          float64
@@ -35,23 +36,27 @@ type step struct {
 	Fingerprint, Result                            json.RawMessage
 }
 
+func (s step) catchUp() *holdfast.CatchUp {
+	if s.Within == 0 {
+		return nil
+	}
+	return &holdfast.CatchUp{Within: seconds(s.Within), Since: time.UnixMilli(s.Since), RetryUnknown: s.IfUnknown == "retry"}
+}
+
 type event map[string]any
 
-// current.go replaces or extends these with what 0.4.0 does not have.
-var (
-	connect  = holdfast.New
-	howOf    = func(error) any { return nil }
-	catchUp  = func(*holdfast.Tick, step) {}
-	outcomes = []outcome{
-		{"ok", nil}, {"lost", holdfast.ErrLost}, {"closed", holdfast.ErrClosed}, {"held", holdfast.ErrHeld},
-		{"unavailable", holdfast.ErrUnavailable}, {"refused", holdfast.ErrRefused}, {"cancelled", context.Canceled},
-	}
-	// A step gets no lease under the command "steps".
-	steps = map[string]func(*holdfast.Client, *holdfast.Lease, step) (event, error){
-		"lock": lockStep, "release": releaseStep, "close": closeStep, "tick": tickStep,
-	}
-	backgroundSteps = map[string]func(step){}
-)
+var outcomes = []outcome{
+	{"in-progress", holdfast.ErrInProgress}, {"reused", holdfast.ErrKeyReused}, {"failed", errWork},
+	{"unknown", holdfast.ErrOutcomeUnknown}, {"missing", holdfast.ErrResultMissing},
+	{"nothing-done", holdfast.ErrNothingDone},
+	{"ok", nil}, {"lost", holdfast.ErrLost}, {"closed", holdfast.ErrClosed}, {"held", holdfast.ErrHeld},
+	{"unavailable", holdfast.ErrUnavailable}, {"refused", holdfast.ErrRefused}, {"cancelled", context.Canceled},
+}
+
+// A step gets no lease under the command "steps".
+var steps = map[string]func(*holdfast.Client, *holdfast.Lease, step) (event, error){
+	"lock": lockStep, "release": releaseStep, "close": closeStep, "tick": tickStep, "write": writeStep, "once": onceStep,
+}
 
 type outcome struct {
 	name string
@@ -73,7 +78,10 @@ func emit(e event) { json.NewEncoder(os.Stdout).Encode(e) }
 
 // report emits an event with the outcome of a call, unless the fields have one.
 func report(kind string, fields event, err error) {
-	e := event{"event": kind, "message": fmt.Sprint(err), "how": howOf(err)}
+	e := event{"event": kind, "message": fmt.Sprint(err)}
+	if failure := (*holdfast.Error)(nil); errors.As(err, &failure) && failure.How != "" {
+		e["how"] = failure.How
+	}
 	for _, o := range outcomes {
 		if e["outcome"] == nil && errors.Is(err, o.kind) {
 			e["outcome"] = o.name
@@ -96,6 +104,19 @@ func must[T any](value T, err error) T {
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s*1000+0.5) * time.Millisecond }
+
+func connect(config holdfast.Config) (*holdfast.Client, error) {
+	config.PreferFirst = job.PreferFirst
+	switch usesGRPC := job.SDK == "go-grpc"; {
+	case job.FromEnv && usesGRPC:
+		return grpcdriver.FromEnv(holdfast.Config{Name: config.Name})
+	case job.FromEnv:
+		return holdfast.FromEnv(holdfast.Config{Name: config.Name})
+	case usesGRPC:
+		return grpcdriver.New(config)
+	}
+	return holdfast.New(config)
+}
 
 func main() {
 	must(0, json.Unmarshal([]byte(os.Args[1]), &job))
@@ -242,11 +263,10 @@ func closeStep(client *holdfast.Client, _ *holdfast.Lease, s step) (event, error
 }
 
 func tickStep(client *holdfast.Client, _ *holdfast.Lease, s step) (event, error) {
-	tick := holdfast.Tick{Every: seconds(s.Every), Tolerance: seconds(s.Tolerance)}
+	tick := holdfast.Tick{Every: seconds(s.Every), Tolerance: seconds(s.Tolerance), CatchUp: s.catchUp()}
 	if s.Every == 0 {
 		tick.At = time.UnixMilli(s.At)
 	}
-	catchUp(&tick, s)
 	run := func(lease *holdfast.Lease, _ time.Time) error {
 		switch s.Work {
 		case "fail":

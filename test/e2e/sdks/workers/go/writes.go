@@ -1,6 +1,4 @@
-//go:build !released
-
-// This file has the parts of the worker that need more than the SDK of 0.4.0.
+// This file has the steps "write" and "once".
 
 package main
 
@@ -9,51 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"holdfast"
-	"holdfast/grpcdriver"
 )
-
-func init() {
-	connect = func(config holdfast.Config) (*holdfast.Client, error) {
-		config.PreferFirst = job.PreferFirst
-		switch usesGRPC := job.SDK == "go-grpc"; {
-		case job.FromEnv && usesGRPC:
-			return grpcdriver.FromEnv(holdfast.Config{Name: config.Name})
-		case job.FromEnv:
-			return holdfast.FromEnv(holdfast.Config{Name: config.Name})
-		case usesGRPC:
-			return grpcdriver.New(config)
-		}
-		return holdfast.New(config)
-	}
-	howOf = func(err error) any {
-		if failure := (*holdfast.Error)(nil); errors.As(err, &failure) && failure.How != "" {
-			return failure.How
-		}
-		return nil
-	}
-	catchUp = func(tick *holdfast.Tick, s step) {
-		if s.Within > 0 {
-			tick.CatchUp = &holdfast.CatchUp{
-				Within: seconds(s.Within), Since: time.UnixMilli(s.Since), RetryUnknown: s.IfUnknown == "retry",
-			}
-		}
-	}
-	outcomes = append([]outcome{
-		{"in-progress", holdfast.ErrInProgress}, {"reused", holdfast.ErrKeyReused}, {"failed", errWork},
-		{"unknown", holdfast.ErrOutcomeUnknown}, {"missing", holdfast.ErrResultMissing},
-		{"nothing-done", holdfast.ErrNothingDone},
-	}, outcomes...)
-	steps["write"], steps["once"] = writeStep, onceStep
-}
 
 func writeStep(_ *holdfast.Client, lease *holdfast.Lease, s step) (event, error) {
 	ctx, fence := context.Background(), func(ctx context.Context, tx holdfast.Tx) error {
-		protected := holdfast.Protected{Names: []string{s.Name}, Namespace: s.Namespace}
+		protected := holdfast.Protected{Locks: []string{s.Name}, Namespace: s.Namespace}
+		if s.IsSemaphore {
+			protected.Locks, protected.Semaphore = nil, s.Name
+		}
 		return holdfast.FenceSequencer(ctx, tx, s.Sequencer, protected)
 	}
 	if s.Sequencer == "" {
