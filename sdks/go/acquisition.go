@@ -88,17 +88,21 @@ func (a *acquisition) takeWithCalls(ctx context.Context) error {
 func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(done func(error))) {
 	a.lease, lease.ttl, lease.maxHold = lease, a.terms.ttl, a.terms.maxHold
 	releaseLease := func(done func()) {
+		finish := func(err error) {
+			lease.releaseErr = err
+			close(lease.released)
+			done()
+		}
 		if loss := lease.Err(); errors.Is(loss, ErrLost) {
 			if loss != errLostByClose {
 				a.transport.Logf("%v", loss)
 			}
-			lease.awaitHolder()
+			if !lease.awaitHolder(a.terms.hasWork) {
+				finish(ErrClosed)
+				return
+			}
 		}
-		release(func(err error) {
-			lease.releaseErr = err
-			close(lease.released)
-			done()
-		})
+		release(finish)
 	}
 	a.keeper.keep(lease, extend, func() { a.end(releaseLease) })
 }

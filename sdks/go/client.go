@@ -171,7 +171,7 @@ func (c *Client) do(
 		return false, err
 	}
 	defer c.endWork()
-	lease, err := c.acquire(ctx, ctx, target, options)
+	lease, err := c.acquire(ctx, ctx, target, forWork(options))
 	if err != nil {
 		return false, err
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log"
 	"net"
 	"os"
 	"strings"
@@ -22,8 +21,7 @@ const maxNamespaceBytes = 256
 //
 //   - Servers: HOLDFAST_HTTP_SERVER, else HOLDFAST_SERVER, else localhost:7422. Both are separated by commas, and must
 //     name HTTP listeners.
-//   - Namespace: HOLDFAST_NAMESPACE. Blanks or quotes around it are kept, with a warning to ErrorLog or else to the
-//     standard logger.
+//   - Namespace: HOLDFAST_NAMESPACE, which must have no blanks or quotes around it.
 //   - Token: HOLDFAST_ACCESS_TOKEN, or HOLDFAST_ACCESS_TOKEN_FILE, which is read for each call.
 //   - TLS: HOLDFAST_TLS, HOLDFAST_CA, HOLDFAST_TLS_SERVER_NAME, HOLDFAST_CLIENT_CERT and HOLDFAST_CLIENT_KEY. The client
 //     certificate is read for each connection.
@@ -50,7 +48,7 @@ func (c *Config) identityFromEnv() (err error) {
 	return err
 }
 
-// namespaceFromEnv keeps stray characters, because trimming them would separate this client from those that already run.
+// namespaceFromEnv refuses stray characters, because trimming them would separate this client from those that already run.
 func (c *Config) namespaceFromEnv() error {
 	c.Namespace = os.Getenv("HOLDFAST_NAMESPACE")
 	hasControl := strings.IndexFunc(c.Namespace, unicode.IsControl) >= 0
@@ -62,12 +60,9 @@ func (c *Config) namespaceFromEnv() error {
 		if meant == "" {
 			meant = "default"
 		}
-		logger := c.ErrorLog
-		if logger == nil {
-			logger = log.Default()
-		}
-		logger.Printf("holdfast: stray characters in the namespace: this client uses %q, which shares no locks with %q; "+
-			"check HOLDFAST_NAMESPACE for blanks and quotes", c.Namespace, meant)
+		return fmt.Errorf("invalid HOLDFAST_NAMESPACE: %q has blanks or quotes around it, so it shares no locks with %q. "+
+			"To keep this namespace, pass it as Config.Namespace. To change it, stop all its clients first; "+
+			"the new namespace does not see their records", c.Namespace, meant)
 	}
 	return nil
 }

@@ -102,7 +102,8 @@ func ExampleClient_Observe() {
 }
 
 func ExampleClient_Schedule() {
-	nightly := holdfast.Job{Cron: "0 3 * * *", TimeZone: "Europe/Berlin"}
+	catchUp := &holdfast.CatchUp{Within: 6 * time.Hour, Since: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
+	nightly := holdfast.Job{Cron: "0 3 * * *", TimeZone: "Europe/Berlin", CatchUp: catchUp}
 	err := client.Schedule(ctx, "report", nightly, func(lease *holdfast.Lease, at time.Time) error {
 		_, err := db.ExecContext(lease.Context(), "call make_report($1)", at)
 		return err

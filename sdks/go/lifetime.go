@@ -46,7 +46,9 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	}
 }
 
-// Close ends all leases, waits and watches, and gives the releases up to five seconds to be confirmed.
+// Close ends all leases, waits and watches, and gives the releases up to five seconds to be confirmed. A lock under
+// which Do, Campaign, Once or a job runs a function is released only when that has returned. If the function outlasts
+// the five seconds, its lock expires instead.
 func (c *Client) Close() {
 	c.state.Lock()
 	c.beginClose()

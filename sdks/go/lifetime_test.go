@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net/http"
@@ -77,6 +78,41 @@ func TestShutdownEndsTheLeasesWhenItsContextEnds(t *testing.T) {
 		t.Fatal("not released")
 	}
 	expect(t, f.Shutdown(context.Background()), nil)
+}
+
+func TestCloseReleasesNoLockWhoseFunctionStillRuns(t *testing.T) {
+	ctx := context.Background()
+	for name, call := range map[string]func(*fixture, func(*Lease) error){
+		"Do":       func(f *fixture, work func(*Lease) error) { f.Do(ctx, Exclusive("a"), work) },
+		"Campaign": func(f *fixture, work func(*Lease) error) { f.Campaign(ctx, "a", work) },
+		"Once": func(f *fixture, work func(*Lease) error) {
+			Once(ctx, f.Client, Intent[int]{Key: "a"}, func(lease *Lease) (int, error) { return 0, work(lease) })
+		},
+	} {
+		for _, outlasts := range []bool{false, true} {
+			call, outlasts := call, outlasts
+			t.Run(fmt.Sprint(name, outlasts), func(t *testing.T) {
+				t.Parallel()
+				f := start(t, map[string]http.HandlerFunc{"Begin": reply(200, `{"intent":{"state":"STATE_NEW"}}`)})
+				idle, closed := f.hold(t), make(chan struct{})
+				call(f, func(lease *Lease) error {
+					go func() { f.Close(); close(closed) }()
+					<-lease.Context().Done()
+					// A lease without a function is released after its margin.
+					if <-idle.released; outlasts {
+						<-closed
+					}
+					if len(f.released) != 1 {
+						t.Error(len(f.released), "releases while the function runs")
+					}
+					return nil
+				})
+				if <-closed; (len(f.released) == 1) != outlasts {
+					t.Error(len(f.released), "releases")
+				}
+			})
+		}
+	}
 }
 
 func TestALeaderWithOnErrorResignsAndRejoinsAfterAGrowingDelay(t *testing.T) {

@@ -120,8 +120,7 @@ func once[T any](
 	} else if wait != Forever {
 		wait -= used
 	}
-	options = append(options[:len(options):len(options)], Value(value), Wait(wait))
-	lease, err := c.acquire(ctx, uncancelled{ctx}, Exclusive(name), options)
+	lease, err := c.acquire(ctx, uncancelled{ctx}, Exclusive(name), forWork(options, Value(value), Wait(wait)))
 	if errors.Is(err, ErrHeld) {
 		return none, causedBy(err, ErrInProgress, "another attempt at %s is running", call.key)
 	} else if err != nil {

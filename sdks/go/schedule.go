@@ -28,9 +28,10 @@ type Job struct {
 	TimeZone string
 	// Every gives a tick at each multiple of this interval since 1970. It is from 100 milliseconds to 366 days.
 	Every time.Duration
-	// Tolerance and CatchUp are those of Tick.
+	// Tolerance is that of Tick.
 	Tolerance time.Duration
-	CatchUp   *CatchUp
+	// CatchUp is that of Tick. With Cron it is required, and may be NoCatchUp.
+	CatchUp *CatchUp
 	// OnError gets every error, with its tick or else the zero time. By default, errors are logged.
 	OnError func(err error, at time.Time)
 }
@@ -40,7 +41,7 @@ type Job struct {
 //
 // Schedule returns nil when the client has closed, and the context's error as soon as that ends. The context stops
 // further ticks, but a run continues until Close, or until the deadline of Shutdown. If the run then returns an error,
-// its outcome is unknown.
+// its outcome is unknown. So is that of a run which returns nil after it has found its lease revoked.
 func (c *Client) Schedule(
 	ctx context.Context, name string, job Job, run func(lease *Lease, at time.Time) error, options ...Option,
 ) error {
@@ -54,7 +55,7 @@ func (c *Client) Schedule(
 	if err != nil {
 		return s.fail(err)
 	}
-	template.scheduling = ctx
+	template.scheduling, s.CatchUp = ctx, template.tick.CatchUp
 	s.template, s.times = *template, c.jobs.timesOf(timesKey{job.Cron, job.TimeZone, job.Every})
 	s.skipped = &skippedTicks{template: template, times: s.times}
 	// Shutdown waits until the last run's error has been reported.
@@ -88,8 +89,14 @@ func (j Job) check() error {
 		return newError(ErrRefused, `invalid job: Cron needs a TimeZone, such as "UTC", and Every takes none`)
 	case j.Cron == "" && (j.Every < minJobInterval || j.Every > maxJobInterval || j.Every%time.Millisecond != 0):
 		return newError(ErrRefused, "invalid interval %v: give whole milliseconds, from 100ms to 366 days", j.Every)
+	case j.Cron != "" && j.CatchUp == nil:
+		return newError(ErrRefused, "invalid job: Cron needs a CatchUp, so that a tick which falls into a deploy or an "+
+			"outage still runs. Set it to &holdfast.CatchUp{Within: …, Since: …}, or to holdfast.NoCatchUp to skip such a tick")
 	}
-	return checkText(j.Cron, j.TimeZone)
+	if err := checkText(j.Cron, j.TimeZone); err != nil {
+		return err
+	}
+	return checkCron(j.Cron)
 }
 
 // schedule is one call of Schedule. It has started once a server has judged the job, and from then on no error ends it.

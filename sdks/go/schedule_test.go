@@ -35,14 +35,15 @@ func TestAnInvalidJobFailsTheCall(t *testing.T) {
 	invalid := reply(400, failure("invalid_argument", "FIELD_INVALID", "holdfast"))
 	f := start(t, map[string]http.HandlerFunc{"GetTicks": invalid, "Acquire": invalid})
 	for want, job := range map[string]Job{
-		"set either":       {},
-		"Cron or Every":    {Cron: "* * * * *", TimeZone: "UTC", Every: time.Hour},
-		"needs a TimeZone": {Cron: "* * * * *"},
-		"takes none":       {Every: time.Hour, TimeZone: "UTC"},
-		"invalid interval": {Every: 60},
-		"CatchUp.Within":   {Every: time.Hour, CatchUp: &CatchUp{Within: time.Second}},
-		"refused: no":      {Cron: "H * * * *", TimeZone: "UTC"},
-		": no":             {Every: time.Hour},
+		"set either":         {},
+		"Cron or Every":      {Cron: "* * * * *", TimeZone: "UTC", Every: time.Hour},
+		"needs a TimeZone":   {Cron: "* * * * *"},
+		"holdfast.NoCatchUp": {Cron: "* * * * *", TimeZone: "UTC"},
+		"takes none":         {Every: time.Hour, TimeZone: "UTC"},
+		"invalid interval":   {Every: 60},
+		"CatchUp.Within":     {Every: time.Hour, CatchUp: &CatchUp{Within: time.Second}},
+		"refused: no":        {Cron: "H * * * *", TimeZone: "UTC", CatchUp: NoCatchUp},
+		": no":               {Every: time.Hour},
 	} {
 		err := f.Schedule(context.Background(), "job", job, idle)
 		if expect(t, err, ErrRefused); !strings.Contains(err.Error(), want) {
@@ -55,7 +56,7 @@ func TestAnInvalidJobFailsTheCall(t *testing.T) {
 }
 
 func TestOnlyTheLatestTickRunsAndNoFailureEndsASchedule(t *testing.T) {
-	for _, job := range []Job{{Every: time.Minute}, {Cron: "* * * * *", TimeZone: "UTC"}} {
+	for _, job := range []Job{{Every: time.Minute}, {Cron: "* * * * *", TimeZone: "UTC", CatchUp: NoCatchUp}} {
 		var isDown atomic.Bool
 		f := start(t, map[string]http.HandlerFunc{"GetTicks": func(w http.ResponseWriter, r *http.Request) {
 			if isDown.Swap(true) {
@@ -100,7 +101,7 @@ func TestEqualSchedulesAskForTheirTicksOnce(t *testing.T) {
 	}})
 	run := func(*Lease, time.Time) error { runs.Add(1); return nil }
 	for _, tenant := range []string{"a", "b", "c"} {
-		go f.Schedule(context.Background(), tenant, Job{Cron: "* * * * *", TimeZone: "UTC"}, run)
+		go f.Schedule(context.Background(), tenant, Job{Cron: "* * * * *", TimeZone: "UTC", CatchUp: NoCatchUp}, run)
 	}
 	eventually(t, "a run for each tenant", func() bool { return runs.Load() == 3 })
 	if expect(t, f.Shutdown(context.Background()), nil); asked.Load() != 1 {
@@ -117,7 +118,7 @@ func TestAMissingRouteIsReportedEveryMinute(t *testing.T) {
 		}
 		reply(404, failure("unimplemented", "UNKNOWN_FRAME", "holdfast"))(w, r)
 	}})
-	reports, result := f.startJob(context.Background(), Job{Cron: "* * * * *", TimeZone: "UTC"}, idle)
+	reports, result := f.startJob(context.Background(), Job{Cron: "* * * * *", TimeZone: "UTC", CatchUp: NoCatchUp}, idle)
 	// The clock moves while a try is open, so each step's report is due when the next try arrives.
 	for i, step := range []struct {
 		pass    time.Duration
@@ -176,5 +177,41 @@ func TestARunOutlivesTheContextOfItsScheduleButNotTheClient(t *testing.T) {
 		endGrace()
 		expect(t, <-shutDown, context.Canceled)
 		expect(t, <-reports, ErrLost)
+	}
+}
+
+func TestARunThatHasSeenItsCancellationIsNotDone(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after func(context.Context)
+		want          error
+	}{
+		"Err":     {after: func(ctx context.Context) { _ = ctx.Err() }, want: ErrOutcomeUnknown},
+		"Done":    {after: func(ctx context.Context) { <-ctx.Done() }, want: ErrOutcomeUnknown},
+		"earlier": {before: func(ctx context.Context) { _, _ = ctx.Err(), ctx.Done() }},
+	} {
+		var isDone atomic.Bool
+		f := start(t, map[string]http.HandlerFunc{
+			"Begin": reply(200, `{"intent":{"state":"STATE_NEW"}}`),
+			"Complete": func(w http.ResponseWriter, _ *http.Request) {
+				isDone.Store(true)
+				w.Header().Set("Content-Type", "application/proto")
+				io.WriteString(w, "\x08\x01")
+			},
+		})
+		f.wall.Store(int64(time.Hour))
+		ctx, cancel := context.WithCancel(context.Background())
+		tick := Tick{At: time.Unix(3_600, 0), CatchUp: &CatchUp{Within: time.Hour, Since: time.Unix(0, 0)}}
+		_, err := f.RunScheduled(ctx, "a", tick, func(lease *Lease, _ time.Time) error {
+			if c.before != nil {
+				c.before(lease.Context())
+			}
+			if cancel(); c.after != nil {
+				c.after(lease.Context())
+			}
+			return nil
+		})
+		if expect(t, err, c.want); isDone.Load() != (c.want == nil) {
+			t.Error(name, isDone.Load())
+		}
 	}
 }

@@ -54,7 +54,8 @@ type tickKey struct{}
 // RunScheduled waits for a tick of a job, and calls run on at most one of the replicas that make this call. The run
 // holds the lock with the job's name, as in Do and with these options, so runs do not overlap. A skip is no error.
 // An outage delays the tick, and ends it with ErrUnavailable only if it outlasts the tolerance or CatchUp.Within.
-// To run every tick of a job, use Schedule.
+// With CatchUp, a run that returns nil after it has found its lease revoked, or the lease's context cancelled, may have
+// ended early, and fails with ErrOutcomeUnknown. To run every tick of a job, use Schedule.
 func (c *Client) RunScheduled(
 	ctx context.Context, name string, tick Tick, run func(lease *Lease, at time.Time) error, options ...Option,
 ) (TickOutcome, error) {
@@ -292,6 +293,9 @@ func (c *Client) wallTime() time.Time { return time.Unix(0, int64(c.now().Wall))
 func (t Tick) resolve(now time.Time) (Tick, error) {
 	if t.Tolerance == 0 {
 		t.Tolerance = defaultTolerance
+	}
+	if t.CatchUp == NoCatchUp {
+		t.CatchUp = nil
 	}
 	switch {
 	case t.Tolerance < minTolerance || t.Tolerance > unary.MaxWait/3:

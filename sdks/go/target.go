@@ -55,6 +55,8 @@ type terms struct {
 	decideBy time.Time
 	// isUnary takes the lock with single calls, even if the client has a session.
 	isUnary bool
+	// hasWork is set if the client runs the application's function under the lease.
+	hasWork bool
 	// onError is a pointer, so that terms can be compared.
 	onError *func(error)
 }
@@ -85,6 +87,12 @@ func OnError(report func(error)) Option {
 			t.onError = &report
 		}
 	}
+}
+
+// forWork returns a copy of the options, for a lease under which the client runs a function.
+func forWork(options []Option, more ...Option) []Option {
+	// Limiting the capacity makes append copy, so the caller's slice stays unchanged.
+	return append(append(options[:len(options):len(options)], func(t *terms) { t.hasWork = true }), more...)
 }
 
 // isCount reports whether n is positive and fits the protocol's fields.

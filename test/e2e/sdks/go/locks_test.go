@@ -76,7 +76,7 @@ func expectAllRefused(t *testing.T, config holdfast.Config, text string) {
 	for _, err := range []error{
 		holdersErr, onceErr, tickErr, client.Campaign(ctx, "a", nil), client.Watch(ctx, "a", nil),
 		client.Schedule(ctx, "a", holdfast.Job{Every: time.Hour}, run),
-		client.Schedule(ctx, "a", holdfast.Job{Cron: "0 3 * * *", TimeZone: "UTC"}, run),
+		client.Schedule(ctx, "a", holdfast.Job{Cron: "0 3 * * *", TimeZone: "UTC", CatchUp: holdfast.NoCatchUp}, run),
 	} {
 		expect(t, err, holdfast.ErrRefused)
 		expectText(t, err, text)

@@ -102,6 +102,8 @@ func (j *jobRuns) schedule(s step) {
 }
 
 func (j *jobRuns) followActs(lease *holdfast.Lease, s step, cancel func()) error {
+	// A later call of Revoked would count as seeing the stop.
+	revoked := lease.Revoked()
 	for ; ; emit(event{"event": "acted", "name": s.Name}) {
 		switch <-j.acts {
 		case "return":
@@ -117,7 +119,12 @@ func (j *jobRuns) followActs(lease *holdfast.Lease, s step, cancel func()) error
 		case "cancel":
 			cancel()
 		case "await-revocation":
-			<-lease.Revoked()
+			<-revoked
+		case "await-stop":
+			select {
+			case <-lease.Revoked():
+			case <-lease.Context().Done():
+			}
 		case "await-loss":
 			<-lease.Context().Done()
 		}

@@ -19,7 +19,7 @@ import (
 var job struct {
 	SDK, Command, Name, Namespace, Value, File, CA, Cert, Key, Token string
 	Servers, Names                                                   []string
-	Shared, Resizable, FromEnv, PreferFirst                          bool
+	Shared, Resizable, FromEnv, PreferFirst, Lingers                 bool
 	Permits, Weight, Tasks, Rounds                                   int
 	TTL, KeptTTL, Wait, MaxHold, HoldLeast                           float64
 }
@@ -28,7 +28,7 @@ type step struct {
 	Step, Name, Database, Key, Work, IfUnknown, ID string
 	Server, Act, Cron, TimeZone                    string
 	Sequencer, Namespace                           string
-	Escapes, IsSemaphore                           bool
+	Escapes, IsSemaphore, OmitsCatchUp             bool
 	At, Since                                      int64
 	Grace, Tolerance, TTL, Every, Within, MaxHold  float64
 	Lasts                                          float64
@@ -36,9 +36,13 @@ type step struct {
 	Fingerprint, Result                            json.RawMessage
 }
 
+var noCatchUp *holdfast.CatchUp
+
 func (s step) catchUp() *holdfast.CatchUp {
-	if s.Within == 0 {
+	if s.OmitsCatchUp {
 		return nil
+	} else if s.Within == 0 {
+		return noCatchUp
 	}
 	return &holdfast.CatchUp{Within: seconds(s.Within), Since: time.UnixMilli(s.Since), RetryUnknown: s.IfUnknown == "retry"}
 }
@@ -172,7 +176,11 @@ func run(ctx context.Context, client *holdfast.Client) error {
 		token := fmt.Sprint(must(lease.Token()))
 		emit(event{"event": "held", "token": token, "leaseId": lease.ID(), "slots": append([]int{}, lease.Slots()...)})
 		done, revoked, trustedAt := lease.Context().Done(), lease.Revoked(), int64(0)
-		defer func() { emit(event{"event": "stopped", "trustedAt": trustedAt}) }()
+		defer func() {
+			if emit(event{"event": "stopped", "trustedAt": trustedAt}); job.Lingers {
+				<-input
+			}
+		}()
 		for {
 			now := time.Now().UnixMilli()
 			if _, err := lease.Token(); err == nil {
