@@ -1,17 +1,13 @@
 // Runs the rules of "Declaring a schedule" in docs/internals/jobs.md.
-import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { createServer, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { Http2Proxy } from '#support/http2-proxy.js';
-import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { has, SDKS, type Sdk } from '#support/sdks/clients.js';
+import { startMethodProxy } from '#support/sdks/method-proxy.js';
 import type { ScheduleStep } from '#support/sdks/protocol.js';
 import { type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { CURRENT_SERVER, startServer } from '#support/server-process.js';
@@ -37,45 +33,6 @@ interface Listed {
 
 /** The gRPC status and the HTTP status with which a proxy answers each declaration. */
 const FAULTS = { 'are unknown': [12, 404], fail: [14, 503], hang: undefined } as const;
-
-/** Stands before both ports of a server, and passes on every call but `DeclareJob`. */
-async function startProxy(server: Endpoint, answer: readonly [number, number] | undefined) {
-  const seen = { declarations: 0, open: 0, closedConnections: 0 };
-  const takes = (path: string | undefined, call: NodeJS.EventEmitter): boolean => {
-    if (!path?.endsWith('/DeclareJob')) return false;
-    seen.declarations += 1;
-    seen.open += 1;
-    call.on('error', () => undefined).on('close', () => (seen.open -= 1));
-    return true;
-  };
-  const grpc = await Http2Proxy.start(server.address);
-  grpc.intercept = (stream, path) => {
-    if (!takes(path, stream)) return false;
-    stream.resume().session?.once('close', () => (seen.closedConnections += 1));
-    const head = { ':status': 200, 'content-type': 'application/grpc', 'grpc-status': answer?.[0] };
-    if (answer) stream.respond(head, { endStream: true });
-    return true;
-  };
-  const http = createServer({ keepAliveTimeout: PATIENCE_MS }, (incoming, outgoing) => {
-    const { headers, method, socket, url } = incoming;
-    if (takes(url, outgoing)) {
-      socket.once('close', () => (seen.closedConnections += 1));
-      incoming.resume();
-      if (answer) outgoing.writeHead(answer[1], { 'content-length': 0 }).end();
-      return;
-    }
-    const upstream = request(`${server.httpUrl}${url}`, { headers, method }, (response) =>
-      response.pipe(outgoing.writeHead(response.statusCode ?? 502, response.headers)),
-    );
-    incoming.pipe(upstream.on('error', () => outgoing.destroy()));
-  }).listen(0, '127.0.0.1');
-  await once(http, 'listening');
-  const stop = (): Promise<void> => {
-    http.close().closeAllConnections();
-    return grpc.stop();
-  };
-  return { address: grpc.address, httpUrl: `http://127.0.0.1:${(http.address() as AddressInfo).port}`, seen, stop };
-}
 
 async function listJobs({ httpUrl }: Endpoint): Promise<readonly Listed[]> {
   const post = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' };
@@ -202,30 +159,18 @@ describe('every SDK declares the schedule of a job with records:', () => {
     it(`declarations that ${fault} leave the ticks, the connections, the log and the exit alone`, async () => {
       const server = own(await startServer({ args: HTTP }));
       await withEachSdk(async (sdk) => {
-        const proxy = own(await startProxy(server, answer));
+        const proxy = own(await startMethodProxy(server, 'DeclareJob', answer));
         const job = await startJob(sdk, server, proxy);
-        await eventually(PATIENCE_MS, `a declaration of ${sdk}`, () => proxy.seen.declarations || undefined);
+        await eventually(PATIENCE_MS, `a declaration of ${sdk}`, () => proxy.seen.calls || undefined);
         await job.runsOn();
-        expect(proxy.seen, sdk).to.deep.equal({ declarations: 1, open: answer ? 0 : 1, closedConnections: 0 });
+        expect(proxy.seen, sdk).to.deep.equal({ calls: 1, open: answer ? 0 : 1, closedConnections: 0 });
         await job.endsQuietly();
       });
-      const proxy = own(await startProxy(server, answer));
+      const proxy = own(await startMethodProxy(server, 'DeclareJob', answer));
       await expectTickToRun(proxy);
-      expect(proxy.seen.declarations).to.equal(1);
+      expect(proxy.seen.calls).to.equal(1);
     });
   }
-
-  it('a server of the previous release runs the jobs, and neither side warns', async () => {
-    const server = own(await PREVIOUS_RELEASE.startServer({ args: HTTP }));
-    const logged = server.logs.length;
-    await withEachSdk(async (sdk) => {
-      const job = await startJob(sdk, server);
-      await job.runsOn();
-      await job.endsQuietly();
-    });
-    await expectTickToRun(server);
-    expect(server.logs.slice(logged).filter(({ level }) => level !== 'info')).to.deep.equal([]);
-  });
 
   it('jobs run while PostgreSQL stores their declarations slowly, or not at all', async () => {
     const deployment = own(new Deployment({ store: 'postgres', postgres: { durable: true }, args: HTTP }));

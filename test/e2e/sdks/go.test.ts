@@ -12,7 +12,7 @@ import pg from 'pg';
 import { Deployment } from '#support/deployment.js';
 import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
-import { V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { startSecuredServer } from '#support/secured-server.js';
 import { runServer, type ServerProcess } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
@@ -69,7 +69,7 @@ describe('the Go SDK', function () {
       await new Deployment({ store: 'postgres', args: ['--http-listen', '127.0.0.1:0'] }).start(),
     );
     databaseUrl = deployment.database.url;
-    released = await deployment.addServer({ program: V0_6.program });
+    released = await deployment.addServer({ program: PREVIOUS_RELEASE.program });
     first = await deployment.addServer();
     second = await deployment.addServer();
     ({ httpUrl: balancers.current, address: balancers.grpc } = await deployment.balance([first, second]));
@@ -81,7 +81,7 @@ describe('the Go SDK', function () {
 
   for (const [where, url] of [
     ['behind a balancer', () => balancers.current],
-    ['at a 0.6.0 server', () => released.httpUrl],
+    ['at a server of the previous release', () => released.httpUrl],
     ['behind a balancer with both versions', () => balancers.mixed],
     ['over gRPC, behind a balancer', () => balancers.grpc],
   ] as const) {

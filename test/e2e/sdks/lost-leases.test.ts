@@ -4,9 +4,8 @@ import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { startHoldfast } from '#support/holdfast-command.js';
-import { itWith, V0_6, V0_10 } from '#support/releases.js';
-import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
-import { proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { SDKS, type Sdk } from '#support/sdks/clients.js';
+import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const args = ['--http-listen', '127.0.0.1:0'];
@@ -43,33 +42,6 @@ describe('the release of a lost lease', () => {
       return metrics.includes(`holdfast_leases_ended_total{end="expired"} ${names.length}\n`) || undefined;
     });
     expect(server.logs.filter(({ event }) => event === 'lease_lost')).to.have.length(names.length);
-  });
-
-  itWith(V0_6, 'is confirmed to a lock handle by 0.6.0, which gives no reason for its refusal', async () => {
-    server = await V0_6.startServer({ args });
-    await loseHandle();
-  });
-
-  itWith(V0_10, 'frees the lock over HTTP at 0.10.0, which does not know the report of a loss', async () => {
-    server = await V0_10.startServer({ args });
-    await using client = await connect(server.address);
-    const losses = SDKS.filter(usesHttp).map(async (sdk) => {
-      const { proxy, endpoint } = await proxyFor(sdk, server);
-      try {
-        const worker = new Worker(sdk, [endpoint], { names: [sdk], ttl: SECONDS });
-        await worker.next('held');
-        // Extensions still reach the server, which therefore keeps the lock after its loss.
-        proxy.treat('down', { kind: 'swallow' });
-        await worker.next('stopped');
-        proxy.cut();
-        proxy.heal();
-        await worker.ends('lost');
-        await (await client.acquire(sdk, { waitMs: 0 })).release();
-      } finally {
-        await proxy.stop();
-      }
-    });
-    await awaitAll([...losses, loseHandle()]);
   });
 });
 

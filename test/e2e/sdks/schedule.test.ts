@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
-import { V0_6 } from '#support/releases.js';
 import { has, SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import { JobDeployment } from '#support/sdks/job-deployment.js';
+import { startMethodProxy } from '#support/sdks/method-proxy.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
 import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { CURRENT_SERVER, type ServerProcess, startServer } from '#support/server-process.js';
@@ -104,7 +104,7 @@ describe('every SDK follows the rules of schedule:', () => {
     }
   }
 
-  async function behindProxy(sdk: Sdk, options: Options, first = server) {
+  async function behindProxy(sdk: Sdk, options: Options, first: Endpoint = server) {
     const { endpoint, proxy } = await proxyFor(sdk, first);
     owned.push(proxy);
     const moveTo = (other: Endpoint): void => {
@@ -194,16 +194,17 @@ describe('every SDK follows the rules of schedule:', () => {
       if (sdk !== 'java') await expectRefusals(sdk, [{ cron: EACH_SECOND.cron }, { ...EACH_SECOND, every: 1 }, {}]);
     }));
 
-  it('2: it reports servers that cannot compute ticks, and keeps the ticks that it has asked for', async () => {
-    const old = await own(V0_6.startServer({ args: HTTP }));
+  it('2: it reports a proxy without the route for ticks, and keeps the ticks that it has asked for', async () => {
+    const noRoute = await startMethodProxy(server, 'GetTicks', [12, 404]);
+    owned.push(noRoute);
     await withEachSdk(async (sdk) => {
-      const { job, moveTo } = await behindProxy(sdk, EACH_SECOND, old);
-      expect((await job.next('error')).message, sdk).to.contain('server too old');
+      const { job, moveTo } = await behindProxy(sdk, EACH_SECOND, noRoute);
+      expect((await job.next('error')).message, sdk).to.contain('route');
       await sleep(1_500);
       expect([job.has('error'), job.has('held')], sdk).to.deep.equal([false, false]);
       moveTo(server);
       await job.runAfter();
-      moveTo(old);
+      moveTo(noRoute);
       await job.runAfter(Date.now());
       await job.end();
     });

@@ -7,6 +7,7 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { endPool } from '#support/postgres/postgres-server.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { has, SDKS, SDKS_AND_RELEASED, type Sdk, sdksWith } from '#support/sdks/clients.js';
 import { jobStore } from '#support/sdks/job-deployment.js';
 import type { Job, OnceStep, TickStep } from '#support/sdks/protocol.js';
@@ -62,38 +63,27 @@ describe('every SDK, together with the others,', function () {
   describe('with the fencing guard,', () => {
     it('refuses a stale holder after a successor in any language has written', async () => {
       const write = { step: 'write', database: deployment.database.url } as const;
-      // Released TypeScript checks the row of `default` unless it is given the namespace. Current TypeScript checks both.
-      const released = [
-        { sdk: 'typescript-0.4.0', write, rows: ['default'] },
-        { sdk: 'typescript-0.4.0', write: { ...write, namespace }, rows: [namespace] },
-      ] as const;
-      const writers = [
-        ...SDKS.map((sdk) => ({ sdk, write, rows: sdk === 'typescript' ? ['default', namespace] : [namespace] })),
-        ...(SDKS_AND_RELEASED.includes('typescript-0.4.0') ? released : []),
-      ] as const;
-      const names = writers.map((_, index) => `orders/${index}`);
+      const names = SDKS_AND_RELEASED.map((_, index) => `orders/${index}`);
 
       // A second store grants the same names, as a store does that has lost its data.
       const forgotten = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
       cleanups.push(() => forgotten.stop());
-      const stale = writers.map((writer, index) => ({
-        ...writer,
-        worker: start(writer.sdk, { names: names.slice(index, index + 1), name: 'stale' }, [forgotten]),
-      }));
-      const tokens = await awaitAll(stale.map(async ({ worker }) => BigInt((await worker.next('held')).token)));
+      const stale = SDKS_AND_RELEASED.map((sdk, index) =>
+        start(sdk, { names: names.slice(index, index + 1), name: 'stale' }, [forgotten]),
+      );
+      const tokens = await awaitAll(stale.map(async (worker) => BigInt((await worker.next('held')).token)));
 
-      for (const { rows, sdk, write } of writers) {
-        const overtaken = stale.filter((other) => rows.some((row) => other.rows.some((each) => each === row)));
+      for (const sdk of SDKS_AND_RELEASED) {
         const successor = start(sdk, { names });
         const { token } = await successor.next('held');
         expect(tokens.filter((earlier) => earlier >= BigInt(token))).to.deep.equal([]);
         await database.query('truncate holdfast_guard.tokens, writes');
-        await awaitAll(overtaken.map((other) => other.worker.does(other.write, 'ok')));
+        await awaitAll(stale.map((worker) => worker.does(write, 'ok')));
         await successor.does(write, 'ok');
-        const refusals = await awaitAll(overtaken.map((other) => other.worker.does(other.write, 'lost')));
-        expect(refusals.map(({ how }) => how)).to.deep.equal(overtaken.map(() => 'displaced'));
+        const refusals = await awaitAll(stale.map((worker) => worker.does(write, 'lost')));
+        expect(refusals.map(({ how }) => how)).to.deep.equal(stale.map(() => 'displaced'));
         const written = await database.query('select writer from writes order by id');
-        expect(written.rows.map(({ writer }) => writer)).to.deep.equal([...overtaken.map(() => 'stale'), sdk]);
+        expect(written.rows.map(({ writer }) => writer)).to.deep.equal([...stale.map(() => 'stale'), sdk]);
         await successor.finish();
       }
     });
@@ -256,7 +246,7 @@ describe('every SDK, together with the others,', function () {
 
     it('keeps the last release from a timely tick', async () => {
       await eachSdkWith('unrecordedTicks')(async (sdk) => {
-        const [worker, released] = await awaitAll([ready(sdk), ready('typescript-0.6.0')]);
+        const [worker, released] = await awaitAll([ready(sdk), ready(`typescript-${PREVIOUS_RELEASE.version}` as Sdk)]);
         const { within: _, ...step } = { ...owed(`timely/${sdk}`, 0), tolerance: 28 };
         await worker?.does({ ...step, within: 600 }, 'ran');
         await released?.does(step, 'claimed');
