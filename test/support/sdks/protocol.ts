@@ -26,6 +26,8 @@ export interface Job {
   readonly token?: string;
   readonly fromEnv?: boolean;
   readonly preferFirst?: boolean;
+  readonly lingers?: boolean;
+  readonly declares?: boolean;
 }
 
 /** A worker's argument. */
@@ -101,6 +103,7 @@ export interface ScheduleStep {
   readonly within?: number;
   readonly since?: number;
   readonly ifUnknown?: 'retry';
+  readonly omitsCatchUp?: boolean;
   readonly grace?: number;
   readonly work?: 'fail' | 'acts';
   readonly lasts?: number;

@@ -242,11 +242,14 @@ def run_blocking(client, outside):
                 fields.update(once_fields(step, answer))
 
     def hold(lease):
-        for step in steps_under(lease):
-            if step:
-                take(step, lease)
-            elif lease.wait_lost(0.02):
-                break
+        with contextlib.closing(steps_under(lease)) as given:
+            for step in given:
+                if step:
+                    take(step, lease)
+                elif lease.wait_lost(0.02):
+                    break
+        if job.get("lingers"):
+            steps.get()
 
     def take_turns():
         for _ in range(job["rounds"]):
@@ -324,9 +327,13 @@ async def run_async(client, closing):
         await client.lock(name).acquire()
 
     async def hold(lease):
-        with contextlib.closing(steps_under(lease)) as given:
-            for step in given:
-                await (take(step, lease) if step else asyncio.sleep(0.02))
+        try:
+            with contextlib.closing(steps_under(lease)) as given:
+                for step in given:
+                    await (take(step, lease) if step else asyncio.sleep(0.02))
+        finally:
+            if job.get("lingers"):
+                await asyncio.to_thread(steps.get)
 
     async def take_turns():
         for _ in range(job["rounds"]):

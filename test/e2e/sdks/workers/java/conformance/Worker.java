@@ -60,6 +60,7 @@ public final class Worker {
             String key,
             String token,
             boolean fromEnv,
+            boolean lingers,
             boolean shared,
             Integer permits,
             Integer weight,
@@ -256,6 +257,9 @@ public final class Worker {
             }
         } finally {
             emit("stopped", Map.of("trustedAt", trustedAt));
+        }
+        if (job.lingers()) {
+            endOfInput.await();
         }
     }
 
