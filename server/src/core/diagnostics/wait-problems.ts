@@ -33,6 +33,12 @@ interface Cancellation {
  * - A standby leader waits without end.
  * - A closing client cancels its waits like a caller whose deadline has passed. So the metrics count a cancellation
  *   only once its client has made another request. For an endless wait, that request must be for the same lock.
+ *
+ * A wait that timed out or was granted late is counted at once. A cancelled wait is first *pending*, and ends up:
+ *
+ * - *confirmed*, and counted, when its client makes another request;
+ * - *retracted*, and taken out of `holdfast doctor`, when its session closes;
+ * - *forgotten*, and never counted, when it is too old or too many are pending.
  */
 export class WaitProblems {
   /** The run locks of jobs, the least recently seen first. */
@@ -46,26 +52,23 @@ export class WaitProblems {
     private readonly recent: Pick<RecentProblems, 'timedOut'>,
   ) {}
 
-  /** Judges a request that has been answered. Returns the outcome under which the metrics of acquires count it. */
-  answered(request: LeaseRequest, outcome: AcquireOutcome, nowMs: number): AcquireOutcome {
-    const { owner, resource } = request;
-    // A waiter whose client has moved to another server is counted there.
-    if (outcome === 'wait_expired' && owner.recipient === undefined && request.hasMoved) return 'cancelled';
+  /** Records the problem of an answered request, if it had one. */
+  record(request: LeaseRequest, outcome: AcquireOutcome, nowMs: number): void {
+    if (waitsElsewhere(request, outcome)) return;
+    const { resource } = request;
     const job = jobOfTickLock(resource.key);
     if (job !== undefined) {
       this.#rememberJob(job);
-      // At each tick, all replicas but one wait in vain.
-      return outcome === 'wait_expired' ? 'held' : outcome;
+      return;
     }
     // A closing client still makes the nested requests of the work that it finishes.
     if (this.#cancellationCount > 0 && !(request.isNested && outcome === 'granted')) this.#confirm(request, nowMs);
     const problem = problemOf(request, outcome, nowMs);
     // `doctor` shows the timeouts of a job too, because it can name the run that hangs.
     if (problem === 'timed_out') this.recent.timedOut(request);
-    if (problem === undefined || this.#belongsToJob(resource.key)) return outcome;
+    if (problem === undefined || this.#belongsToJob(resource.key)) return;
     if (problem === 'gave_up') this.#gaveUp(request, nowMs);
     else this.count(problem, request.group);
-    return outcome;
   }
 
   /** Drops the cancellations with which a session's close began. */
@@ -124,6 +127,18 @@ export class WaitProblems {
     this.#jobs.add(job);
     if (this.#jobs.size > MAX_JOBS) this.#jobs.delete(this.#jobs.values().next().value ?? job);
   }
+}
+
+/** Returns the outcome under which the metrics of acquires count a request. */
+export function countedOutcome(request: LeaseRequest, outcome: AcquireOutcome): AcquireOutcome {
+  if (waitsElsewhere(request, outcome)) return 'cancelled';
+  // At each tick of a job, all replicas but one wait in vain.
+  return outcome === 'wait_expired' && jobOfTickLock(request.resource.key) !== undefined ? 'held' : outcome;
+}
+
+/** Whether a wait has expired only here, because its client has moved to another server, which counts it. */
+function waitsElsewhere(request: LeaseRequest, outcome: AcquireOutcome): boolean {
+  return outcome === 'wait_expired' && request.owner.recipient === undefined && request.hasMoved;
 }
 
 function problemOf(request: LeaseRequest, outcome: AcquireOutcome, nowMs: number): WaitProblem | undefined {

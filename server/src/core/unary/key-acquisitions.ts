@@ -148,7 +148,7 @@ export class KeyAcquisitions {
     if (mayHold) {
       const extended = await extensions.extend(lock, terms, 'acquire');
       if (!isLost(extended)) return extended;
-      if (known !== undefined) grants.drop(known);
+      if (known !== undefined) grants.removeLost(known);
       if (released.has(lock.id) || owners.get(lock.id) !== undefined) return undefined;
     }
     if (this.ctx.draining) return { failure: draining() };
@@ -156,7 +156,7 @@ export class KeyAcquisitions {
     const owner = this.#requestOf(lock, terms, wait);
     if ('failure' in owner) {
       // The refusal may be due to local records of leases that were released at other servers.
-      if (await grants.dropEnded(lock, owner.failure)) return undefined;
+      if (await grants.removeEnded(lock, owner.failure)) return undefined;
       // A key that holds its lock through another server needs no admission.
       return await this.#unlessHeld(lock, terms, owner.failure, owner.failure);
     }

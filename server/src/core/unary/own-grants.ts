@@ -19,6 +19,19 @@ const RECHECK_MS = 250;
  * Keeps this server's records of the unary locks that it granted or took over in line with a shared store. The caller
  * may extend or release such a lock at any other server. So a record serves only for hand-offs, limits and telemetry,
  * never blocks a name, and is compared with the store at its deadline and when it causes a refusal.
+ *
+ * A record has two deadlines. At `serverMs` the lease ends, unless another server has extended it. At `storeMs`, later
+ * by the allowance for clock error, the store frees the name. No client's deadline is kept, because the caller may have
+ * got a later one elsewhere. The store's answer decides what becomes of a `held` record:
+ *
+ * | The store has                        | When               | The record is                                       |
+ * |--------------------------------------|--------------------|-----------------------------------------------------|
+ * | no answer                            | at `serverMs`      | still held, and looked up again later               |
+ * | the lease, for longer than `storeMs` | at `serverMs`      | still held, with the store's deadlines              |
+ * | nothing, before `storeMs`            | at `serverMs`      | removed, and counted as released at another server  |
+ * | anything else                        | at `serverMs`      | lapsed: counted as expired, and kept to `storeMs`   |
+ * | nothing                              | at a limit         | removed, and counted as released at another server  |
+ * | not this lease                       | at a caller's call | removed, and counted as displaced                   |
  */
 export class OwnGrants {
   #isChecking = false;
@@ -60,8 +73,8 @@ export class OwnGrants {
     else this.leaseEnds.lapse(request);
   }
 
-  /** Drops the record of a lease that the key has lost. */
-  drop(owner: KeyOwner): void {
+  /** Removes the record of a lease that a call has found lost, and frees its lock key for another request. */
+  removeLost(owner: KeyOwner): void {
     const { request } = owner;
     this.owners.forget(owner);
     // On a shared store, release nothing: another server may have granted the key a new lease under the same hash.
@@ -71,9 +84,9 @@ export class OwnGrants {
 
   /**
    * Runs when a limit has refused a new request. Leases that were released at other servers may still count here, so
-   * this looks them up in the store and drops those that have ended. Resolves with true if a retry is worthwhile.
+   * this looks them up in the store and removes those that have ended. Resolves with true if a retry is worthwhile.
    */
-  async dropEnded(lock: UnaryLock, { field }: Failure): Promise<boolean> {
+  async removeEnded(lock: UnaryLock, { field }: Failure): Promise<boolean> {
     if (!this.ctx.peers.isShared || this.#isChecking) return false;
     const suspects: KeyOwner[] = [];
     for (const owner of this.#countedFor(lock, field)) {
@@ -81,7 +94,7 @@ export class OwnGrants {
       if (isHeld && suspects.push(owner) === MAX_CHECKED) break;
     }
     this.#isChecking = true;
-    const dropped = await Promise.all(
+    const removed = await Promise.all(
       suspects.map(async ({ lock: suspect, request }) => {
         const hasEnded = (await this.stored.find(suspect)).kind === 'none' && request.state === 'held';
         if (hasEnded) this.leaseEnds.remove(request, 'released');
@@ -89,7 +102,7 @@ export class OwnGrants {
       }),
     );
     this.#isChecking = false;
-    return dropped.includes(true);
+    return removed.includes(true);
   }
 
   /** Yields the owners that count towards the limit that a failure names. */
