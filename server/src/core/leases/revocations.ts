@@ -18,7 +18,7 @@ const MAX_NOTICES = 32;
 /** The `leftMs` of a notice that covers many leases. Servers do not remember it, as for a lease with no time left. */
 const NOT_REMEMBERED = 0;
 
-/** Names one reader. Servers up to 0.3.0 ignore this topic; they would apply `LEASE_REVOKED` to older readers too. */
+/** Names one reader. `LEASE_REVOKED` would apply to the older readers of its name too. */
 const READER_REVOKED = jsonTopic(
   'reader-revoked',
   objectOf<Notice>({ resource: isString, token: isTokenText, leftMs: isNumber, now: isBoolean }),

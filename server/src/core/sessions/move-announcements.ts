@@ -8,11 +8,10 @@ import { SESSION_MOVED, type SessionMove } from '../peers/topics.js';
 
 const MOVE_HEARD: Topic<SessionId> = { ...jsonTopic('move-heard', isString<SessionId>), isThrottled: true };
 
-/** Listens for moves of this server's sessions. Servers before 0.9.0 send no hash, so their word has to do. */
+/** Listens for moves of this server's sessions. */
 export function onSessionMoved(ctx: CoreContext, listener: (session: Session, move: SessionMove) => void): void {
   ctx.peers.on(SESSION_MOVED, (move) => {
-    const { session: id, secretHash } = move;
-    const session = secretHash === undefined ? ctx.sessions.get(id) : ctx.sessionWith(id, secretHash);
+    const session = ctx.sessionWith(move.session, move.secretHash);
     if (session !== undefined) listener(session, move);
   });
 }

@@ -746,8 +746,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'server/src/core/sessions/move-announcements.ts',
-        original: 'ctx.sessionWith(id, secretHash)',
-        replacement: 'ctx.sessions.get(id)',
+        original: 'ctx.sessionWith(move.session, move.secretHash)',
+        replacement: 'ctx.sessions.get(move.session)',
       },
     ],
     test: 'keeps its stream if a stranger resumes its session id elsewhere, or an older server reports a move',

@@ -133,11 +133,4 @@ export const TRUST_MUTANTS: readonly Mutant[] = [
     ['? substitute : chosen', '? chosen : chosen'],
     OTHER_TEAM,
   ),
-  trust(
-    'borrowed-age',
-    "another identity's waits do not change the order of a session's",
-    'sessions/moved-waits',
-    ['request?.lacksAge', 'request'],
-    "does not change the order of that session's waiters",
-  ),
 ];

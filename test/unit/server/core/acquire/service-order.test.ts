@@ -93,18 +93,16 @@ describe('core: the order of waiters across servers (L2)', () => {
     expect(await serve(holder, waiters)).to.deep.equal([[1], [0]]);
   });
 
-  for (const sendsAge of [true, false]) {
-    it(`keeps the place of a client that moves ${sendsAge ? 'with' : 'without'} the age of its request`, async () => {
-      const holder = await arrive(0);
-      const [first, moving, last] = [await arrive(2), await arrive(1, { hash: hash('m1') }), await arrive(2)];
-      const again = { ...WAIT, hash: hash('m2'), earlierHashes: [hash('m1')], waitedMs: sendsAge ? 202 : 0 };
-      moving.client.cut();
-      if (sendsAge) rigs[1].restart();
-      moving.client.moveTo(rigs[2], [{ stage: 'open', requestId: moving.id, request: request('r', again) }]);
-      await passes(50);
-      expect(await serve(holder, [first, moving, last])).to.deep.equal([[0], [1], [2]]);
-    });
-  }
+  it('keeps the place of a client that moves with the age of its request', async () => {
+    const holder = await arrive(0);
+    const [first, moving, last] = [await arrive(2), await arrive(1, { hash: hash('m1') }), await arrive(2)];
+    const again = { ...WAIT, hash: hash('m2'), earlierHashes: [hash('m1')], waitedMs: 202 };
+    moving.client.cut();
+    rigs[1].restart();
+    moving.client.moveTo(rigs[2], [{ stage: 'open', requestId: moving.id, request: request('r', again) }]);
+    await passes(50);
+    expect(await serve(holder, [first, moving, last])).to.deep.equal([[0], [1], [2]]);
+  });
 
   it('waits at most 350 ms for a server that has fallen silent', async () => {
     const holder = await arrive(0);

@@ -43,7 +43,9 @@ describe('the peer channel', () => {
     check(topics.PERMIT_ABANDONED, { sessionId, requestId: 3, secretHash: 'ab' }, `given-up-permit ${sessionId} 3 ab`);
     expect(received(topics.PERMIT_ABANDONED, [`given-up-permit ${sessionId} 3`])).to.deep.equal([]);
     check(topics.INTENTS_DATABASE, { place: '7/1' }, '{"kind":"intents","server":"a","place":"7/1"}');
-    check(topics.SESSION_MOVED, { session: sessionId }, `{"kind":"moved","server":"a","session":"${sessionId}"}`);
+    expect(received(topics.SESSION_MOVED, [`{"kind":"moved","server":"a","session":"${sessionId}"}`])).to.deep.equal(
+      [],
+    );
     check(
       topics.SESSION_MOVED,
       { session: sessionId, openId: 7, secretHash: 'ab' as Hash },

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { CoreRig, type ManualClient } from '#support/core-rig.js';
+import { CoreRig, hash, type ManualClient } from '#support/core-rig.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
 import { SESSION_MOVED } from '../../../../../server/src/core/peers/topics.js';
 
@@ -38,7 +38,11 @@ class Fleet {
   move(client: ManualClient): void {
     this.#left.add(client);
     client.cut();
-    this.#other.core.peers.send(SESSION_MOVED, { session: client.sessionId });
+    this.#other.core.peers.send(SESSION_MOVED, {
+      session: client.sessionId,
+      openId: 0,
+      secretHash: hash(`session ${client.sessionId}`),
+    });
   }
 
   /** Lets 100 ms pass at a time, after each of which `most` of the asked clients move. Returns the time taken. */
