@@ -35,6 +35,22 @@ class Jobs(unittest.TestCase):
         self.assertEqual((outer.ran, outer.at.microsecond % 10_000, outer.result.reason), (True, 0, "overlap"))
         self.assertRaises(holdfast.HeldError, self.tick, mock.Mock(side_effect=holdfast.HeldError), every=0.01)
 
+    def test_a_cron_job_that_could_lose_or_misread_its_ticks_is_refused_without_a_server(self):
+        def refusal(cron, **options):
+            with self.assertRaises(ValueError) as raised:
+                client.schedule(self.name, print, cron=cron, time_zone="UTC", on_error=lambda *_: None, **options)
+            return str(raised.exception)
+
+        client = self.enterContext(holdfast.Client(SERVER, token=self.fail))
+        for options in ({}, {"catch_up": None}):
+            self.assertRegex(refusal("0 3 * * *", **options), "^invalid catch_up.*CatchUp.*or False")
+        self.assertRegex(
+            refusal("0 3 ? * 2-6 *", catch_up=False), r'^ambiguous cron.*"0 3 \* \* MON-FRI" for the other'
+        )
+
+    def test_false_turns_catching_up_off(self):
+        self.assertEqual(self.tick(every=0.01, catch_up=False).result, "done")
+
     def test_a_claim_that_is_granted_too_late_does_not_run(self):
         with mock.patch.object(_schedule.Schedule, "now_ms", side_effect=[1000, 1000, 1000, 21_001]):
             self.assertEqual(self.tick(self.fail, at=datetime.fromtimestamp(1, UTC)).reason, "late")
@@ -194,7 +210,9 @@ class Jobs(unittest.TestCase):
             ran, names, finished = set(), [f"{self.name}/{tenant}" for tenant in range(5)], asyncio.Event()
             async with asyncio.TaskGroup() as tasks, holdfast.AsyncClient(SERVER) as client:
                 for name in names:
-                    tasks.create_task(client.schedule(name, work, cron="*/2 * * * * *", time_zone="UTC"))
+                    tasks.create_task(
+                        client.schedule(name, work, cron="*/2 * * * * *", time_zone="UTC", catch_up=False)
+                    )
                 await finished.wait()
                 await client.close(20)
 

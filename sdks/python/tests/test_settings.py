@@ -56,6 +56,11 @@ class FromEnv(unittest.TestCase):
         self.assertEqual(servers.credentials(), {"authorization": "Bearer second"})
         self.assertEqual(self.servers(TOKEN=7).credentials(), {})
 
+    def test_a_namespace_with_quotes_can_be_kept_as_an_argument(self):
+        with environment(HOLDFAST_NAMESPACE="'billing'"):
+            self.assertRaisesRegex(ValueError, 'no locks with "billing".*namespace=', holdfast.Client.from_env)
+            self.assertEqual(holdfast.Client.from_env(namespace="'billing'")._namespace, "'billing'")
+
     def test_an_error_names_the_variable_but_no_secret(self):
         for variables in (
             {"SERVER": "secret"},
@@ -64,6 +69,8 @@ class FromEnv(unittest.TestCase):
             {"HTTP_SERVER": "HTTP://a", "TLS": "true"},
             {"HTTP_SERVER": ","},
             {"NAMESPACE": "\n"},
+            {"NAMESPACE": '"billing"'},
+            {"NAMESPACE": "billing "},
             {"TLS": "maybe"},
             {"CA": "secret"},
             {"CA": self.file},

@@ -46,6 +46,8 @@ class JobRuns:
                     fields["outcome"] = "cancelled"
 
         options.update(cron=self.step.get("cron"), time_zone=self.step.get("timeZone"), on_error=on_error)
+        if options["cron"] and not self.step.get("omitsCatchUp"):
+            options.setdefault("catch_up", False)
         self.start(suspending if self.is_async else blocking)
 
     def end(self):

@@ -106,7 +106,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
-        catch_up: CatchUp | None = None,
+        catch_up: CatchUp | Literal[False] | None = None,
     ) -> Tick[T]:
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
@@ -129,13 +129,14 @@ class AsyncClient(BaseClient[AsyncLock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
-        catch_up: CatchUp | None = None,
+        catch_up: CatchUp | Literal[False] | None = None,
         on_error: ErrorHandler | None = None,
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes or the task is cancelled.
 
-        Give `cron` with an IANA `time_zone`, or `every`. Errors go to `on_error(error, at)` or to the log.
-        Only invalid options also end the call. The other options are those of `run_scheduled`.
+        Give `every`, or `cron` with an IANA `time_zone` and `catch_up`, which is `False` if missed ticks may be lost.
+        Errors go to `on_error(error, at)` or to the log. Only invalid options also end the call. The other options are
+        those of `run_scheduled`.
         """
 
         async def run(lease: AsyncLease, at: datetime) -> object:
@@ -166,9 +167,9 @@ class AsyncClient(BaseClient[AsyncLock]):
         work: Callable[[AsyncLease, datetime], Awaitable[T]],
         schedule: Schedule,
         terms: dict[str, Duration | None],
-        catch_up: CatchUp | None,
+        catch_up: CatchUp | Literal[False] | None,
     ) -> Tick[T]:
-        if catch_up is not None:
+        if catch_up is not None and catch_up is not False:
             call = CatchUpCall(self._job_host(), self._job(name), schedule, catch_up, terms)
             if tick := await call.run(work):
                 return tick
@@ -260,7 +261,10 @@ class AsyncClient(BaseClient[AsyncLock]):
                 raise InProgressError(f"in progress: {error}") from error
 
     async def close(self, grace: Duration = 0) -> None:
-        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest."""
+        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest.
+
+        A lock whose block or function still runs stays taken until that has ended, or until the lease expires.
+        """
         if (closed := self._close(grace)) and may_block():
             await awaitable(closed)
 

@@ -104,7 +104,7 @@ class Client(BaseClient[Lock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
-        catch_up: CatchUp | None = None,
+        catch_up: CatchUp | Literal[False] | None = None,
     ) -> Tick[T]:
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
@@ -126,13 +126,14 @@ class Client(BaseClient[Lock]):
         tolerance: Duration = DEFAULT_TOLERANCE,
         ttl: Duration | None = None,
         max_hold: Duration | None = None,
-        catch_up: CatchUp | None = None,
+        catch_up: CatchUp | Literal[False] | None = None,
         on_error: ErrorHandler | None = None,
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes.
 
-        Give `cron` with an IANA `time_zone`, or `every`. Errors go to `on_error(error, at)` or to the log.
-        Only invalid options also end the call. The other options are those of `run_scheduled`.
+        Give `every`, or `cron` with an IANA `time_zone` and `catch_up`, which is `False` if missed ticks may be lost.
+        Errors go to `on_error(error, at)` or to the log. Only invalid options also end the call. The other options are
+        those of `run_scheduled`.
         """
 
         def run(lease: Lease, at: datetime) -> object:
@@ -154,12 +155,12 @@ class Client(BaseClient[Lock]):
         work: Callable[[Lease, datetime], T],
         schedule: Schedule,
         terms: dict[str, Duration | None],
-        catch_up: CatchUp | None,
+        catch_up: CatchUp | Literal[False] | None,
     ) -> Tick[T]:
         async def run(lease: Lease, at: datetime) -> T:
             return refuse_deferred(work(lease, at))
 
-        if catch_up is not None:
+        if catch_up is not None and catch_up is not False:
             call = CatchUpCall(self._job_host(), self._job(name), schedule, catch_up, terms)
             if tick := _finish(call.run(run)):
                 return tick
@@ -252,7 +253,10 @@ class Client(BaseClient[Lock]):
                 raise InProgressError(f"in progress: {error}") from error
 
     def close(self, grace: Duration = 0) -> None:
-        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest."""
+        """Refuses new work, gives running work `grace` seconds to release its leases, and then ends the rest.
+
+        A lock whose block or function still runs stays taken until that has ended, or until the lease expires.
+        """
         if closed := self._close(grace):
             # The limit matters in a finalizer, which may have interrupted a thread that the releases need.
             closed.block(time_limit("grace", grace) + 2 * RELEASE_WAIT)

@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from .._records.encoding import MAX_NAME_BYTES, UNSTORABLE
-from .._runtime.loop import warn
 from .._transport.endpoint import Tls
 from .._transport.servers import DEFAULT_SERVER, GRPC_ADDRESS, HTTP_ADDRESS, is_exposed
 
@@ -41,15 +40,16 @@ def _with_scheme(address: str, default: str) -> str:
 
 
 def read_namespace() -> str:
-    """Keeps stray characters, because trimming them would separate this client from those that already run."""
+    """Refuses stray characters, because trimming them would separate this client from those that already run."""
     namespace = _read("HOLDFAST_NAMESPACE") or "default"
     if UNSTORABLE.search(namespace) or len(namespace.encode()) > MAX_NAME_BYTES:
         raise ValueError(f"invalid HOLDFAST_NAMESPACE: give at most {MAX_NAME_BYTES} bytes without control characters")
     if (meant := STRAY.sub("", namespace)) != namespace:
         used, other = (json.dumps(text, ensure_ascii=False) for text in (namespace, meant or "default"))
-        warn(
-            f"stray characters in the namespace: this client uses {used}, which shares no locks with {other}; "
-            "check HOLDFAST_NAMESPACE for blanks and quotes"
+        raise ValueError(
+            f"invalid HOLDFAST_NAMESPACE: {used} has blanks or quotes around it, so it shares no locks with {other}. "
+            "To keep this namespace, pass it as namespace=. To change it, stop all its clients first; "
+            "the new namespace does not see their records"
         )
     return namespace
 

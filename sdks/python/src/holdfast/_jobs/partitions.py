@@ -122,7 +122,7 @@ class PartitionWorker:
                 self.fail(error)
         granted = [(name, s) for name, s in self._shares.items() if s.state.is_granted and not s.is_started]
         for _, share in granted:
-            share.is_started = True
+            share.is_started = share.state.has_work = True
         return [(name, share.state) for name, share in granted]
 
     def leave(self) -> None:

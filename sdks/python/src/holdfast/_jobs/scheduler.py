@@ -10,7 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 from urllib.parse import quote
 
 from .._background import Background, end_daemon_at_exit
@@ -20,7 +20,8 @@ from .._runtime.clock import Duration, Stopwatch, milliseconds
 from .._runtime.future import Future
 from .._runtime.loop import log, warn
 from ..v1.schedule_service_pb2 import DeclareJobRequest
-from .catch_up import CatchUp, CatchUpCall, JobHost, tick_key
+from .catch_up import CatchUp, CatchUpCall, JobHost
+from .cron import refuse_ambiguous
 from .declaration import keep_declared
 from .schedule import CLOCK_CHECK_INTERVAL, EPOCH, MILLISECOND, Job, Schedule, Tick, explaining_tolerance
 from .skipped_ticks import SkippedTicks
@@ -50,19 +51,26 @@ class Scheduler:
         every: Duration | None,
         tolerance: Duration,
         terms: dict[str, Duration | None],
-        catch_up: CatchUp | None,
+        catch_up: CatchUp | Literal[False] | None,
         on_error: ErrorHandler | None,
     ) -> None:
         every_ms = milliseconds("every", every)
         if every is None:
             if not (cron and time_zone and isinstance(cron, str) and isinstance(time_zone, str)):
                 raise ValueError("invalid schedule: give `every`, or `cron` and a `time_zone` such as 'Europe/Berlin'")
+            refuse_ambiguous(cron)
+            if catch_up is None:
+                raise ValueError(
+                    "invalid catch_up: with `cron`, give holdfast.CatchUp(within=..., since=...) to run a missed tick "
+                    "late, or False if a tick may be lost while no replica runs"
+                )
         elif cron is not None or time_zone is not None:
             raise ValueError("invalid schedule: `every` takes neither `cron` nor `time_zone`")
         elif not MIN_INTERVAL_MS <= every_ms <= MAX_INTERVAL_MS:
             raise ValueError("invalid every: give from 0.1 s to 366 days")
         if on_error is not None and not _is_handler(on_error):
             raise TypeError("invalid on_error: give a function that is not async")
+        catch_up = None if catch_up is False else catch_up
         # Describing the run lock checks its terms.
         host.lock(job.name, **terms)
         self._clock = Schedule(EPOCH, None, tolerance)
@@ -205,11 +213,8 @@ class Scheduler:
 
     def _permissions(self) -> str:
         namespace = _escape(self._host.namespace or "default").replace("/", "%2F")
-        names = [_escape(self._name), f"{_escape(self._name)}/tick/*"]
-        if self._records:
-            names.append(f"intent:{_escape(tick_key(self._name, 0).rpartition('@')[0])}@*")
-        lines = "".join(f"\n<identity> acquire {namespace}/{name}" for name in names)
-        return f"The job needs these lines in the server's permissions file:{lines}"
+        line = f"<identity> schedule {namespace}/{_escape(self._name)}"
+        return f"The job needs this line in the server's permissions file:\n{line}"
 
 
 @contextlib.contextmanager

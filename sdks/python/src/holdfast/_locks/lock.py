@@ -62,7 +62,7 @@ class BaseLock(Generic[L]):
     def _prepare(self, wait: Duration | None, block: Block | None, caller: object) -> tuple[Acquisition, Entry[L]]:
         acquisition, runner = self._acquisition(wait), self._owner()
         entry = Entry(self._lease_type(acquisition.state), block, caller=caller or runner, runner=runner)
-        acquisition.state.owner = entry.caller
+        acquisition.state.owner, acquisition.state.has_work = entry.caller, block is not None
         return acquisition, entry
 
     def _send(self, acquisition: Acquisition, entry: Entry[L]) -> None:

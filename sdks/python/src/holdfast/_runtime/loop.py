@@ -109,8 +109,10 @@ class Loop:
         self._triggers[number] = trigger
         return disarm
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T], *, is_awaited: bool = False) -> "Task[T]":
-        return Task(self, coroutine, is_awaited)
+    def spawn(
+        self, coroutine: Coroutine[Any, Any, T], *, is_awaited: bool = False, is_endless: bool = False
+    ) -> "Task[T]":
+        return Task(self, coroutine, is_awaited, is_endless)
 
     def set_timer(self, key: Hashable, delay: float, action: Action, resolution: float = TIMER_RESOLUTION) -> None:
         """Replaces the timer with this key. Its time is rounded up to a multiple of `resolution`."""
@@ -160,11 +162,14 @@ class Loop:
 
 
 class Task(Generic[T]):
-    """Runs a coroutine that suspends only through `wait`. Closing the client waits for a task that `is_awaited`."""
+    """Runs a coroutine that suspends only through `wait`.
 
-    def __init__(self, loop: Loop, coroutine: Coroutine[Any, Any, T], is_awaited: bool) -> None:
+    Closing the client waits for a task that `is_awaited`, and then cancels it together with those that are endless.
+    """
+
+    def __init__(self, loop: Loop, coroutine: Coroutine[Any, Any, T], is_awaited: bool, is_endless: bool) -> None:
         self.outcome: Future[T] = Future()
-        self.is_awaited = is_awaited
+        self.is_awaited, self.is_endless = is_awaited, is_endless
         self._loop = loop
         self._coroutine = coroutine
         self._future: Future[Any] | None = None
