@@ -76,7 +76,7 @@ final class Link {
     private long lastOpenId;
     private boolean wasAccepted;
     private boolean leasesPinned;
-    /** How many more attempts may fail before the session drops a draining server anyway. */
+    /** How many more attempts in a row may be refused before the session drops a draining server anyway. */
     private int drainAttempts;
 
     private long drainUntil;
@@ -134,7 +134,7 @@ final class Link {
     }
 
     private void limitAttempt(SessionStream stream) {
-        attemptTimer.set(ATTEMPT_TIMEOUT, () -> onEnded(stream, noAnswer()));
+        attemptTimer.set(ATTEMPT_TIMEOUT, () -> onEnded(stream, noAnswer(), true));
     }
 
     void onConnected(SessionStream stream) {
@@ -214,10 +214,14 @@ final class Link {
 
     void onDraining() {
         if (drainAttempts == 0) {
-            drainAttempts = Math.max(1, serverCount - 1);
-            drainUntil = session.now() + ATTEMPT_TIMEOUT;
+            restartDrainAttempts();
         }
         move(Move.REQUIRED);
+    }
+
+    private void restartDrainAttempts() {
+        drainAttempts = Math.max(1, serverCount - 1);
+        drainUntil = session.now() + ATTEMPT_TIMEOUT;
     }
 
     void move(Move kind) {
@@ -258,6 +262,10 @@ final class Link {
     }
 
     void onEnded(SessionStream stream, Failure cause) {
+        onEnded(stream, cause, false);
+    }
+
+    private void onEnded(SessionStream stream, Failure cause, boolean isTimeout) {
         if (stream == current) {
             preferIfPinned(stream);
             detach();
@@ -269,7 +277,7 @@ final class Link {
             return;
         } else {
             endAttempts();
-            onFailedAttempt(cause);
+            onFailedAttempt(cause, isTimeout);
         }
         if (dialing == null) {
             planAttempt(cause.retryAfter());
@@ -279,9 +287,12 @@ final class Link {
         }
     }
 
-    private void onFailedAttempt(Failure cause) {
-        // The replacement of a draining server may be waiting for it to exit.
-        if (drainAttempts > 0 && (--drainAttempts == 0 || session.now() >= drainUntil)) {
+    private void onFailedAttempt(Failure cause, boolean isTimeout) {
+        if (drainAttempts > 0 && isTimeout) {
+            // The next server may only be slow, and the draining one still extends the leases.
+            restartDrainAttempts();
+        } else if (drainAttempts > 0 && (--drainAttempts == 0 || session.now() >= drainUntil)) {
+            // The replacement of a draining server may be waiting for it to exit.
             detach();
         }
         if (current != null) {

@@ -15,6 +15,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class LinkTest extends VirtualWorld {
     private static final Failure BAD_TOKEN = Failure.permanent("UNAUTHENTICATED", "bad token");
+    private static final Failure REFUSED = Failure.unavailable("connection refused");
 
     private void drain() {
         server().say(frame(0).setDraining(Draining.getDefaultInstance()));
@@ -115,10 +116,32 @@ class LinkTest extends VirtualWorld {
     }
 
     @Test
-    void aDrainingServerIsDroppedIfNoOtherAccepts() {
+    void aDrainingServerIsDroppedAtOnceIfTheOthersRefuse() {
         hold(terms("a"));
+        onDial = server -> server.stream.onEnded(REFUSED);
         drain();
-        pass(3_000);
+        assertThat(dialed.get(0).hasEnded).isTrue();
+    }
+
+    @ParameterizedTest
+    @CsvSource({"a, false", "a, true", "a b, false", "a b c, true"})
+    void aDrainingServerKeepsExtendingWhileAttemptsTimeOut(String servers, boolean connects) {
+        useServers(servers.split(" "));
+        Caller caller = hold(terms("a"));
+        server().answerMs = 0;
+        onDial = server -> {
+            if (server.stream.server == 2) {
+                server.stream.onEnded(REFUSED);
+            } else if (connects) {
+                server.stream.onConnected();
+            }
+        };
+        drain();
+        pass(3 * TTL);
+        assertThat(dialed.get(0).hasEnded).isFalse();
+        caller.assertAlwaysHeld();
+        onDial = server -> server.stream.onEnded(REFUSED);
+        pass(6_000);
         assertThat(dialed.get(0).hasEnded).isTrue();
     }
 
