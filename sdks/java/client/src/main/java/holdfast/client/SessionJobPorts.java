@@ -82,7 +82,7 @@ final class SessionJobPorts implements JobPorts {
         }
         Failure failure = requireNonNull(answer.failure());
         if (answer.lacksMethod()) {
-            String problem = "server too old, or a proxy lacks the route: jobs need a server of 0.9.0 or later";
+            String problem = "route missing: a proxy or the server does not serve this call";
             throw new UnavailableException(problem + " (" + failure.message() + ")", "", null);
         }
         throw HoldfastException.of(failure);

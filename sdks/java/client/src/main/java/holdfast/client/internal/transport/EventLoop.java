@@ -20,8 +20,9 @@ import org.jspecify.annotations.Nullable;
 /**
  * The one thread that runs a session and its sockets, and the pools for everything that could block that thread.
  *
- * <p>The loop shares no lock with the application, because a starved virtual thread could hold one for seconds. All
- * threads are daemon platform threads. Those of the pools end after an idle second.
+ * <p>The loop shares no lock with the application, because a starved virtual thread could hold one for seconds. That
+ * rules out the JDK's scheduled executors, whose queues have a lock. All threads are daemon platform threads. Those of
+ * the pools end after an idle second.
  *
  * <p>An Error, usually for lack of memory, can strike any step of the loop, and Netty's own. The loop then pauses, and
  * does nothing else until its recovery has run to the end.

@@ -27,7 +27,10 @@ import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import org.jspecify.annotations.Nullable;
 
-/** Reads certificates and keys in the forms that OpenSSL and cert-manager write. The JDK reads only PKCS#8 keys. */
+/**
+ * Reads certificates and keys in the forms that OpenSSL and cert-manager write. The JDK and Netty read only PKCS#8
+ * keys. For the other forms, Netty needs Bouncy Castle, which would add megabytes to the jar.
+ */
 public final class PemFiles {
     private static final Pattern KEY =
             Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([A-Za-z0-9+/=\\s]+)-----END");

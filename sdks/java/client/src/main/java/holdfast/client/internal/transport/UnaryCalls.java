@@ -27,7 +27,7 @@ public final class UnaryCalls {
 
     private static final int TIMEOUT_SECONDS = 3;
 
-    /** Has either a response or a failure. An old server, or a proxy without the route, lacks the method. */
+    /** Has either a response or a failure. A proxy without the route lacks the method. */
     public record Answer<R>(@Nullable R response, @Nullable Failure failure, boolean lacksMethod) {}
 
     private record Route(
