@@ -137,6 +137,15 @@ class AutoConfigurationTest extends Fixture {
     }
 
     @Test
+    void quotesAroundTheNamespaceFailTheStartOnlyInTheVariable() {
+        var quoted = runner.withPropertyValues("holdfast.namespace='billing'");
+        quoted.run(context ->
+                assertThat(context.getBean(Holdfast.class).toString()).endsWith("'billing'"));
+        withVariables(quoted, Map.of("HOLDFAST_NAMESPACE", "'billing'"))
+                .run(context -> assertThat(context).getFailure().hasMessageContaining("invalid HOLDFAST_NAMESPACE"));
+    }
+
+    @Test
     void anHttpAddressAloneFailsTheStart() {
         String http = "HOLDFAST_HTTP_SERVER=localhost:7422";
         bare.withPropertyValues(http).run(context -> assertThat(context).hasFailed());

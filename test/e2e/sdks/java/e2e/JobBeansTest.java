@@ -122,11 +122,21 @@ class JobBeansTest extends JobFixture {
     }
 
     @ParameterizedTest
-    @CsvSource({"0 0 3 1-7 * MON, MON#1", "0 0 3 * * */2, list the days", "0 0 3 1W * *, invalid schedule"})
+    @CsvSource({
+        "0 0 3 1-7 * MON, MON#1",
+        "0 0 3 * * */2, list the days",
+        "0 0 3 1W * *, invalid schedule",
+        "0 3 * * ? *, AWS"
+    })
     void aBadExpressionFailsTheStartWithTheJobAndTheRemedy(String cron, String remedy) throws Exception {
         withJob(cron)
                 .run(context -> assertThat(context).getFailure().rootCause().hasMessageContainingAll(name, remedy));
         eventually(() -> !hasThread());
+    }
+
+    @Test
+    void springsOwnQuestionMarkWithANumberedWeekdayStarts() {
+        withJob("0 0 3 ? * 2").run(context -> assertThat(context).hasNotFailed());
     }
 
     @Test

@@ -92,7 +92,8 @@ class LeaseTest extends Fixture {
 
     @Test
     void aLostLeaseKeepsItsLockForTheMarginInWhichItsHolderStops() throws Exception {
-        client.acquire(name);
+        // The close releases only a lease whose thread has finished.
+        inThread(() -> client.acquire(name)).get();
         assertThat(rival.tryAcquire(name)).isEmpty();
         var successor = inThread(() -> rival.acquire(name));
         long start = System.nanoTime();

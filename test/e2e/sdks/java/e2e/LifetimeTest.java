@@ -7,6 +7,7 @@ import holdfast.client.Campaign;
 import holdfast.client.ClientClosedException;
 import holdfast.client.Holdfast;
 import holdfast.client.Lease;
+import holdfast.client.LeaseLostException;
 import holdfast.client.LossCause;
 import holdfast.client.Request;
 import java.lang.ref.WeakReference;
@@ -15,9 +16,14 @@ import java.net.URLClassLoader;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 class LifetimeTest extends Fixture {
     @Test
@@ -108,11 +114,68 @@ class LifetimeTest extends Fixture {
     }
 
     @Test
-    void aLeaseThatOutlastsTheGraceIsLostAndReleased() {
+    void aLeaseOfTheClosingThreadThatOutlastsTheGraceIsLostAndReleased() {
         Lease lease = client.acquire(name);
         assertThat(client.shutdown(Duration.ofMillis(100))).isFalse();
         assertThat(isFree(name)).isTrue();
         assertLost(LossCause.CLOSED, lease::close);
+    }
+
+    /** Takes a lock on a thread that keeps working until the test lets it go, and then closes the lease. */
+    private Future<?> workUntil(CountDownLatch finish, Request request, BlockingQueue<Lease> granted) {
+        own(finish::countDown);
+        return inThread(() -> {
+            try (Lease lease = client.acquire(request)) {
+                granted.add(lease);
+                finish.await();
+            }
+            return null;
+        });
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {0, 100})
+    void aCloseLeavesTheLockOfAnotherLiveThreadToItsHolder(int graceMs) throws Exception {
+        var finish = new CountDownLatch(1);
+        var granted = new LinkedBlockingQueue<Lease>();
+        var holder = workUntil(finish, Request.exclusive(name), granted);
+        Lease lease = granted.take();
+        inThread(() -> client.acquire(name + "/orphan")).get();
+        var closing = inThread(() -> {
+            client.acquire(name + "/own");
+            return client.shutdown(Duration.ofMillis(graceMs));
+        });
+        eventually(() -> !lease.isHeld() && isFree(name + "/orphan") && isFree(name + "/own"));
+        assertThat(isFree(name)).isFalse();
+        finish.countDown();
+        assertThatThrownBy(holder::get).hasCauseInstanceOf(LeaseLostException.class);
+        assertThat(closing.get()).isFalse();
+        assertThat(isFree(name)).isTrue();
+    }
+
+    @Test
+    void aLockWhoseWorkOutlastsTheCloseExpires() throws Exception {
+        var finish = new CountDownLatch(1);
+        var granted = new LinkedBlockingQueue<Lease>();
+        workUntil(finish, Request.exclusive(name).ttl(Duration.ofSeconds(15)), granted);
+        Lease lease = granted.take();
+        client.close();
+        assertThat(rival.tryAcquire(Request.exclusive(name).waitUpTo(Duration.ofSeconds(1))))
+                .isEmpty();
+        long start = System.nanoTime();
+        assertLost(LossCause.CLOSED, lease::close);
+        assertThat(since(start)).as("the wait for a confirmation").isLessThan(Duration.ofSeconds(4));
+        rival.acquire(name).close();
+    }
+
+    @Test
+    void aLeaderThatClosesItsOwnClientKeepsItsLock() throws Exception {
+        var wasFree = new LinkedBlockingQueue<Boolean>();
+        client.campaign(name, term -> {
+            client.close();
+            wasFree.add(isFree(name));
+        });
+        assertThat(wasFree.take()).isFalse();
     }
 
     @Test

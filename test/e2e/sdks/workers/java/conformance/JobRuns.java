@@ -149,7 +149,7 @@ final class JobRuns {
                     await(() -> Internals.isDraining(client));
                 }
                 case "cancel" -> cancel.get().run();
-                case "await-revocation" -> await(lease::isRevoked);
+                case "await-revocation" -> await(() -> Internals.isRevoked(lease));
                 case "await-loss" -> await(() -> !lease.isHeld());
                 case "await-stop" -> await(() -> lease.awaitStop(Duration.ZERO));
                 default -> throw new UnsupportedOperationException(act);

@@ -26,6 +26,11 @@ public final class Internals {
         return ((SessionLease) lease).remaining();
     }
 
+    /** Unlike {@link Lease#isRevoked}, this does not change the outcome of the run that asks. */
+    public static boolean isRevoked(Lease lease) {
+        return ((SessionLease) lease).isRevoked;
+    }
+
     /** Unlike {@link Lease#awaitStop}, this does not change the outcome of the run that asks. */
     public static boolean isDraining(Holdfast client) {
         return ((SessionClient) client).lifetime.draining.isDone();

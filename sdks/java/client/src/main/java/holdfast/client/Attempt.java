@@ -135,7 +135,7 @@ final class Attempt {
                 tick.runStop.during(runLease::askToStop, () -> callWork(notice)).error();
         // What happens from here on cannot have caused the run's error or its return.
         boolean hasHeardOfStop = notice.wasGiven;
-        boolean wasAskedToStop = tick.runStop.hasFired() || runLease.isRevoked();
+        boolean wasAskedToStop = tick.runStop.hasFired() || runLease.isRevoked;
         LossCause how = runLease.end(LossCause.RELEASED);
         if (how != LossCause.RELEASED) {
             if (runLease.hasReachedMaxHold()) {

@@ -76,6 +76,7 @@ final class Election implements Campaign {
     private long serveTerm() {
         try {
             Acquisition next = join.get();
+            next.hasFunction = true;
             candidacy = next;
             endCandidacyIfStopping();
             try (Lease term = next.await()) {

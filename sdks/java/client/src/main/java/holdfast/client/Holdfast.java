@@ -63,7 +63,8 @@ public interface Holdfast extends AutoCloseable {
      * Starts a job on a thread of its own, and returns at once. Each tick runs on one of the replicas that schedule the
      * job, and gets a record at the server. After an outage or a long run, only the latest tick runs.
      *
-     * @throws IllegalArgumentException if this client has an open schedule with the job's name
+     * @throws IllegalArgumentException if this client has an open schedule with the job's name, or if the job's cron
+     *     expression has a {@code ?} and another meaning in Quartz or AWS
      * @see Schedule#awaitStart
      */
     default Schedule schedule(ScheduledJob job) {
@@ -93,13 +94,16 @@ public interface Holdfast extends AutoCloseable {
     /**
      * Closes the client once its leases are closed and its jobs have recorded their runs. This ends the waits of threads without a lease, and asks every holder to
      * {@link Lease#awaitStop stop}. Only a thread that acquired a lease which is still held gets further locks. Leases
-     * that outlast the grace period are lost and released. An interrupt does not shorten the wait.
+     * that outlast the grace period end as in {@link #close}. An interrupt does not shorten the wait.
      *
      * @return false if a lease outlasted the grace period
      */
     boolean shutdown(Duration grace);
 
-    /** Ends all leases and waits at once, and gives the servers five seconds to confirm the releases. */
+    /**
+     * Ends all leases and waits at once, and waits up to five seconds for the releases. The lock of a job, of a leader or
+     * of another live thread stays taken until its holder closes the lease, or else expires.
+     */
     @Override
     void close();
 }

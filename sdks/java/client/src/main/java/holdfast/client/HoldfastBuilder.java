@@ -3,12 +3,11 @@ package holdfast.client;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
-import holdfast.client.internal.Log;
+import holdfast.client.internal.NamespaceVariable;
 import holdfast.client.internal.transport.Address;
 import holdfast.client.internal.transport.Credentials;
 import holdfast.client.internal.transport.Credentials.Source;
 import holdfast.client.internal.transport.PemFiles;
-import java.lang.System.Logger.Level;
 import java.lang.management.ManagementFactory;
 import java.nio.file.Path;
 import java.util.List;
@@ -17,7 +16,6 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Supplier;
-import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 import org.jspecify.annotations.Nullable;
 
@@ -27,7 +25,6 @@ import org.jspecify.annotations.Nullable;
  */
 public final class HoldfastBuilder {
     private static final int MAX_LABEL_BYTES = 256;
-    private static final Pattern STRAY_CHARACTERS = Pattern.compile("^[\\p{Z}\"'\\x{feff}]+|[\\p{Z}\"'\\x{feff}]+$");
 
     private @Nullable List<Address> servers;
     private @Nullable String clientName;
@@ -135,7 +132,6 @@ public final class HoldfastBuilder {
                 "accessToken",
                 "it would travel in plain text; set tls or HOLDFAST_TLS to true, or to false to allow that");
         String space = Objects.requireNonNullElse(namespace, "default");
-        warnOfStrayCharacters(space);
         String name = clientName != null
                 ? clientName
                 : ManagementFactory.getRuntimeMXBean().getName();
@@ -174,7 +170,10 @@ public final class HoldfastBuilder {
 
     private void readIdentityVariables() {
         if (namespace == null) {
-            variable("HOLDFAST_NAMESPACE").ifPresent(name -> namespace = label("HOLDFAST_NAMESPACE", name));
+            variable("HOLDFAST_NAMESPACE").ifPresent(name -> {
+                NamespaceVariable.check(name, "the builder's namespace(...)");
+                namespace = label("HOLDFAST_NAMESPACE", name);
+            });
         }
         if (token == null) {
             variable("HOLDFAST_ACCESS_TOKEN").ifPresent(text -> useToken("HOLDFAST_ACCESS_TOKEN", text));
@@ -246,16 +245,5 @@ public final class HoldfastBuilder {
         int bytes = Arguments.name(setting, text).getBytes(UTF_8).length;
         Arguments.require(bytes <= MAX_LABEL_BYTES, setting, "give at most " + MAX_LABEL_BYTES + " bytes");
         return text;
-    }
-
-    /** The characters are kept, because trimming them would separate this client from those that already run. */
-    private static void warnOfStrayCharacters(String namespace) {
-        String meant = STRAY_CHARACTERS.matcher(namespace).replaceAll("");
-        if (!meant.equals(namespace)) {
-            String message =
-                    "stray characters in the namespace: this client uses \"%s\", which shares no locks with \"%s\""
-                            .formatted(namespace.replace("\"", "\\\""), meant.isEmpty() ? "default" : meant);
-            Log.sink.write(Level.WARNING, message, null);
-        }
     }
 }

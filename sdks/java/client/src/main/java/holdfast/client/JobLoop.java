@@ -199,7 +199,7 @@ final class JobLoop implements Schedule, ScheduleControl, Runnable {
 
     private void touch(Request lock) {
         try {
-            ports.acquire(lock, 0, stop).end(LossCause.RELEASED);
+            ports.acquire(lock, 0, stop).startRelease();
         } catch (LockHeldException held) {
             // The request was valid and permitted.
         }

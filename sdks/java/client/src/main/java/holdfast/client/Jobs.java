@@ -1,5 +1,6 @@
 package holdfast.client;
 
+import holdfast.client.internal.CronDialects;
 import holdfast.client.internal.ScheduleControl;
 import holdfast.client.internal.wire.DeclareJobRequest;
 import java.lang.System.Logger.Level;
@@ -42,6 +43,7 @@ final class Jobs {
 
     /** Returns a loop that has not been started. It keeps the job's name until it is stopped. */
     synchronized JobLoop add(ScheduledJob job) {
+        CronDialects.check(job.name(), job.rule.cron());
         loops.values().removeIf(loop -> loop.stop.hasFired());
         String remedy = "this client has scheduled it already; give each job a name of its own";
         Arguments.require(!loops.containsKey(job.name()), "job name " + job.name(), remedy);

@@ -47,8 +47,8 @@ public interface Lease extends AutoCloseable {
     void check();
 
     /**
-     * Returns whether an operator has revoked the lease, which is then no longer extended. A {@link ScheduledJob job}
-     * must ask {@link #awaitStop} before it stops early, or else its tick is recorded as done.
+     * Returns whether an operator has revoked the lease, which is then no longer extended. If this returns true in the
+     * run of a {@link ScheduledJob job}, the outcome of that tick is unknown.
      */
     boolean isRevoked();
 

@@ -185,7 +185,7 @@ final class OwedTick {
             try {
                 return leftMs() == 0 ? null : new Attempt(this, runLease, keyLease).run();
             } finally {
-                keyLease.end(LossCause.RELEASED);
+                keyLease.startRelease();
             }
         } finally {
             // A loss is not reported here, because the record decides.
@@ -202,7 +202,7 @@ final class OwedTick {
             return Outcome.OVERLAP;
         }
         try {
-            ports.acquire(job.runLock, 0, stop).end(LossCause.RELEASED);
+            ports.acquire(job.runLock, 0, stop).startRelease();
         } catch (LockHeldException held) {
             return Outcome.OVERLAP;
         } catch (UnavailableException outage) {

@@ -95,8 +95,8 @@ public final class ScheduledJob {
 
         /**
          * Repeats a tick whose outcome is unknown: its run crashed, lost its lease, or heard of a stop. A run has heard
-         * of a stop once {@link Lease#awaitStop} has returned true or an {@link Lease#onStop} listener has been called,
-         * even if it then finished its work. Set this only if the work is safe to repeat.
+         * of a stop once {@link Lease#awaitStop} or {@link Lease#isRevoked} has returned true or an {@link Lease#onStop}
+         * listener has been called, even if it then finished its work. Set this only if the work is safe to repeat.
          */
         public Builder retryUnknown() {
             retriesUnknown = true;

@@ -180,6 +180,7 @@ class SessionClient implements Holdfast, ScheduleControl.Owner {
     @Override
     public boolean shutdown(Duration grace) {
         long nanos = Arguments.waitNanos("grace", grace);
+        lifetime.closers.add(Thread.currentThread());
         loop.execute(() -> lifetime.drain(nanos));
         lifetime.closed.awaitUninterruptibly(nanos + Lifetime.WARM_UP_LIMIT + SessionLease.RELEASE_WAIT);
         jobs.close();

@@ -109,6 +109,7 @@ final class SessionJobPorts implements JobPorts {
             Thread.interrupted();
             var acquisition =
                     new Acquisition(lifetime, namespace, request, Math.max(0, end - monotonicMs()) * MILLISECOND);
+            acquisition.hasFunction = true;
             try {
                 acquisition.submit();
                 return (SessionLease)

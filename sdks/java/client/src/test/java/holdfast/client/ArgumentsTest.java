@@ -58,6 +58,28 @@ class ArgumentsTest {
                 () -> Holdfast.builder().fromEnv(Map.of(variable, value)).build());
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"billing ", "\"billing\"", "\ufeffbilling"})
+    void refusesStrayCharactersOnlyInTheVariableOfTheNamespace(String name) {
+        var variables = Map.of("HOLDFAST_NAMESPACE", name);
+        assertInvalid("no locks with \"billing\"", Holdfast.builder().fromEnv(variables)::build);
+        try (Holdfast client =
+                Holdfast.builder().fromEnv(variables).namespace(name).build()) {
+            assertThat(client.toString()).endsWith(name);
+        }
+    }
+
+    @Test
+    void refusesACronExpressionOfAnotherDialectWithoutAServer() {
+        var job = ScheduledJob.cron("billing", "0 3 ? * 2-6 *", "UTC")
+                .startingAfter("2027-01-01T00:00Z")
+                .within(Duration.ofHours(1))
+                .runs((lease, tick) -> {});
+        try (Holdfast client = Holdfast.builder().build()) {
+            assertInvalid("\"0 3 * * MON-FRI\" for the other meaning", () -> client.schedule(job));
+        }
+    }
+
     @Test
     void sendsATokenInPlainTextOnlyIfTold() {
         var builder = Holdfast.builder()

@@ -236,7 +236,7 @@ class AttemptTest {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"own", "own, on another thread", "nested", "surrounding", "listener"})
+    @ValueSource(strings = {"own", "own, on another thread", "nested", "surrounding", "revocation", "listener"})
     void leavesTheOutcomeUnknownIfTheRunHasHeardOfAStop(String source) {
         SessionLease surrounding = world.acquire(Request.exclusive("outer"), 0, stop);
         Result result = handle((lease, at) -> {
@@ -247,6 +247,10 @@ class AttemptTest {
             };
             asked.signalStop();
             switch (source) {
+                case "revocation" -> {
+                    asked.revoke();
+                    assertThat(asked.isRevoked()).isTrue();
+                }
                 case "listener" -> asked.onStop(() -> {});
                 case "own", "surrounding" -> asked.awaitStop(Duration.ZERO);
                 default ->
@@ -264,7 +268,8 @@ class AttemptTest {
             Lease nested = world.acquire(Request.exclusive("inner"), 0, stop);
             nested.close();
             assertThat(nested.awaitStop(Duration.ZERO)).isTrue();
-            ((SessionLease) lease).signalStop();
+            assertThat(lease.isRevoked()).isFalse();
+            ((SessionLease) lease).revoke();
         });
         assertThat(state()).isEqualTo(STATE_DONE);
     }

@@ -1,7 +1,9 @@
 package holdfast.spring;
 
 import holdfast.client.Holdfast;
+import holdfast.client.internal.CronDialects;
 import holdfast.client.internal.Log;
+import holdfast.client.internal.NamespaceVariable;
 import java.lang.System.Logger.Level;
 import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
@@ -17,10 +19,12 @@ import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
+import org.springframework.boot.context.properties.source.ConfigurationPropertySources;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.core.env.Environment;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 
 /** Provides a client unless the application has its own, schedules the jobs, and drains every client. */
 @AutoConfiguration
@@ -28,6 +32,7 @@ import org.springframework.core.env.Environment;
 @EnableConfigurationProperties(HoldfastProperties.class)
 public final class HoldfastAutoConfiguration {
     static {
+        CronDialects.isSpring = true;
         var log = LogFactory.getLog(Log.NAME);
         Log.sink = (level, message, cause) -> {
             if (level == Level.ERROR) {
@@ -49,7 +54,22 @@ public final class HoldfastAutoConfiguration {
             throw new IllegalArgumentException("holdfast.server missing: this client cannot use HOLDFAST_HTTP_SERVER");
         }
         HiddenTls.refuse(properties, environment);
+        checkNamespaceVariable(environment);
         return properties.toBuilder(bundles::getObject).build();
+    }
+
+    /** A namespace from any other source is used as given. */
+    private static void checkNamespaceVariable(Environment environment) {
+        for (var source : ConfigurationPropertySources.get(environment)) {
+            var property = source.getConfigurationProperty(ConfigurationPropertyName.of("holdfast.namespace"));
+            if (property != null) {
+                if (source.getUnderlyingSource() instanceof SystemEnvironmentPropertySource) {
+                    NamespaceVariable.check(
+                            property.getValue().toString(), "the property holdfast.namespace, and unset the variable");
+                }
+                return;
+            }
+        }
     }
 
     @Bean

@@ -3,6 +3,7 @@ package holdfast.spring;
 import holdfast.client.Holdfast;
 import holdfast.client.Schedule;
 import holdfast.client.ScheduledJob;
+import holdfast.client.internal.CronDialects;
 import holdfast.client.internal.ScheduleControl;
 import java.time.Duration;
 import java.util.Collection;
@@ -63,6 +64,7 @@ final class JobBeans implements SmartLifecycle {
                 throw new IllegalStateException(message.formatted(job.name(), other, bean));
             }
             String expression = job.cronExpression().orElse("");
+            CronDialects.check(job.name(), expression);
             String difference = SpringCron.findDifference(expression);
             if (difference != null) {
                 String message = "invalid cron of the job %s: in \"%s\", %s";
