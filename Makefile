@@ -200,7 +200,7 @@ bench: $(INSTALLED) ### run the benchmarks on the Node.js of the image; needs mi
 
 bench-outages: tools build ### measure what deploys, restarts and failovers cost; OUTAGES='^Redis' selects rows
 	@[ -x .tools/bench/usr/bin/etcd ] || scripts/tools/unpack-debian .tools/bench etcd-server
-	@scripts/releases/build-releases 2 && $(BIN)/tsc -b test
+	@scripts/releases/build-releases && $(BIN)/tsc -b test
 	@node test/dist/bench/outages/main.js
 
 capacity: $(INSTALLED) ### measure the tables of the capacity page; ARGS=leases selects one

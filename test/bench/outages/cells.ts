@@ -1,6 +1,6 @@
 import { connect } from '@holdfast/client';
 import type { DeploymentConfig } from '../../support/deployment.js';
-import { PREVIOUS_RELEASE, RELEASE_BEFORE_PREVIOUS } from '../../support/releases.js';
+import { PREVIOUS_RELEASE } from '../../support/releases.js';
 import { BUILT_SERVER } from '../project-files.js';
 import { DURABLE } from '../systems/stores.js';
 import type { Testbed } from '../systems/testbed.js';
@@ -15,13 +15,11 @@ export interface Cell {
   measure(testbed: Testbed): Promise<Outage>;
 }
 
-/** A deploy replaces the servers of `predecessor`. */
 const BUILDS = [
-  { version: 'current', program: BUILT_SERVER, predecessor: PREVIOUS_RELEASE, connect },
+  { version: 'current', program: BUILT_SERVER, connect },
   {
     version: PREVIOUS_RELEASE.version,
     program: PREVIOUS_RELEASE.program,
-    predecessor: RELEASE_BEFORE_PREVIOUS,
     connect: PREVIOUS_RELEASE.client().connect,
   },
 ];
@@ -78,7 +76,7 @@ function cells(store: string, config: DeploymentConfig, named: Readonly<Record<s
         const deployment = await testbed.startStore(config);
         const direct = prepare === events.slowServer && { urls: deployment.urls };
         const event = await prepare(deployment, build.program);
-        const { program } = prepare === events.deploy ? build.predecessor : build;
+        const { program } = prepare === events.deploy ? PREVIOUS_RELEASE : build;
         await deployment.addServer({ program });
         if (config.store !== 'embedded') await deployment.addServer({ program, ...direct });
         const first = await startClient(testbed, build.connect, deployment.addresses);
