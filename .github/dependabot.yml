@@ -23,8 +23,6 @@ updates:
         update-types: [version-update:semver-minor]
       # Version 4 cannot be loaded from CommonJS, and refuses lone surrogates, which stored fingerprints may contain.
       - dependency-name: canonicalize
-      # The tests need the version that @nestjs/schedule pins.
-      - dependency-name: cron
 
   - package-ecosystem: gomod
     directories: [/sdks/go/grpcdriver, /examples/transfer, /test/bench/go, /test/e2e/sdks]

@@ -21,7 +21,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'client',
-    /^(fetch|grpc|index|nestjs|node-cron|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|grpc|jobs|locks|middleware|nestjs|node-cron|once|postgres|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
+    /^(fetch|grpc|index|nestjs|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|grpc|jobs|locks|middleware|nestjs|once|postgres|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
   ],
   [
     'server',
@@ -216,10 +216,10 @@ describe('packages', () => {
     await writeFile(join(project, 'example.ts'), example());
     await writeFile(
       join(project, 'common.cts'),
-      "import { connect } from '@holdfast/client';\nimport { guard } from '@holdfast/client/postgres';\n" +
+      "import { connect } from '@holdfast/client';\nimport { fence } from '@holdfast/client/postgres';\n" +
         "import { type Server, startServer } from '@holdfast/server';\n" +
         "import { startTestServer, type TestServer } from '@holdfast/testing';\n" +
-        "export const opened: Promise<AsyncDisposable> = connect('a', { name: 'b' });\nexport const guarded: typeof guard = guard;\n" +
+        "export const opened: Promise<AsyncDisposable> = connect('a', { name: 'b' });\nexport const guarded: typeof fence = fence;\n" +
         "export const server: Promise<Server> = startServer({ minTtl: '1s', clockDrift: '1%', maxSessions: 5, insecure: true });\n" +
         "export const tested: Promise<TestServer> = startTestServer({ defaultTtl: '5s' });\n",
     );

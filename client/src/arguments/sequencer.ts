@@ -8,12 +8,6 @@ export interface SequencerOptions {
   readonly lock?: string | readonly string[] | undefined;
   /** The semaphore of which the sender must hold permits. A lock with that name is refused. */
   readonly semaphore?: string | undefined;
-  /**
-   * Accepts both a lock and a permit with this name, although neither fences the other.
-   *
-   * @deprecated Use `lock` or `semaphore`.
-   */
-  readonly name?: string | readonly string[] | undefined;
   /** The namespace of the names. Default: `default`. */
   readonly namespace?: string | undefined;
 }
@@ -55,13 +49,13 @@ export function isSequencer(value: unknown): value is string {
 }
 
 /** Lists the options by which a receiver has said what it protects. */
-export function kindsOf(options: SequencerOptions): readonly ('lock' | 'semaphore' | 'name')[] {
-  return (['lock', 'semaphore', 'name'] as const).filter((kind) => options[kind] !== undefined);
+export function kindsOf(options: SequencerOptions): readonly ('lock' | 'semaphore')[] {
+  return (['lock', 'semaphore'] as const).filter((kind) => options[kind] !== undefined);
 }
 
 /** Checks a sequencer, and returns its grant with only the receiver's names and with a capped TTL. */
 export function readSequencer(text: unknown, options: SequencerOptions): Grant {
-  const [kind = 'name', another] = kindsOf(options);
+  const [kind = 'lock', another] = kindsOf(options);
   const { [kind]: name, namespace = 'default' } = options;
   const names: unknown[] = [name].flat();
   if (another !== undefined || names.length === 0 || !names.every((each) => typeof each === 'string')) {

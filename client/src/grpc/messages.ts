@@ -1,4 +1,12 @@
-/** Converts protobuf responses for idempotency records. */
+/**
+ * Converts protobuf responses for idempotency records. A response takes three forms:
+ *
+ * 1. The handler's *response* is an object, which the first caller gets.
+ * 2. The *record* has the bytes of that response.
+ * 3. A *replay* is the object decoded from the record, which grpc-js encodes again for a later caller.
+ *
+ * Decoding can lose information, so a transaction commits only if its replay would carry the values of its response.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { MAX_TRANSACTIONAL_BYTES } from '../middleware/idempotent-calls.js';
 import type { IntentResult } from '../once/records.js';
@@ -78,7 +86,11 @@ function replayOf(method: UnaryMethod<unknown>, bytes: Buffer): unknown {
   return withDecimalKeys(method.responseDeserialize(bytes), (value) => roundTrip(method, value));
 }
 
-/** Compares decoded values, because the bytes of a replay may also have defaults, or another order. */
+/**
+ * Whether a later caller would get the same values as the first. Other bytes alone are harmless: a decoder may fill in
+ * `cents: 0`, which the replay then sends. But with `longs: Number`, the id 9007199254740993 is replayed as
+ * 9007199254740992. Both decode to the same number, so only the bytes of the `unrounded` replay show that change.
+ */
 function survivesReplay(method: UnaryMethod<unknown>, response: unknown): boolean {
   const bytes = serialize(method, response);
   const replay = replayOf(method, bytes);
@@ -88,13 +100,20 @@ function survivesReplay(method: UnaryMethod<unknown>, response: unknown): boolea
   return isDeepStrictEqual(first, again) && sent.equals(serialize(method, unrounded(replay, response)));
 }
 
-/** Prints each value, because a default can have another representation than the same value from the wire. */
+/**
+ * Turns each value into text, because a default can have another representation than the same value from the wire. For
+ * example, a `float` is 0.1 as a default and 0.10000000149011612 from the wire. Both are printed as the second.
+ */
 function printed(value: unknown): unknown {
   if (Array.isArray(value) || isPlainObject(value)) return mapMembers(value, printed);
   return String(typeof value === 'number' && !Number.isInteger(value) ? Math.fround(value) : value);
 }
 
-/** Puts the handler's values in the place of numbers that the decoder may have rounded. */
+/**
+ * Puts the handler's values in the place of numbers that the decoder may have rounded. For example, the decoded
+ * `{ id: 9007199254740992, cents: 0 }` and the given `{ id: '9007199254740993' }` make
+ * `{ id: '9007199254740993', cents: 0 }`.
+ */
 function unrounded(decoded: unknown, given: unknown): unknown {
   if (Number.isInteger(decoded) && !Number.isSafeInteger(decoded)) return given ?? decoded;
   return mapMembers(decoded, (member, key) => unrounded(member, Object(given)[key]));

@@ -1,7 +1,6 @@
 import { abortReason, checkSignal, checkWork, invalid } from '../arguments/validation.js';
 import { ClientClosedError, LeaseLostError, UnavailableError, WaitTimeoutError } from '../errors.js';
 import { whenAborted } from '../runtime/abort-watch.js';
-import { interruptible } from '../runtime/interruptible.js';
 import type { Clock } from '../session/ports.js';
 import type { Lease } from './lease.js';
 import { runWithLease } from './leases-in-use.js';
@@ -27,48 +26,8 @@ interface CampaignHost {
 export type AcquireTerm = (signal: AbortSignal) => Promise<Lease>;
 
 /**
- * Implements `client.campaign`, a leader election in which the leader is whoever holds one lock. Yields a lease, the
- * term, each time this candidate becomes leader, releases it when the loop body returns, and queues again.
- */
-export function terms(acquire: AcquireTerm, signal: AbortSignal | undefined): AsyncGenerator<Lease, void, void> {
-  const campaign = new AbortController();
-  let term: Lease | undefined;
-  // Set if the consumer ended the generator before `signal` aborted. The campaign then ends without an error.
-  let hasReturned = false;
-
-  const stop = (reason: unknown): void => {
-    campaign.abort(reason);
-    // The lease stays held, so that no other leader starts while this one winds down.
-    term?.abortSignal(reason);
-  };
-
-  async function* run(): AsyncGenerator<Lease, void, void> {
-    checkSignal(signal);
-    if (signal?.aborted) throw abortReason(signal);
-    const unsubscribe = signal && whenAborted(signal, () => stop(abortReason(signal)));
-    try {
-      for (;;) {
-        term = await elect(acquire, campaign.signal);
-        term.abortOnRelease();
-        if (!campaign.signal.aborted) yield term;
-        await term.finish();
-      }
-    } catch (error) {
-      if (!hasReturned || error !== campaign.signal.reason) throw error;
-    } finally {
-      unsubscribe?.();
-      await term?.finish();
-    }
-  }
-
-  return interruptible(run(), () => {
-    hasReturned = !campaign.signal.aborted || hasReturned;
-    campaign.abort();
-  });
-}
-
-/**
- * Implements `client.campaign` with a function. Waits for `lead` after a loss too, so that no two calls overlap.
+ * Implements `client.campaign`, a leader election in which the leader is whoever holds one lock. Calls `lead` with that
+ * lease, the term, and waits for it after a loss too, so that no two calls overlap.
  *
  * @internal
  */
@@ -85,7 +44,13 @@ export async function leadTerms<T>(
   if (closing.aborted) throw abortReason(closing);
   if (signal?.aborted) return undefined;
   const stop = new AbortController();
-  const cleanups = [closing, signal].map((each) => each && whenAborted(each, () => stop.abort(abortReason(each))));
+  let term: Lease | undefined;
+  const leave = (reason: unknown): void => {
+    stop.abort(reason);
+    // The lease stays held, so that no other leader starts while this one winds down.
+    term?.abortSignal(stop.signal.reason);
+  };
+  const cleanups = [closing, signal].map((each) => each && whenAborted(each, () => leave(abortReason(each))));
   let delayMs = REJOIN_DELAY_MS;
   /** Reports the error of a term and pauses, or throws an error that ends the campaign. */
   const awaitRejoin = async ({ name }: Lease, error: unknown, termMs: number): Promise<void> => {
@@ -101,22 +66,27 @@ export async function leadTerms<T>(
     delayMs = Math.min(2 * delayMs, MAX_REJOIN_DELAY_MS);
   };
   try {
-    for await (const term of terms(acquire, stop.signal)) {
+    for (;;) {
+      const held = await elect(acquire, stop.signal);
+      term = held;
+      held.abortOnRelease();
+      if (stop.signal.aborted) break;
       const sinceMs = clock.nowMs();
       try {
-        const run = runWithLease(term, async () => lead(term));
-        const result = await unlessLostAtRelease(term, run);
-        if (term.loss === undefined) return result;
+        const run = runWithLease(held, async () => lead(held));
+        const result = await unlessLostAtRelease(held, run);
+        if (held.loss === undefined) return result;
       } catch (error) {
-        if (term.loss !== undefined) continue;
-        await term.finish();
-        await awaitRejoin(term, error, clock.nowMs() - sinceMs);
+        const isLost = held.loss !== undefined;
+        await held.finish();
+        if (!isLost) await awaitRejoin(held, error, clock.nowMs() - sinceMs);
       }
     }
   } catch (error) {
     if (!isCausedBy(stop.signal, error)) throw error;
   } finally {
     for (const cleanup of cleanups) cleanup?.();
+    await term?.finish();
   }
   return undefined;
 }

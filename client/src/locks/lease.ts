@@ -42,8 +42,8 @@ export class Lease implements AsyncDisposable {
   #tokens: ReadonlyMap<string, bigint> | undefined;
   readonly #names: readonly string[];
   /**
-   * All `Lease` objects, or users, that share this lease through the `join` or `reentrant` option and have not released
-   * it; `undefined` if the lease was never joined.
+   * All `Lease` objects, or users, that share this lease through the `join` option and have not released it;
+   * `undefined` if the lease was never joined.
    */
   #users: Set<Lease> | undefined;
   /** Set if this user released the lease while it was valid and had other users. */

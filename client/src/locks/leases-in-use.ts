@@ -19,9 +19,9 @@ export function runWithLease<T>(lease: Lease, fn: () => T): T {
 }
 
 /**
- * Returns the live leases of the `using` calls that enclose the caller, for reentrant requests and deadlock detection.
- * For deadlock detection they are only a hint: work that was started but not awaited inherits the context, although the
- * lease's release does not wait for that work.
+ * Returns the live leases of the `using` calls that enclose the caller, for deadlock detection and for a graceful
+ * close. They are only a hint: work that was started but not awaited inherits the context, although the lease's release
+ * does not wait for that work.
  */
 export function leasesInUse(): readonly Lease[] {
   const leases = inUse.getStore();

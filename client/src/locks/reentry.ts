@@ -15,41 +15,23 @@ export function checkJoin(join: unknown): readonly Lease[] {
 }
 
 /**
- * Finds the lease in the `join` option that a request joins, without regard to the asynchronous context.
+ * Finds the lease in the `join` option that a request joins. Returns `undefined` if the request needs a lease of its own.
  *
  * @throws LeaseLostError if that lease was lost. A new lease would hide that the caller's work was unprotected.
+ * @throws InvalidArgumentError if the leases overlap the request and none covers it.
  */
-export function namedLeaseToJoin(
-  spec: AcquireSpec,
-  { join, reentrant }: { readonly join?: unknown; readonly reentrant?: boolean | undefined },
-  session: Leases,
-): Lease | undefined {
-  if (reentrant) throw invalid('reentrant', reentrant, 'omitted with join, which names the lease');
+export function leaseToJoin(spec: AcquireSpec, join: unknown, session: Leases): Lease | undefined {
+  const { holdLeastMs, isShared, names, permitsOf } = spec;
   const named = checkJoin(join);
   for (const lease of named) {
     if (!lease.belongsTo(session)) throw invalid('join', lease.name, 'a lease of this client');
-    const loss = spec.names.some((name) => lease.covers(name)) ? lease.loss : undefined;
+    const loss = names.some((name) => lease.covers(name)) ? lease.loss : undefined;
     if (loss !== undefined) throw loss;
   }
-  return leaseToJoin(spec, named, 'join');
-}
-
-/**
- * Finds the enclosing lease that a reentrant request joins. Returns `undefined` if the request needs a lease of its
- * own. `enclosing` lists the requesting client's leases, innermost first.
- *
- * @throws InvalidArgumentError if the enclosing leases overlap the request and none covers it.
- */
-export function leaseToJoin(
-  spec: AcquireSpec,
-  enclosing: readonly Lease[],
-  field: 'join' | 'reentrant',
-): Lease | undefined {
-  const { holdLeastMs, isShared, names, permitsOf } = spec;
   // Semaphore permits are never joined: neither a request for one (`permitsOf`) nor a lease that has one (`slot`).
   if (permitsOf !== undefined) return undefined;
-  if (holdLeastMs) throw invalid('holdLeastMs', holdLeastMs, `omitted with ${field}: a joined lease keeps its terms`);
-  const overlapping = enclosing.filter(
+  if (holdLeastMs) throw invalid('holdLeastMs', holdLeastMs, 'omitted with join: a joined lease keeps its terms');
+  const overlapping = named.filter(
     (lease) => lease.slot === undefined && lease.isLive && names.some((name) => lease.covers(name)),
   );
   if (overlapping.length === 0) return undefined;
@@ -62,7 +44,7 @@ export function leaseToJoin(
       : 'is only partly covered by an enclosing lease; take all these names in the outer call';
   throw new InvalidArgumentError(`reentry refused: ${JSON.stringify(spec.name)} ${why}`, {
     reason: 'FIELD_INVALID',
-    field,
+    field: 'join',
     resource: spec.name,
   });
 }

@@ -11,7 +11,6 @@ import {
   checkRecurring,
   checkSchedule,
   JOB_OPTIONS,
-  type JobOptions,
   type RecurringOptions,
 } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
@@ -28,8 +27,6 @@ type Instance = { readonly [RUNNER]?: MethodRunner } | undefined;
 interface Call {
   readonly runner: MethodRunner;
   readonly args: readonly unknown[];
-  /** The method with all its decorators, which carries their metadata. */
-  readonly decorated: object;
   readonly invoke: () => unknown;
 }
 
@@ -54,41 +51,34 @@ export function Locked(name: Wanted | ((...args: never[]) => Wanted), options: A
 export type ScheduledOptions = Omit<RecurringOptions, 'signal'> &
   (Required<Pick<RecurringOptions, 'cron' | 'timeZone'>> | Required<Pick<RecurringOptions, 'everyMs'>>);
 
-const TIMES = { cron: true, timeZone: true, everyMs: true } as const;
-const SCHEDULED_OPTIONS: OptionKeys<Omit<RecurringOptions, 'signal'>> = { ...JOB_OPTIONS, ...TIMES, onError: true };
+const SCHEDULED_OPTIONS: OptionKeys<Omit<RecurringOptions, 'signal'>> = {
+  ...JOB_OPTIONS,
+  cron: true,
+  timeZone: true,
+  everyMs: true,
+  onError: true,
+};
 
 /**
  * Runs a method as a job of `client.schedule`, and passes it the time of each tick:
  * `@Scheduled('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin' })`. Errors go to `onError` or Nest's logger.
  * A call from your own code is no tick, and runs under the job's lock as with `@Locked`.
  */
-export function Scheduled(name: string, options: ScheduledOptions): MethodDecorator;
-/**
- * Runs each tick of a `@Cron` or `@Interval` method on at most one replica, as `client.runScheduled` does.
- *
- * @deprecated Remove `@Cron` or `@Interval`, and give `@Scheduled` the options `cron` and `timeZone`, or `everyMs`.
- */
-export function Scheduled(name: string, options?: JobOptions): MethodDecorator;
-export function Scheduled(name: string, options?: JobOptions): MethodDecorator {
-  // A key whose value is missing, as from an unset variable, must be refused and not select the other form.
-  const isRecurring = Object.keys(TIMES).some((key) => key in Object(options));
-  const settings = checkOptions('@Scheduled', options, isRecurring ? SCHEDULED_OPTIONS : JOB_OPTIONS);
+export function Scheduled(name: string, options: ScheduledOptions): MethodDecorator {
+  const settings = checkOptions('@Scheduled', options, SCHEDULED_OPTIONS);
   checkName('name', name, Number.POSITIVE_INFINITY);
   checkSchedule(settings);
   checkCatchUp(name, settings);
-  if (isRecurring) checkRecurring(name, settings);
-  const decorate = around(({ args, decorated, invoke, runner }) => {
-    const run = (lease: Lease): unknown => methodLease.run(lease, callToEnd, lease, invoke);
-    return isRecurring ? runner.runJob(name, settings, args[0], run) : runner.runTick(name, settings, decorated, run);
-  });
+  checkRecurring(name, settings);
+  const decorate = around(({ args, invoke, runner }) =>
+    runner.runJob(name, settings, args[0], (lease) => methodLease.run(lease, callToEnd, lease, invoke)),
+  );
   return (prototype, key, descriptor) => {
     decorate(prototype, key, descriptor);
-    const job = { name, options: settings, isRecurring };
     if (Reflect.hasOwnMetadata(SCHEDULED, prototype, key))
       throw new InvalidArgumentError(`two schedules for ${prototype.constructor.name}.${String(key)}: use two methods`);
-    // Metadata on the class survives a later decorator that replaces the function. Nest's timers need the function.
-    if (isRecurring) Reflect.defineMetadata(SCHEDULED, job, prototype, key);
-    else Reflect.defineMetadata(SCHEDULED, job, descriptor.value as object);
+    // Metadata on the class survives a later decorator that replaces the function.
+    Reflect.defineMetadata(SCHEDULED, { name, options: settings }, prototype, key);
   };
 }
 
@@ -115,7 +105,7 @@ function around(run: (call: Call) => Promise<unknown>, { keepsObservable = false
         throw new InvalidArgumentError(`no client for ${title}: ${remedy}`);
       }
       const invoke = (): unknown => method.apply(this, args);
-      return await run({ runner, args, decorated: Reflect.get(prototype, key), invoke });
+      return await run({ runner, args, invoke });
     }
     function observe(this: Instance, ...args: unknown[]): Observable<unknown> {
       const result = call.apply(this, args) as Promise<Observable<unknown>>;
@@ -126,7 +116,7 @@ function around(run: (call: Call) => Promise<unknown>, { keepsObservable = false
     const wrapper =
       keepsObservable && Reflect.getMetadata('design:returntype', prototype, key) === Observable ? observe : call;
     Inject(MethodRunner)(prototype, RUNNER);
-    // Decorators that were applied earlier, such as `@Cron` or `@Get`, keep their metadata on the function.
+    // Decorators that were applied earlier, such as `@Get`, keep their metadata on the function.
     for (const each of Reflect.getOwnMetadataKeys(method)) {
       Reflect.defineMetadata(each, Reflect.getOwnMetadata(each, method), wrapper);
     }

@@ -1,5 +1,5 @@
 import type { DynamicModule, FactoryProvider, ModuleMetadata, OnModuleDestroy } from '@nestjs/common';
-import { DiscoveryModule, DiscoveryService, ModuleRef, ModulesContainer } from '@nestjs/core';
+import { DiscoveryModule, DiscoveryService, ModulesContainer } from '@nestjs/core';
 import { checkInteger, MAX_WAIT_MS } from '../arguments/validation.js';
 import { Client } from '../client.js';
 import { type ConnectOptions, connect } from '../connect.js';
@@ -61,13 +61,9 @@ export class HoldfastModule {
         { provide: Client, inject: [OPTIONS], useFactory: openClient },
         {
           provide: MethodRunner,
-          inject: [Client, ModuleRef, DiscoveryService, OPTIONS],
-          useFactory: (
-            client: Client,
-            modules: ModuleRef,
-            discovery: DiscoveryService,
-            options: HoldfastModuleOptions,
-          ) => new MethodRunner(client, modules, discovery, options.finishWithinMs ?? DEFAULT_FINISH_MS),
+          inject: [Client, DiscoveryService, OPTIONS],
+          useFactory: (client: Client, discovery: DiscoveryService, options: HoldfastModuleOptions) =>
+            new MethodRunner(client, discovery, options.finishWithinMs ?? DEFAULT_FINISH_MS),
         },
       ],
       exports: [Client, MethodRunner],

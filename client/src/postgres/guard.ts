@@ -32,17 +32,13 @@ export interface GuardingLease {
   readonly ttlMs?: number;
 }
 
-/** Options of the deprecated `guard` and `guardedTransaction`. */
-export interface GuardOptions extends TransactionOptions {
+/** Options of `fence` and `fencedTransaction`. */
+export interface FenceOptions extends TransactionOptions, SequencerOptions {
   /**
    * The only namespace whose rows are checked. Default: `default`, and then also the lease's namespace if it has another.
    * Tokens in a `Map` have no namespace, so pass this with them. A sequencer must have this namespace.
    */
   readonly namespace?: string | undefined;
-}
-
-/** Options of `fence` and `fencedTransaction`. */
-export interface FenceOptions extends GuardOptions, Omit<SequencerOptions, 'namespace'> {
   /**
    * Ends the transaction when a statement, a pause between two, or a pause in reading rows takes longer. Default: the
    * lease's TTL, and at most a minute for a sequencer. Tokens in a `Map` have no TTL, so pass this with them.
@@ -50,15 +46,14 @@ export interface FenceOptions extends GuardOptions, Omit<SequencerOptions, 'name
   readonly withinMs?: number | undefined;
 }
 
-/** The timeouts that `fence` sets around the check of the tokens. `guard` has none beyond its `withinMs`. */
+/** The timeouts that `fence` sets around the check of the tokens. */
 interface Limits {
   readonly before: readonly string[];
   readonly after: readonly string[];
   /** The message of the error that ends the wait for an earlier transaction. */
-  readonly timedOut?: string;
+  readonly timedOut: string;
 }
 
-const NO_LIMITS: Limits = { before: [], after: [] };
 /** A frozen predecessor can use up its limit twice: in a statement, and in the pause after it. */
 const WAIT_FACTOR = 3;
 const FAIL_TRANSACTION = raising('holdfast: lease lost, so this transaction cannot commit', 'true', 'HF001');
@@ -120,36 +115,13 @@ export async function fencedTransaction<Client extends PooledClient, Result>(
   return await runGuarded(pool, held, work, { ...options, namespace, withinMs: undefined }, limitsOf(held, options));
 }
 
-/**
- * The older form of `fence`. It has no limit without `withinMs`, which also ends its own wait with SQLSTATE 57014.
- *
- * @deprecated Use {@link fence}, which keeps a frozen holder from blocking its successor.
- * @throws LeaseLostError if the guard has seen a greater token.
- */
-export async function guard(database: Database, lease: Fence, options: GuardOptions = {}): Promise<void> {
-  await passGuard(database, lease, options, NO_LIMITS);
-}
-
-/**
- * The older form of `fencedTransaction`, with the limits of `guard`.
- *
- * @deprecated Use {@link fencedTransaction}, which keeps a frozen holder from blocking its successor.
- */
-export async function guardedTransaction<Client extends PooledClient, Result>(
-  pool: Pool<Client>,
-  fence: Fence,
-  work: (client: Client) => PromiseLike<Result> | Result,
-  options: GuardOptions = {},
-): Promise<Result> {
-  return await runGuarded(pool, fence, work, options, NO_LIMITS);
-}
-
 /** Reads a sequencer as a lease. With a receiver's option, any value counts as one, so that none avoids the check. */
 function resolveFence(
   lease: Fence | string,
   options: FenceOptions,
 ): { readonly held: Fence; readonly namespace: string | undefined } {
-  if (typeof lease === 'object' && kindsOf(options).length === 0) return { held: lease, namespace: options.namespace };
+  const isReceiver = kindsOf(options).length > 0 || 'name' in options;
+  if (typeof lease === 'object' && !isReceiver) return { held: lease, namespace: options.namespace };
   const grant = readSequencer(lease, options);
   return { held: { ...grant, slot: grant.slots[0] }, namespace: grant.namespace };
 }
@@ -177,7 +149,7 @@ function limitsOf(fence: Fence, { withinMs }: FenceOptions): Limits {
   };
 }
 
-async function passGuard(database: Database, fence: Fence, options: GuardOptions, limits: Limits): Promise<void> {
+async function passGuard(database: Database, fence: Fence, options: FenceOptions, limits: Limits): Promise<void> {
   if (options.isolation !== undefined) {
     throw new InvalidArgumentError('guard cannot set isolation: set it where you begin the transaction', {
       field: 'isolation',
@@ -200,9 +172,9 @@ function namesOf(fence: Fence): Iterable<string> {
   return 'tokens' in fence ? fence.tokens.keys() : Array.from(fence, ([name]) => name);
 }
 
-function guardError(error: unknown, { namespace }: GuardOptions, { timedOut }: Limits): unknown {
+function guardError(error: unknown, { namespace }: FenceOptions, { timedOut }: Limits): unknown {
   // 55P03 comes from the database's own lock_timeout.
-  if (timedOut !== undefined && ['57014', '55P03'].includes(sqlState(error) ?? '')) {
+  if (['57014', '55P03'].includes(sqlState(error) ?? '')) {
     return new UnavailableError(timedOut, { cause: error });
   }
   const hint = "; if this name is used in several namespaces, pass the guard's `namespace` option";
@@ -211,10 +183,10 @@ function guardError(error: unknown, { namespace }: GuardOptions, { timedOut }: L
 
 /**
  * Builds the SQL calls that check the tokens. Without a `namespace` option, it checks both `default` and the lease's
- * namespace: TypeScript clients up to 0.4.0 record tokens under the first, and the other SDKs under the second.
+ * namespace: a writer that has only tokens records them under the first, and the other SDKs under the second.
  * Checking only one would let a stale holder overwrite a successor that uses the other.
  */
-function passCalls(fence: Fence, { namespace }: GuardOptions): readonly string[] {
+function passCalls(fence: Fence, { namespace }: FenceOptions): readonly string[] {
   const [entries, own = 'default'] = 'tokens' in fence ? [entriesOf(fence), fence.namespace] : [[...fence]];
   const names = entries.map(([name]) => textLiteral(name)).join(', ');
   const tokens = entries.map(([, token]) => BigInt(token)).join(', ');
@@ -240,7 +212,7 @@ async function runGuarded<Client extends PooledClient, Result>(
   pool: Pool<Client>,
   fence: Fence,
   work: (client: Client) => PromiseLike<Result> | Result,
-  options: GuardOptions,
+  options: FenceOptions,
   limits: Limits,
 ): Promise<Result> {
   refuseGenerator('work', work);
@@ -271,9 +243,7 @@ export async function installGuard(database: Database): Promise<void> {
 
 const WARN_AFTER_MS = 10_000;
 const CLOCK = new SystemClock();
-const BLOCKED_REMEDY =
-  'Use `fence` or `fencedTransaction` in every writer, so that PostgreSQL ends such a transaction. ' +
-  'To end it now, see "A blocked guard" in the runbook.';
+const BLOCKED_REMEDY = 'To end that transaction now, see "A blocked guard" in the runbook.';
 
 /** Warns once that the guard of these names is blocked, unless the returned function is called in time. */
 function warnIfBlocked(names: Iterable<string>): () => void {

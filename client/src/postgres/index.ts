@@ -19,9 +19,6 @@ export {
   type FenceOptions,
   fence,
   fencedTransaction,
-  type GuardOptions,
-  guard,
-  guardedTransaction,
   installGuard,
 } from './guard.js';
 export {

@@ -43,8 +43,8 @@ export interface PostgresOnceCallOptions
   /** Lets `signal` also cancel the transaction after `work` was called, until the commit is sent. Default: false. */
   readonly rollBackOnAbort?: boolean | undefined;
   /**
-   * What to do with an unfinished `client.once` attempt that is not recorded as purely transactional, such as any
-   * attempt of 0.2.0. Use `retry` only if no attempt on these keys has external effects. Default: `fail`.
+   * What to do with an unfinished `client.once` attempt that is not recorded as purely transactional. Use `retry`
+   * only if no attempt on these keys has external effects. Default: `fail`.
    */
   readonly ifUnknown?: 'fail' | 'retry' | undefined;
 }

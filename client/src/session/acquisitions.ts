@@ -85,14 +85,6 @@ export class Acquisitions {
     if (this.#pending.has(acquisition.number)) this.#giveUp(acquisition, error);
   }
 
-  /** Fails requests that the newly connected server does not support, even if the previous server did. */
-  failUnsupported(): void {
-    for (const acquisition of this.#pending.values()) {
-      const tooOld = unsupportedError(acquisition.spec, this.ctx.limits);
-      if (tooOld !== undefined && acquisition.request !== undefined) this.#giveUp(acquisition, tooOld);
-    }
-  }
-
   /** Sends the acquires that were waiting for a stream. */
   opened(): void {
     const nowMs = this.ctx.clock.nowMs();
@@ -197,9 +189,9 @@ export class Acquisitions {
   }
 
   #send(acquisition: Acquisition, nowMs: number): void {
-    const tooOld = unsupportedError(acquisition.spec, this.ctx.limits);
-    if (tooOld !== undefined) {
-      this.#fail(acquisition, tooOld);
+    const refusal = tooManyNames(acquisition.spec, this.ctx.limits);
+    if (refusal !== undefined) {
+      this.#fail(acquisition, refusal);
       return;
     }
     const { requests, outbox, secrets: source } = this.ctx;
@@ -300,32 +292,11 @@ function isPending(alarm: Alarm | undefined): boolean {
   return alarm !== undefined && alarm.index >= 0;
 }
 
-/** Returns an error if the server would ignore or misread part of the request. */
-function unsupportedError(
-  { holdLeastMs, isShared, maxHoldMs, names, permitsOf, value, weight = 1 }: AcquireSpec,
-  limits: Limits | undefined,
-): Error | undefined {
-  // A server that omits a limit is older than the feature. `maxNamesPerLease` also stands for the hold time options.
-  const { maxNamesPerLease: maxNames, maxPermits, maxValueBytes, maxWeight = 1 } = limits ?? {};
-  if (maxPermits === undefined && (isShared || permitsOf !== undefined)) {
-    return tooOldFor(isShared ? 'mode' : 'of', isShared ? 'shared locks' : 'permits');
-  }
-  if (weight > maxWeight) return tooOldFor('permits', 'weighted permits');
-  if (maxNames === undefined && (holdLeastMs ?? maxHoldMs) !== undefined) {
-    const field = holdLeastMs === undefined ? 'maxHoldMs' : 'holdLeastMs';
-    return tooOldFor(field, field);
-  }
-  if (maxValueBytes === undefined && value !== undefined) return tooOldFor('value', 'values');
-  if (names.length <= (maxNames ?? 1)) return undefined;
-  const message =
-    maxNames === undefined
-      ? 'this server is too old for several names in one lease: upgrade it first'
-      : `${names.length} names were given; a lease has at most ${maxNames}`;
-  return new InvalidArgumentError(message, { field: 'name', limit: String(maxNames ?? 1) });
-}
-
-function tooOldFor(field: string, what: string): Error {
-  return new InvalidArgumentError(`this server is too old for ${what}: upgrade it first`, { field });
+function tooManyNames({ names: { length } }: AcquireSpec, limits: Limits | undefined): Error | undefined {
+  const limit = limits?.maxNamesPerLease;
+  if (limit === undefined || length <= limit) return undefined;
+  const details = { field: 'name', limit: String(limit) };
+  return new InvalidArgumentError(`${length} names were given; a lease has at most ${limit}`, details);
 }
 
 /** Builds the Acquire for a new request or for a Resume entry. `slots` are the numbers of the granted permits. */

@@ -7,7 +7,7 @@ export interface PermitSize {
 
 /**
  * Encodes a semaphore's limit and a weight, the number of permits to take. With a weight above 1, the limit goes into
- * `capacity` and `of` is 0. A server before 0.4.0 then refuses the request instead of granting a single permit.
+ * `capacity` and `of` is 0. The protocol does not allow `weight` together with `of`.
  */
 export function permitSize(of: number, weight = 1): PermitSize {
   return weight === 1 ? { of } : { of: 0, weight, capacity: of };

@@ -233,7 +233,6 @@ export class Session {
     ctx.leasesPinned = leasesPinned;
     ctx.linkError = undefined;
     this.#heartbeats.updateInterval(heartbeatIntervalMs);
-    this.#acquisitions.failUnsupported();
     ctx.outbox.opened(limits?.maxMessageBytes, limits?.maxFramesPerMessage);
     // Resume only after the server has accepted the stream, because each resume adds a secret to every request, and a
     // request can list only eight.

@@ -82,7 +82,7 @@ const INSTALL_ROLE =
   'run installGuard and installRecords as the role of your migrations, which needs CREATE on the database and must ' +
   'own their schemas, and grant other roles access: see "The schema" in docs/guides/fencing.md';
 
-/** Applies a schema under an advisory lock. Retries conflicts with migrations and 0.2.0 clients, which do not lock. */
+/** Applies a schema under an advisory lock. Retries conflicts with migrations, which do not lock. */
 export async function installSchema(database: Database, schema: string): Promise<void> {
   // Prisma accepts only one statement per query.
   const block = `do $install$ begin perform ${INSTALL_LOCK}; execute $schema$${schema}$schema$; end $install$`;

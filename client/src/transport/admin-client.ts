@@ -55,7 +55,7 @@ export class AdminClient {
         // Makes the next client try the host's other addresses first.
         this.rotation?.leave(call.getPeer());
         if (error === null) resolve(response);
-        else if (isUnknownMethod(error)) reject(new ProtocolError(`server too old: ${error.details}`));
+        else if (isUnknownMethod(error)) reject(new ProtocolError(`call not served: ${error.details}`));
         else reject(errorFromEnd(auth.endOf(error, false)));
       });
     });
@@ -78,7 +78,7 @@ export class AdminClient {
   }
 }
 
-/** Recognises the answer of grpc-js to a method that the server's version lacks. */
+/** Recognises the answer of grpc-js to a method that it does not serve. */
 function isUnknownMethod({ code, details }: ServiceError): boolean {
   return code === status.UNIMPLEMENTED && details.includes('does not implement the method');
 }

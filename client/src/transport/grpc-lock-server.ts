@@ -4,14 +4,11 @@ import {
   type AcquireResponse,
   ExtendRequest,
   type ExtendResponse,
-  type GetTicksRequest,
-  type GetTicksResponse,
   IdempotencyServiceClient,
   LockServiceClient,
   ReleaseRequest,
   type ReleaseResponse,
   ReleaseResponse_Outcome,
-  ScheduleServiceService,
 } from '@holdfast/protocol';
 import { UnavailableError } from '../errors.js';
 import { errorFromEnd, errorFromUnaryFailure } from '../session/failures.js';
@@ -85,15 +82,6 @@ export class GrpcLockServer implements LockServer {
       client.release(request, ...rest),
     );
     return outcome === ReleaseResponse_Outcome.OUTCOME_RELEASED;
-  }
-
-  getTicks(request: GetTicksRequest, timeoutMs: number): Promise<GetTicksResponse> {
-    const { path, requestSerialize, responseDeserialize } = ScheduleServiceService.getTicks;
-    return this.#call({ signal: undefined, timeoutMs }, (client, metadata, options, done) =>
-      client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, metadata, options, (error, ticks) =>
-        done(error, ticks as GetTicksResponse),
-      ),
-    );
   }
 
   /** Calls `IdempotencyService`. */

@@ -1,5 +1,4 @@
 import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
-import { HoldfastError, InvalidArgumentError } from '../errors.js';
 import type { Clock, Stream, StreamHandler, Transport } from '../session/ports.js';
 import type { Access } from './access.js';
 import { AddressRotation } from './address-rotation.js';
@@ -45,20 +44,11 @@ export class GrpcTransport implements Transport {
     return this.#streams.find((stream) => stream.connection !== undefined)?.connection;
   }
 
-  /** Asks the session's server. If that is too old, asks the next target on a new connection, so that no lease moves. */
+  /** Asks the session's server. */
   async getTicks(request: GetTicksRequest, timeoutMs: number): Promise<GetTicksResponse> {
     const { connection } = this;
     if (connection === undefined) throw notConnected();
-    try {
-      return await connection.getTicks(this.clock.wallMs() + timeoutMs, request);
-    } catch (error) {
-      if (!(error instanceof HoldfastError && error.code === 'REFUSED')) throw error;
-      return await this.#nextOther()
-        .getTicks(request, timeoutMs)
-        .catch((failure: unknown) => {
-          throw failure instanceof InvalidArgumentError ? failure : error;
-        });
-    }
+    return await connection.getTicks(this.clock.wallMs() + timeoutMs, request);
   }
 
   /** Calls the records on a new connection: at another target than the session's, or without a session at its last. */
@@ -70,7 +60,7 @@ export class GrpcTransport implements Transport {
   }
 
   /** Falls back on any target, because a single one may lead to several servers. */
-  #nextOther(isPreferred: (target: string) => boolean = () => true): GrpcLockServer {
+  #nextOther(isPreferred: (target: string) => boolean): GrpcLockServer {
     const index = this.#others.findIndex(({ destination }) => isPreferred(destination.target));
     this.#others.push(...this.#others.splice(Math.max(0, index), 1));
     return this.#others.at(-1) as GrpcLockServer;

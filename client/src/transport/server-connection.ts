@@ -46,7 +46,7 @@ export class ServerConnection {
     return new Promise((resolve, reject) => {
       begin(this.#client, this.auth.metadata, { deadline }, (error, response) => {
         if (error === null) resolve(response);
-        else reject(this.#errorFrom(error));
+        else reject(this.#errorFrom(error, 'IdempotencyService'));
       });
     });
   }
@@ -56,7 +56,7 @@ export class ServerConnection {
     return new Promise((resolve, reject) => {
       this.#lockService().getHolders(request, this.auth.metadata, { deadline }, (error, response) => {
         if (error === null) resolve(response);
-        else reject(this.#errorFrom(error, 'cannot report holders'));
+        else reject(this.#errorFrom(error, 'LockService'));
       });
     });
   }
@@ -66,7 +66,7 @@ export class ServerConnection {
     return new Promise((resolve, reject) => {
       this.#scheduleService().getTicks(request, this.auth.metadata, { deadline }, (error, response) => {
         if (error === null) resolve(response);
-        else reject(this.#errorFrom(error, 'cannot compute the ticks of a cron expression', ' to 0.9.0 or later'));
+        else reject(this.#errorFrom(error, 'ScheduleService'));
       });
     });
   }
@@ -95,7 +95,7 @@ export class ServerConnection {
     // The status event reports the error. Without this listener it would be thrown.
     call.on('error', () => undefined);
     call.on('status', (status: StatusObject) => {
-      if (!isOver) onEnd(this.#errorFrom(status, 'cannot be watched'));
+      if (!isOver) onEnd(this.#errorFrom(status, 'LockService'));
       isOver = true;
     });
     return () => {
@@ -113,11 +113,12 @@ export class ServerConnection {
     return this.#locks;
   }
 
-  /** Converts a call's status. `lacks` completes the message for a server that is too old to have the method. */
-  #errorFrom(error: StatusObject, lacks = 'keeps no intents', version = ''): HoldfastError {
+  /** Converts the status of a call of `service`. */
+  #errorFrom(error: StatusObject, service: string): HoldfastError {
     const end = this.auth.endOf(error, true);
     if (end.statusCode === UNIMPLEMENTED && end.failure === undefined) {
-      return new HoldfastError('REFUSED', `server too old: it ${lacks}; upgrade it${version}`, false);
+      const remedy = 'check that every proxy on the way has a route for it';
+      return new HoldfastError('REFUSED', `call not served: holdfast.v1.${service} was not found; ${remedy}`, false);
     }
     return errorFromEnd(end);
   }

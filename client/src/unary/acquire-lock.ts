@@ -101,10 +101,6 @@ export async function acquireLock(host: AcquireHost, name: Wanted, options?: Loc
       return grant;
     });
     const { leaseId, slot, slots, token } = result;
-    // Only a 0.2.0 server sends no lease id.
-    if (leaseId === '' && (terms.holdLeastMs > 0 || terms.maxHoldMs > 0)) {
-      throw new HoldfastError('REFUSED', 'server too old: it ignores a minimum or maximum hold; upgrade it', false);
-    }
     // The handle keeps these options, so that a restored handle can acquire the lock again.
     const kept = { holdLeastMs: settings.holdLeastMs, maxHoldMs, value };
     const permits = lock.permit && { slot, ...(slots.length > 0 && { slots }) };

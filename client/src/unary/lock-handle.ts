@@ -225,7 +225,7 @@ export class LockHandle implements AsyncDisposable {
       // If a server is slow, `overlap` also sends the request to the next one. `callMs` limits each of those calls.
       const { result, sentAt } = await servers.overlap(plan, (server, limits) => server.extend(request, limits));
       // A late copy of the `Acquire` can get the key a new lease after this one has ended.
-      this.#isSuperseded ||= result.token !== 0n && result.token !== BigInt(this.#state.token);
+      this.#isSuperseded ||= result.token !== BigInt(this.#state.token);
       if (this.#isSuperseded) throw new HoldfastError('LEASE_LOST', 'the key holds another lease', false);
       this.#confirm(sentAt, result);
     } catch (error) {

@@ -23,7 +23,7 @@ export interface AcquireFields extends LockFields {
 }
 
 export interface Extension {
-  /** The fencing token of the key's lease; 0 in an extension from a server before 0.11.0. */
+  /** The fencing token of the key's lease. */
   readonly token: bigint;
   /** How long the lock is valid, counted from when the call was sent. */
   readonly validMs: number;

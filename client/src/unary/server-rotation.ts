@@ -64,7 +64,7 @@ export class ServerRotation<Server> {
         if (signal?.aborted) throw abortReason(signal);
         if (!isTransient(error)) throw error;
         if (error.reason === 'ASK_AGAIN' && runtime.nowMs() < untilMs + callMs) {
-          // The caller is still queued. Ask the same server again: one before 0.4.0 keeps the queue place only then.
+          // The caller is still queued, and the server works, so ask it again.
           await runtime.sleep(startMs + FIRST_PAUSE_MS - runtime.nowMs(), signal);
           continue;
         }

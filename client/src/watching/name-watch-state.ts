@@ -35,7 +35,7 @@ const MAX_FREE_NAMES = 10_000;
  * Turns the responses of Watch calls into the states that `client.watch` and `client.observe` yield. After each
  * reconnection `begin` is called and the server sends its whole state again; a name missing from that state is free.
  * Keeps only the latest change of each name, and compares fencing tokens so that an older holder never follows a newer
- * one: a 0.2.0 server can lag behind the previous server.
+ * one: the next server can lag behind the previous server.
  *
  * @internal
  */

@@ -1,6 +1,6 @@
 import { type Client, connect, idempotent } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
-import { guardedTransaction, postgresOnce } from '@holdfast/client/postgres';
+import { fencedTransaction, postgresOnce } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
@@ -38,7 +38,7 @@ describe('a generator function as work', () => {
         () => client.runPartitions('held', 1, { signal: AbortSignal.abort() }, work),
         () => lock.using(work),
         () => postgresOnce(pool).once('held', {}, work),
-        () => guardedTransaction(pool, new Map(), work),
+        () => fencedTransaction(pool, new Map([['a', 1n]]), work, { withinMs: 1_000 }),
         async () => idempotent(client, { caller: () => 'ann' }, work),
       ];
       for (const call of calls)

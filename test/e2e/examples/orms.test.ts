@@ -9,7 +9,6 @@ import {
   type Database,
   fence,
   fencedTransaction,
-  guard,
   installGuard,
   installRecords,
   postgresOnce,
@@ -44,20 +43,20 @@ const INSTALLED = Object.entries(LIBRARIES).filter(([, { onlyWith }]) => !onlyWi
 
 /** Each form must compile. An `any` would pass, but then the callback on `rows` would have an implicit `any` too. */
 const POOL_TYPES = `import type { Attempt } from '@holdfast/client';
-import { guardedTransaction, type Pool, type PooledClient, postgresOnce } from '@holdfast/client/postgres';
+import { fencedTransaction, type Pool, type PooledClient, postgresOnce } from '@holdfast/client/postgres';
 import type pg from 'pg';
 type Own = PooledClient & { own: number };
 declare const attempt: Attempt, pool: pg.Pool, typed: Pool<Own>, own: { connect(): Promise<Own>; query: Own['query'] };
-guardedTransaction(pool, attempt.lease, (tx) => tx.query('', [1]).then(({ rows }) => rows));
+fencedTransaction(pool, attempt.lease, (tx) => tx.query('', [1]).then(({ rows }) => rows));
 attempt.transaction(pool, (tx) => tx.query('', [1]).then(({ rows }) => rows));
 postgresOnce(pool).once('', {}, (tx) => tx.query('', [1]).then(({ rows }) => rows));
-guardedTransaction<pg.PoolClient, number>(pool, attempt.lease, () => 1);
-guardedTransaction(pool, attempt.lease, (tx: PooledClient) => tx.query(''));
+fencedTransaction<pg.PoolClient, number>(pool, attempt.lease, () => 1);
+fencedTransaction(pool, attempt.lease, (tx: PooledClient) => tx.query(''));
 attempt.transaction<PooledClient, number>(pool, () => 1);
 postgresOnce<pg.PoolClient>(pool);
 class OwnPool implements Pool<Own> { async connect() { return own.connect(); } }
-guardedTransaction(new OwnPool(), attempt.lease, (tx) => tx.own);
-guardedTransaction(typed, attempt.lease, (tx) => tx.own);
+fencedTransaction(new OwnPool(), attempt.lease, (tx) => tx.own);
+fencedTransaction(typed, attempt.lease, (tx) => tx.own);
 attempt.transaction({ connect: () => own.connect() }, (tx) => tx.own);
 postgresOnce(own).once('', {}, (tx) => tx.own);
 `;
@@ -208,7 +207,7 @@ describe('the ORM guide', () => {
         expect(await errorOf(stalled)).to.be.instanceOf(Error);
         await late?.catch(() => undefined);
         expect(await ledger.paid(`${name} late`)).to.equal(0);
-        await db.transaction((tx) => guard(tx, new Map([[key, 11n]])));
+        await db.transaction((tx) => fence(tx, new Map([[key, 11n]]), { withinMs: 60_000 }));
       });
 
       it('commits the work and its record together, and replays the result', async () => {

@@ -1,5 +1,5 @@
-import { once } from 'node:events';
-import type { Client, Lease } from '@holdfast/client';
+import { EventEmitter, once } from 'node:events';
+import type { CampaignOptions, Client, Lease } from '@holdfast/client';
 import { expect } from 'chai';
 import { feature } from '#support/features/feature.js';
 
@@ -12,80 +12,78 @@ feature('leader election', (deployment) => {
     ben = await deployment.connect({ name: 'ben' });
   });
 
-  const leaderOf = async (terms: AsyncGenerator<Lease, void, void>): Promise<Lease> => {
-    const { value } = await terms.next();
-    if (value === undefined) throw new Error('the candidacy is over');
-    return value;
-  };
+  /** Stands for election, and leads until `resign` is called. */
+  function stand(client: Client, name: string, options: CampaignOptions = {}) {
+    const events = new EventEmitter();
+    const [elected, resigned] = [once(events, 'term').then(([term]) => term as Lease), once(events, 'resign')];
+    const ended = client.campaign(name, options, async (term) => {
+      events.emit('term', term);
+      await resigned;
+    });
+    const resign = (): Promise<unknown> => {
+      events.emit('resign');
+      return ended;
+    };
+    return { elected, resign };
+  }
 
   it('has one leader at a time, in order of arrival at a replica, with increasing tokens', async () => {
     ada = await deployment.connect({}, deployment.replica(0).address);
     ben = await deployment.connect({}, deployment.replica(0).address);
-    const [adas, bens] = [ada.campaign('election/turns'), ben.campaign('election/turns')];
-    const first = await leaderOf(adas);
+    const adas = stand(ada, 'election/turns');
+    const first = await adas.elected;
     const { token } = first;
-    const next = leaderOf(bens);
+    const bens = stand(ben, 'election/turns');
     expect(await ben.tryAcquire('election/turns')).to.equal(undefined);
     // Ada asks for another term: Ben has waited for longer.
-    const again = leaderOf(adas);
-    const second = await next;
+    const again = stand(ada, 'election/turns');
+    await adas.resign();
+    const second = await bens.elected;
     expect(first.state).to.equal('released');
     expect(second.token > token).to.equal(true);
-    await bens.return();
-    const third = await again;
+    await bens.resign();
+    const third = await again.elected;
     expect(third.token > token).to.equal(true);
-    await adas.return();
+    await again.resign();
     expect(third.state).to.equal('released');
     await using free = (await ada.tryAcquire('election/turns')) ?? expect.fail('still taken');
     expect(free.state).to.equal('held');
   });
 
-  it('aborts the term with the campaign, and holds the lease until the loop body returns', async () => {
+  it('aborts the term with the campaign, and holds the lease until the function returns', async () => {
     const stop = new AbortController();
-    const terms = ada.campaign('election/stopped', { signal: stop.signal });
-    const term = await leaderOf(terms);
+    const leader = stand(ada, 'election/stopped', { signal: stop.signal });
+    const term = await leader.elected;
     stop.abort(new Error('shutting down'));
     expect(term.signal.reason).to.equal(stop.signal.reason);
     expect(await ben.tryAcquire('election/stopped')).to.equal(undefined);
     term.assertHeld();
-    const successor = leaderOf(ben.campaign('election/stopped'));
-    expect(await terms.next().catch((error: unknown) => error)).to.equal(stop.signal.reason);
-    expect([term.state, (await successor).state]).to.deep.equal(['released', 'held']);
+    const successor = stand(ben, 'election/stopped');
+    await leader.resign();
+    expect([term.state, (await successor.elected).state]).to.deep.equal(['released', 'held']);
+    await successor.resign();
   });
 
   it('aborts the term however it ends', async () => {
-    for (const ending of ['release', 'next', 'return', 'close'] as const) {
-      const terms = ada.campaign(`election/${ending}`);
-      const term = await leaderOf(terms);
+    for (const ending of ['release', 'return', 'close'] as const) {
+      const { elected, resign } = stand(ada, `election/${ending}`);
+      const term = await elected;
       const aborted = once(term.signal, 'abort');
-      if (ending === 'release') await term.release();
-      else if (ending === 'close') await ada.close();
-      else await terms[ending]();
+      const ended = ending === 'release' ? term.release() : ending === 'close' ? ada.close() : resign();
       await aborted;
       expect(term.signal.reason, ending).to.include({ code: 'LEASE_LOST' });
-      await terms.return();
+      await Promise.all([ended, resign()]);
     }
   });
 
-  it('withdraws a waiting candidate on return()', async () => {
+  it('withdraws a waiting candidate whose signal aborts', async () => {
     const leader = await ada.acquire('election/withdrawn');
-    const terms = ben.campaign('election/withdrawn');
-    const waiting = terms.next();
+    const giveUp = new AbortController();
+    const waiting = ben.campaign('election/withdrawn', { signal: giveUp.signal }, () => 'elected');
     expect(await ben.tryAcquire('election/withdrawn')).to.equal(undefined);
-    expect(await terms.return()).to.include({ done: true });
-    expect(await waiting).to.include({ done: true });
+    giveUp.abort();
+    expect(await waiting).to.equal(undefined);
     await leader.release();
     expect((await ada.acquire('election/withdrawn', { waitMs: 10_000 })).state).to.equal('held');
-  });
-
-  it('withdraws a waiting candidate whose signal aborts, and rejects unknown options', async () => {
-    const leading = ada.campaign('election/aborted');
-    await leaderOf(leading);
-    const giveUp = new AbortController();
-    const waiting = leaderOf(ben.campaign('election/aborted', { signal: giveUp.signal }));
-    giveUp.abort(new Error('changed its mind'));
-    expect(await waiting.catch((error: unknown) => error)).to.equal(giveUp.signal.reason);
-    await leading.return();
-    expect(() => ada.campaign('election/aborted', { waitMs: 1 } as object)).to.throw('campaign has no option "waitMs"');
   });
 });

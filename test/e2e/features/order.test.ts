@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { setTimeout as passes } from 'node:timers/promises';
 import type { Client } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
@@ -18,11 +19,10 @@ feature('the order of waiters (L2)', (deployment) => {
     'readers and writers': (client, name, index) =>
       client.acquire(name, { ...WAIT, mode: index % 2 ? 'shared' : 'exclusive' }),
     permits: (client, name) => client.acquire({ name, of: 1 }, WAIT),
-    candidates: async (client, name) => {
-      const terms = client.campaign(name);
-      await terms.next();
-      return { release: () => terms.return() };
-    },
+    candidates: (client, name) =>
+      new Promise((elected, failed) => {
+        client.campaign(name, (term) => Promise.all([once(term.signal, 'abort'), elected(term)])).catch(failed);
+      }),
     'sessions and HTTP callers': (client, name, index) =>
       index % 3 === 0 ? client.acquire(name, WAIT) : new LockClient(deployment.httpUrl).acquire(name, WAIT),
   };

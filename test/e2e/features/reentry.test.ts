@@ -1,10 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { type Client, InvalidArgumentError, type Lease, LeaseLostError } from '@holdfast/client';
+import { type Client, InvalidArgumentError, LeaseLostError } from '@holdfast/client';
 import { expect } from 'chai';
 import { feature } from '#support/features/feature.js';
 
-const REENTRANT = { reentrant: true } as const;
 const failureOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
 
 feature('reentry', (deployment) => {
@@ -19,8 +18,8 @@ feature('reentry', (deployment) => {
   });
 
   it('joins the enclosing lease on request, and leaves it held', async () => {
-    await client.using([name, other], REENTRANT, async (outer) => {
-      const inner = await client.using(name, { ...REENTRANT, mode: 'shared' }, async (lease) => {
+    await client.using([name, other], async (outer) => {
+      const inner = await client.using(name, { join: outer, mode: 'shared' }, async (lease) => {
         expect([lease.id, lease.mode, [...lease.tokens]]).to.deep.equal([outer.id, 'exclusive', [[name, outer.token]]]);
         await lease.release();
         return lease;
@@ -35,21 +34,15 @@ feature('reentry', (deployment) => {
   });
 
   it('keeps the lock until the last user is done, even if that is not the first', async () => {
-    const [outer, inner] = await client.using(name, async (lease) => [lease, await client.acquire(name, REENTRANT)]);
+    const [outer, inner] = await client.using(name, async (lease) => [
+      lease,
+      await client.acquire(name, { join: lease }),
+    ]);
     expect([outer?.state, inner?.state]).to.deep.equal(['released', 'held']);
     expect(await rival.tryAcquire(name)).to.equal(undefined);
-    expect(await client.tryAcquire(name, { ...REENTRANT, under: outer })).to.equal(undefined);
+    expect(await client.tryAcquire(name, { join: outer })).to.equal(undefined);
     await inner?.release();
     await rival.acquire(name, { waitMs: 5_000 });
-  });
-
-  it('joins a lease named by under, but none of an unrelated task or another client', async () => {
-    const lease = await client.acquire(name);
-    expect(await client.tryAcquire(name, REENTRANT)).to.equal(undefined);
-    await client.using(name, { ...REENTRANT, under: lease }, async ({ token }) => {
-      expect(token).to.equal(lease.token);
-      expect(await rival.tryAcquire(name, REENTRANT)).to.equal(undefined);
-    });
   });
 
   it('joins only the lease in join, whatever the asynchronous context is', async () => {
@@ -62,7 +55,7 @@ feature('reentry', (deployment) => {
       const refused = [
         rival.acquire(name, { join: outer }),
         client.acquire(name, { join: outer.id as never }),
-        client.acquire(name, { join: own, reentrant: true }),
+        client.acquire(name, { reentrant: true } as object),
       ];
       for (const error of await Promise.all(refused.map(failureOf)))
         expect(error).to.be.instanceOf(InvalidArgumentError);
@@ -79,69 +72,57 @@ feature('reentry', (deployment) => {
     expect(await failureOf(client.acquire(name, { join: lease }))).to.be.instanceOf(LeaseLostError);
   });
 
-  it('still finds an outer lease after deep recursion', async () => {
-    const descend = (depth: number): Promise<bigint> =>
-      depth === 0
-        ? client.using(other, { ...REENTRANT, waitMs: 0 }, ({ token }) => token)
-        : client.using(name, REENTRANT, () => descend(depth - 1));
-    await client.using(other, async ({ token }) => expect(await descend(200)).to.equal(token));
-  });
-
   it('refuses an upgrade, a partial overlap, a minimum hold and an aborted signal', async () => {
-    await client.using(name, { mode: 'shared' }, async () => {
+    await client.using(name, { mode: 'shared' }, async (join) => {
       const refusals = [
-        [client.acquire(name, REENTRANT), 'cannot be upgraded'],
-        [client.tryAcquire([name, other], { ...REENTRANT, mode: 'shared' }), 'only partly covered'],
-        [client.acquire(other, { ...REENTRANT, holdLeastMs: 1_000 }), 'omitted with reentrant'],
+        [client.acquire(name, { join }), 'cannot be upgraded'],
+        [client.tryAcquire([name, other], { join, mode: 'shared' }), 'only partly covered'],
+        [client.acquire(other, { join, holdLeastMs: 1_000 }), 'omitted with join'],
       ] as const;
       const errors = await Promise.all(refusals.map(([call]) => failureOf(call)));
       for (const [index, [, text]] of refusals.entries()) {
         expect(errors[index]).to.be.instanceOf(InvalidArgumentError).and.have.property('message').that.includes(text);
       }
       const signal = AbortSignal.abort('too late');
-      expect(await failureOf(client.acquire(name, { ...REENTRANT, mode: 'shared', signal }))).to.equal('too late');
+      expect(await failureOf(client.acquire(name, { join, mode: 'shared', signal }))).to.equal('too late');
     });
     await rival.acquire([name, other], { waitMs: 5_000 });
   });
 
   it('never joins a permit, or joins as one, or as once', async () => {
     await client.using({ name, of: 1 }, async (permit) => {
-      expect(await client.tryAcquire({ name, of: 1 }, REENTRANT)).to.equal(undefined);
-      await client.using(name, REENTRANT, async (lock) => {
+      expect(await client.tryAcquire({ name, of: 1 }, { join: permit })).to.equal(undefined);
+      await client.using(name, { join: permit }, async (lock) => {
         expect(lock.id).not.to.equal(permit.id);
-        expect(await client.tryAcquire({ name, of: 1 }, REENTRANT)).to.equal(undefined);
-        const joined = client.once(name, REENTRANT as object, () => 'ran');
+        expect(await client.tryAcquire({ name, of: 1 }, { join: lock })).to.equal(undefined);
+        const joined = client.once(name, { join: lock } as object, () => 'ran');
         expect(await failureOf(joined)).to.be.instanceOf(InvalidArgumentError);
       });
     });
   });
 
-  it('tells every user of a loss, and takes a new lease afterwards', async () => {
-    let tokens: readonly bigint[] = [];
+  it('tells every user of a loss', async () => {
     const outer = await client.acquire(name, { ttlMs: 2_000, autoExtend: false });
-    const inner = client.using(name, { ...REENTRANT, under: outer }, async ({ signal, token }) => {
-      await Promise.all([once(signal, 'abort'), once(outer.signal, 'abort')]);
-      tokens = [token];
-    });
-    expect(await failureOf(inner)).to.be.instanceOf(LeaseLostError);
-    const next = await client.acquire(name, { ...REENTRANT, under: outer });
-    expect(next.token > (tokens[0] as bigint)).to.equal(true);
+    const inner = client.using(name, { join: outer }, ({ signal }) => once(signal, 'abort'));
+    const [error] = await Promise.all([failureOf(inner), once(outer.signal, 'abort')]);
+    expect(error).to.be.instanceOf(LeaseLostError);
   });
 
   it("aborts a helper's signal with the campaign whose term it joined", async () => {
     const leave = new AbortController();
-    const terms = client.campaign(name, { signal: leave.signal });
-    const helper = await client.acquire(name, { ...REENTRANT, under: (await terms.next()).value as Lease });
-    leave.abort('shutdown');
-    await terms.return();
-    expect([helper.signal.reason, helper.state]).to.deep.equal(['shutdown', 'held']);
+    const helper = await client.campaign(name, { signal: leave.signal }, async (term) => {
+      const joined = await client.acquire(name, { join: term });
+      leave.abort('shutdown');
+      return joined;
+    });
+    expect([helper?.signal.reason, helper?.state]).to.deep.equal(['shutdown', 'held']);
   });
 
   it('lets running work join while the client is closing', async () => {
     let closed: Promise<void> | undefined;
-    await client.using(name, async ({ token }) => {
+    await client.using(name, async (join) => {
       closed = client.close({ finishWithinMs: 30_000 });
-      expect(await client.using(name, REENTRANT, (lease) => lease.token)).to.equal(token);
+      expect(await client.using(name, { join }, (lease) => lease.token)).to.equal(join.token);
     });
     await closed;
   });

@@ -20,7 +20,7 @@ feature('holdfast run', (deployment) => {
   it('passes a sequencer for its lock', async () => {
     const { stdout } = await deployment.cli('run', 'sent', '--', 'printenv', 'HOLDFAST_SEQUENCER', 'HOLDFAST_TOKEN');
     const [sequencer, token] = stdout.split('\n');
-    expect(checkSequencer(sequencer, { name: 'sent' })).to.equal(BigInt(token));
+    expect(checkSequencer(sequencer, { lock: 'sent' })).to.equal(BigInt(token));
   });
 
   it('releases the lock when the command ends', async () => {

@@ -1,55 +1,15 @@
 import { once } from 'node:events';
 import { Client, ClientClosedError } from '@holdfast/client';
 import { currentLease, HoldfastModule, Locked, Scheduled } from '@holdfast/client/nestjs';
-import { runCoordinator } from '@holdfast/client/node-cron';
 import { type INestApplicationContext, Module, SetMetadata } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { Cron, Interval, ScheduleModule } from '@nestjs/schedule';
 import { expect } from 'chai';
-import cron from 'node-cron';
 import { defer, firstValueFrom, lastValueFrom, Observable } from 'rxjs';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
 
 const EVERY_SECOND = '* * * * * *';
-/** Ticks that are pending when a test closes its clients would be logged. */
-const QUIET = { info: String, warn: String, error: String, debug: String };
-
-feature('node-cron', (deployment) => {
-  afterEach(() => Promise.all([...cron.getTasks().values()].map((task) => task.destroy())));
-
-  async function schedule(name: string, fn: (tick: number, token: bigint) => unknown): Promise<void> {
-    const coordinator = runCoordinator(await deployment.connect());
-    const options = { name, distributed: true, runCoordinator: coordinator, timezone: 'Asia/Kolkata', logger: QUIET };
-    cron.schedule(EVERY_SECOND, (context) => fn(context.date.getTime(), coordinator.leaseOf(context).token), options);
-  }
-
-  it('runs each tick on one of three replicas, under the lock of its task', async () => {
-    const runs: [tick: number, token: bigint, holder: bigint | undefined][] = [];
-    const observer = await deployment.connect();
-    for (let replica = 0; replica < 3; replica += 1) {
-      await schedule('cron:report', async (tick, token) => {
-        const [holder] = await observer.holders('cron:report');
-        runs.push([tick, token, holder?.token]);
-      });
-    }
-    await eventually(PATIENCE_MS, 'three runs', () => runs[2]);
-    expect(new Set(runs.map(([tick]) => tick)).size).to.equal(runs.length);
-    for (const [, token, holder] of runs) expect(holder).to.equal(token);
-  });
-
-  it('keeps ticks from overlapping, and reports a lost lease and a closed client', async () => {
-    const [ada, ben] = [await deployment.connect(), await deployment.connect()];
-    const [adas, bens] = [runCoordinator(ada), runCoordinator(ben)];
-    const nowMs = Date.now();
-    const key = (tick: number): string => `cron/slow:${new Date(nowMs + tick).toISOString()}`;
-    expect([await adas.shouldRun(key(0)), await bens.shouldRun(key(1))]).to.deep.equal([true, false]);
-    await ada.close();
-    expect(await adas.onComplete(key(0)).catch((error: unknown) => error)).to.include({ code: 'LEASE_LOST' });
-    expect(await adas.shouldRun(key(2)).catch((error: unknown) => error)).to.include({ code: 'CLIENT_CLOSED' });
-    expect(await bens.shouldRun(key(3))).to.equal(true);
-  });
-});
 
 feature('NestJS', (deployment) => {
   const apps: INestApplicationContext[] = [];
@@ -95,86 +55,14 @@ feature('NestJS', (deployment) => {
 
   it('refuses or reports a job whose schedule is missing, doubled or invalid', async () => {
     expect(() => Scheduled('nest/bad', { cron: undefined, timeZone: 'UTC' })).to.throw('cron is undefined');
+    expect(() => Scheduled('nest/bad', undefined as never)).to.throw('everyMs');
     const job = Scheduled('nest/bad', { everyMs: 1_000 });
-    for (const second of [job, Cron('0 3 1 1 *', { disabled: true })])
+    for (const second of [job, Cron('0 3 1 1 *', { disabled: true }), Interval(60_000)])
       expect(await start([second, job], String).catch(String)).to.include('two schedules for Service.run');
     const errors: unknown[] = [];
     const onError = (error: unknown): unknown => errors.push(error);
     await start([Scheduled('nest/bad', { cron: '@daily', timeZone: 'Europe/Munich', onError })], String);
     expect(String(await eventually(PATIENCE_MS, 'the error', () => errors[0]))).to.include('Europe/Munich');
-  });
-
-  it('runs each tick of @Cron and @Interval on one of three replicas, in either order of decorators', async () => {
-    const observer = await deployment.connect();
-    const schedules = {
-      'nest/local': () => Cron(EVERY_SECOND),
-      'nest/zone': () => Cron('* * * * * *', { timeZone: 'Asia/Kolkata', name: 'zone' }),
-      'nest/offset': () => Cron('* * * * * *', { utcOffset: -210 }),
-      'nest/interval': () => Interval(1_000),
-    };
-    const checks = Object.entries(schedules).map(async ([name, schedule]) => {
-      const ticks: string[] = [];
-      const watching = new AbortController();
-      const watched = (async () => {
-        for await (const state of observer.watch({ prefix: `${name}/tick/` }, { signal: watching.signal })) {
-          if (state.holder !== undefined && !ticks.includes(state.name)) ticks.push(state.name);
-        }
-      })().catch(() => undefined);
-      let runs = 0;
-      const run = async (): Promise<number> => (runs += Number(currentLease().name === name));
-      const started = [
-        await start([schedule(), Scheduled(name)], run),
-        await start([Scheduled(name), schedule()], run),
-        await start([schedule(), Scheduled(name)], run),
-      ];
-      await eventually(PATIENCE_MS, `three runs of ${name}`, () => runs >= 3 || undefined);
-      await Promise.all(started.map(({ app }) => app.close()));
-      await eventually(PATIENCE_MS, `a tick lock for each run of ${name}`, () => ticks.length >= runs || undefined);
-      for (const tick of ticks) expect(tick).to.match(/000$/);
-      watching.abort();
-      await watched;
-    });
-    await Promise.all(checks);
-  });
-
-  it('catches up on the previous tick of @Cron and @Interval at startup, on one replica', async () => {
-    // Both schedules were last due over 20 minutes ago, and are next due in over 20 minutes.
-    const nowMs = Date.now();
-    const everyMs = Array.from({ length: 600 }, (_, index) => 3_600_000 + index).find(
-      (each) => Math.abs((nowMs % each) - each / 2) < 500_000,
-    ) as number;
-    const cronTime = `${(new Date(nowMs).getUTCMinutes() + 30) % 60} * * * *`;
-    const catchUp = { withinMs: 3_000_000, since: new Date(0) };
-    const schedules = {
-      'nest/owed-cron': () => Cron(cronTime, { timeZone: 'UTC' }),
-      'nest/owed-interval': () => Interval(everyMs),
-    };
-    for (const [name, schedule] of Object.entries(schedules)) {
-      let runs = 0;
-      const startOne = () => start([schedule(), Scheduled(name, { catchUp })], async () => (runs += 1));
-      const started = await Promise.all([startOne(), startOne()]);
-      await eventually(PATIENCE_MS, `the run of ${name}`, () => runs || undefined);
-      await Promise.all(started.map(({ app }) => app.close()));
-      expect(runs).to.equal(1);
-    }
-  });
-
-  it('catches up on an enabled @Cron, but not on a disabled or delayed one with the same schedule', async () => {
-    const cronTime = `${(new Date().getUTCMinutes() + 30) % 60} * * * *`;
-    const catchUp = { withinMs: 3_000_000, since: new Date(0) };
-    const methods = { disabled: { disabled: true }, delayed: { initialDelay: 300_000 }, enabled: {} };
-    const ran: string[] = [];
-    const addMethods: MethodDecorator = (prototype) => {
-      for (const [key, options] of Object.entries(methods)) {
-        const decorators = [Cron(cronTime, { timeZone: 'UTC', ...options }), Scheduled(`nest/${key}`, { catchUp })];
-        const method = { value: async () => ran.push(key) };
-        Object.defineProperty(prototype, key, Reflect.decorate(decorators, prototype, key, method));
-      }
-    };
-    const { app } = await start([addMethods], String);
-    await eventually(PATIENCE_MS, 'a run', () => ran[0]);
-    await app.close();
-    expect(ran).to.deep.equal(['enabled']);
   });
 
   it('runs a @Locked method under the lock that its arguments name, and keeps other metadata', async () => {
@@ -230,7 +118,9 @@ feature('NestJS', (deployment) => {
 
   it('runs the Observable of a @Scheduled method under its lease', async () => {
     const names: string[] = [];
-    await start([Interval(50), Scheduled('nest/deferred')], () => defer(async () => names.push(currentLease().name)));
+    await start([Scheduled('nest/deferred', { everyMs: 1_000 })], () =>
+      defer(async () => names.push(currentLease().name)),
+    );
     expect(await eventually(PATIENCE_MS, 'a run', () => names[0])).to.equal('nest/deferred');
   });
 
@@ -245,34 +135,9 @@ feature('NestJS', (deployment) => {
     expect(await service.run().catch(String)).to.include('generator function refused: the body of Service.run');
   });
 
-  it('runs the first tick of an @Interval after the start, and refuses one that Node.js cannot time', async () => {
-    const [everyMs, runs] = [4_000, [] as number[]];
-    const name = 'nest/first';
-    const run = async (): Promise<number> => runs.push(Date.now());
-    await eventually(
-      PATIENCE_MS,
-      'the first half of an interval',
-      () => Date.now() % everyMs < everyMs / 2 || undefined,
-    );
-    await start([Interval(everyMs), Scheduled(name)], run);
-    const firstMs = (Math.floor(Date.now() / everyMs) + 1) * everyMs;
-    await eventually(PATIENCE_MS, 'a run', () => runs[0]);
-    expect(await (await deployment.connect()).holders(`${name}/tick/${firstMs}`)).to.have.length(1);
-    const monthly = start([Interval(30 * 86_400_000), Scheduled('nest/monthly')], run);
-    expect(await monthly.catch(String)).to.include('the @Interval of Service.run is 2592000000');
-  });
-
-  it('does not run a @Scheduled method that has no schedule, or is called outside it', async () => {
-    const run = async (): Promise<string> => 'ran';
-    const unscheduled = await start([Scheduled('nest/unscheduled')], run);
-    expect(String(await unscheduled.service.run().catch((error: unknown) => error))).to.include('schedule missing');
-    const hour = (new Date().getUTCHours() + 12) % 24;
-    const nightly = await start([Cron(`0 ${hour} * * *`, { timeZone: 'UTC' }), Scheduled('nest/nightly')], run);
-    expect(await nightly.service.run()).to.equal(undefined);
-  });
-
   it('lets running methods finish at shutdown, then closes the client', async () => {
-    for (const decorators of [[Locked('nest/closing')], [Interval(50), Scheduled('nest/closing')]]) {
+    const locked = Locked('nest/closing');
+    for (const decorator of [locked, Scheduled('nest/closing', { everyMs: 1_000 })]) {
       const [gate, states] = [new EventTarget(), [] as string[]];
       // The gate stays open, because a further tick that is due at the shutdown may still run.
       const opened = once(gate, 'open');
@@ -284,8 +149,8 @@ feature('NestJS', (deployment) => {
         states.push(currentLease().state);
       };
       const started = once(gate, 'started');
-      const { app, client, service } = await start(decorators, run);
-      const called = decorators.length === 1 ? service.run() : undefined;
+      const { app, client, service } = await start([decorator], run);
+      const called = decorator === locked ? service.run() : undefined;
       await started;
       const closed = app.close();
       const observer = await deployment.connect();

@@ -21,17 +21,14 @@ feature('watches', (deployment) => {
   it('show the leader with its value, and that it has resigned', async () => {
     const leaders = ben.observe('watched/leader');
     expect(await next<NameHolder | undefined>(leaders)).to.equal(undefined);
-    const terms = ada.campaign('watched/leader', { value: '10.0.0.7:80' });
-    const term = await next(terms);
-    const leader = await next(leaders);
-    expect(leader).to.deep.equal({ token: term.token, value: '10.0.0.7:80', clientName: 'ada' });
-    const asked = await deployment.cli('leader', 'watched/leader');
-    expect(asked.stdout).to.equal('10.0.0.7:80\n');
-    await term.release();
+    await ada.campaign('watched/leader', { value: '10.0.0.7:80' }, async ({ token }) => {
+      expect(await next(leaders)).to.deep.equal({ token, value: '10.0.0.7:80', clientName: 'ada' });
+      const asked = await deployment.cli('leader', 'watched/leader');
+      expect(asked.stdout).to.equal('10.0.0.7:80\n');
+    });
     expect(await next<NameHolder | undefined>(leaders)).to.equal(undefined);
     const nobody = await deployment.cli('leader', 'watched/leader');
     expect(nobody).to.include({ code: 75, stdout: '', stderr: 'holdfast: no leader for watched/leader\n' });
-    await terms.return();
     await leaders.return();
   });
 
@@ -89,7 +86,7 @@ feature('watches', (deployment) => {
     const onlooker = deployment.startCli('watch', 'watched/kill');
     const leader = deployment.startCli('run', 'watched/killed', '--ttl', '2s', '--value', 'one', '--', 'sleep', '60');
     expect(await next(leaders)).to.include({ value: 'one' });
-    const term = next(ben.campaign('watched/killed', { value: 'two' }));
+    const term = ben.acquire('watched/killed', { value: 'two' });
     await onlooker.wrote('watched/killed is held by ');
     leader.signal('SIGKILL');
     await leader.ended;

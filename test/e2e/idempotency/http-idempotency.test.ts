@@ -4,7 +4,7 @@ import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Client, connect, idempotent, idempotentFastify, idempotentHono } from '@holdfast/client';
-import { guardedTransaction, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
+import { fencedTransaction, installGuard, installRecords, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import express from 'express';
 import fastify, { type FastifyReply, type FastifyRequest } from 'fastify';
@@ -43,7 +43,7 @@ describe('Idempotency-Key in a web application', () => {
       entered();
       await held;
       if (request.body.cents === 13) throw new Error('unlucky');
-      return guardedTransaction(pool, attempt.lease, (tx) => {
+      return fencedTransaction(pool, attempt.lease, (tx) => {
         payments += 1;
         const headers = { Location: `/payments/${payments}` };
         return attempt.complete(tx, { status: 201, headers, body: { number: payments, cents: request.body.cents } });

@@ -16,7 +16,7 @@ import {
   UnavailableError,
 } from '@holdfast/client';
 import {
-  guardedTransaction,
+  fencedTransaction,
   installGuard,
   installRecords,
   postgresRecords,
@@ -66,7 +66,7 @@ describe("once, with records in the application's PostgreSQL", () => {
 
   /** Inserts a payment and records its number as the result, in one transaction. */
   const pay = (attempt: Attempt): Promise<{ readonly number: number }> =>
-    guardedTransaction(pool, attempt.lease, async (tx: pg.PoolClient) => {
+    fencedTransaction(pool, attempt.lease, async (tx: pg.PoolClient) => {
       const { rows } = await tx.query('insert into effects (key) values ($1) returning number', [attempt.key]);
       return await attempt.complete(tx, { number: Number(rows[0].number) });
     });
@@ -158,7 +158,7 @@ describe("once, with records in the application's PostgreSQL", () => {
 
   it('J7: replays the result of an attempt that crashed right after its commit', async () => {
     const attempt = await crashed('e');
-    await guardedTransaction(pool, new Map(), async (tx) => {
+    await fencedTransaction(pool, { tokens: new Map([['e', 1n]]), ttlMs: 60_000 }, async (tx) => {
       await tx.query("insert into effects (key) values ('e')");
       await postgresRecords(pool).completeWithin(tx, attempt, { json: '"paid"' });
     });
@@ -399,7 +399,7 @@ describe("once, with records in the application's PostgreSQL", () => {
 
   it('reports an uncommitted transaction and allows a retry', async () => {
     const rolledBack = client.once('m', { records: postgresRecords(pool) }, async (attempt) => {
-      await guardedTransaction(pool, attempt.lease, async (tx) => {
+      await fencedTransaction(pool, attempt.lease, async (tx) => {
         await attempt.complete(tx, 1);
         await tx.query('nonsense');
       }).catch(() => undefined);
@@ -450,7 +450,7 @@ describe("once, with records in the application's PostgreSQL", () => {
     ] as const) {
       const send = () =>
         client.once(key, { records: postgresRecords(pool) }, (attempt) =>
-          guardedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, result)),
+          fencedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, result)),
         );
       expect(await send()).to.deep.equal({ result, replayed: false });
       const error = await refusal(send());
@@ -462,7 +462,7 @@ describe("once, with records in the application's PostgreSQL", () => {
     for (const text of ["'; drop table effects --", '\u{1f512} ü ? $1 :b \\', 'k'.repeat(256)]) {
       const send = () =>
         client.once(text, { records: postgresRecords(pool) }, (attempt) =>
-          guardedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, `${text}\u0000\ud800`)),
+          fencedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, `${text}\u0000\ud800`)),
         );
       expect([await send(), await send()]).to.deep.equal([
         { result: `${text}\u0000\ud800`, replayed: false },

@@ -1,14 +1,6 @@
 import { connect, InvalidArgumentError, LeaseLostError, UnavailableError } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
-import {
-  type Fence,
-  type FenceOptions,
-  fence,
-  fencedTransaction,
-  guard,
-  guardedTransaction,
-  installGuard,
-} from '@holdfast/client/postgres';
+import { type Fence, type FenceOptions, fence, fencedTransaction } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import pg from 'pg';
 import { errorOf } from '#support/postgres/ledger.js';
@@ -84,15 +76,15 @@ describe('the limits of a fenced transaction', () => {
       for (const transaction of Object.values(FORMS)) {
         const lease = await client.acquire(['a', 'b', 'c'], { ttlMs: 300_000 });
         const stale = lease.sequencer;
-        expect(await transaction(stale, { name: ['a', 'b'], namespace })).to.deep.equal(Array(3).fill(60_000));
+        expect(await transaction(stale, { lock: ['a', 'b'], namespace })).to.deep.equal(Array(3).fill(60_000));
         await lease.release();
         const handle = await locks.acquire('a', { ttlMs: 20_000 });
-        expect(await transaction(handle.sequencer, { name: 'a', namespace })).to.deep.equal(Array(3).fill(20_000));
+        expect(await transaction(handle.sequencer, { lock: 'a', namespace })).to.deep.equal(Array(3).fill(20_000));
         await handle.release();
-        expect(await errorOf(transaction(stale, { name: 'a', namespace }))).to.be.instanceOf(LeaseLostError);
+        expect(await errorOf(transaction(stale, { lock: 'a', namespace }))).to.be.instanceOf(LeaseLostError);
         for (const ended of [lease, handle]) expect(() => ended.sequencer).to.throw(LeaseLostError);
         await using permits = await client.acquire({ name: 'p', of: 2, permits: 2 });
-        await transaction(permits.sequencer, { name: 'p', namespace });
+        await transaction(permits.sequencer, { semaphore: 'p', namespace });
       }
       const { rows } = await pool.query('select namespace, name from holdfast_guard.tokens order by name');
       expect(rows).to.deep.equal(['a', 'b', 'p (permit 0)', 'p (permit 1)'].map((name) => ({ namespace, name })));
@@ -113,7 +105,7 @@ describe('the limits of a fenced transaction', () => {
     });
 
     it(`of ${name} end the wait for a transaction without a limit`, async () => {
-      const error = await guardedTransaction(pool, new Map([['a', 7n]]), () =>
+      const error = await fencedTransaction(pool, leaseOf('a', 7n, Infinity), () =>
         errorOf(transaction(leaseOf('a', 8n, 1_100), { withinMs: 1_000 })),
       );
       expect(error).to.be.instanceOf(UnavailableError);
@@ -124,7 +116,7 @@ describe('the limits of a fenced transaction', () => {
   it("report the database's shorter lock_timeout in the same way", async () => {
     const { client } = database;
     await client.query('begin; set local lock_timeout = 50');
-    const error = await guardedTransaction(pool, new Map([['a', 7n]]), () =>
+    const error = await fencedTransaction(pool, leaseOf('a', 7n, Infinity), () =>
       errorOf(fence(client, leaseOf('a', 8n, 30_000))),
     );
     await client.query('rollback');
@@ -164,18 +156,4 @@ describe('the limits of a fenced transaction', () => {
       }
     });
   }
-
-  it('leave the older calls as they were, which refuse NaN and accept Infinity', async () => {
-    await installGuard(pool);
-    const lease = leaseOf('a', 7n, 9_000);
-    const limits = (withinMs?: number) => guardedTransaction(pool, lease, limitsOf, { withinMs });
-    expect(await limits()).to.deep.equal([0, 0, 0]);
-    expect(await limits(8_000)).to.have.members([8_000, 8_000, 0]);
-    expect(await limits(Infinity)).to.have.members([2 ** 31 - 1, 2 ** 31 - 1, 0]);
-    for (const refused of [errorOf(limits(Number.NaN)), errorOf(guard(pool, lease, { withinMs: Number.NaN }))]) {
-      expect(await refused)
-        .to.be.instanceOf(InvalidArgumentError)
-        .and.to.include({ field: 'withinMs' });
-    }
-  });
 });

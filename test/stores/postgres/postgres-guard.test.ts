@@ -1,5 +1,5 @@
 import { LeaseLostError } from '@holdfast/client';
-import { GUARD_SCHEMA, guard, guardedTransaction, installGuard } from '@holdfast/client/postgres';
+import { fence, fencedTransaction, GUARD_SCHEMA, installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/node-postgres';
@@ -9,7 +9,10 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { endPool, ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 
-const fence = (token: bigint, ...names: readonly string[]) => new Map(names.map((name) => [name, token]));
+const leaseOf = (token: bigint, ...names: readonly string[]) => ({
+  tokens: new Map(names.map((name) => [name, token])),
+  ttlMs: 60_000,
+});
 
 /** Resolves to the rejection reason of a promise. */
 const refusal = (promise: PromiseLike<unknown>): Promise<unknown> =>
@@ -47,40 +50,40 @@ describe('the PostgreSQL fencing guard', () => {
     client.query(`update balance set amount = amount + ${amount}`);
 
   it('accepts the greatest token so far and rejects lower ones (S2)', async () => {
-    await guardedTransaction(pool, fence(7n, 'a'), add(1));
-    await guardedTransaction(pool, fence(7n, 'a'), add(10));
-    await guardedTransaction(pool, fence(9n, 'a'), add(100));
-    const error = await refusal(guardedTransaction(pool, fence(8n, 'a'), add(1_000)));
+    await fencedTransaction(pool, leaseOf(7n, 'a'), add(1));
+    await fencedTransaction(pool, leaseOf(7n, 'a'), add(10));
+    await fencedTransaction(pool, leaseOf(9n, 'a'), add(100));
+    const error = await refusal(fencedTransaction(pool, leaseOf(8n, 'a'), add(1_000)));
     expect(error).to.be.instanceOf(LeaseLostError);
     expect(error).to.include({ resource: 'a', how: 'displaced' });
-    await guardedTransaction(pool, fence(1n, 'b'), add(10_000));
+    await fencedTransaction(pool, leaseOf(1n, 'b'), add(10_000));
     expect(await balance()).to.equal(10_111);
   });
 
   it('checks the rows of default and of the lease, unless the option names one (S2)', async () => {
-    const lease = (token: bigint) => ({ tokens: fence(token, 'a'), namespace: 'billing' });
+    const lease = (token: bigint) => ({ ...leaseOf(token, 'a'), namespace: 'billing' });
     const inOwnTransaction = async (token: bigint): Promise<void> => {
       await database.client.query('begin');
-      await guard(database.client, lease(token)).finally(() => database.client.query('commit'));
+      await fence(database.client, lease(token)).finally(() => database.client.query('commit'));
     };
     let token = 0n;
-    for (const write of [(own: bigint) => guardedTransaction(pool, lease(own), add(1)), inOwnTransaction]) {
+    for (const write of [(own: bigint) => fencedTransaction(pool, lease(own), add(1)), inOwnTransaction]) {
       for (const namespace of ['default', 'billing']) {
         token += 10n;
-        await guardedTransaction(pool, fence(token, 'a'), add(1), { namespace });
+        await fencedTransaction(pool, leaseOf(token, 'a'), add(1), { namespace });
         expect(await refusal(write(token - 1n)), namespace).to.be.instanceOf(LeaseLostError);
         await write(token + 1n);
-        const stale = guardedTransaction(pool, fence(token, 'a'), add(1), { namespace });
+        const stale = fencedTransaction(pool, leaseOf(token, 'a'), add(1), { namespace });
         expect(await refusal(stale), namespace).to.be.instanceOf(LeaseLostError);
       }
     }
-    await guardedTransaction(pool, fence(1_000n, 'a'), add(1));
-    await guardedTransaction(pool, lease(999n), add(1), { namespace: 'billing' });
+    await fencedTransaction(pool, leaseOf(1_000n, 'a'), add(1));
+    await fencedTransaction(pool, lease(999n), add(1), { namespace: 'billing' });
   });
 
   for (const level of ISOLATION_LEVELS) {
     it(`lets no transaction at ${level} work from a snapshot older than the last guarded commit (S2)`, async () => {
-      await guardedTransaction(pool, fence(7n, 'known'), add(1));
+      await fencedTransaction(pool, leaseOf(7n, 'known'), add(1));
       const outcomes: unknown[] = [];
       for (const [name, token] of [
         ['known', 7n],
@@ -90,8 +93,8 @@ describe('the PostgreSQL fencing guard', () => {
       ] as const) {
         const late = await pool.connect();
         await late.query(`begin isolation level ${level}; select 1`);
-        await guardedTransaction(pool, fence(9n, name), add(1));
-        const error = await refusal(guard(late, fence(token, name)));
+        await fencedTransaction(pool, leaseOf(9n, name), add(1));
+        const error = await refusal(fence(late, leaseOf(token, name)));
         if (error === undefined) outcomes.push((await late.query('select amount from balance')).rows[0].amount);
         else outcomes.push(error instanceof LeaseLostError ? 'stale' : (error as pg.DatabaseError).code);
         await late.query('rollback');
@@ -102,24 +105,24 @@ describe('the PostgreSQL fencing guard', () => {
   }
 
   it('prevents a commit after a rejection', async () => {
-    await guardedTransaction(pool, fence(9n, 'a'), add(1));
+    await fencedTransaction(pool, leaseOf(9n, 'a'), add(1));
     const client = await pool.connect();
     await client.query('begin');
     await add(10)(client);
-    await refusal(guard(client, fence(8n, 'a')));
+    await refusal(fence(client, leaseOf(8n, 'a')));
     expect((await client.query('commit')).command).to.equal('ROLLBACK');
     client.release();
     expect(await balance()).to.equal(1);
   });
 
   it('refuses to run outside a transaction', async () => {
-    expect(await refusal(guard(pool, fence(7n, 'a')))).to.include({ code: 'HF002' });
-    expect(await refusal(guard(database.client, fence(7n, 'a')))).to.include({ code: 'HF002' });
+    expect(await refusal(fence(pool, leaseOf(7n, 'a')))).to.include({ code: 'HF002' });
+    expect(await refusal(fence(database.client, leaseOf(7n, 'a')))).to.include({ code: 'HF002' });
     // A finished transaction on the same connection does not count either.
     await database.client.query('begin');
-    await guard(database.client, fence(7n, 'a'));
+    await fence(database.client, leaseOf(7n, 'a'));
     await database.client.query('commit');
-    expect(await refusal(guard(database.client, fence(7n, 'a')))).to.include({ code: 'HF002' });
+    expect(await refusal(fence(database.client, leaseOf(7n, 'a')))).to.include({ code: 'HF002' });
   });
 
   it('serializes transactions on the same resources, in any listed order', async () => {
@@ -129,7 +132,7 @@ describe('the PostgreSQL fencing guard', () => {
       await client.query(`update balance set amount = ${rows[0].amount + 1}`);
     };
     const orders = Array.from({ length: 20 }, (_, at) => (at % 2 === 0 ? names : [...names].reverse()));
-    await Promise.all(orders.map((order) => guardedTransaction(pool, fence(7n, ...order), work)));
+    await Promise.all(orders.map((order) => fencedTransaction(pool, leaseOf(7n, ...order), work)));
     expect(await balance()).to.equal(20);
     const { rows } = await database.client.query('select name from holdfast_guard.tokens');
     expect(rows.map(({ name }) => name)).to.have.members(names);
@@ -137,9 +140,9 @@ describe('the PostgreSQL fencing guard', () => {
 
   it("limits the transaction to the lease's remaining validity", async () => {
     const work = (client: pg.PoolClient) => client.query('select pg_sleep(10)');
-    const late = guardedTransaction(pool, fence(7n, 'a'), work, { withinMs: 1_000 });
+    const late = fencedTransaction(pool, leaseOf(7n, 'a'), work, { withinMs: 1_000 });
     expect(await refusal(late)).to.include({ code: '57014' });
-    expect(await guardedTransaction(pool, fence(7n, 'a'), () => 'next')).to.equal('next');
+    expect(await fencedTransaction(pool, leaseOf(7n, 'a'), () => 'next')).to.equal('next');
   });
 
   it('fails the transaction after a failed statement, even if the error was caught', async () => {
@@ -147,7 +150,7 @@ describe('the PostgreSQL fencing guard', () => {
       await add(1)(client);
       await client.query('select nonsense').catch(() => undefined);
     };
-    const error = await refusal(guardedTransaction(pool, fence(7n, 'a'), work));
+    const error = await refusal(fencedTransaction(pool, leaseOf(7n, 'a'), work));
     expect(error).to.be.instanceOf(Error).with.property('message').that.includes('rolled back');
     expect(await balance()).to.equal(0);
   });
@@ -157,8 +160,8 @@ describe('the PostgreSQL fencing guard', () => {
       await new Promise((resolve) => client.once('end', resolve));
       return client.query('select 1');
     };
-    expect(await refusal(guardedTransaction(pool, fence(7n, 'a'), work, { withinMs: 50 }))).to.be.instanceOf(Error);
-    expect(await guardedTransaction(pool, fence(7n, 'a'), () => 'next')).to.equal('next');
+    expect(await refusal(fencedTransaction(pool, leaseOf(7n, 'a'), work, { withinMs: 50 }))).to.be.instanceOf(Error);
+    expect(await fencedTransaction(pool, leaseOf(7n, 'a'), () => 'next')).to.equal('next');
   });
 
   it('warns once of each blocked guard, and the runbook finds and ends the blocking transaction', async () => {
@@ -173,10 +176,10 @@ describe('the PostgreSQL fencing guard', () => {
     const frozen = (await pool.connect()).on('error', () => undefined);
     try {
       await frozen.query('begin');
-      await guard(frozen, fence(7n, 'a', 'b'));
+      await fence(frozen, leaseOf(7n, 'a', 'b'));
       const successors = Promise.all([
-        guardedTransaction(pool, fence(8n, 'a'), add(1)),
-        guardedTransaction(pool, fence(8n, 'free'), (tx) => guard(tx, fence(8n, 'b'))),
+        fencedTransaction(pool, leaseOf(8n, 'a'), add(1)),
+        fencedTransaction(pool, leaseOf(8n, 'free'), (tx) => fence(tx, leaseOf(8n, 'b'))),
       ]);
       await eventually(PATIENCE_MS, 'two warnings', () => warnings[1]);
       const { rows } = await pool.query(recipe('pg_blocking_pids'));
@@ -205,8 +208,8 @@ describe('the PostgreSQL fencing guard', () => {
     try {
       await client.query(`create role app; revoke execute on function holdfast_guard.pass from public; ${grants}`);
       await client.query('set local role app');
-      for (const token of [7n, 8n]) await guard(client, fence(token, 'a'));
-      expect(await refusal(guard(client, fence(7n, 'a')))).to.be.instanceOf(LeaseLostError);
+      for (const token of [7n, 8n]) await fence(client, leaseOf(token, 'a'));
+      expect(await refusal(fence(client, leaseOf(7n, 'a')))).to.be.instanceOf(LeaseLostError);
     } finally {
       await client.query('rollback');
     }
@@ -217,12 +220,12 @@ describe('the PostgreSQL fencing guard', () => {
     const orm = drizzle(pool);
     const throughKnex = (token: bigint) =>
       builder.transaction(async (trx) => {
-        await guard((text) => trx.raw(text), fence(token, 'a ? :b'));
+        await fence((text) => trx.raw(text), leaseOf(token, 'a ? :b'));
         await trx('balance').increment('amount', 1);
       });
     const throughDrizzle = (token: bigint) =>
       orm.transaction(async (tx) => {
-        await guard((text) => tx.execute(sql.raw(text)), fence(token, 'a ? :b'));
+        await fence((text) => tx.execute(sql.raw(text)), leaseOf(token, 'a ? :b'));
         await tx.execute(sql`update balance set amount = amount + 10`);
       });
     await throughKnex(7n);
@@ -246,12 +249,12 @@ describe('the PostgreSQL fencing guard', () => {
       const meta = { driverAdapterError: { name: 'DriverAdapterError', cause } };
       throw Object.assign(new Error('Raw query failed. Code: `HF001`'), { code: 'P2010', meta });
     };
-    const error = await refusal(guard(database, fence(7n, 'a'), { namespace: 'default' }));
+    const error = await refusal(fence(database, leaseOf(7n, 'a'), { namespace: 'default' }));
     expect(error).to.be.instanceOf(LeaseLostError).and.to.include({ resource: 'a', message: 'token 7 is stale' });
   });
 
   it('recognizes a stale token in any wrapper, and names the namespace option', async () => {
-    await guardedTransaction(pool, fence(9n, 'a'), add(1));
+    await fencedTransaction(pool, leaseOf(9n, 'a'), add(1));
     const wrappers = [
       ...['parent', 'driverError', 'nativeError'].map(
         (name) => (error: Error) => Object.assign(new Error('failed'), { [name]: error }),
@@ -262,18 +265,18 @@ describe('the PostgreSQL fencing guard', () => {
     for (const wrap of wrappers) {
       await database.client.query('begin');
       const adapter = (text: string) => database.client.query(text).catch((error) => Promise.reject(wrap(error)));
-      const error = await refusal(guard(adapter, fence(8n, 'a')));
+      const error = await refusal(fence(adapter, leaseOf(8n, 'a')));
       await database.client.query('rollback');
       expect(error).to.be.instanceOf(LeaseLostError).with.property('message').that.includes('`namespace` option');
     }
-    expect(String(await refusal(guardedTransaction(pool, fence(8n, 'a'), add(1))))).to.include('`namespace` option');
+    expect(String(await refusal(fencedTransaction(pool, leaseOf(8n, 'a'), add(1))))).to.include('`namespace` option');
   });
 
   it('refuses an adapter that runs nothing or hides errors, and accepts one that only discards results', async () => {
     const builder = knex({ client: 'pg', connection: database.url });
     const through = (adapter: (query: Promise<unknown>) => unknown) =>
       builder.transaction(async (trx) => {
-        await guard((text) => adapter(trx.raw(text)) as Promise<unknown>, fence(7n, 'a'));
+        await fence((text) => adapter(trx.raw(text)) as Promise<unknown>, leaseOf(7n, 'a'));
         await trx('balance').increment('amount', 1);
       });
     const errors = [

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { type Attempt, InvalidArgumentError, idempotent, LeaseLostError } from '@holdfast/client';
-import { fence, fencedTransaction, guard, installGuard, postgresRecords } from '@holdfast/client/postgres';
+import { fence, fencedTransaction, installGuard, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import type pg from 'pg';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
@@ -127,15 +127,6 @@ describe('errors in a transaction of pg', () => {
       expect(answer.result).to.equal(result);
     });
   }
-
-  it('leaves the transaction alone in the deprecated guard', async () => {
-    const lease = await ledger.client.using(key, (held) => held);
-    await db.transaction(async (tx) => {
-      await tx(`insert into ledger (key) values ('${key}')`);
-      await errorOf(guard(tx, lease));
-    });
-    expect(await ledger.paid(key)).to.equal(1);
-  });
 
   it('throws the loss if the database does not answer', async () => {
     const lease = await ledger.client.using(key, (held) => held);

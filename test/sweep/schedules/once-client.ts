@@ -16,7 +16,7 @@ const BROKEN = new UnavailableError('connection lost');
 const REFUSALS = {
   'refuse-token': [1_000, errorFromFailure(received({ reason: 'UNAUTHENTICATED', message: 'unknown token' }))],
   // `ServerConnection` cannot tell a proxy's 404 from a server that lacks the method.
-  'refuse-route': [1_000, new HoldfastError('REFUSED', 'server too old', false)],
+  'refuse-route': [1_000, new HoldfastError('REFUSED', 'call not served', false)],
   // Longer than `once` waits before its work.
   'records-down': [45_000, BROKEN],
 } as const;

@@ -188,16 +188,11 @@ export const LAYERS: readonly Layer[] = [
     layers: inClient('arguments', 'errors.ts', 'middleware', 'once', 'sql'),
     packages: ['node:', '@grpc/grpc-js'],
   },
-  // Only these entry points may load the optional peers.
+  // Only this entry point may load the optional peers.
   {
     path: 'client/src/nestjs',
     layers: inClient('.', 'arguments', 'errors.ts', 'jobs', 'locks', 'runtime'),
     packages: ['node:', '@nestjs/', 'rxjs'],
-  },
-  {
-    path: 'client/src/node-cron',
-    layers: inClient('.', 'arguments', 'jobs', 'locks', 'runtime'),
-    packages: ['node:', 'node-cron'],
   },
   {
     path: 'client/src/cli/calls',

@@ -5,7 +5,7 @@ import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
 import { rejectionOf } from '#support/client/harness.js';
 
-describe('campaign with a function', () => {
+describe('campaign', () => {
   let holdfast: TestServer;
   let client: Client;
   const waitForAbort = ({ signal }: Lease): Promise<void> => sleep(3_600_000, undefined, { signal });
@@ -113,6 +113,8 @@ describe('campaign with a function', () => {
 
   it('refuses a missing function, an unknown option and options after the function', async () => {
     const campaign = client.campaign.bind(client) as (...all: unknown[]) => Promise<unknown>;
+    for (const rest of [[], [{}]])
+      expect(() => campaign('leader', ...rest)).to.throw('a function to run as the leader');
     for (const rest of [
       [{}, undefined],
       [{ ttl: 1 }, String],

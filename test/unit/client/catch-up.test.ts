@@ -124,7 +124,7 @@ describe('a job', () => {
 
     describe('and a fault before its function', () => {
       const token = new AccessDeniedError('unknown token', { reason: 'UNAUTHENTICATED' });
-      const noRoute = new HoldfastError('REFUSED', 'server too old', false);
+      const noRoute = new HoldfastError('REFUSED', 'call not served', false);
       const lost = new HoldfastError('LEASE_LOST', 'not held', false, { reason: 'LEASE_LOST' });
 
       /** Returns the fate of a tick whose `Begin` fails as `faultAt` says, and after how many seconds it was known. */

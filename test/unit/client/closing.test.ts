@@ -21,7 +21,7 @@ describe('a client that is closing', () => {
     runPartitions: () => client.runPartitions('a', 2, String),
     holders: () => client.holders('a'),
     once: (signal) => client.once('a', { signal }, String),
-    campaign: () => client.campaign('a').next(),
+    campaign: () => client.campaign('a', String),
     observe: () => client.observe('a').next(),
     watch: () => client.watch('a').next(),
   };
@@ -51,20 +51,17 @@ describe('a client that is closing', () => {
     expect((await client.acquire('a', { under: lease })).state).to.equal('held');
   });
 
-  it('ends the loops that have its signal, and keeps a term until its body has returned', async () => {
+  it('ends the loops that have its signal, and keeps a term until its function has returned', async () => {
     const options = { signal: client.closing };
     const events: string[] = [];
     const loops = [
-      async () => {
-        for await (const term of client.campaign('leader', options)) {
+      () =>
+        client.campaign('leader', options, async (term) => {
           await kit.advance(1);
           void client.close({ finishWithinMs: 1_000 });
           events.push(`${term.state}, aborted: ${term.signal.aborted}`);
-        }
-      },
-      async () => {
-        for await (const _ of client.campaign('taken', options)) events.push('elected');
-      },
+        }),
+      () => client.campaign('taken', options, () => events.push('elected')),
       async () => {
         for await (const _ of client.observe('free', options));
       },
@@ -72,6 +69,5 @@ describe('a client that is closing', () => {
     await kit.hold('taken');
     await Promise.all(loops.map((loop) => loop()));
     expect(events).to.deep.equal(['held, aborted: true']);
-    expect((await client.campaign('leader', options).next()).done).to.equal(true);
   });
 });

@@ -79,8 +79,8 @@ describe('the retries of lock handles', () => {
     return { ...hostOf([]), servers: new ServerRotation([server], runtime) };
   }
 
-  it('accept an extension without a token, and end at another token without a release (S4)', async () => {
-    let [token, releases] = [0n, 0];
+  it('end at another token without a release (S4)', async () => {
+    let [token, releases] = [GRANT.token, 0];
     const host = hostWith({ extend: async () => ({ ...GRANT, token }), release: async () => ++releases > 0 });
     const lock = await acquireLock(host, 'a');
     expect(await keeps(lock, 2 * TTL_MS)).to.equal(true);

@@ -93,17 +93,6 @@ describe('options', () => {
     }
   });
 
-  it('are rejected if the server is too old to support them', async () => {
-    const old = await ClientHarness.connected({}, 1, { maxNamesPerLease: undefined });
-    expect((await rejectionOf(old.client.acquire('a', { maxHoldMs: 60_000 }))).message).to.match(
-      /too old for maxHoldMs/,
-    );
-    for (const options of [{}, { signal: new AbortController().signal }]) {
-      const several = await rejectionOf(old.client.acquire(['a', 'b'], options));
-      expect(several.message).to.equal('this server is too old for several names in one lease: upgrade it first');
-    }
-  });
-
   it('accept only Holdfast leases in under', async () => {
     const error = await rejectionOf(harness.client.acquire('a', untyped({ under: ['x'] })));
     expect(error.message).to.equal("under is [ 'x' ]; it must be a lease, the id of one, or a list");

@@ -27,23 +27,30 @@ function grantOf({ mode, names, namespace, slots, token, ttlMs }: Vector) {
   return { namespace, mode, token: BigInt(token), tokens, slots, ttlMs };
 }
 
+function receiverOf({ names, namespace, slots }: Vector) {
+  return slots?.length ? { semaphore: names[0], namespace } : { lock: names, namespace };
+}
+
 describe('a sequencer', () => {
   const never = (): never => expect.fail('the database was used');
 
   it('is written and read as in the other languages', () => {
     for (const vector of VECTORS.written) expect(formatSequencer(grantOf(vector))).to.equal(vector.text);
     for (const vector of VECTORS.accepted) {
-      const { names, namespace, text, token } = vector;
-      expect(readSequencer(text, { name: names, namespace })).to.deep.equal(grantOf(vector));
-      expect(checkSequencer(text, { name: names, namespace })).to.equal(BigInt(token));
+      const grant = grantOf(vector);
+      const { slots, token } = grant;
+      expect(readSequencer(vector.text, receiverOf(vector))).to.deep.equal(grant);
+      expect(checkSequencer(vector.text, receiverOf(vector))).to.deep.equal(
+        slots.length > 0 ? { token, slots } : token,
+      );
     }
   });
 
   it("is refused before any SQL if it is malformed, a reader's or another lock's", async () => {
-    for (const { names: name, namespace, text, why } of VECTORS.refused) {
+    for (const { names: lock, namespace, text, why } of VECTORS.refused) {
       for (const error of [
-        await rejectionOf(fence(never, text, { name, namespace })),
-        await rejectionOf(fencedTransaction({ connect: never }, text, never, { name, namespace })),
+        await rejectionOf(fence(never, text, { lock, namespace })),
+        await rejectionOf(fencedTransaction({ connect: never }, text, never, { lock, namespace })),
       ]) {
         expect(error, text).to.include({ code: 'INVALID_ARGUMENT', field: 'sequencer' });
         expect(error.message, text).to.include(why);
@@ -52,10 +59,10 @@ describe('a sequencer', () => {
   });
 
   it('is refused if it is unset, truncated anywhere or oversized', async () => {
-    for (const { names: name, namespace, text } of VECTORS.accepted) {
+    for (const { names: lock, namespace, text } of VECTORS.accepted) {
       const truncated = Array.from(text, (_, length) => text.slice(0, length));
       for (const bad of [undefined, null, [text], text.replace('.end', `~${'A'.repeat(24_576)}.end`), ...truncated]) {
-        expect(await rejectionOf(fence(never, bad as string, { name, namespace }))).to.include({ field: 'sequencer' });
+        expect(await rejectionOf(fence(never, bad as string, { lock, namespace }))).to.include({ field: 'sequencer' });
       }
     }
   });
@@ -75,9 +82,11 @@ describe('a sequencer', () => {
   });
 
   it('needs a receiver that names what it protects', async () => {
-    for (const options of [undefined, { withinMs: 1_000 }, { name: [] }]) {
-      expect(await rejectionOf(fence(never, VECTORS.accepted[0].text, options))).to.include({ field: 'name' });
+    for (const options of [undefined, { withinMs: 1_000 }, { lock: [] }, { name: 'a' } as object]) {
+      expect(await rejectionOf(fence(never, VECTORS.accepted[0].text, options))).to.include({ field: 'lock' });
     }
+    const misspelt = { name: 'a', withinMs: 1_000 };
+    expect(await rejectionOf(fence(never, new Map([['a', 7n]]), misspelt))).to.include({ field: 'lock' });
   });
 
   it('holds the largest lease, and fits into 6 KiB with the default limits', () => {
@@ -86,6 +95,6 @@ describe('a sequencer', () => {
     const largest = (bytes: number) =>
       formatSequencer(grantOf({ ...VECTORS.written[0], token: '7', namespace, names: namesOf(bytes) }));
     expect(largest(256).length).to.be.below(6 * 1_024);
-    expect(checkSequencer(largest(1_024), { name: namesOf(1_024), namespace })).to.equal(7n);
+    expect(checkSequencer(largest(1_024), { lock: namesOf(1_024), namespace })).to.equal(7n);
   });
 });

@@ -95,20 +95,18 @@ async function connect(servers = job.servers, background = job.command === 'hold
   });
 }
 
-async function write({ database, name, namespace, sequencer }: WriteStep, lease: Lease): Promise<undefined> {
+async function write(
+  { database, isSemaphore, name, namespace, sequencer }: WriteStep,
+  lease: Lease,
+): Promise<undefined> {
   const postgres: typeof import('@holdfast/client/postgres') = await import(`${dist}/postgres/index.js`);
-  // Releases before 0.9.0 have only the older call.
-  const transaction = postgres.fencedTransaction ?? postgres.guardedTransaction;
   const pool = new (await import('pg')).default.Pool({ connectionString: database });
   try {
-    await transaction(
+    await postgres.fencedTransaction(
       pool,
       sequencer ?? lease,
       (tx) => tx.query('insert into writes (writer) values ($1)', [job.name]),
-      {
-        name,
-        namespace,
-      },
+      { [isSemaphore ? 'semaphore' : 'lock']: name, namespace },
     );
   } finally {
     await pool.end();

@@ -9,7 +9,7 @@ export const LOCK_HANDLES_MUTANTS: readonly Mutant[] = [
     id: 'handle-other-token',
     title: 'an extension with another token does not confirm a handle',
     edits: [{ file: HANDLE, original: 'result.token !== BigInt(this.#state.token)', replacement: 'false' }],
-    test: 'accept an extension without a token, and end at another token without a release (S4)',
+    test: 'end at another token without a release (S4)',
   },
   {
     id: 'handle-anchor',

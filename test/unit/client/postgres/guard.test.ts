@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { InvalidArgumentError } from '../../../../client/src/errors.js';
-import { guard } from '../../../../client/src/postgres/guard.js';
+import { fence } from '../../../../client/src/postgres/guard.js';
 import { textLiteral } from '../../../../client/src/sql/sql-text.js';
 
 describe('the guard in PostgreSQL', () => {
@@ -9,9 +9,9 @@ describe('the guard in PostgreSQL', () => {
   it('tracks tokens per permit and rejects shared leases', async () => {
     const texts: string[] = [];
     const database = async (text: string): Promise<unknown> => ({ rows: [texts.push(text)] });
-    await guard(database, { tokens, slot: 3 });
-    expect(texts.at(-1)).to.include(textLiteral('api-calls (permit 3)'));
-    const refused = await guard(database, { tokens, mode: 'shared' }).catch((error: unknown) => error);
+    await fence(database, { tokens, ttlMs: 1_000, slot: 3 });
+    expect(texts.join()).to.include(textLiteral('api-calls (permit 3)'));
+    const refused = await fence(database, { tokens, ttlMs: 1_000, mode: 'shared' }).catch((error: unknown) => error);
     expect(refused).to.be.instanceOf(InvalidArgumentError);
   });
 });

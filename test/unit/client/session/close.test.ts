@@ -124,7 +124,7 @@ describe('client: close', () => {
       void client.close({ finishWithinMs: 500 });
       return [
         (await waiting).name,
-        await rejectionOf(client.campaign('u').next()),
+        await rejectionOf(client.campaign('u', String)),
         await rejectionOf(client.acquire('v')),
       ];
     });

@@ -1,2 +1,0 @@
-/** The same code for ES modules. */
-export * from './dist/node-cron/index.js';
