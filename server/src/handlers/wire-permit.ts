@@ -9,8 +9,8 @@ interface WirePermit {
 
 /**
  * Reads how many permits the semaphore has (`of`) and how many of them the request takes (`weight`). A request with a
- * weight must give the total as `capacity` and leave `of` unset. Otherwise a server before 0.4.0, which knows no
- * weights, would accept the request and grant one permit.
+ * weight must give the total as `capacity` and leave `of` unset. The previous release refuses `weight` together with
+ * `of`, so clients must keep to that form.
  */
 export function readPermitSize({
   capacity = 0,

@@ -157,9 +157,9 @@ describe('The token file', () => {
     expect([first, second].map(({ token }) => names.get(tokenHash(token)))).to.deep.equal(['invoicer', 'reports']);
   });
 
-  it('must be UTF-8 outside comments, like the other access files', () => {
+  it('must be UTF-8, like the other access files', () => {
     const { line, token } = makeToken('invoicer');
-    const names = readTokens('tokens', Buffer.from(`# für sie\r\n${line} # für sie`, 'latin1'));
+    const names = readTokens('tokens', Buffer.from(`\uFEFF${line} # für sie\r\n`));
     expect(names.get(tokenHash(token))).to.equal('invoicer');
     for (const encoding of ['utf16le', 'latin1'] as const) {
       const [tokens, permissions] = [`${line}\nkäse ${line}`, 'invoicer acquire default/käse/*'];

@@ -2,8 +2,8 @@ import type { Hash, ResourceKey, SessionId } from '../../../core/names.js';
 import type { LeaseRecord } from '../log/commit-log.js';
 
 /**
- * The hash of a `placeholderRecord`. No secret has this hash, so no client can resume the record. A 0.1.0 server, which
- * has no shared leases, waits for the record to expire.
+ * The hash of a `placeholderRecord`. No secret has this hash, so no client can resume the record. It is part of the
+ * stored format.
  */
 const PLACEHOLDER_HASH = '~' as Hash;
 const PLACEHOLDER_SESSION = 'all who share it' as SessionId;

@@ -25,7 +25,8 @@ export async function removeLockFile(path: string): Promise<void> {
 }
 
 /**
- * Validates the file's structure. LMDB maps files unchecked, and crashes the process on a damaged one.
+ * Validates the file's structure. LMDB maps files unchecked, and crashes the process on a damaged one. The
+ * library has no call that checks a file without mapping it.
  *
  * @throws StoreRefusedError if the file is damaged.
  */

@@ -37,6 +37,8 @@ export interface ConnectionPoolOptions {
 /**
  * A small connection pool that grows on demand. When it has no connection, it reconnects with backoff. The pool
  * queues no callers: if `take` returns nothing, the owner tries again after its own `release` or on `options.changed`.
+ * pg's pool would queue them in their order of arrival, but the dispatcher must choose the most urgent call at the
+ * moment when a connection becomes free.
  */
 export class ConnectionPool {
   readonly #idle: Connection[] = [];

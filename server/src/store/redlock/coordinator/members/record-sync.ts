@@ -280,7 +280,8 @@ export class RecordSync {
   #onGroupPolled(member: Member, { greatestTtlMs, record, seenByOthers }: PollResult, receivedMs: number): void {
     const isIntact = this.view.holds(member.node.id, member.tracker.stamp);
     this.#greatestTtlMs = isIntact ? greatestTtlMs : Math.max(this.#greatestTtlMs, greatestTtlMs);
-    // Another primary has had a later bootstrap. A server of 0.9.0 can keep this one's tag after the Sentinels forgot that.
+    // Another primary has had a later bootstrap. A tag that 0.9.0 stored can have outlasted it, if the Sentinels forgot
+    // it.
     const isSuperseded = record !== undefined && record.foundedUs < (this.view.record?.foundedUs ?? 0);
     if (isSuperseded && !this.view.isForeign) member.distrust();
     const isAbandoned = this.view.isForeign && !seenByOthers.includes(SETTINGS_MATCH);

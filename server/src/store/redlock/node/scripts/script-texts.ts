@@ -23,7 +23,7 @@ export function scriptTexts(constants: ScriptConstants): readonly (readonly [nam
   return scripts.map(({ name }) => [name, `${beginning}\n${luaSource(name.replace('_', '-'))}`] as const);
 }
 
-/** Raised when stored data changes in a way that older servers cannot ignore. */
+/** Names the stored format in a comment of each script. No server compares it, so raising it refuses none. */
 const WIRE_VERSION = 3;
 
 /**

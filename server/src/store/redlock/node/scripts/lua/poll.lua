@@ -31,7 +31,7 @@ if tag and isOwnGroup and termOf(tag) ~= termOf(newTag) then tag = nil end
 local keyTemplate = ''
 if isOwnGroup then
   local confirmedTag, confirmedAt, template = string.match(call('GET', TENURE_KEY) or '', '^(%S+) (%d+) (.*)$')
-  -- Servers of 0.9.0 record no confirmations, but poll only while they have one.
+  -- A tag that 0.9.0 stored has no confirmation. Its last poll counts as one.
   if not tag or confirmedTag ~= tag then confirmedAt, template = renewedAt or 0, '' end
   if confirmedWithinMs and clock - confirmedAt > confirmedWithinMs * 1000 then tag = nil end
   confirmedAt = tag and math.min(clock, math.max(confirmedAt, serverConfirmedAt)) or clock
@@ -58,7 +58,7 @@ end
 if isOwnGroup or sentinels == '' then
   call('HSET', SERVER_TTLS_KEY, serverMaxTtl, clockText)
   local polls = call('HGETALL', SERVER_TTLS_KEY)
-  -- On independent nodes, servers up to 0.9.0 write only MAX_TTL_KEY.
+  -- An independent node whose data comes from 0.9.0 or earlier has only MAX_TTL_KEY.
   if isOwnGroup then maxTtl = 0 end
   for i = 1, #polls, 2 do
     local ttl, ageMs = tonumber(polls[i]), (clock - tonumber(polls[i + 1])) / 1000

@@ -5,7 +5,7 @@
 --   "vVALUE EXPIRY OFFSET"  finds a reader
 --   "eEXPIRY VALUE OFFSET"  finds the expired readers and the last one to expire
 --   "fOFFSET"               is a blank line to reuse
--- The lock key is the source of truth. Servers of 0.2.0 rewrite it with another header, which invalidates the index.
+-- The lock key is the source of truth. One that 0.2.0 stored has another header, which invalidates the index.
 --#include lib/masks
 local READER_INDEX, INDEXED_HEADER, LINE_BYTES = '\0r', '~indexed\n', 68
 
