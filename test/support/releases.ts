@@ -6,7 +6,7 @@ import { ROOT } from './project-root.js';
 import { type ServerOptions, type ServerProcess, startServer } from './server-process.js';
 
 /** A released version, as `scripts/releases/build-releases` builds it. */
-class Release {
+export class Release {
   constructor(
     readonly version: string,
     /** The PostgreSQL schema version that this release installs. */
@@ -18,9 +18,8 @@ class Release {
     return RELEASES.includes(this);
   }
 
-  /** Whether its servers may share a store with today's. */
-  get runsAlongside(): boolean {
-    return this.version.localeCompare('0.6.0', 'en', { numeric: true }) >= 0;
+  isAtLeast(version: string): boolean {
+    return this.version.localeCompare(version, 'en', { numeric: true }) >= 0;
   }
 
   /** Returns the path of a file in the build. */
@@ -71,15 +70,11 @@ export const RELEASES: readonly Release[] = rowsOf(
   execFileSync(join(SCRIPTS, 'selected-releases'), { encoding: 'utf8' }),
 ).map(([version]) => findRelease(version));
 export const PREVIOUS_RELEASE = findRelease(ALL.at(-1)?.version);
-export const RELEASE_BEFORE_PREVIOUS = findRelease(ALL.at(-2)?.version);
 
+// Only the previous release may run beside the current one. Tests use earlier ones for the data that they store.
 export const V0_2 = findRelease('0.2.0');
-export const V0_3 = findRelease('0.3.0');
-export const V0_4 = findRelease('0.4.0');
-export const V0_5 = findRelease('0.5.0');
 export const V0_6 = findRelease('0.6.0');
 export const V0_8 = findRelease('0.8.0');
-export const V0_9 = findRelease('0.9.0');
 export const V0_10 = findRelease('0.10.0');
 export const V0_11 = findRelease('0.11.0');
 export const V0_12 = findRelease('0.12.0');

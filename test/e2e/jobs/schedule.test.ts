@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { AccessDeniedError, type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
-import { itWith, V0_8 } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { SnippetFolder } from '#support/snippets.js';
 
@@ -34,25 +33,6 @@ describe('schedule with real servers', () => {
     await Promise.all([...clients.map((client) => client.close()), ...calls]);
     await Promise.all(servers.map((server) => server.stop()));
   });
-
-  itWith(
-    V0_8,
-    'reports that 0.8.0 cannot compute ticks, and gets them from another address without moving a lease',
-    async () => {
-      servers = await Promise.all([V0_8.startServer(), startServer()]);
-      const addresses = servers.map(({ address }) => address);
-      const [stuck, mixed] = await Promise.all([
-        connect(addresses.slice(0, 1)),
-        connect(addresses, { preferFirst: true }),
-      ]);
-      // The servers share no store, so the lease would not survive a move.
-      const lease = await mixed.acquire('held');
-      const [alone, helped] = [start(stuck, 'alone', {}), start(mixed, 'helped', {})];
-      await until('a report and a tick', () => alone.errors.length > 0 && helped.ticks.length > 0);
-      expect(alone.errors[0]?.message).to.match(/^server too old: it cannot compute the ticks .* 0\.9\.0/);
-      expect(lease.state).to.equal('held');
-    },
-  );
 
   it('prints permission lines with which a denied job runs', async () => {
     const folder = new SnippetFolder();

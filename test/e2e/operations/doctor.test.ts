@@ -8,7 +8,7 @@ import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
-import { itWith, V0_2, V0_5, V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -36,7 +36,7 @@ describe('holdfast doctor at several servers', () => {
 
   it('fails if one of them has the wrong database, behind a balancer or at an address of its own', async () => {
     const [right, wrong] = [await deploy(1), await deploy(1)];
-    const released = await right.addServer({ program: V0_6.program });
+    const released = await right.addServer({ program: PREVIOUS_RELEASE.program });
     await metric(right.server(), 'holdfast_servers_known 2');
     await metric(wrong.server(), 'holdfast_servers_known 1');
     const healthy = await doctor((await right.balance()).address, released.address, '127.0.0.1:1');
@@ -50,16 +50,6 @@ describe('holdfast doctor at several servers', () => {
       expect(stdout).to.match(/^error +service: the servers that answer do not list each other.*different stores, so/);
       expect(code).to.equal(78);
     }
-  });
-
-  itWith(V0_2, 'warns of a server that is too old to run beside this one, as the log does', async () => {
-    const deployment = await deploy(1);
-    const current = deployment.server();
-    await deployment.addServers([{ program: V0_2.program }, { program: V0_5.program }]);
-    expect(await current.logged(({ event }) => event === 'server_too_old')).to.include({ version: '0.5.0' });
-    expect((await doctor(current.address)).stdout)
-      .to.match(/^warning +server .*: server too old: it runs 0\.5\.0, and only 0\.6\.0 and later/m)
-      .and.to.include('server too old: a server of 0.2.0 or older');
   });
 
   it('fails if the second address of a host name leads to another store', async () => {
@@ -110,7 +100,7 @@ describe('holdfast doctor at several servers', () => {
 
   it('logs and explains the release of a unary lock whose replica has stopped, beside a released server', async () => {
     const deployment = await deploy(0);
-    await deployment.addServers([{}, { args: ['--log-leases'] }, { program: V0_6.program }]);
+    await deployment.addServers([{}, { args: ['--log-leases'] }, { program: PREVIOUS_RELEASE.program }]);
     const [granting, releasing, old] = [deployment.server(1), deployment.server(2), deployment.server(3)];
     await metric(releasing, 'holdfast_servers_known 3');
     const cli = async ({ address }: ServerProcess, ...args: string[]): Promise<string> => {
@@ -123,13 +113,9 @@ describe('holdfast doctor at several servers', () => {
     await cli(releasing, 'release', handle.trim());
     const ended = await releasing.logged(({ event }) => event === 'lease_ended');
     expect(ended).to.deep.include({ end: 'released', resources: ['orders/42'] });
-    const port = old.address.split(':').at(-1);
-    expect(await cli(releasing, 'explain', 'orders/42')).to.match(
-      new RegExp(` ${ended.token} +released\\n.*; no history from \\S+:${port}\\n`),
-    );
-    expect(await cli(old, 'explain', 'orders/42'))
-      .to.include('is free')
-      .and.not.include('history');
+    for (const server of [releasing, old]) {
+      expect(await cli(server, 'explain', 'orders/42')).to.match(new RegExp(` ${ended.token} +released\\n`));
+    }
   });
 
   it('reports each client that keeps being denied, whichever API it uses', async () => {

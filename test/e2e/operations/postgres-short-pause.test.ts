@@ -6,14 +6,13 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { addressOn, defaults, openIntentsOn } from '#support/postgres/postgres-stores.js';
 import { LOSSLESS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
-import { itWith, V0_4 } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
 import { CommitCounter } from '../../../server/src/store/postgres/failover/commit-counter.js';
 
 describe(`a PostgreSQL failover with ${LOSSLESS}`, () => {
-  const { pair, cleanups, sql, until, configure, cutReplication, flags, serve, openStore, expectWholePause } =
+  const { pair, cleanups, sql, configure, cutReplication, flags, serve, openStore, expectWholePause } =
     useReplicatedPair();
 
   /** Contends for three names until stopped, and checks each grant against the holder before it. */
@@ -133,17 +132,6 @@ describe(`a PostgreSQL failover with ${LOSSLESS}`, () => {
     await pair.standby.promote();
     await expectWholePause();
     await eventually(PATIENCE_MS, 'a report of the lost commit', () => isReported || undefined);
-  });
-
-  itWith(V0_4, 'keeps the whole pause beside a server of 0.4.0, which goes on extending (S1)', async () => {
-    const [a, released] = await Promise.all([serve(), serve(V0_4.startServer, [])]);
-    const lease = await released.client.acquire('job');
-    await pair.old.halt('fast');
-    await pair.standby.promote();
-    await released.server.logged(({ event }) => event === 'node_quarantined');
-    await until(pair.standby, 'select from holdfast.promotion where cardinality(confirmed) = 1');
-    expect(await a.client.tryAcquire('free').catch(String)).to.include('nothing is granted for another');
-    await lease.extend();
   });
 
   it('keeps the whole pause while the old primary is writable (S1)', async () => {

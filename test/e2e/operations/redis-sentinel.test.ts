@@ -13,7 +13,7 @@ import { pageText } from '#support/markdown-blocks.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { RedisGroup } from '#support/redis-group.js';
 import { startRedis } from '#support/redis-server.js';
-import { itWith, V0_8, V0_9 } from '#support/releases.js';
+import { itWith, PREVIOUS_RELEASE, V0_8 } from '#support/releases.js';
 import { ANY_PORTS, canGrant, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { WallClock } from '#support/wall-clock.js';
 import { LockCaller } from '#support/wire/lock-caller.js';
@@ -95,7 +95,7 @@ describe('Redis with Sentinel', function () {
     }
   });
 
-  itWith(V0_8, 'converts a single node of 0.8.0, whose servers then grant nothing', async () => {
+  itWith(V0_8, 'converts a single node of 0.8.0, whose server then grants nothing', async () => {
     const deployment = await deploy({ args: SHORT });
     const single = [...redisFlags([deployment.redis(1).url]), ...SHORT];
     const old = await started(V0_8.startServer({ args: single }));
@@ -114,10 +114,10 @@ describe('Redis with Sentinel', function () {
     await nextToken(server);
   });
 
-  itWith(V0_9, 'joins a server of 0.9.0 without a pause, also when the Sentinels restart one at a time', async () => {
+  it('joins a server of the previous release without a pause, also when the Sentinels restart one at a time', async () => {
     const deployment = await deploy({ args: SHORT });
     const { group } = deployment;
-    const old = await started(V0_9.startServer({ args: [...deployment.flags(), ...SHORT] }));
+    const old = await started(PREVIOUS_RELEASE.startServer({ args: [...deployment.flags(), ...SHORT] }));
     await declareNewCluster(old.address);
     await nextToken(old);
     const stamp = () => deployment.redis(1).client.get(nodeKeys('default').membership);

@@ -7,7 +7,7 @@ import { expect } from 'chai';
 import { eventually } from '#support/deadline.js';
 import { Deployment, type Store } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
 const TTL_MS = 9_000;
@@ -138,10 +138,10 @@ describe('replicas behind one address', () => {
     expect(lease.state).to.equal('held');
   });
 
-  it("show each other's leaders while one of them runs 0.6.0, and after it is killed", async () => {
+  it("show each other's leaders while one of them runs the previous release, and after it is killed", async () => {
     const deployment = await startStore('redis');
     const current = await deployment.addServer();
-    const old = await deployment.addServer({ program: V0_6.program });
+    const old = await deployment.addServer({ program: PREVIOUS_RELEASE.program });
     const clients = await Promise.all([client([old.address, current.address]), client(current.address)]);
     const observers = clients.map((each) => each.observe('leader'));
     for (const [index, candidate] of [...clients, ...clients].entries()) {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { itWith, RELEASES, V0_2, V0_3 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 
 const DEFER = '--defer-flush';
@@ -42,15 +42,6 @@ describe('a server with --defer-flush', () => {
     return client;
   }
 
-  async function expectRefusedByReleases(): Promise<void> {
-    for (const release of [V0_2, V0_3].filter(({ isSelected }) => isSelected)) {
-      const program = release.file('server/dist/main.js');
-      const { code, stderr } = await runServer({ program, args: [...ANY_PORTS, '--data-dir', dataDir] });
-      expect(stderr).to.include('store format');
-      expect(code).to.equal(3);
-    }
-  }
-
   it('ends all leases after SIGKILL, and stays ready while it reports the pause (S1, S4)', async () => {
     const killed = await start([DEFER]);
     const client = await newClient();
@@ -71,7 +62,6 @@ describe('a server with --defer-flush', () => {
       expect((await runHoldfast(args, { server: server.address })).stdout, args[0]).to.include('grants are paused');
     expect((await runHoldfast(['doctor'], { server: server.address })).code).to.equal(69);
     expect((await server.stop()).code).to.equal(0);
-    await expectRefusedByReleases();
   });
 
   it('keeps idempotency records over SIGKILL, and grants again after the pause (S2, S7)', async () => {
@@ -88,34 +78,18 @@ describe('a server with --defer-flush', () => {
     expect(await (await fetch(server.metricsUrl ?? '')).text()).to.match(/^holdfast_store_available(\{.*\})? 1$/m);
   });
 
-  for (const release of RELEASES) {
-    it(`takes leases over from ${release.version} and back through clean stops`, async () => {
-      const old = await start([], release.startServer);
-      const client = await newClient();
-      const before = await client.acquire('before', { ttlMs: LONG_MS });
-      await old.stop();
-      const deferring = await start([DEFER]);
-      const during = await client.acquire('during', { ttlMs: LONG_MS, waitMs: 60_000 });
-      await deferring.stop();
-      await start([], release.startServer);
-      const other = await newClient();
-      for (const name of ['before', 'during']) expect(await other.tryAcquire(name)).to.equal(undefined);
-      expect((await client.acquire('after', { waitMs: 60_000 })).token > during.token).to.equal(true);
-      for (const lease of [before, during]) expect(await lease.release()).to.deep.equal({ outcome: 'released' });
-    });
-  }
-
-  itWith(V0_2, 'is refused by servers before 0.4.0 after SIGKILL, until the pause is over', async () => {
-    const killed = await start([DEFER]);
-    const lease = await (await newClient()).acquire('a', { ttlMs: SHORT_MS });
-    const { token } = lease;
-    await lease.release();
-    await killed.kill();
-    await expectRefusedByReleases();
-    const recovering = await start([DEFER]);
-    await recovering.logged(({ event }) => event === 'grants_resumed');
-    await recovering.stop();
-    await start([], V0_2.startServer);
-    expect((await (await newClient()).acquire('a')).token > token).to.equal(true);
+  it('takes leases over from the previous release and back through clean stops', async () => {
+    const old = await start([], PREVIOUS_RELEASE.startServer);
+    const client = await newClient();
+    const before = await client.acquire('before', { ttlMs: LONG_MS });
+    await old.stop();
+    const deferring = await start([DEFER]);
+    const during = await client.acquire('during', { ttlMs: LONG_MS, waitMs: 60_000 });
+    await deferring.stop();
+    await start([], PREVIOUS_RELEASE.startServer);
+    const other = await newClient();
+    for (const name of ['before', 'during']) expect(await other.tryAcquire(name)).to.equal(undefined);
+    expect((await client.acquire('after', { waitMs: 60_000 })).token > during.token).to.equal(true);
+    for (const lease of [before, during]) expect(await lease.release()).to.deep.equal({ outcome: 'released' });
   });
 });

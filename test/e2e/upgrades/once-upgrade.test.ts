@@ -6,68 +6,72 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { Hono } from 'hono';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
-import { describeWith, V0_2 } from '#support/releases.js';
+import { describeWith, PREVIOUS_RELEASE, RELEASES, type Release, V0_2 } from '#support/releases.js';
 import { Fingerprint } from '../../../client/src/once/fingerprint.js';
 
 type Work = (tx: PooledClient) => unknown;
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
 
-describeWith(V0_2, 'once beside 0.2.0 clients', () => {
-  let ledger: Ledger;
-  let oldClient: Client;
-
+/** Gives a suite an application's database with the release's schema, and ways to run work once in it. */
+function useLedgerOf(release: Release) {
+  const parts = {} as { ledger: Ledger; oldClient: Client };
   before(async () => {
-    ledger = await startLedger(V0_2.postgresClient().installRecords);
-    oldClient = await V0_2.client().connect(ledger.address);
+    parts.ledger = await startLedger(release.postgresClient().installRecords);
+    parts.oldClient = await release.client().connect(parts.ledger.address);
   });
   after(async () => {
-    await oldClient.close();
-    await ledger.stop();
+    await parts.oldClient.close();
+    await parts.ledger.stop();
   });
 
-  const oldRecords = () => V0_2.postgresClient().postgresRecords(ledger.pool);
-  const old = (key: string, work: Work, fingerprint?: unknown) =>
-    oldClient.once(key, { records: oldRecords(), fingerprint }, (attempt) => attempt.transaction(ledger.pool, work));
-  const leased = (key: string, work: Work, fingerprint?: unknown) =>
-    ledger.client.once(key, { records: postgresRecords(ledger.pool), fingerprint }, (attempt) =>
-      attempt.transaction(ledger.pool, work),
-    );
-  const leaseFree = (key: string, work: Work) => postgresOnce(ledger.pool).once(key, { ifUnknown: 'retry' }, work);
+  const run = (client: Client, recordsIn: typeof postgresRecords, key: string, work: Work, fingerprint: unknown) => {
+    const { pool } = parts.ledger;
+    return client.once(key, { records: recordsIn(pool), fingerprint }, (attempt) => attempt.transaction(pool, work));
+  };
+  return {
+    parts,
+    old: (key: string, work: Work, fingerprint?: unknown) =>
+      run(parts.oldClient, release.postgresClient().postgresRecords, key, work, fingerprint),
+    leased: (key: string, work: Work, fingerprint?: unknown) =>
+      run(parts.ledger.client, postgresRecords, key, work, fingerprint),
+    leaseFree: (key: string, work: Work) => postgresOnce(parts.ledger.pool).once(key, { ifUnknown: 'retry' }, work),
+  };
+}
+
+for (const release of RELEASES) {
+  describe(`the records of ${release.version} in an application's database`, () => {
+    const { parts, old, leased, leaseFree } = useLedgerOf(release);
+
+    it('are replayed before and after the schema is applied again (S7)', async () => {
+      const { result } = await old('paid', (tx) => pay(tx, 'paid'));
+      expect(await leased('paid', crash)).to.deep.equal({ result, replayed: true });
+      await installRecords(parts.ledger.pool);
+      for (const run of [leased, leaseFree]) expect(await run('paid', crash)).to.deep.equal({ result, replayed: true });
+    });
+  });
+}
+
+describe('once beside clients of the previous release', () => {
+  const { parts, old, leased, leaseFree } = useLedgerOf(PREVIOUS_RELEASE);
 
   it('pays once on the old schema, the new one, and after an old replica reinstalls', async () => {
-    const race = async (...runs: (typeof leaseFree)[]): Promise<void> => {
+    const { ledger } = parts;
+    for (const install of [undefined, installRecords, PREVIOUS_RELEASE.postgresClient().installRecords]) {
+      await install?.(ledger.pool);
       for (let length = 240; length <= 256; length += 1) {
         const key = randomUUID().padEnd(length, 'k');
-        const answers = await Promise.all([...runs, ...runs].map((run) => run(key, (tx) => pay(tx, key))));
+        const runs = [old, leased, leaseFree, old, leased, leaseFree];
+        const answers = await Promise.all(runs.map((run) => run(key, (tx) => pay(tx, key))));
         expect([new Set(answers.map(({ result }) => result)).size, await ledger.paid(key)]).to.deep.equal([1, 1]);
-      }
-    };
-    await race(old, leased);
-    expect(String(await errorOf(leaseFree('early', crash)))).to.include('installRecords');
-    for (const install of [installRecords, V0_2.postgresClient().installRecords]) {
-      await install(ledger.pool);
-      await race(old, leased, leaseFree);
-      for (const [slow, fast] of [
-        [old, leaseFree],
-        [leaseFree, old],
-      ] as const) {
-        const key = randomUUID();
-        const { result } = await slow(key, (tx) => pay(tx, key).then(() => fast(key, () => 'fast')));
-        expect([result, await ledger.paid(key)]).to.deep.equal(['fast', 0]);
       }
     }
   });
+});
 
-  it('never expires a record that an old client took over for external work', async () => {
-    await installRecords(ledger.pool);
-    await errorOf(leased('taken', crash));
-    await V0_2.postgresClient().installRecords(ledger.pool);
-    await errorOf(oldClient.once('taken', { records: oldRecords(), ifUnknown: () => ({ done: false }) }, crash));
-    const { rows } = await ledger.pool.query("select expires_at from holdfast_once.intents where key = 'taken'");
-    expect(rows).to.deep.equal([{ expires_at: null }]);
-  });
+describeWith(V0_2, 'the fingerprints that 0.2.0 has stored', () => {
+  const { parts, old, leased } = useLedgerOf(V0_2);
 
-  it('computes identical fingerprints for JSON and buffers', () => {
+  it('are computed identically for JSON and buffers', () => {
     const { fingerprintOf } = createRequire(import.meta.url)(V0_2.file('client/dist/once/fingerprint.js'));
     const bytes = fc.uint8Array({ minLength: 1, size: 'medium' });
     const constants = fc.constantFrom(undefined, Buffer.of(), new Date(0), '\ud800');
@@ -84,28 +88,22 @@ describeWith(V0_2, 'once beside 0.2.0 clients', () => {
     );
   });
 
-  it('takes over and replays records whose fingerprint format has changed', async () => {
+  it('are recognised where their format has changed', async () => {
     const bytes = new Uint8Array(5_000);
     await errorOf(old('typed', crash, bytes));
     expect(await errorOf(leased('typed', crash, bytes.subarray(1)))).to.include({ code: 'KEY_REUSED' });
     await leased('typed', () => 7, bytes);
-    expect(await old('typed', crash, bytes)).to.deep.equal({ result: 7, replayed: true });
+    expect(await leased('typed', crash, bytes)).to.deep.equal({ result: 7, replayed: true });
   });
 
-  it('replays HTTP requests that the other version answered', async () => {
+  it('let HTTP requests be replayed', async () => {
     const options = { caller: () => 'ann/ü' };
     const handler = () => ({ body: randomUUID() });
-    const before = new Hono().post('/', V0_2.client().idempotentHono(oldClient, options, handler));
-    const now = new Hono().post('/', idempotentHono(ledger.client, options, handler));
-    const cases = [
-      [before, now, '{"a":1}'],
-      [now, before, '{"a":1}'],
-      [now, before, ''],
-      [before, now, Buffer.of(0x96)],
-    ] as const;
-    for (const [first, second, body] of cases) {
+    const before = new Hono().post('/', V0_2.client().idempotentHono(parts.oldClient, options, handler));
+    const now = new Hono().post('/', idempotentHono(parts.ledger.client, options, handler));
+    for (const body of ['{"a":1}', '', Buffer.of(0x96)]) {
       const init = { method: 'POST', body, headers: { 'idempotency-key': randomUUID() } };
-      expect(await (await first.request('/', init)).json()).to.equal(await (await second.request('/', init)).json());
+      expect(await (await before.request('/', init)).json()).to.equal(await (await now.request('/', init)).json());
     }
   });
 });

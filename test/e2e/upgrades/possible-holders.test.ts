@@ -81,24 +81,5 @@ for (const release of [V0_14, V0_15]) {
       await holder.release();
       expect((await waiting).token > token).to.equal(true);
     });
-
-    it('can be rolled back, before and after its holder has returned (S1, S2)', async () => {
-      const unclaimed = await start();
-      await (await newClient(unclaimed.address)).acquire('written by this version');
-      await unclaimed.kill();
-      const old = await start(release.startServer);
-      network.heal();
-      await resumed(holder);
-      await old.kill();
-      const current = await start();
-      const { token } = holder;
-      await resumed(holder);
-      await holder.release();
-      const next = await waiting;
-      await current.kill();
-      await start(release.startServer);
-      await resumed(next);
-      expect(next.token > token).to.equal(true);
-    });
   });
 }

@@ -7,7 +7,7 @@ import { Deployment } from '#support/deployment.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { postgresPrograms } from '#support/postgres/provide-postgres.js';
 import { ROOT } from '#support/project-root.js';
-import { RELEASES } from '#support/releases.js';
+import { PREVIOUS_RELEASE, RELEASES } from '#support/releases.js';
 import { ANY_PORTS, runServer } from '#support/server-process.js';
 import { MIGRATIONS } from '../../../server/src/store/postgres/schema/migrations.js';
 
@@ -15,8 +15,9 @@ describe('a database with a released schema', () => {
   let deployment: Deployment;
   afterEach(() => deployment.stop());
 
-  for (const release of RELEASES)
-    it(`is migrated ${release.runsAlongside ? 'under a busy' : 'after the last'} server of ${release.version}, with its leases, intents and TTL ceiling (S1, S2, S7)`, async () => {
+  for (const release of RELEASES) {
+    const runsAlongside = release === PREVIOUS_RELEASE;
+    it(`is migrated ${runsAlongside ? 'under a busy' : 'after the last'} server of ${release.version}, with its leases, intents and TTL ceiling (S1, S2, S7)`, async () => {
       deployment = await new Deployment({ store: 'postgres' }).start();
       const { database } = deployment;
       const version = async (): Promise<number> =>
@@ -25,7 +26,7 @@ describe('a database with a released schema', () => {
       await using before = await release.client().connect(old.address);
       const lease = await before.acquire('job', { ttlMs: 120_000 });
       await before.once('invoice', {}, () => 'sent');
-      let isBusy = release.runsAlongside;
+      let isBusy = runsAlongside;
       const traffic = (['exclusive', 'shared', 'shared'] as const).map(async (mode, worker) => {
         while (isBusy) await (await before.acquire(`busy/${worker}`, { mode, waitMs: 10_000 })).release();
       });
@@ -33,9 +34,9 @@ describe('a database with a released schema', () => {
       const check = await runServer({ args: [...deployment.flags(), '--check', ...ANY_PORTS] });
       expect(check.code, check.stderr).to.equal(0);
       expect(await version()).to.equal(release.schema);
-      if (!release.runsAlongside) await old.kill();
+      if (!runsAlongside) await old.kill();
       const current = await deployment.addServer(
-        release.runsAlongside ? {} : { args: ['--listen', old.address, '--max-ttl', '2m'] },
+        runsAlongside ? {} : { args: ['--listen', old.address, '--max-ttl', '2m'] },
       );
       isBusy = false;
       await Promise.all(traffic);
@@ -56,12 +57,13 @@ describe('a database with a released schema', () => {
         expect(leftMs).to.be.above(3_600_000);
       }
     });
+  }
 });
 
-for (const { program, version } of RELEASES.filter(({ runsAlongside }) => runsAlongside))
+for (const { program, version } of RELEASES.filter((release) => release.isAtLeast('0.6.0')))
   describe(`a database that an application shares with ${version}`, () => {
     const PAGE = pageText('docs/operations/postgres.md');
-    const NOTES = pageText('docs/operations/upgrade-notes.md');
+    const NOTES = pageText('docs/operations/upgrading.md');
     const COLUMNS = `select table_name, column_name from information_schema.columns
       where table_schema = 'holdfast' order by 1, 2`;
     let deployment: Deployment;
@@ -140,6 +142,7 @@ for (const { program, version } of RELEASES.filter(({ runsAlongside }) => runsAl
           await sql('postgres', snippet(PAGE, 'to backup'));
         };
         if (when === 'before') await prepare();
+        if (version !== PREVIOUS_RELEASE.version) await deployment.server().stop();
         await pay((await deployment.addServer()).address);
         if (when === 'after') await prepare();
         await sql('other', /`(alter subscription .*?)`/.exec(PAGE)?.[1]?.replace('NAME', 'reports') ?? 'missing');

@@ -2,7 +2,7 @@ import { connect } from '@holdfast/client';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
-import { V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { type ServerOptions, type ServerProcess, startServer } from '#support/server-process.js';
 
 const LONG = ['--intents-keep', '90d'];
@@ -23,7 +23,7 @@ describe('the longest --intents-keep', () => {
     const deployment = await new Deployment({ store: 'postgres' }).start();
     cleanups.push(() => deployment.stop());
     const sql = async (text: string) => (await deployment.database.client.query(text)).rows[0];
-    const { program } = V0_6;
+    const { program } = PREVIOUS_RELEASE;
     const old = await deployment.addServer({ program });
     expect(await isReplayed(old)).to.equal(false);
 
@@ -48,7 +48,7 @@ describe('the longest --intents-keep', () => {
       expect(await isReplayed(server).finally(() => server.kill())).to.equal(true);
       return server.logs.find(({ event }) => event === 'intents_kept_longer')?.['keepMs'];
     };
-    await loggedKeepMs({ program: V0_6.program });
+    await loggedKeepMs({ program: PREVIOUS_RELEASE.program });
     expect(await loggedKeepMs({})).to.equal(LONG_MS);
     expect(await loggedKeepMs({ args: ['--intents-keep', '168h'] })).to.equal(undefined);
     expect(await loggedKeepMs({})).to.equal(undefined);

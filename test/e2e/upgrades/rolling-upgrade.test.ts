@@ -1,11 +1,10 @@
 import { type Client, connect, type Lease, type Wanted } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
-import { eventually } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
-import { describeWith, RELEASES, V0_2, V0_3 } from '#support/releases.js';
-import type { ServerProcess } from '#support/server-process.js';
+import { describeWith, PREVIOUS_RELEASE, V0_15 } from '#support/releases.js';
+import { ANY_PORTS, runServer, type ServerProcess } from '#support/server-process.js';
 
 const STORES = { Redis: 'redis', PostgreSQL: 'postgres' } as const;
 
@@ -42,10 +41,9 @@ async function contend(clients: readonly Client[]): Promise<void> {
   await Promise.all(clients.flatMap((client) => [work(client, 'exclusive'), work(client, 'shared')]));
 }
 
-const UPGRADES = RELEASES.flatMap((release) => Object.entries(STORES).map((store) => [release, ...store] as const));
-
-for (const [release, storeName, store] of UPGRADES) {
-  describe(`an upgrade from ${release.version} on ${storeName}`, () => {
+for (const [storeName, store] of Object.entries(STORES)) {
+  describe(`an upgrade from the previous release on ${storeName}`, () => {
+    const release = PREVIOUS_RELEASE;
     const taken: readonly Wanted[] = [
       'exclusive/old',
       'exclusive/new',
@@ -62,7 +60,7 @@ for (const [release, storeName, store] of UPGRADES) {
     afterEach(() => deployment.stop());
 
     function start(version: 'released' | 'current', address = '127.0.0.1:0'): Promise<ServerProcess> {
-      const args = [...(release === V0_2 ? [] : ['--http-listen', '127.0.0.1:0']), '--listen', address];
+      const args = ['--http-listen', '127.0.0.1:0', '--listen', address];
       return deployment.addServer({ args, ...(version === 'released' && { program: release.program }) });
     }
 
@@ -81,73 +79,6 @@ for (const [release, storeName, store] of UPGRADES) {
       } finally {
         await Promise.all(rivals.map((rival) => rival.close()));
       }
-    }
-
-    // Such a server must not run alongside, but one that does must not break a lease.
-    if (release === V0_2 || release === V0_3) {
-      it('never lets the old version grant, extend, release or resume any part of a weighted lease (S1)', async () => {
-        const old = await start('released');
-        const upgraded = await deployment.addServer({ args: ['--http-listen', '127.0.0.1:0'] });
-        const wanted = { name: 'weighted', permits: 4, of: 9 };
-        const flags = ['--permits', '4', '--permits-of', '9', '--ttl', '1m'];
-        for (const args of [
-          ['run', 'weighted', ...flags, '--', 'echo'],
-          ['acquire', 'weighted', ...flags],
-        ]) {
-          const { stderr, stdout } = await runHoldfast(args, { server: old.address });
-          expect([stdout, /too old for weighted| is 0;/.test(stderr)], stderr).to.deep.equal(['', true]);
-        }
-
-        const locks = new LockClient(upgraded.httpUrl);
-        const handle = (await locks.acquire(wanted, HOLD)).handOff();
-        await using client = await connect([upgraded.address, old.address]);
-        const lease = await client.acquire(wanted, HOLD);
-        const before = await locks.holders(wanted.name);
-        expect(before).to.have.length(8);
-        for (const command of ['extend', 'release']) {
-          expect(await runHoldfast([command, handle], { server: old.address }), command).to.include({ code: 64 });
-        }
-
-        await upgraded.kill('SIGKILL');
-        await eventually(30_000, 'the refused resume', () => lease.state === 'lost' || undefined);
-        await client.close();
-        // All eight slots are still taken under their tokens, so the old version grants only the ninth.
-        await using oldClient = await release.client().connect(old.address);
-        await oldClient.acquire({ name: wanted.name, of: 9 }, HOLD);
-        expect(await oldClient.tryAcquire({ name: wanted.name, of: 9 })).to.equal(undefined);
-        const next = await deployment.addServer({ args: ['--http-listen', '127.0.0.1:0'] });
-        const later = new LockClient(next.httpUrl);
-        const slotsOf = (holders: typeof before): string[] => holders.map(({ slot, token }) => `${slot} ${token}`);
-        expect(slotsOf(await later.holders(wanted.name))).to.include.members(slotsOf(before));
-        expect(await later.restore(handle).using(({ slots }) => slots.length)).to.equal(4);
-      });
-    }
-
-    if (!release.runsAlongside) {
-      it('keeps every lease and lock handle if the old server stops first, and serves its clients (S1, S2)', async () => {
-        const old = await start('released');
-        await using oldClient = await release.client().connect(old.address);
-        const leases = await takeLeases(oldClient, 'old');
-        const OldClient = release === V0_2 ? undefined : release.fetchClient().LockClient;
-        const handle = OldClient && (await new OldClient(old.httpUrl).acquire('handle', HOLD)).handOff();
-        const tokens = leases.map(({ token }) => token);
-        await old.kill('SIGKILL');
-
-        const upgraded = await start('current', old.address);
-        leases.push(...(await takeLeases(oldClient, 'new')));
-        await expectHeld(leases);
-        await contend([oldClient]);
-        if (OldClient !== undefined && handle !== undefined) {
-          expect(await oldClient.tryAcquire('handle')).to.equal(undefined);
-          await new OldClient(upgraded.httpUrl).restore(handle).extend();
-          await new LockClient(upgraded.httpUrl).restore(handle).release();
-          await new OldClient(upgraded.httpUrl).acquire('handle', { waitMs: 5_000 });
-        }
-        expect(leases.map(({ token }) => token)).to.include.members(tokens);
-        const outcomes = await Promise.all(leases.map(async (lease) => (await lease.release()).outcome));
-        expect([...new Set(outcomes)]).to.deep.equal(['released']);
-      });
-      return;
     }
 
     it('keeps every lease, and stays exclusive while both versions run (S1, S2)', async () => {
@@ -235,7 +166,7 @@ for (const [release, storeName, store] of UPGRADES) {
       await Promise.all([older.extend(), newer.extend()]);
     });
 
-    it('does not take an old server for dead because it ignores a new query', async () => {
+    it('does not take an old server for dead or too old', async () => {
       await start('released');
       const { address: server } = await start('current');
       expect((await runHoldfast(['doctor'], { server })).stdout).not.to.match(/no reply|too old/);
@@ -244,20 +175,24 @@ for (const [release, storeName, store] of UPGRADES) {
   });
 }
 
-describeWith(V0_2, 'the current client at a 0.2.0 server', () => {
-  it('passes lock handles, and refuses what that server would ignore or cannot answer', async () => {
-    const old = await V0_2.startServer();
-    try {
-      const cli = (...args: string[]) => runHoldfast(args, { server: old.address });
-      const refused = await cli('acquire', 'job', '--ttl', '50s', '--hold-at-least', '50s');
-      expect(refused.stderr).to.include('server too old');
-      expect(refused.stdout).to.equal('');
-      const acquired = await cli('acquire', 'job', '--ttl', '50s');
-      expect(await cli('release', acquired.stdout)).to.include({ code: 0, stderr: '' });
-      await using client = await connect(old.address);
-      expect(await client.holders('job').catch(String)).to.include('server too old');
-    } finally {
-      await old.stop();
-    }
+describeWith(V0_15, 'a server before the previous release', () => {
+  let deployment: Deployment;
+  afterEach(() => deployment.stop());
+
+  it('does not start on a migrated database', async () => {
+    deployment = await new Deployment({ store: 'postgres', servers: 1 }).start();
+    const { code, stderr } = await runServer({ program: V0_15.program, args: [...deployment.flags(), ...ANY_PORTS] });
+    expect([code, stderr.includes('upgrade this server')], stderr).to.deep.equal([3, true]);
+  });
+
+  it('is reported on Redis, and prevents changes of the members', async () => {
+    deployment = await new Deployment({ store: 'redis', servers: 1 }).start();
+    const current = deployment.server();
+    await deployment.addServer({ program: V0_15.program });
+    expect(await current.logged(({ event }) => event === 'server_too_old')).to.include({ version: '0.15.0' });
+    const holdfast = (...args: readonly string[]) => runHoldfast(args, { server: current.address });
+    expect((await holdfast('doctor')).stdout).to.include('server too old: it runs 0.15.0');
+    const { code, stderr } = await holdfast('admin', 'reconfigure');
+    expect([code, stderr.includes('server too old')], stderr).to.deep.equal([78, true]);
   });
 });

@@ -4,7 +4,6 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { addressOn, defaults } from '#support/postgres/postgres-stores.js';
 import { LOSSLESS, useReplicatedPair } from '#support/postgres/replicated-pair.js';
-import { V0_5 } from '#support/releases.js';
 import { startServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -26,14 +25,14 @@ describe('a PostgreSQL failover while a server is silent', () => {
       ),
     );
 
-  it('ends the pause early beside a server of 0.5.0, but waits for it even with the trusted option (S1)', async () => {
-    const [a, released] = await Promise.all([serve(startServer, TRUSTED), serve(V0_5.startServer)]);
-    const lease = await released.client.acquire('job');
+  it('waits for a silent server that lacks the trusted option, even if another has it (S1)', async () => {
+    const [a, cautious] = await Promise.all([serve(startServer, TRUSTED), serve(startServer)]);
+    const lease = await cautious.client.acquire('job');
     const doctor = async (): Promise<string> =>
       (await runHoldfast(['doctor'], { server: a.server.address })).stdout.replace(/\s+/g, ' ');
     const [{ id }] = await sql(pair.old, 'select id from holdfast.servers where not trusts_failover');
     expect(await doctor()).to.include(`has no effect while these servers lack it: ${id}`);
-    released.server.signal('SIGSTOP');
+    cautious.server.signal('SIGSTOP');
     await sql(pair.old, `update holdfast.servers set seen_at = now() - interval '1 min' where id = '${id}'`);
     expect(await doctor())
       .to.include(`silent servers are still registered: ${id}`)
@@ -45,7 +44,7 @@ describe('a PostgreSQL failover while a server is silent', () => {
     expect(await doctor())
       .to.include(`have not confirmed the promotion: ${id}`)
       .and.not.include('lower_ceiling');
-    released.server.signal('SIGCONT');
+    cautious.server.signal('SIGCONT');
     await a.client.acquire('free', { waitMs: PATIENCE_MS });
     await extend(lease);
   });

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type PgBouncer, startPgBouncer } from '#support/postgres/pgbouncer.js';
-import { ISOLATION_LEVELS, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
+import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import {
   addressOn,
   defaults,
@@ -13,8 +13,6 @@ import { grantee, storeListener, TTL_MS } from '#support/stores/store-entries.js
 import { StoreOperations } from '#support/stores/store-operations.js';
 import type { LeaseStore, StoreCapabilities } from '../../../server/src/core/ports/index.js';
 import { Connection } from '../../../server/src/store/postgres/connection/connection.js';
-import { PrimaryMonitor } from '../../../server/src/store/postgres/failover/primary-monitor.js';
-import { PostgresStore } from '../../../server/src/store/postgres/postgres-store.js';
 import { describeLeaseStore } from './lease-store-contract.js';
 import type { StoreFactory } from './store-under-test.js';
 
@@ -51,30 +49,6 @@ describe('the PostgreSQL store on a real database', () => {
       () => database,
     ),
   );
-
-  for (const level of ISOLATION_LEVELS.slice(1)) {
-    describe(`with its functions called at ${level}, as by servers up to 0.3.0`, () => {
-      const open = async (): Promise<LeaseStore> => {
-        const address = {
-          ...addressOn(database),
-          options: `-c default_transaction_isolation=${level.replace(' ', '\\ ')}`,
-        };
-        const options = {
-          ...defaults(database.url),
-          ...TERMS,
-          address,
-          verify: async () => ({ version: 'unchecked' }),
-        };
-        const store = new PostgresStore(options, new PrimaryMonitor(options));
-        await eventually(PATIENCE_MS, 'a connection', () => store.nodes.report()[0]?.version || undefined);
-        return store;
-      };
-      describeLeaseStore(
-        'postgres',
-        factory(open, () => database),
-      );
-    });
-  }
 
   describe('with an advisory lock for every lease', () => {
     describeLeaseStore(

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
 import { addressOn, defaults, openIntentsOn, openStoreOn } from '#support/postgres/postgres-stores.js';
-import { itWith, RELEASES, V0_10, V0_11, V0_12 } from '#support/releases.js';
+import { itWith, PREVIOUS_RELEASE, RELEASES, V0_10, V0_11, V0_12 } from '#support/releases.js';
 import { runServer } from '#support/server-process.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -179,8 +179,8 @@ describe('the PostgreSQL store schema', () => {
   const until = (query: string) => eventually(PATIENCE_MS, query, async () => (await sql(query))[0]);
   const LOCK_WAIT = `select from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`;
 
-  itWith(V0_12, 'is upgraded in the middle of a heartbeat of 0.12.0', async () => {
-    await install(V0_12);
+  it('is upgraded in the middle of a heartbeat of the previous release', async () => {
+    await install(PREVIOUS_RELEASE);
     const [blocker, server] = [
       await database.server.client(database.name),
       await database.server.client(database.name),
