@@ -13,7 +13,7 @@ import { SystemRandom } from './runtime/system-random.js';
 import type { SessionOptions } from './session/context.js';
 import type { SessionPorts, Transport } from './session/ports.js';
 import { type AccessOptions, checkAccess } from './settings/access-options.js';
-import { droppedVariableWarnings, readNamespace, readServers, readTls, readToken } from './settings/environment.js';
+import { readNamespace, readServers, readTls, readToken } from './settings/environment.js';
 import { readFailure } from './transport/failure-details.js';
 import { GrpcTransport } from './transport/grpc-transport.js';
 import { IntentCalls } from './transport/intent-calls.js';
@@ -107,7 +107,6 @@ export async function connect(targets: string | readonly string[], options?: Con
 export async function connectFromEnv(options?: ConnectOptions): Promise<Client> {
   const settings = checkOptions('connectFromEnv', options, CONNECT_OPTIONS);
   const { env } = process;
-  for (const text of droppedVariableWarnings(env)) process.emitWarning(text, { code: 'HOLDFAST_VARIABLE_DROPPED' });
   const { namespace = readNamespace(undefined, env), tls = readTls({}, env), token = readToken({}, env) } = settings;
   const warning = settings.namespace === undefined ? namespaceWarning(namespace) : undefined;
   if (warning !== undefined) process.emitWarning(warning, { code: 'HOLDFAST_NAMESPACE_STRAY' });

@@ -14,6 +14,8 @@ services:
       # Lets other containers call the HTTP API by the service's name.
       HOLDFAST_HTTP_HOSTS: holdfast
       HOLDFAST_INSECURE: "true"
+      # Keep this only together with the volume below: a new store has forgotten all locks and payments.
+      HOLDFAST_CREATE_STORE: "true"
     ports:
       - 127.0.0.1:7420:7420
       - 127.0.0.1:7422:7422

@@ -1,7 +1,5 @@
-# Generated from ops/helm/holdfast by scripts/generators/render-manifest: three replicas on PostgreSQL, with TLS and access tokens.
-# Create the secret as docs/operations/kubernetes.md shows, and set the image. Then add this line to `env`, because
-# otherwise every token may take any lock, revoke leases and administer the store:
-#   - { name: HOLDFAST_PERMISSIONS, value: /secrets/permissions }
+# Generated from ops/helm/holdfast by scripts/generators/render-manifest: three replicas on PostgreSQL, with TLS, access tokens
+# and permissions. Create the secret as docs/operations/kubernetes.md shows, and set the image.
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -112,6 +110,7 @@ spec:
             - { name: HOLDFAST_HTTP_LISTEN, value: "0.0.0.0:7422" }
             - { name: HOLDFAST_LISTEN, value: "0.0.0.0:7420" }
             - { name: HOLDFAST_METRICS_LISTEN, value: "0.0.0.0:7421" }
+            - { name: HOLDFAST_PERMISSIONS, value: "/secrets/permissions" }
             - { name: HOLDFAST_POSTGRES_URL_FILE, value: "/secrets/postgres-url" }
             - { name: HOLDFAST_STORE, value: "postgres" }
             - { name: HOLDFAST_TLS_CERT, value: "/tls/tls.crt" }

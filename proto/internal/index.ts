@@ -1,4 +1,3 @@
 // Pure code that the client and the server share. It is not public API.
 export { DeadlineHeap, type HeapEntry } from './deadline-heap.js';
-export { hiddenVariables } from './hidden-variables.js';
 export { IdTable } from './id-table.js';

@@ -24,7 +24,7 @@ describe('routine operation', function () {
     let server = await startServer({ dataDir });
     const { address } = server;
     const start = async (): Promise<void> => {
-      server = await startServer({ dataDir, args: ['--listen', address] });
+      server = await startServer({ dataDir, args: ['--listen', address, '--max-ttl', '30s'] });
     };
     const ended = async (signal: NodeJS.Signals, code: number | null): Promise<void> => {
       expect(await server.kill(signal)).to.have.property('code', code);
@@ -48,6 +48,7 @@ describe('routine operation', function () {
             await rm(dataDir, { recursive: true });
             await cp(copy, dataDir, { recursive: true });
             await start();
+            await server.logged(({ event }) => event === 'grants_resumed');
           },
           'the directory deleted, then a kill': async () => {
             const rewritten = server.logged(({ event }) => event === 'data_dir_rewritten');

@@ -16,6 +16,7 @@ export function openDirectory(
     clock: systemClock,
     clockRateDrift: 0.01,
     clockMarginMs: 5,
+    maxTtlMs: 60_000,
     onFailure: (error) => {
       throw error;
     },

@@ -66,8 +66,8 @@ export const ANY_PORTS = ['--listen', '127.0.0.1:0', '--metrics-listen', '127.0.
 /** Starts a server from the sources on free ports and waits until it is ready. */
 export async function startServer(options: ServerOptions = {}): Promise<ServerProcess> {
   const dataDir = options.dataDir ?? (await temporaryDirectory());
-  const args = [...ANY_PORTS, '--data-dir', dataDir];
-  const child = spawnServer({ ...options, args: [...args, ...(options.args ?? [])] });
+  const args = [...ANY_PORTS, '--data-dir', dataDir, ...(options.args ?? [])];
+  const child = spawnServer({ ...options, args, env: { ...choicesFor(args), ...options.env } });
   const logs: LogLine[] = [];
   child.onLine('stderr', (line) => logs.push(...parseLine(line)));
   const logged: ServerProcess['logged'] = (fits) => child.until("a line of the server's log", () => logs.find(fits));
@@ -99,6 +99,18 @@ export async function startServer(options: ServerOptions = {}): Promise<ServerPr
     await (options.dataDir === undefined ? stop() : child.kill());
     throw error;
   }
+}
+
+/** Makes the choices that these flags demand. They are variables, because an earlier release exits on a new flag. */
+function choicesFor(args: readonly string[]): Readonly<Record<string, string>> {
+  const has = (...flags: readonly string[]): boolean => flags.some((flag) => args.includes(flag));
+  const lacksPermissions = has('--tokens', '--jwt-keys', '--tls-client-ca') && !has('--permissions');
+  const listsStandbys = args.some((arg) => /^postgres:\/\/[^/]*,/.test(arg));
+  return {
+    ...(listsStandbys && { HOLDFAST_POSTGRES_ASYNCHRONOUS_STANDBYS: 'true' }),
+    ...(lacksPermissions && { HOLDFAST_WITHOUT_PERMISSIONS: 'true' }),
+    ...(has('--insecure') && { HOLDFAST_CREATE_STORE: 'true' }),
+  };
 }
 
 /** Resolves when a server's store says that it can grant. */

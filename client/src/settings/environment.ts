@@ -1,6 +1,5 @@
 /** The connection settings that the CLI and `connectFromEnv` read from the environment. The CLI's flags override them. */
 import { readFileSync } from 'node:fs';
-import { hiddenVariables } from '@holdfast/protocol/internal';
 import { isTarget, TARGET_FORMS } from '../arguments/targets.js';
 import { checkName } from '../arguments/validation.js';
 import { InvalidArgumentError } from '../errors.js';
@@ -75,15 +74,6 @@ export function readToken(flags: AccessFlags, environment: Environment): AccessO
   // Read the file now to fail early. Each connection reads it again, so that the token can be rotated.
   read();
   return read;
-}
-
-/** Returns a warning for each variable that Node.js has misread in an environment file. @internal */
-export function droppedVariableWarnings(environment: Environment): readonly string[] {
-  // Deno reads such files itself. If `--allow-env` names only some variables, it prompts before it lists them all.
-  if ('deno' in process.versions) return [];
-  return hiddenVariables(environment)
-    .filter(({ name, value }) => value !== (environment[name] ?? ''))
-    .map(({ name, cause }) => `variable dropped: ${name} is ignored, because ${cause}; repairing the line applies it`);
 }
 
 /** A value, and the flag or variable it came from. */

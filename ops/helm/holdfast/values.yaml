@@ -25,7 +25,8 @@ store: postgres
 # It is mounted at /secrets.
 secretName: holdfast
 
-# The key in secretName that has the permissions file. Without one, every token may take any lock, revoke and administer.
+# The key in secretName that has the permissions file. Without one, every token may take any lock, read all results, revoke
+# and administer, and the chart renders only with `HOLDFAST_WITHOUT_PERMISSIONS: true` in settings.
 permissionsKey: ""
 
 # An existing secret with `tls.crt` and `tls.key`, as cert-manager makes it. Default: secretName.
@@ -37,7 +38,7 @@ database:
   urlSecret: { name: "", key: "" }
   # An existing secret with the CA that verifies the database. For PostgreSQL, sslmode then defaults to verify-full.
   # If the certificate does not name the host, as on Cloud SQL by IP address, add `PGSSLMODE: verify-ca` to settings.
-  # That mode is safe only with this secret, and only if its CA signs certificates for nobody else.
+  # That mode needs this secret, and is safe only if its CA signs certificates for nobody else.
   caSecret: { name: "", key: ca.crt }
   # Sets --postgres-lossless-failover, which shortens the pause after a failover from about a minute to a few seconds.
   # Turn it on only if the standby that is promoted always has every confirmed commit, and the old primary commits

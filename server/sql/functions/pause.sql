@@ -191,6 +191,20 @@ begin
 end
 $function$;
 
+-- Returns whether the database has standbys, and commits wait for none. Subscribers and backups are no standbys. It runs
+-- with each heartbeat, which must not fail if the role is denied the monitoring views.
+-- since: 30
+create or replace function holdfast.has_asynchronous_standby() returns boolean language plpgsql volatile as $function$
+begin
+  return exists (select 1 from pg_stat_replication r
+    where current_setting('synchronous_standby_names') = ''
+      and r.application_name !~ '^(pg_receivewal|pg_basebackup|barman)'
+      and not exists (select from pg_replication_slots s where s.active_pid = r.pid and s.slot_type = 'logical'));
+exception when others then
+  return false;
+end
+$function$;
+
 -- For operators: makes this database the one to use, whatever servers have seen before. Returns when grants resume.
 -- since: 11
 create or replace function holdfast.accept_restore() returns timestamptz language sql volatile as $function$

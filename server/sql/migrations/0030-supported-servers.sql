@@ -1,5 +1,5 @@
 -- needs-server: 29
--- functions: 98a6f9bf9f33b78d
+-- functions: d79f13487a1e178e
 -- Refuses the servers that know no schema from 29 on, and drops the functions that only they called.
 -- Lets a record have its own retention period.
 

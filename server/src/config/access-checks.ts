@@ -1,5 +1,5 @@
 import { type Check, certificatePair, type Finding } from './check.js';
-import { flagOf, type OptionName, type OptionValues } from './options.js';
+import { choiceOf, flagOf, type OptionName, type OptionValues } from './options.js';
 import { isLoopback, type ListenAddress } from './values.js';
 
 const ACCESS_OPTIONS = [
@@ -22,6 +22,11 @@ export function missingProtection(
   const usesTokens = tokens !== undefined || jwtKeys !== undefined;
   const authenticates = usesTokens || (tlsClientCa !== undefined && tlsClientAuth === 'required');
   return [...(tlsCert === undefined ? ['encryption' as const] : []), ...(authenticates ? [] : ['identity' as const])];
+}
+
+/** Whether the server authenticates its clients, and then allows each of them everything. */
+export function lacksPermissions({ jwtKeys, permissions, tlsClientCa, tokens }: OptionValues): boolean {
+  return permissions === undefined && (tokens ?? jwtKeys ?? tlsClientCa) !== undefined;
 }
 
 /** Refuses an address that other machines can reach without TLS and authentication, unless `--insecure` is set. */
@@ -67,6 +72,20 @@ const onlyWithIdentities = (name: OptionName): Check => ({
         },
 });
 
+const PERMISSIONS_CHOICE: Check = {
+  reportedFor: 'permissions',
+  needs: ['permissions', 'withoutPermissions', 'tokens', 'jwtKeys', 'tlsClientCa'],
+  test: (values) => {
+    if (!lacksPermissions(values) || values.withoutPermissions) return undefined;
+    const names =
+      (values.tokens ?? values.jwtKeys) || values.tlsClientNames ? '' : ` and ${choiceOf('tlsClientNames')}`;
+    return {
+      message: 'lets every authenticated client, even Prometheus, read all recorded results and free all locks',
+      bound: `a permissions file${names}; or accept that risk with ${choiceOf('withoutPermissions')}`,
+    };
+  },
+};
+
 /** Validation rules for the TLS, authentication and authorization settings. */
 export const ACCESS_CHECKS: readonly Check[] = [
   ...certificatePair('tlsCert', 'tlsKey'),
@@ -83,6 +102,7 @@ export const ACCESS_CHECKS: readonly Check[] = [
   neededWithJwtKeys('jwtAudienceClaim', 'the claim that names the audience, such as aud'),
   neededWithJwtKeys('jwtIdentity', 'the claim that names the caller, such as sub'),
   onlyWithIdentities('permissions'),
+  PERMISSIONS_CHOICE,
   onlyWithIdentities('maxSessionsPerIdentity'),
   onlyWithIdentities('maxLeasesPerIdentity'),
   onlyWithIdentities('maxWaitersPerIdentity'),

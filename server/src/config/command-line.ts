@@ -1,15 +1,17 @@
 import { Command, CommanderError, Option } from 'commander';
 import { environmentNameOf, flagOf, groupOf, OPTION_NAMES, OPTIONS, type OptionName } from './options.js';
 
+interface GivenSettings {
+  readonly flags: Readonly<Partial<Record<OptionName, string>>>;
+  /** The path of `--settings`. */
+  readonly file?: string;
+}
+
 /** A parsed command line. */
 export type CommandLine =
-  | { readonly kind: 'serve' | 'check'; readonly flags: Readonly<Partial<Record<OptionName, string>>> }
+  | ({ readonly kind: 'serve' | 'check' } & GivenSettings)
   /** `migrate …` */
-  | {
-      readonly kind: 'migrate';
-      readonly print: boolean;
-      readonly flags: Readonly<Partial<Record<OptionName, string>>>;
-    }
+  | ({ readonly kind: 'migrate'; readonly print: boolean } & GivenSettings)
   /** `token …`, with its arguments. */
   | { readonly kind: 'token'; readonly args: readonly string[] }
   /** Help or version: to be printed on stdout. */
@@ -68,6 +70,7 @@ export function readCommandLine(args: readonly string[], version: string): Comma
     '--check',
     'Check the configuration, store and listen addresses, print the effective settings, and exit.',
   );
+  command.option('--settings <path>', 'Read variables from a file of NAME=value lines. The environment wins over it.');
   for (const name of COMMON_OPTIONS) command.addOption(commandOption(name, 'Common settings'));
   for (const name of OPTION_NAMES) {
     if (!COMMON_OPTIONS.includes(name)) command.addOption(commandOption(name, groupOf(name)));
@@ -84,13 +87,14 @@ export function readCommandLine(args: readonly string[], version: string): Comma
   for (const name of OPTION_NAMES) {
     if (given[name] !== undefined) flags[name] = String(given[name]);
   }
-  return { kind: given['check'] === true ? 'check' : 'serve', flags };
+  const file = given['settings'];
+  return { kind: given['check'] === true ? 'check' : 'serve', flags, ...(typeof file === 'string' && { file }) };
 }
 
 function migrateLine(args: readonly string[], version: string): CommandLine {
   const flags = args.filter((arg) => arg !== '--print');
   const line = readCommandLine(flags, version);
-  return line.kind === 'serve' ? { kind: 'migrate', print: flags.length < args.length, flags: line.flags } : line;
+  return line.kind === 'serve' ? { ...line, kind: 'migrate', print: flags.length < args.length } : line;
 }
 
 /**

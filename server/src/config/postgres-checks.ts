@@ -17,8 +17,8 @@ export const POSTGRES_CHECKS: readonly Check[] = [
             bound: `none; or ${flagOf('store')} redlock`,
           },
   },
-  // Settings whose names begin with `postgres` require `--store postgres`.
-  ...onlyWithStore('postgres', 'postgres'),
+  // Settings whose names begin with `postgres` require `--store postgres`, except one that also covers `--intents-url`.
+  ...onlyWithStore('postgres', 'postgres').filter(({ reportedFor }) => reportedFor !== 'postgresAsynchronousStandbys'),
   {
     reportedFor: 'postgresLockKeys',
     needs: ['store', 'postgresScope', 'postgresLockKeys'],

@@ -107,6 +107,10 @@ function readTls(parameters: Parameters, environment: Environment): ParseResult<
   if (root === 'system' && mode !== 'verify-full') {
     return { problem: 'has sslrootcert=system, which needs sslmode=verify-full' };
   }
+  if (mode === 'verify-ca' && ca === undefined) {
+    const risk = "has sslmode=verify-ca without sslrootcert, so it would accept anybody's public certificate";
+    return { problem: `${risk}. Set sslrootcert to the database's own CA, or use sslmode=verify-full` };
+  }
   if (!isRequired && negotiation === 'direct') {
     return { problem: 'has sslnegotiation=direct, which needs sslmode=require or stricter' };
   }

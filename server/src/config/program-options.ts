@@ -1,4 +1,4 @@
-import { flagOf, OPTION_NAMES, type OptionName, type ServerOptions } from './options.js';
+import { choiceOf, flagOf, OPTION_NAMES, type OptionName, type ServerOptions } from './options.js';
 import { problemReport } from './report.js';
 import { resolveSettings } from './resolve.js';
 import { type ServerConfig, serverConfig } from './server-config.js';
@@ -30,11 +30,12 @@ export function programOptions(options: ServerOptions): ProgramOptions {
   return { kind: 'wrong', message: inOptions(problemReport(resolved.problems)) };
 }
 
-/** Replaces the flags in a message with option names: `--min-ttl` becomes `minTtl`. */
+/** Replaces the flags and choices in a message with option names: `--min-ttl` becomes `minTtl`. */
 export function inOptions(message: string): string {
   const named = message.replace(FLAG, (text, before: string | undefined, flag: string) => {
     const option = BY_FLAG.get(flag);
     return option === undefined ? text : `${before === undefined ? '' : 'the option '}${option}`;
   });
-  return named.replace(PROGRAM, '').trim();
+  const chosen = OPTION_NAMES.reduce((text, name) => text.replaceAll(choiceOf(name), `${name}: true`), named);
+  return chosen.replace(PROGRAM, '').trim();
 }

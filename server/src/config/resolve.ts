@@ -1,6 +1,4 @@
 import { readFileSync } from 'node:fs';
-import { isDeepStrictEqual } from 'node:util';
-import { hiddenVariables } from '@holdfast/protocol/internal';
 import { errorCode } from '../core/error-code.js';
 import type { Check } from './check.js';
 import { CHECKS } from './checks.js';
@@ -80,31 +78,6 @@ export function resolveSettings(
   }
   if (problems.length > 0) return { ok: false, problems };
   return { ok: true, values: values as OptionValues, settings: all };
-}
-
-/**
- * Reports the settings that would change if the environment file had been read correctly. They are not applied, because
- * servers of earlier releases ignore the same lines, so an upgrade could change the store.
- */
-export function droppedSettings(
-  flags: Readonly<Partial<Record<OptionName, string>>>,
-  environment: Readonly<Record<string, string | undefined>>,
-): readonly Problem[] {
-  return hiddenVariables(environment).flatMap(({ name: variable, value, cause }) => {
-    const name = OPTION_NAMES.find((each) =>
-      ['', FILE_SUFFIX].some((end) => environmentNameOf(each) + end === variable),
-    );
-    if (name === undefined) return [];
-    const [{ kind }, origin] = [OPTIONS[name], { environment, reread: () => undefined }];
-    const now = settingOf(name, flags, environment);
-    const repaired = settingOf(name, flags, { ...environment, [variable]: value });
-    if (now.text === repaired.text) return [];
-    const [one, other] = [now, repaired].map(({ text }) => kind.read(text.trim(), origin));
-    if (isDeepStrictEqual(one, other)) return [];
-    const setting = redactSetting(now, now.unread === undefined ? kind.shown : undefined, origin);
-    const message = `is in force because ${variable} was dropped: ${cause}; repairing the line changes the setting`;
-    return [{ name, setting, message, bound: 'a repaired line, or no such line to keep the value in force' }];
-  });
 }
 
 /** Redacts a setting, using its kind's formatter if there is one. Private keys and tokens are always removed. */

@@ -1,6 +1,6 @@
 import { readCommandLine } from '../config/command-line.js';
 import { effectiveSettings, problemReport } from '../config/report.js';
-import { droppedSettings, resolveSettings, unknownVariables } from '../config/resolve.js';
+import { resolveSettings, unknownVariables } from '../config/resolve.js';
 import { serverConfig } from '../config/server-config.js';
 import { tokenCommand } from './commands/token.js';
 import { EXIT } from './exit-codes.js';
@@ -17,20 +17,23 @@ export async function run(args: readonly string[], environment: NodeJS.ProcessEn
     process.exitCode = tokenCommand(line.args, process.stdout, process.stderr);
     return;
   }
-  const dropped = line.kind === 'misused' ? [] : droppedSettings(line.flags, environment);
-  if (dropped.length > 0) {
-    process.stderr.write(problemReport(dropped));
+  if (line.kind === 'misused') {
+    process.stderr.write(line.text);
     process.exitCode = EXIT.configuration;
     return;
+  }
+  if (line.file !== undefined) {
+    const { loadSettings } = await import('./settings-file.js');
+    const problem = loadSettings(line.file, environment);
+    if (problem !== undefined) {
+      process.stderr.write(`holdfast-server: ${problem}\n`);
+      process.exitCode = EXIT.configuration;
+      return;
+    }
   }
   if (line.kind === 'migrate') {
     const { migrateCommand } = await import('./commands/migrate.js');
     process.exitCode = await migrateCommand(line, environment, process.stdout, process.stderr);
-    return;
-  }
-  if (line.kind === 'misused') {
-    process.stderr.write(line.text);
-    process.exitCode = EXIT.configuration;
     return;
   }
   const resolved = resolveSettings(line.flags, environment);

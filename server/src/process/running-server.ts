@@ -42,6 +42,8 @@ import { VERSION } from './version.js';
 
 /** Timeout for exporting the remaining spans at shutdown. */
 const SPAN_FLUSH_MS = 2_000;
+/** How long the start waits for a store that may yet be refused. One that answers later ends the server then. */
+const STORE_CHECK_MS = 3_000;
 
 export interface RunningServer {
   readonly serverId: string;
@@ -143,6 +145,7 @@ export async function runServer(config: ServerConfig, context: ServerContext): P
   const { metrics } = parts;
   // These components are notified when the certificates, tokens or permissions are reloaded.
   access.watch([rpc, core, quotas, ...(metrics ? [metrics] : [])], logger);
+  if (opened.checked !== undefined) await settledWithin(clock, STORE_CHECK_MS, opened.checked);
   return {
     serverId,
     version: VERSION,
@@ -214,7 +217,7 @@ function monitorStore(
   { recent }: ServerCore,
   clock: Clock,
 ): { stop(): void } {
-  // Only a store that worked before a crash starts with a pause, so that pause is an outage.
+  // Only a store that worked before a crash or a move starts with a pause, so that pause is an outage.
   if (pause !== undefined) recent.storeOutages.recordSuccess();
   const problem = (): string | undefined => (nodes ? grantProblem(nodes) : (pause?.reason() ?? fault?.()));
   return monitorOutages(problem, recent.storeOutages, clock);

@@ -44,12 +44,16 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   });
   // The process outlives this server, so leftover timers must be cancelled at shutdown.
   const clock = new ServerClock(systemClock);
+  let refusal: StartRefused | undefined;
   const running = await runServer(config, {
     clock,
     logger,
     environment: {},
     onStoreFailure: failed,
-    onStoreRefusal: (reason) => failed(new StartRefused(reason, EXIT.storeRefused)),
+    onStoreRefusal: (reason) => {
+      refusal ??= new StartRefused(inOptions(reason), EXIT.storeRefused);
+      failed(refusal);
+    },
   }).catch(async (error: unknown) => {
     clock.stop();
     await logger.close();
@@ -70,6 +74,10 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
       .finally(() => ended(reason));
     return closing;
   };
+  if (refusal !== undefined) {
+    await close(0);
+    throw refusal;
+  }
   void failure.then((error) => {
     if (closing !== undefined) return;
     reason = error;

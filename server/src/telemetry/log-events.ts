@@ -41,12 +41,6 @@ export const LOG_EVENTS = {
   tokens_kept: event('error', 'token file reload failed: the previous tokens stay valid', 'cause'),
   jwt_keys_renewed: event('info', 'JWT signing keys reloaded', 'keys'),
   jwt_keys_kept: event('error', 'JWT signing keys failed to load: any previous keys stay valid', 'cause'),
-  database_unverified: event(
-    'warn',
-    'sslmode=verify-ca without sslrootcert accepts any public certificate',
-    'flag',
-    'remedy',
-  ),
   unknown_variable: event('warn', 'unknown environment variable ignored; see --help', 'variable'),
   data_dir_empty: event('warn', 'data directory empty: creating a new store', 'dataDir'),
   data_dir_copied: event('warn', 'data directory is a copy: leases granted after it was copied are unknown', 'dataDir'),
@@ -66,7 +60,7 @@ export const LOG_EVENTS = {
   ),
   grants_paused: event(
     'warn',
-    'grants paused: the last server crashed with --defer-flush, so its leases have ended',
+    'grants paused: the data directory is a copy, or the last server crashed with --defer-flush',
     'dataDir',
     'endsInMs',
   ),

@@ -44,7 +44,8 @@ describe('the manifests in ops', () => {
 
   for (const file of ['compose.yaml', 'compose.single.yaml']) {
     it(`${file}: the server grants, and the image's health check passes`, async () => {
-      const { environment } = parse(read(`docker/${file}`)).services.holdfast;
+      const { environment, volumes } = parse(read(`docker/${file}`)).services.holdfast;
+      if (environment.HOLDFAST_CREATE_STORE) expect(volumes).to.deep.equal(['data:/data']);
       const database = environment.HOLDFAST_POSTGRES_URL && { HOLDFAST_POSTGRES_URL: postgres.url() };
       const { address } = await start({ ...environment, ...database });
       await using client = await connect(address);
@@ -58,7 +59,13 @@ describe('the manifests in ops', () => {
     const [container] = documents.find(({ kind }) => kind === 'StatefulSet').spec.template.spec.containers;
     const { line, token } = makeToken('app');
     const { cert, key } = authority.issue('holdfast').pem;
-    const secret = { 'postgres-url': `${postgres.url()}\n`, 'tls.crt': cert, 'tls.key': key, tokens: line };
+    const secret = {
+      'postgres-url': `${postgres.url()}\n`,
+      'tls.crt': cert,
+      'tls.key': key,
+      tokens: line,
+      permissions: 'app acquire *\n',
+    };
     for (const [name, text] of Object.entries(secret)) writeFileSync(authority.path(name), text);
     const env = container.env.map(({ name, value }) => [
       name,

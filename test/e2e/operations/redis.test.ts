@@ -72,11 +72,13 @@ describe('operating Redis nodes', () => {
       async () => (await primary.client.info()).includes('state=online') || undefined,
     );
     const proxy = await started(TcpProxy.start(`127.0.0.1:${primary.port}`));
-    const flags = nodesFlag([{ url: `redis://${proxy.address}` }]);
+    const flags = [...nodesFlag([{ url: `redis://${proxy.address}` }]), '--redis-replica-never-promoted'];
     const { server, client } = await serve(flags);
     await server.logged(({ event }) => event === 'single_node_replicated');
     for (const { stdout } of [await check(flags), await holdfast(server, 'doctor')]) {
-      expect(stdout).to.include('has a replica').and.to.include('--redis-sentinels, three or five independent nodes');
+      expect(stdout)
+        .to.match(/^note.* has a replica/m)
+        .and.to.include('three or five independent nodes, --redis-sentinels');
     }
 
     const { signal, token } = await client.acquire('leader');

@@ -159,7 +159,8 @@ describe('a server with certificates and tokens', () => {
   });
 
   it('reports certificate expiry or the startup error with --check', async () => {
-    const args = ['--check', '--listen', '127.0.0.1:0', '--metrics-listen', 'off', '--tokens', files.tokens];
+    const access = ['--tokens', files.tokens, '--without-permissions'];
+    const args = ['--check', '--listen', '127.0.0.1:0', '--metrics-listen', 'off', ...access];
     const good = await runServer({ args: [...args, '--tls-cert', files.cert, '--tls-key', files.key] });
     expect(good).to.include({ code: 0, stderr: '' });
     expect(good.stdout).to.match(/^certificate valid until 20\d\d-.*\naccess tokens: 2$/m);

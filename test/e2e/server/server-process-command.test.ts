@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { ProcessRun } from '#support/child.js';
-import { type LogLine, runServer, startServer } from '#support/server-process.js';
+import { ANY_PORTS, type LogLine, runServer, startServer } from '#support/server-process.js';
 import { SmallDisk } from '#support/small-disk.js';
 
 describe('holdfast-server exit codes and output', () => {
@@ -46,15 +46,29 @@ describe('holdfast-server exit codes and output', () => {
       .and.to.match(/Exit codes:/);
   });
 
-  it('refuses to start, check or migrate if Node.js has dropped a setting of the environment file', async () => {
+  it('reads --settings below the flags and the environment, also from a file that Node.js would misread', async () => {
     const file = join(folder, 'holdfast.env');
-    await writeFile(file, '\uFEFFHOLDFAST_MAX_TTL=2m\n');
-    for (const args of [[], ['--check'], ['migrate']]) {
-      const flags = [...args, '--listen', `127.0.0.1:${takenPort}`, '--data-dir', join(folder, 'unused')];
-      const { code, stderr } = await runServer({ nodeArgs: [`--env-file=${file}`], args: flags });
-      expect(stderr).to.include('HOLDFAST_MAX_TTL was dropped: its name includes a byte order mark');
-      expect(code).to.equal(2);
+    const lines = ['\uFEFFHOLDFAST_MAX_TTL=2m', '  ', 'HOLDFAST_GRACE=7s', '  # a comment', 'HOLDFAST_MIN_TTL=2s'];
+    const more = ['NO_PROXY= ', 'HOLDFAST_MAX_HOLD=1h', 'HOLDFAST_LONG_HELD=1h', 'HOLDFAST_DEFAULT_TTL=1m'];
+    await writeFile(file, [...lines, ...more].join('\r\n'));
+    const args = ['--check', ...ANY_PORTS, '--data-dir', join(folder, 'unused'), '--long-held', '2h'];
+    const env = { HOLDFAST_DEFAULT_TTL: '40s', HOLDFAST_GRACE: '' };
+    const { code, stdout } = await runServer({ args: [...args, '--settings', file], env });
+    expect(code).to.equal(0);
+    for (const row of ['max-ttl 2m', 'grace 7s', 'min-ttl 2s', 'max-hold 1h', 'long-held 2h', 'default-ttl 40s']) {
+      expect(stdout.replace(/ +/g, ' ')).to.include(`\n${row} `);
     }
+  });
+
+  it('exits with 2 if --settings is missing or not UTF-8, and if a file has lost its permissions', async () => {
+    const file = join(folder, 'wrong.env');
+    expect((await run('migrate', '--settings', file)).stderr).to.include('cannot read --settings: ENOENT');
+    await writeFile(file, 'HOLDFAST_STORE=postgres\n', 'utf16le');
+    const encoded = await run('--settings', file);
+    expect(encoded).to.include({ code: 2 }).and.have.property('stderr').that.includes('is not text in UTF-8');
+    await writeFile(file, 'HOLDFAST_TOKENS=tokens\n# HOLDFAST_PERMISSIONS=permissions\n');
+    const open = await runServer({ nodeArgs: [`--env-file=${file}`] });
+    expect(open).to.include({ code: 2 }).and.have.property('stderr').that.includes('HOLDFAST_WITHOUT_PERMISSIONS=true');
   });
 
   it('prints its version', async () => {

@@ -31,6 +31,7 @@ describe('the Helm chart at a Kubernetes control plane', function () {
   const helm = (...args: string[]): Promise<string> => cluster.run('helm', ...args);
   const kubectl = (...args: string[]): Promise<string> => cluster.run('kubectl', ...args);
   const sets = (...values: string[]): string[] => values.flatMap((value) => ['--set', value]);
+  const permitted = sets('permissionsKey=permissions');
   const write = (name: string, content: unknown): string => {
     writeFileSync(join(folder, name), typeof content === 'string' ? content : stringify(content));
     return name;
@@ -213,6 +214,8 @@ monitoring: { clientTlsSecretName: prometheus }`;
       // The intended differences from the released chart.
       before.template.terminationGracePeriodSeconds = 40;
       before.template.containers[0].livenessProbe.failureThreshold = 7;
+      if (store === 'embedded')
+        before.template.containers[0].env.unshift({ name: 'HOLDFAST_CREATE_STORE', value: 'true' });
       expect(await refusal(other)).to.include('store change refused');
       expect(await refusal(other, 'fullnameOverride=renamed')).to.include('store change refused');
       for (const args of [['--reuse-values'], ['--values', values]]) {
@@ -226,8 +229,8 @@ monitoring: { clientTlsSecretName: prometheus }`;
   }
 
   it('changes the store of a release that has been stopped', async () => {
-    await helm('install', 'stopped', chart, ...sets('replicas=0'));
-    await helm('upgrade', 'stopped', chart, ...sets('store=redlock'));
+    await helm('install', 'stopped', chart, ...sets('replicas=0'), ...permitted);
+    await helm('upgrade', 'stopped', chart, ...sets('store=redlock'), ...permitted);
     await podCreated('stopped-holdfast-2');
   });
 
@@ -235,7 +238,8 @@ monitoring: { clientTlsSecretName: prometheus }`;
     await kubectl('create', 'priorityclass', 'high', '--value=1000');
     const examples = [...pageText(GUIDE).matchAll(/^\|.*?\| `(\w+: [^`]+)`/gm)].map(([, value = '']) => parse(value));
     expect(examples).to.have.length.above(5);
-    for (const example of examples) await helm('template', chart, '--values', write('example.yaml', example));
+    for (const example of examples)
+      await helm('template', chart, '--values', write('example.yaml', example), ...permitted);
     const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: { app: 'all' } } };
     const securityContext = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
     const values = write('all.yaml', {
@@ -270,7 +274,7 @@ monitoring: { clientTlsSecretName: prometheus }`;
       nodeSelector: { dedicated: true },
       affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } },
     });
-    await helm('install', 'everything', chart, '--values', values);
+    await helm('install', 'everything', chart, '--values', values, ...permitted);
     await podCreated('all-0');
     const { metadata, spec } = await cluster.get('pod', 'all-0');
     expect(metadata.labels).to.include({
@@ -311,7 +315,7 @@ monitoring: { clientTlsSecretName: prometheus }`;
   });
 
   it('lets a drain evict unready replicas, but only one that is ready', async () => {
-    await helm('install', 'drained', chart);
+    await helm('install', 'drained', chart, ...permitted);
     const pods = [0, 1, 2].map((index) => `drained-holdfast-${index}`);
     const evict = (name = ''): Promise<string> => {
       const eviction = JSON.stringify({ apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } });

@@ -13,7 +13,8 @@ describe('the Helm chart', function () {
   let helmProgram: string;
   const helm = (...args: string[]): Promise<string> => runIn(folder, helmProgram, ...args);
   const sets = (...values: string[]): string[] => values.flatMap((value) => ['--set', value]);
-  const render = async (...values: string[]) => {
+  const render = (...values: string[]) => renderOnly('permissionsKey=permissions', ...values);
+  const renderOnly = async (...values: string[]) => {
     const rendered = await helm('template', 'locks', chart, '--namespace', 'shop', ...sets(...values));
     return Object.fromEntries(parseAllDocuments(rendered).map((each) => [each.get('kind'), each.toJS()]));
   };
@@ -24,7 +25,7 @@ describe('the Helm chart', function () {
   });
 
   it('passes helm lint, and is the source of the plain manifest', async () => {
-    await helm('lint', '--strict', chart, ...sets('monitoring.enabled=true'));
+    await helm('lint', '--strict', chart, ...sets('monitoring.enabled=true,permissionsKey=permissions'));
     const manifest = readFileSync(join(ROOT, 'ops/kubernetes/holdfast.yaml'), 'utf8');
     expect(await runIn(ROOT, 'scripts/generators/render-manifest')).to.equal(manifest.trim());
   });
@@ -77,6 +78,28 @@ describe('the Helm chart', function () {
         .that.includes(message);
     });
   }
+
+  it('needs permissions, or the choice to run without them', async () => {
+    const variable = 'HOLDFAST_WITHOUT_PERMISSIONS';
+    for (const values of ['replicas=3', `settings.${variable}=false`, 'settings.HOLDFAST_PERMISSIONS=none']) {
+      expect(await renderOnly(values).catch(({ stderr }) => stderr), values).to.include(`settings.${variable}=true`);
+    }
+    await renderOnly(`settings.${variable}=true`);
+    await renderOnly('settings.HOLDFAST_PERMISSIONS=/secrets/rules');
+    await renderOnly(`extraEnv[0].name=${variable},extraEnv[0].valueFrom.configMapKeyRef.key=choice`);
+  });
+
+  it('lets the server create an embedded store only on the claim', async () => {
+    const choice = async (...values: string[]): Promise<string | undefined> => {
+      const [{ env }] = (await render(...values)).StatefulSet.spec.template.spec.containers;
+      return env.find(({ name }) => name === 'HOLDFAST_CREATE_STORE')?.value;
+    };
+    const embedded = 'store=embedded,replicas=1';
+    expect(await choice(embedded)).to.equal('true');
+    expect(await choice(embedded, 'settings.HOLDFAST_CREATE_STORE=false')).to.equal('false');
+    expect(await choice(embedded, 'settings.HOLDFAST_DATA_DIR=/tmp/leases')).to.equal(undefined);
+    expect(await choice()).to.equal(undefined);
+  });
 
   it('joins the metric groups, and keeps Kubernetes from expanding them', async () => {
     const { StatefulSet } = await render('monitoring.metricGroups={default/orders/*,default/"$(HOME)"}');

@@ -137,7 +137,37 @@ describe('a deleted or replaced data directory', () => {
     await rm(directory, { recursive: true });
     await cp(join(parent, 'original'), directory, { recursive: true });
     await (await open()).close();
-    await (await open()).close();
     expect(kinds()).to.deep.equal(['empty', 'copied']);
   });
+
+  for (const defersFlush of [false, true]) {
+    it(`pauses grants and hand-offs as a copy, at each start until one pause has ended${defersFlush ? ', with --defer-flush' : ''} (S1)`, async () => {
+      const original = await openDirectory(join(parent, 'original'));
+      const token = await new StoreOperations(() => original).granted('held', grantee('holder'));
+      await original.close();
+      await cp(join(parent, 'original'), directory, { recursive: true });
+      for (const start of ['first', 'second']) {
+        const store = await openDirectory(directory, { defersFlush });
+        const on = new StoreOperations(() => store);
+        expect(await on.extend('held', 'holder', token, 70_000), start).to.equal('renewed');
+        for (const answer of [
+          await on.acquire('free', grantee('other')),
+          await on.handOff('held', { secret: 'holder', token }, grantee('next')),
+        ]) {
+          expect(answer, start)
+            .to.have.property('message')
+            .that.matches(/^grants are paused .* this copy/);
+        }
+        await store.close();
+      }
+      const store = await openDirectory(directory, { defersFlush, maxTtlMs: 10 });
+      await new Promise<void>((resolve) => store.pause?.onEnd(resolve));
+      await new StoreOperations(() => store).granted('free', grantee('other'));
+      await store.close();
+      await rename(directory, join(parent, 'renamed'));
+      const renamed = await openDirectory(join(parent, 'renamed'));
+      expect([renamed.pause, heldIn(renamed)]).to.deep.equal([undefined, [resource('free'), resource('held')]]);
+      await renamed.close();
+    });
+  }
 });

@@ -24,6 +24,7 @@ const store = await openEmbeddedStore({
   clock: systemClock,
   clockRateDrift: 0.01,
   clockMarginMs: 5,
+  maxTtlMs: 60_000,
   onFailure: (error) => {
     say(`failed ${error.message}`);
     process.exit(3);

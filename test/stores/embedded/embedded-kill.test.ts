@@ -54,6 +54,7 @@ describe('the embedded store in a process that is killed', function () {
     await rm(backup, { recursive: true });
     const greatest = greatestOf(second.acknowledged(), 0n);
     await withStore(directory, async (store) => {
+      await new Promise<void>((resolve) => (store.pause ?? expect.fail('no pause')).onEnd(resolve));
       const token = await new StoreOperations(() => store).granted('new', grantee('new'));
       expect(token > greatest).to.equal(true);
     });
@@ -88,6 +89,7 @@ async function withStore<T>(directory: string, use: (store: EmbeddedStore) => Pr
     clock: systemClock,
     clockRateDrift: 0.01,
     clockMarginMs: 5,
+    maxTtlMs: 100,
     onFailure: (error) => {
       throw error;
     },

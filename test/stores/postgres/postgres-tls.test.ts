@@ -1,11 +1,7 @@
 import { expect } from 'chai';
 import { CertificateAuthority, type Issued } from '#support/certificate-authority.js';
-import { postgresFlags } from '#support/deployment.js';
-import { runHoldfast } from '#support/holdfast-command.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
 import { defaults } from '#support/postgres/postgres-stores.js';
-import { startServer } from '#support/server-process.js';
-import { migrateCommand } from '../../../server/src/process/commands/migrate.js';
 import type { PostgresTls } from '../../../server/src/store/postgres/connection/address.js';
 import { onConnection } from '../../../server/src/store/postgres/schema/manual-migration.js';
 
@@ -67,20 +63,5 @@ describe('a database that requires mTLS', () => {
   it('refuses a client without a certificate', async () => {
     expect(await probe('localhost', { mode: 'disable' })).to.include('no pg_hba.conf entry');
     expect(await probe('localhost', { cert: undefined, key: undefined })).to.include('certificate');
-  });
-
-  it('causes a warning at startup, in doctor and in migrate with verify-ca and no CA file', async () => {
-    const warning = '--postgres-url: sslmode=verify-ca without sslrootcert';
-    const postgresUrl = `${server.url()}?sslmode=verify-ca`;
-    const env = { HOME: server.directory, NODE_EXTRA_CA_CERTS: `${server.directory}/ca.pem` };
-    const holdfast = await startServer({ args: postgresFlags(postgresUrl), env });
-    const doctor = await runHoldfast(['doctor'], { server: holdfast.address }).finally(() => holdfast.stop());
-    expect(doctor.stdout).to.include(warning);
-    expect(holdfast.logs.find(({ event }) => event === 'database_unverified')).to.include({ flag: '--postgres-url' });
-
-    const stderr: string[] = [];
-    const write = (text: string): number => stderr.push(text);
-    await migrateCommand({ flags: { postgresUrl }, print: true }, {}, { write: () => undefined }, { write });
-    expect(stderr[0]).to.include(warning);
   });
 });

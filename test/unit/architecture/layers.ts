@@ -40,7 +40,7 @@ export const LAYERS: readonly Layer[] = [
   // The composition root, imported only by the two entry points: the executable and the library.
   { path: 'server/src/main.ts', layers: ['server/src/process', ...SERVER_LAYERS], packages: ['node:'] },
   { path: 'server/src/index.ts', layers: ['server/src/config', 'server/src/process'], packages: [] },
-  { path: 'server/src/process', layers: SERVER_LAYERS, packages: ['node:'] },
+  { path: 'server/src/process', layers: SERVER_LAYERS, packages: ['node:', 'dotenv'] },
   { path: 'server/src/core', layers: [], packages: [] },
   { path: JOB_ENTRY, layers: [], packages: [] },
   { path: 'server/src/idempotency', layers: ['server/src/core', JOB_ENTRY], packages: [] },

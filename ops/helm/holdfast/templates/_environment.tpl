@@ -6,7 +6,7 @@
 {{- end }}
 {{- end -}}
 
-{{/* Prints the server's environment. Fails on a variable that is misspelt or set twice. */}}
+{{/* Prints the server's environment. Fails on a variable that is misspelt or set twice, and without permissions. */}}
 {{- define "holdfast.environment" -}}
 {{- $host := ternary "[::]" "0.0.0.0" (eq .Values.ipv6 true) }}
 {{- $own := dict
@@ -60,6 +60,23 @@
 {{- if and (regexMatch "(?i)^holdfast[-_.]" $name) (not (regexMatch $known $name)) }}
 {{- fail (printf "unknown variable %s: the server would ignore it. holdfast-server --help lists the variables" $name) }}
 {{- end }}
+{{- end }}
+
+{{- /* The server would refuse to start, but only after a pod has been replaced. */}}
+{{- $given := merge (dict) $own (.Values.settings | default dict) }}
+{{- range .Values.extraEnv }}{{ $_ := set $given .name (.valueFrom | default .value) }}{{ end }}
+{{- $hasChoice := false }}
+{{- range $name, $value := $given }}
+{{- $isOn := and $value (not (has (toString $value) (list "none" "false" "0"))) }}
+{{- if and $isOn (regexMatch "^HOLDFAST_(WITHOUT_)?PERMISSIONS(_FILE)?$" $name) }}{{ $hasChoice = true }}{{ end }}
+{{- end }}
+{{- if not $hasChoice }}
+{{- fail "no permissions: every token, even that of Prometheus, could read all recorded results and free all locks. Set permissionsKey, or accept that risk with settings.HOLDFAST_WITHOUT_PERMISSIONS=true" }}
+{{- end }}
+
+{{- /* Only the default data directory is known to be on the claim. */}}
+{{- if and (eq .Values.store "embedded") (not (regexMatch "HOLDFAST_(DATA_DIR|CREATE_STORE)" (join " " $names))) }}
+{{- $_ := set $own "HOLDFAST_CREATE_STORE" "true" }}
 {{- end }}
 
 {{- range $name, $value := $own }}

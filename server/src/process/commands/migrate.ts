@@ -2,9 +2,7 @@ import { CHECKS } from '../../config/checks.js';
 import { flagOf } from '../../config/options.js';
 import { problemReport } from '../../config/report.js';
 import { resolveSettings } from '../../config/resolve.js';
-import { serverConfig } from '../../config/server-config.js';
 import { EXIT, type ExitCode, StartRefused } from '../exit-codes.js';
-import { unverifiedDatabases } from '../health/unverified-databases.js';
 import { addressOf } from '../stores/postgres-options.js';
 import { systemClock } from '../system-clock.js';
 import { systemRandom } from '../system-random.js';
@@ -52,14 +50,11 @@ export async function migrateCommand(
     stderr.write(`holdfast-server: no database to migrate: set ${flagOf('postgresUrl')} or ${flagOf('intentsUrl')}\n`);
     return EXIT.configuration;
   }
-  const config = serverConfig({ ...values, postgresUrl: database });
-  for (const { finding, remedy, subject } of unverifiedDatabases(config)) {
-    if (subject === flagOf(option)) stderr.write(`holdfast-server: warning: ${subject}: ${finding}; ${remedy}\n`);
-  }
   try {
     const { postgresDeadline: callDeadlineMs, postgresWithoutFsync: withoutFsync } = values;
     const address = addressOf(database, option);
-    const options = { address, callDeadlineMs, withoutFsync, clock: systemClock, random: systemRandom() };
+    const accepted = { withoutFsync, acceptsAsynchronous: values.postgresAsynchronousStandbys };
+    const options = { address, callDeadlineMs, ...accepted, clock: systemClock, random: systemRandom() };
     if (print) {
       stdout.write(migrationText(await missingMigrations(options)));
       return EXIT.stopped;

@@ -3,7 +3,6 @@ import type { ServerConfig } from '../../config/server-config.js';
 import { logLibraryLines } from '../../telemetry/library-lines.js';
 import { createLogger, resolveLogFormat } from '../../telemetry/logger.js';
 import { EXIT, type ExitCode, StartRefused } from '../exit-codes.js';
-import { unverifiedDatabases } from '../health/unverified-databases.js';
 import { runServer } from '../running-server.js';
 import { settledWithin, systemClock } from '../system-clock.js';
 import { announce } from './startup-message.js';
@@ -17,9 +16,6 @@ export async function serve(config: ServerConfig, environment: NodeJS.ProcessEnv
   const logger = createLogger(config.log.level, format);
   logLibraryLines(logger);
   for (const variable of unknownVariables(environment)) logger.log('unknown_variable', { variable });
-  for (const { remedy, subject } of unverifiedDatabases(config)) {
-    logger.log('database_unverified', { flag: subject, remedy });
-  }
   // The first failure decides the exit code. After a failed write, lmdb can reject more commits while the process exits.
   let firstCode: ExitCode | undefined;
   const endNow = (code: ExitCode): never => {

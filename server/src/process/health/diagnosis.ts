@@ -8,7 +8,6 @@ import type { ReloadStatus } from '../security/access.js';
 import { selectStore } from '../stores/select-store.js';
 import { systemClock } from '../system-clock.js';
 import { storeSymptoms } from './store-symptoms.js';
-import { unverifiedDatabases } from './unverified-databases.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -47,8 +46,7 @@ export async function diagnose(
   const symptoms = [
     ...(await (nodes === undefined ? examine() : storeSymptoms(config.store, nodes, examine))),
     ...ignoredVariables(environment),
-    ...missingPermissions(config),
-    ...unverifiedDatabases(config),
+    ...acceptedRisks(config),
     ...ownSymptoms(config, access),
   ];
   return symptoms.sort((one, other) => WORST_FIRST.indexOf(one.severity) - WORST_FIRST.indexOf(other.severity));
@@ -64,13 +62,21 @@ function ignoredVariables(environment: Environment): readonly Symptom[] {
   }));
 }
 
-/** Reports a server that tells its clients apart, but allows each of them everything. */
-function missingPermissions({ access: { jwt, permissions, tls, tokens } }: ServerConfig): readonly Symptom[] {
-  const hasIdentities = tokens !== undefined || jwt !== undefined || tls?.clientNames === true;
-  if (!hasIdentities || permissions !== undefined) return [];
-  const finding = 'not set, so every identity may take any lock, revoke leases and administer the store';
-  const remedy = 'write a permissions file; see docs/operations/security.md';
-  return [{ severity: 'warning', subject: flagOf('permissions'), finding, remedy }];
+/** Reports the risks in the settings that the operator has accepted. The stores report those that they find. */
+function acceptedRisks({ access, store }: ServerConfig): readonly Symptom[] {
+  const symptoms: Symptom[] = [];
+  if (access.lacksPermissions) {
+    const finding =
+      'not set, so every client may take any lock, read all results, revoke leases and administer the store';
+    const remedy = 'write a permissions file; see docs/operations/security.md';
+    symptoms.push({ severity: 'note', subject: flagOf('permissions'), finding, remedy });
+  }
+  if (store.kind === 'embedded' && store.isExposed && store.createsStore) {
+    const finding = 'if the data directory is lost, the server starts empty, grants held locks and repeats payments';
+    const remedy = 'keep the directory on a lasting volume, and remove the setting once the store exists';
+    symptoms.push({ severity: 'note', subject: flagOf('createStore'), finding, remedy });
+  }
+  return symptoms;
 }
 
 /** Reports expiring certificates, failed reloads, and settings that are valid but probably unintended. */

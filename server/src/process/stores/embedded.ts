@@ -1,5 +1,6 @@
 import { rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { choiceOf } from '../../config/options.js';
 import type { EmbeddedConfig, ServerConfig } from '../../config/server-config.js';
 import type { Symptom } from '../../core/diagnostics/symptom.js';
 import { coverMs } from '../../core/storage/expiry-rule.js';
@@ -15,7 +16,7 @@ export function embeddedDescriptor(embedded: EmbeddedConfig, config: ServerConfi
   const { directory } = embedded;
   return {
     open: (context) => openEmbedded(embedded, config, context),
-    check: (print) => checkDirectory(directory, config, print),
+    check: (print) => checkDirectory(embedded, config, print),
     diagnose: async (isRunning) => {
       const { diagnoseDirectory } = await import('../../store/embedded/directory/diagnosis.js');
       // A directory that does not exist yet will be on the file system of its nearest existing ancestor.
@@ -26,17 +27,20 @@ export function embeddedDescriptor(embedded: EmbeddedConfig, config: ServerConfi
 }
 
 async function openEmbedded(
-  { directory, defersFlush }: EmbeddedConfig,
+  embedded: EmbeddedConfig,
   config: ServerConfig,
   { clock, logger, metrics, onFailure }: StoreContext,
 ): Promise<OpenedStore> {
   const { openDataDirectory } = await import('../../store/embedded/open-embedded-store.js');
   const { EmbeddedIntents } = await import('../../store/embedded/intents/embedded-intents.js');
-  const { clockRateDrift, clockMarginMs } = config.core;
+  const { directory, defersFlush } = embedded;
+  const { clockRateDrift, clockMarginMs, limits } = config.core;
   try {
+    await requireStore(embedded);
     const opened = await openDataDirectory({
       directory,
       defersFlush,
+      maxTtlMs: limits.maxTtlMs,
       chosenKeepMs: config.intents.isKeepDefault ? undefined : config.intents.keepMs,
       clock,
       clockRateDrift,
@@ -52,7 +56,7 @@ async function openEmbedded(
     const fault = (): string | undefined => store.fault();
     metrics.watchStore(fault);
     const parts: OpenedStore = { store, intents, readings: () => [], fault, symptoms: () => faultSymptoms(fault()) };
-    // After a crash with `--defer-flush`, the store grants nothing until the leases that it may have lost have expired.
+    // As a copy, or after a crash with `--defer-flush`, the store grants nothing until the leases that it lacks expire.
     const { pause } = store;
     if (pause === undefined) return parts;
     logger.log('grants_paused', { dataDir: directory, endsInMs: Math.ceil(pause.durationMs) });
@@ -64,6 +68,16 @@ async function openEmbedded(
   }
 }
 
+/** Throws if a server for other machines would create a store that the operator has not asked for. */
+async function requireStore({ createsStore, directory, isExposed }: EmbeddedConfig): Promise<void> {
+  const { lacksStore } = await import('../../store/embedded/open-embedded-store.js');
+  if (!isExposed || createsStore || !(await lacksStore(directory))) return;
+  throw new StoreRefusedError(
+    `no store in ${directory}: if it was lost, a new one would grant held locks and repeat payments. ` +
+      `Mount its volume, or for a first installation on a directory that survives restarts, set ${choiceOf('createStore')}`,
+  );
+}
+
 function faultSymptoms(fault: string | undefined): readonly Symptom[] {
   if (fault === undefined) return [];
   const remedy = "check the disk of --data-dir, and the server's log";
@@ -72,21 +86,25 @@ function faultSymptoms(fault: string | undefined): readonly Symptom[] {
 
 /** Creates, locks and reads the directory as startup would, then removes whatever it created. */
 async function checkDirectory(
-  directory: string,
+  embedded: EmbeddedConfig,
   { core }: ServerConfig,
   print: (line: string) => void,
 ): Promise<StartRefused | undefined> {
   const { inspectEmbeddedStore } = await import('../../store/embedded/open-embedded-store.js');
+  const { directory } = embedded;
   const missing = await missingDirectories(directory);
   try {
+    await requireStore(embedded);
     // Remove while still holding the lock, or a server that has just started could lose its directory.
-    const { lostTtlMs } = await inspectEmbeddedStore(directory, systemClock, () => removeDirectories(missing));
+    const { isCopy, lostTtlMs } = await inspectEmbeddedStore(directory, systemClock, () => removeDirectories(missing));
     // Leases with a TTL of up to `lostTtlMs` may be missing. `coverMs` adds the allowance for clock error to that TTL.
     if (lostTtlMs !== undefined) {
       const pause = `grants will pause for ${Math.ceil(coverMs(lostTtlMs, core) / 1_000)} s after the start`;
       const remedy = 'keep this directory: an empty one would grant locks that are still in use';
       print(`warning: store: ${pause}, because the last server crashed with --defer-flush; ${remedy}`);
     }
+    if (isCopy)
+      print('note: store: the directory is a copy, so a server that starts on it pauses grants for --max-ttl');
     return undefined;
   } catch (error) {
     await removeDirectories(missing);

@@ -24,7 +24,7 @@ export async function postgresOptions(
     scope,
     lockKeys,
   }: PostgresConfig,
-  { core }: ServerConfig,
+  { acceptsAsynchronous, core }: ServerConfig,
   serverId: string,
 ): Promise<Omit<OpenPostgresStoreOptions, 'events'>> {
   return {
@@ -39,6 +39,7 @@ export async function postgresOptions(
     callDeadlineMs: deadlineMs,
     migrates,
     withoutFsync,
+    acceptsAsynchronous,
     // If failovers are declared lossless, counting commits lets the pause in granting after a failover end early.
     commits: losslessFailover ? new CommitCounter(serverId) : undefined,
     trustsFailover,

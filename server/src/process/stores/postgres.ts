@@ -31,12 +31,22 @@ async function openPostgres(
   const node = 'postgres';
   // How often, and when last, the database was found to lack commits that it had acknowledged.
   const losses = { count: 0, lastAt: '' };
+  let onChecked = (): void => undefined;
+  const checked = new Promise<void>((resolve) => {
+    onChecked = resolve;
+  });
   const all: OpenAdvisoryStoreOptions = {
     ...options,
     lockKeys: settings.lockKeys,
     events: {
-      up: ({ version }) => logger.log('node_up', { node, version }),
-      down: ({ message }) => logger.log('node_down', { node, kind: 'unreachable', cause: message }),
+      up: ({ version }) => {
+        logger.log('node_up', { node, version });
+        onChecked();
+      },
+      down: ({ message }) => {
+        logger.log('node_down', { node, kind: 'unreachable', cause: message });
+        onChecked();
+      },
       paused: (leftMs) => logger.log('node_quarantined', { node, leftMs: Math.ceil(leftMs) }),
       failedOver: (leftMs) => logger.log('postgres_failover', { leftMs: Math.ceil(leftMs) }),
       clockJumped: (byMs) => logger.log('clock_shifted', { node, byMs: Math.round(byMs) }),
@@ -60,6 +70,7 @@ async function openPostgres(
   const { primaries } = store;
   return {
     store,
+    checked,
     intents: openPostgresIntents({
       ...options,
       ...config.intents,

@@ -1,13 +1,17 @@
+import { choiceOf } from '../../config/options.js';
 import type { RedlockConfig, ServerConfig } from '../../config/server-config.js';
 import type { Symptom } from '../../core/diagnostics/symptom.js';
-import type { MembershipEvent } from '../../store/redlock/open-redlock-store.js';
+import type { MembershipEvent, RedlockOptions } from '../../store/redlock/open-redlock-store.js';
 import type { Logger } from '../../telemetry/logger.js';
 import { NodeMetrics } from '../../telemetry/node-metrics.js';
 import { EXIT, StartRefused } from '../exit-codes.js';
 import { IntentsAgreement } from './intents-agreement.js';
-import { diagnoseIntents, openIntents } from './intents-database.js';
+import { checkIntents, diagnoseIntents, openIntents } from './intents-database.js';
 import { redlockOptions } from './redlock-options.js';
 import type { OpenedStore, StoreContext, StoreDescriptor } from './store-descriptor.js';
+
+const REPLICA_RISK = 'is the only node and has a replica: a failover can give one lock two holders';
+const WITHOUT_REPLICA = 'three or five independent nodes, --redis-sentinels or PostgreSQL';
 
 /**
  * Opens, checks and diagnoses the redlock store, and logs its events. Leases are on a quorum of Redis nodes.
@@ -34,21 +38,26 @@ async function openRedlock(
   const { openRedlockStore, sharesKeys } = await import('../../store/redlock/open-redlock-store.js');
   const { NODE_FAULTS, VOTES_AGAINST } = await import('../../store/redlock/observed-node.js');
   const counts = new NodeMetrics(NODE_FAULTS, VOTES_AGAINST);
+  const start = startCheck(settings, options, onRefusal);
   const store = openRedlockStore({
     ...options,
     // Observes the calls to nodes: `fault` counts a call without a vote, `refused` a vote against, and `asked` traces.
     counts: { fault: (kind) => counts.fault(kind), refused: (vote) => counts.refused(vote), asked },
     events: {
-      event: (event) => logNodeEvent(logger, event),
+      event: (event) => {
+        logNodeEvent(logger, event);
+        start.observe(event);
+      },
       fatal: onRefusal,
     },
   });
   const { nodes } = store;
   // A string explains why there is no intent store. `IntentsAgreement` checks that all servers use the same database.
-  const intents = await openIntents(config, logger);
+  const intents = await openIntents(config, { logger, onRefusal });
   return {
     store,
     sharesKeys: sharesKeys(settings),
+    checked: Promise.all([start.checked, typeof intents !== 'string' && intents.probe?.().catch(() => undefined)]),
     intents,
     ...(typeof intents !== 'string' && {
       agreement: new IntentsAgreement({ intents, clock, logger }),
@@ -57,11 +66,52 @@ async function openRedlock(
   };
 }
 
+/**
+ * Refuses to create a cluster on a single node that has a replica. Only the first connection counts: on a later one,
+ * a node that has lost its data looks new, and clients depend on this server.
+ */
+function startCheck(
+  { acceptsReplica, group, nodes }: RedlockConfig,
+  options: RedlockOptions,
+  onRefusal: StoreContext['onRefusal'],
+): { readonly checked: Promise<void>; observe(event: MembershipEvent): void } {
+  let isOver = acceptsReplica || group !== undefined || nodes.length > 1;
+  let onChecked = (): void => undefined;
+  const checked = new Promise<void>((resolve) => {
+    onChecked = resolve;
+    if (isOver) resolve();
+  });
+  const refuseIfNew = async (): Promise<void> => {
+    const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
+    const { replicated } = await examineNodes(options, options.maxTtlMs);
+    if (replicated?.isNew) onRefusal(replicaRefusal(replicated.id));
+  };
+  const observe = ({ kind }: MembershipEvent): void => {
+    if (isOver) return;
+    // The replica is reported before `node_up`.
+    isOver = kind === 'single_node_replicated' || kind === 'node_up';
+    if (kind === 'single_node_replicated') void refuseIfNew().then(onChecked);
+    else if (kind === 'node_up' || kind === 'node_down') onChecked();
+  };
+  return { checked, observe };
+}
+
+function replicaRefusal(id: string): string {
+  const choice = choiceOf('redisReplicaNeverPromoted');
+  return `${id} ${REPLICA_RISK}. Use ${WITHOUT_REPLICA}, or if nothing ever promotes the replica, set ${choice}`;
+}
+
 async function diagnoseNodes(store: RedlockConfig, config: ServerConfig): Promise<readonly Symptom[]> {
   const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
   // The command's name stands in for the server id. The options fail only if a TLS file is unusable.
   return redlockOptions(store, config, 'doctor').then(
-    async (options) => (await examineNodes(options, config.core.limits.defaultTtlMs)).symptoms,
+    async (options) => {
+      const { replicated, symptoms } = await examineNodes(options, config.core.limits.defaultTtlMs);
+      if (replicated === undefined) return symptoms;
+      const severity = store.acceptsReplica ? 'note' : 'warning';
+      const remedy = `never promote the replica, or use ${WITHOUT_REPLICA}`;
+      return [...symptoms, { severity, subject: replicated.id, finding: REPLICA_RISK, remedy }];
+    },
     ({ message }: Error) => [{ severity: 'error', subject: 'store', finding: message, remedy: 'fix the file' }],
   );
 }
@@ -73,7 +123,8 @@ async function checkNodes(
 ): Promise<StartRefused | undefined> {
   const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
   const options = await redlockOptions(store, config, 'check');
-  const { sentinels = [], nodes, problem, pauseMs } = await examineNodes(options, config.core.limits.defaultTtlMs);
+  const examination = await examineNodes(options, config.core.limits.defaultTtlMs);
+  const { sentinels = [], nodes, problem, pauseMs, replicated } = examination;
   for (const { id, status } of sentinels) print(`Sentinel ${id} ${status}`);
   for (const { id, address, found } of nodes) {
     // `found` is a text if the node could not be examined.
@@ -82,7 +133,9 @@ async function checkNodes(
   if (pauseMs !== undefined) {
     print(`the group is new or has had a failover: grants pause for about ${Math.ceil(pauseMs / 1_000)} s in all`);
   }
-  return problem === undefined ? undefined : new StartRefused(problem, EXIT.storeRefused);
+  // An existing cluster fails the check too, because it is created anew if Redis and the servers restart together.
+  const refusal = problem ?? (replicated && !store.acceptsReplica ? replicaRefusal(replicated.id) : undefined);
+  return refusal === undefined ? checkIntents(config) : new StartRefused(refusal, EXIT.storeRefused);
 }
 
 function logNodeEvent(logger: Pick<Logger, 'log'>, event: MembershipEvent): void {

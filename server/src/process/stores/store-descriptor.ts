@@ -47,8 +47,10 @@ export interface OpenedStore {
   readonly intents: IntentStore | string;
   /** Checks that all servers use the same intent database. Present only if their settings could differ. */
   readonly agreement?: IntentsAgreement;
-  /** Present if the embedded store grants nothing at first, because a crash may have made it forget leases. */
+  /** Present if the embedded store grants nothing at first, because it may lack leases after a crash or as a copy. */
   readonly pause?: StartupPause;
+  /** Resolves once a remote store has been reached and has not been refused, or has turned out to be unreachable. */
+  readonly checked?: Promise<unknown>;
 }
 
 export interface StartupPause {

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../core/ports/index.js';
 
-/** The time after a start in which nothing is granted, because clients may rely on leases that were never written. */
+/** The time after a start in which nothing is granted, because clients may rely on leases that the log lacks. */
 export class GrantPause {
   readonly #untilMs: number;
   readonly #listeners: (() => void)[] = [];
@@ -10,6 +10,8 @@ export class GrantPause {
   constructor(
     private readonly clock: Pick<Clock, 'nowMs' | 'after'>,
     readonly durationMs: number,
+    /** Says which leases these are, as a phrase that follows "the leases". */
+    private readonly leases: string,
   ) {
     this.#untilMs = clock.nowMs() + durationMs;
     this.#timer = clock.after(durationMs, () => {
@@ -22,7 +24,7 @@ export class GrantPause {
   reason(): string | undefined {
     if (this.#isOver) return undefined;
     const seconds = Math.max(1, Math.ceil((this.#untilMs - this.clock.nowMs()) / 1_000));
-    return `grants are paused for ${seconds} s more, until the leases of a server that crashed with --defer-flush have expired`;
+    return `grants are paused for ${seconds} s more, until the leases ${this.leases} have expired`;
   }
 
   /** Registers a callback for the end of the pause. */

@@ -1,3 +1,6 @@
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { errorCode } from '../../core/error-code.js';
 import type { Clock } from '../../core/ports/index.js';
 import { prepareDirectory, unusable } from './directory/data-directory.js';
 import { DirectoryLock } from './directory/directory-lock.js';
@@ -7,12 +10,14 @@ import { LmdbLog } from './lmdb/lmdb-log.js';
 import { DirectoryLog, DirectoryLostError, type DirectoryNotice } from './log/directory-log.js';
 import { StoreRefusedError } from './store-refused-error.js';
 
-export interface OpenEmbeddedStoreOptions extends Omit<EmbeddedStoreOptions, 'log' | 'onClosed'> {
+export interface OpenEmbeddedStoreOptions extends Omit<EmbeddedStoreOptions, 'log' | 'onClosed' | 'copyTtlMs'> {
   /** Created with owner-only access if missing. Used by one process at a time. */
   readonly directory: string;
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs' | 'after'>;
   /** The retention period of intents, if the operator has set one. It replaces the stored period. */
   readonly chosenKeepMs?: number | undefined;
+  /** The longest TTL of the leases that a copy of the directory may lack. A copy pauses grants for that long. */
+  readonly maxTtlMs: number;
   /** Receives data directory events that should be logged. */
   readonly onNotice?: (notice: StoreNotice) => void;
 }
@@ -66,7 +71,10 @@ export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Prom
   let storedKeepMs: number;
   try {
     storedKeepMs = log.keepMs;
-    store = new EmbeddedStore({ ...options, log, onFailure: fail, onClosed: async () => leasesExpired });
+    const copyTtlMs = log.isCopy ? options.maxTtlMs : undefined;
+    store = new EmbeddedStore({ ...options, log, copyTtlMs, onFailure: fail, onClosed: async () => leasesExpired });
+    // Until then, every start finds a copy and pauses again.
+    if (log.isCopy) store.pause?.onEnd(() => void log.markOriginal().catch(fail));
   } catch (error) {
     await log.close();
     throw error instanceof StoreRefusedError ? error : unusable(options.directory, error);
@@ -74,9 +82,17 @@ export async function openDataDirectory(options: OpenEmbeddedStoreOptions): Prom
   return { store, intentLog: log.intents, storedKeepMs, onFailure: fail };
 }
 
+/** Whether opening the directory would create a store. An unreadable directory fails when it is opened. */
+export function lacksStore(directory: string): Promise<boolean> {
+  return stat(join(directory, LmdbLog.FILE)).then(
+    () => false,
+    (error: unknown) => errorCode(error) === 'ENOENT',
+  );
+}
+
 /**
  * Checks that the store can be opened, without changing it. On success, calls `whileLocked` before unlocking, and
- * returns the TTL for which a start would pause grants.
+ * returns the reasons for which a start would pause grants.
  *
  * @throws StoreRefusedError as `openEmbeddedStore` does.
  */
@@ -84,13 +100,13 @@ export async function inspectEmbeddedStore(
   path: string,
   clock: Pick<Clock, 'after'>,
   whileLocked: () => Promise<void>,
-): Promise<{ readonly lostTtlMs: number | undefined }> {
+): Promise<{ readonly isCopy: boolean; readonly lostTtlMs: number | undefined }> {
   const { directory } = await prepareDirectory(path);
   const lock = await DirectoryLock.take(directory, clock, { leavesFiles: false });
   try {
     const contents = await LmdbLog.inspect(directory);
     await whileLocked();
-    return { lostTtlMs: contents?.lostTtlMs };
+    return { isCopy: contents?.isCopy === true, lostTtlMs: contents?.lostTtlMs };
   } catch (error) {
     throw error instanceof StoreRefusedError ? error : unusable(directory, error);
   } finally {

@@ -1,6 +1,6 @@
 import type { Cause, Symptom } from '../../core/diagnostics/symptom.js';
 import { coverMs } from '../../core/storage/expiry-rule.js';
-import { MAY_LOSE_RECORDS, ONLY_ASYNCHRONOUS_STANDBYS } from './asynchronous-standbys.js';
+import { ONLY_ASYNCHRONOUS_STANDBYS, standbySymptom } from './asynchronous-standbys.js';
 import type { Connection } from './connection/connection.js';
 import { connectionError } from './connection/connection-error.js';
 import { isPooled } from './connection/pooler-probe.js';
@@ -165,8 +165,9 @@ function longPauseSymptoms(
 
 async function checkSettings(
   connection: Connection,
-  { callDeadlineMs: deadlineMs, clock, commits, direct, withoutFsync }: Omit<OpenPostgresStoreOptions, 'events'>,
+  options: Omit<OpenPostgresStoreOptions, 'events'>,
 ): Promise<readonly Symptom[]> {
+  const { callDeadlineMs: deadlineMs, clock, commits, direct, withoutFsync } = options;
   const symptoms: Symptom[] = [];
   const add = (severity: Symptom['severity'], finding: string, remedy: string, cause?: Cause): void => {
     symptoms.push({ severity, subject: SUBJECT, finding, remedy, ...(cause && { cause }) });
@@ -197,8 +198,8 @@ async function checkSettings(
       'turn it on, or add --postgres-without-fsync if the platform makes writes durable by other means',
     );
   if (asynchronous.length > 0) {
-    const { finding, remedy } = MAY_LOSE_RECORDS;
-    add('warning', `${finding}, and can give a lock two holders unless the old primary stops`, remedy);
+    const { severity, finding, remedy } = standbySymptom(SUBJECT, options);
+    add(severity, `${finding}, and can give a lock two holders unless the old primary stops`, remedy);
   }
   // A standby that is required but absent has already failed the test write.
   if (commits !== undefined && synchronous === '') {

@@ -1,5 +1,6 @@
 import pg from 'pg';
 import { checkKeySequence, type SequenceLag } from './advisory/key-sequence.js';
+import { checkStandbys } from './asynchronous-standbys.js';
 import type { Connection } from './connection/connection.js';
 import { ConnectionError, connectionError } from './connection/connection-error.js';
 import type { ServerFacts } from './connection/connection-pool.js';
@@ -70,6 +71,8 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
   /** The longest lease of the servers that are running. */
   readonly runningLongestMs: number;
   readonly hasSchema: boolean;
+  /** Whether a starting server would create or migrate the schema. */
+  readonly isOutdated: boolean;
   readonly isViewOutdated: boolean;
   readonly lacksWalFunctions: boolean;
   /** Servers up to 0.2.0 stay registered after they have stopped. */
@@ -85,7 +88,10 @@ export interface DryRunResult extends ServerFacts, Pick<PrimaryMonitor, 'split' 
 
 /** Rejects if a server with these options could not grant now. Changes nothing. */
 export async function checkCanGrant(options: Options): Promise<ServerFacts> {
-  const result = await dryRun(options, async (_, found) => found);
+  const result = await dryRun(options, async (connection, found) => {
+    if (found.isOutdated) await checkStandbys(connection, options);
+    return found;
+  });
   const { sequenceLag: lag } = result;
   if (lag !== undefined) throw new ConnectionError(`${lag.finding}; ${lag.remedy}`, undefined);
   const pause = pauseText(result);
@@ -124,6 +130,7 @@ export async function dryRun<Result>(
       ceilingMs: Number(ceilingMs),
       runningLongestMs: Number(runningMs),
       hasSchema,
+      isOutdated: steps.length > 0,
       isViewOutdated: oldView === 't',
       lacksWalFunctions: lacksWal === 't',
       hasLegacyServers: legacy === 't',

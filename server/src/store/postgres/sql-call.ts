@@ -65,21 +65,24 @@ export interface CallShape {
   readonly where?: Clause | undefined;
   /** A query whose rows come before those of the function. */
   readonly leadingRows?: Clause | undefined;
+  /** A function without parameters, whose result becomes the last column. */
+  readonly beside?: string;
 }
 
 /** Builds a call to a function in the `holdfast` schema. */
 export function callOf(name: string, values: readonly string[], shape: CallShape = {}): SqlCall {
-  const { grouping, where, leadingRows } = shape;
-  const variant = [name, grouping && 'grouped', where?.name, leadingRows?.name].filter(Boolean).join(' ');
+  const { grouping, where, leadingRows, beside } = shape;
+  const variant = [name, grouping && 'grouped', where?.name, leadingRows?.name, beside].filter(Boolean).join(' ');
   const { text, plan } = statementOf(variant, () => textOf(name, values, shape));
   return { text, plan, values: values.concat(where?.values ?? [], leadingRows?.values ?? []) };
 }
 
-function textOf(name: string, values: readonly string[], { grouping, where, leadingRows }: CallShape): string {
+function textOf(name: string, values: readonly string[], { grouping, where, leadingRows, beside }: CallShape): string {
   let count = 0;
   const placeholders = (list: readonly string[]): string[] => list.map(() => `$${++count}`);
   const columns = grouping ? `string_agg(entry::text, ' '), ${grouping.columns}` : '*';
   const parts = [`select ${columns} from holdfast.${name}(${placeholders(values).join(', ')})`];
+  if (beside) parts.push(`cross join holdfast.${beside}()`);
   if (where) parts.push(`where ${where.text(...placeholders(where.values))}`);
   if (grouping) parts.push(`group by ${grouping.columns} order by ${grouping.order}`);
   if (leadingRows) parts.unshift(`${leadingRows.text(...placeholders(leadingRows.values))} union all`);

@@ -14,6 +14,8 @@ export interface ClusterExamination {
   readonly sentinels?: readonly { readonly id: string; readonly status: string }[];
   /** The length of the whole pause, if a group's primary has no vote yet. */
   readonly pauseMs?: number | undefined;
+  /** Set if the only node has a replica that no Sentinel manages. `isNew`: no cluster has used the node. */
+  readonly replicated?: { readonly id: string; readonly isNew: boolean };
 }
 
 type Node = UsableNode & Pick<NodeExamination, 'id' | 'address'>;
@@ -69,16 +71,9 @@ export function assessCluster(nodes: readonly NodeExamination[], settings: Redlo
     const remedy = `stop the processes that wait for locks with those libraries, and then ${WAIT_INSTEAD}`;
     symptoms.push({ severity: 'warning', subject: 'store', finding, remedy });
   }
-  if (nodes.length === 1 && first?.facts.hasReplicas === true) {
-    symptoms.push({
-      severity: 'warning',
-      subject: first.id,
-      finding: 'is the only node and has a replica: a failover can give one lock two holders',
-      remedy:
-        'use --redis-sentinels, three or five independent nodes, or PostgreSQL, or stop the primary before promoting a replica',
-    });
-  }
-  return { nodes, problem, symptoms };
+  if (nodes.length > 1 || first?.facts.hasReplicas !== true) return { nodes, problem, symptoms };
+  const isNew = first.record === undefined && !first.hasGranted;
+  return { nodes, problem, symptoms, replicated: { id: first.id, isNew } };
 }
 
 /** Detects two addresses that lead to one Redis process. `identity` is the process's `run_id`. */

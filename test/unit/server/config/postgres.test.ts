@@ -52,6 +52,7 @@ describe('--postgres-url', () => {
     ['postgres://db/app?gssencmode=require', 'gssencmode that is not one of'],
     ['postgres://db/app?sslmode=require&sslrootcert=system', 'needs sslmode=verify-full'],
     ['postgres://db/app?sslcrl=crl.pem', 'needs sslmode=verify-ca'],
+    ['postgres://db/app?sslmode=verify-ca', 'has sslmode=verify-ca without sslrootcert'],
     ['service=production', 'not supported'],
     ["host=db password='a", 'single quotes'],
     ['none', 'names no database'],

@@ -11,18 +11,14 @@ import {
   type OptionName,
 } from '../../../../server/src/config/options.js';
 import { effectiveSettings, problemReport } from '../../../../server/src/config/report.js';
-import {
-  droppedSettings,
-  type Problem,
-  resolveSettings,
-  unknownVariables,
-} from '../../../../server/src/config/resolve.js';
+import { type Problem, resolveSettings, unknownVariables } from '../../../../server/src/config/resolve.js';
 import { serverConfig } from '../../../../server/src/config/server-config.js';
 import { rpcDefaults } from '../../../../server/src/rpc/rpc-settings.js';
 
 type Texts = Partial<Record<OptionName, string>>;
 
 const PAIR: Texts = { tlsCert: 'c', tlsKey: 'k' };
+const OPEN_TO_ALL: Texts = { withoutPermissions: 'true' };
 
 function problemsOf(flags: Texts, environment: Readonly<Record<string, string>> = {}): readonly Problem[] {
   const resolved = resolveSettings(flags, environment);
@@ -35,49 +31,34 @@ function settled<K extends OptionName>(name: K, flags: Texts, environment: Reado
   return resolved.values[name];
 }
 
-describe('a variable that Node.js has misread in an environment file', () => {
-  const dropped = (environment: Record<string, string>, flags: Texts = {}): string =>
-    droppedSettings(flags, environment)
-      .map(({ name, message }) => `${name} ${message}`)
-      .join('\n');
+describe('an embedded store', () => {
+  it('counts as exposed if gRPC or HTTP listens beyond loopback, or with --insecure', () => {
+    const isExposed = (flags: Texts): boolean => {
+      const resolved = resolveSettings({ ...PAIR, tokens: 't', permissions: 'p', ...flags }, {});
+      const store = resolved.ok ? serverConfig(resolved.values).store : expect.fail(problemReport(resolved.problems));
+      return store.kind === 'embedded' && store.isExposed;
+    };
+    const exposed = [{ listen: '0.0.0.0:1' }, { httpListen: '[::]:1' }, { insecure: 'true' }];
+    const local = [{}, { listen: 'unix:/run/holdfast', httpListen: '127.0.0.1:1' }, { metricsListen: '0.0.0.0:1' }];
+    expect([...exposed, ...local].filter(isExposed)).to.deep.equal(exposed);
+  });
+});
 
-  it('is reported with the cause, and without the text of the file', () => {
-    for (const [written, cause] of Object.entries({
-      '\uFEFFHOLDFAST_TOKENS': 'a byte order mark',
-      '\nHOLDFAST_TOKENS': 'earlier lines',
-      '# canary\nHOLDFAST_TOKENS': 'earlier lines',
-      '\nexport HOLDFAST_TOKENS': 'earlier lines',
-      '\tHOLDFAST_TOKENS': 'white space',
-      'HOLDFAST_TOKENS\t': 'white space',
-      '\u00A0HOLDFAST_TOKENS': 'white space',
-      '\u200BHOLDFAST_TOKENS': 'white space or an invisible character',
-    })) {
-      const report = problemReport(droppedSettings({}, { [written]: 'canary' }));
-      expect(report, written).to.include(`HOLDFAST_TOKENS was dropped: its name includes ${cause}`);
-      expect(report).to.include('repairing the line changes the setting').and.to.not.include('canary');
+describe('authentication without permissions', () => {
+  const jwt = { jwtKeys: 'keys', jwtIssuer: 'issuer', jwtAudience: 'holdfast' };
+
+  it('is refused unless the operator accepts it', () => {
+    for (const flags of [{ tokens: 't' }, jwt, { ...PAIR, tlsClientCa: 'ca', tlsClientNames: 'true' }]) {
+      expect(problemReport(problemsOf(flags))).to.match(
+        /--permissions: .* free all locks\n.*_WITHOUT_PERMISSIONS=true/,
+      );
+      expect(problemsOf(flags, { HOLDFAST_WITHOUT_PERMISSIONS: 'true' })).to.deep.equal([]);
+      expect(problemsOf({ ...flags, permissions: 'p' })).to.deep.equal([]);
     }
-    expect(dropped({ '\nHOLDFAST_POSTGRES_URL_FILE': '/missing' })).to.match(/^postgresUrl .*URL_FILE was dropped/);
-    const lines = ['HOLDFAST_TOKENS=a', 'export HOLDFAST_TOKENS=a', 'HOLDFAST_TOKENS = a', 'HOLDFAST_TOKENS="a b"'];
-    for (const line of lines) {
-      expect(dropped({ NO_PROXY: line }), line).to.include('a blank after the = of the previous line');
-    }
-    expect(dropped({ HOLDFAST_MAX_TTL: '2m', '\nHOLDFAST_MAX_TTL': '3m' })).to.match(/^maxTtl /);
   });
 
-  it('is accepted if repairing it would change nothing', () => {
-    expect(dropped({ '\nHOLDFAST_STORE': 'embedded', '\nHOLDFAST_MAX_TTL': '60s', '\nHOLDFAST_TOKENS': '' })).to.equal(
-      '',
-    );
-    expect(dropped({ HOLDFAST_TOKENS: 'tokens', '\nHOLDFAST_TOKENS': 'tokens' })).to.equal('');
-    expect(dropped({ NO_PROXY: "export HOLDFAST_STORE = 'embedded'" })).to.equal('');
-    expect(dropped({ '\nHOLDFAST_STORE': 'postgres' }, { store: 'redlock' })).to.equal('');
-  });
-
-  it('is ignored if it is commented out, or no setting of the server', () => {
-    const names = ['# HOLDFAST_STORE', '\uFEFF#HOLDFAST_STORE', '\n  # export HOLDFAST_STORE', '\nOLD_HOLDFAST_STORE'];
-    for (const name of [...names, 'OLD_HOLDFAST_STORE', '\nHOLDFAST_NAMESPACE']) {
-      expect(dropped({ [name]: 'postgres' }), name).to.equal('');
-    }
+  it('is refused for certificates that name nobody, with the setting that permissions need', () => {
+    expect(problemReport(problemsOf({ ...PAIR, tlsClientCa: 'ca' }))).to.include('HOLDFAST_TLS_CLIENT_NAMES=true');
   });
 });
 
@@ -243,20 +224,26 @@ describe('settings', () => {
       ],
       [
         'an open address with tokens in plain text',
-        { listen: '0.0.0.0:7420', tokens: 't' },
+        { listen: '0.0.0.0:7420', tokens: 't', ...OPEN_TO_ALL },
         'listen',
         /without encryption$/,
         /--tls-cert/,
       ],
       [
         'optional certificates for an identity',
-        { listen: '0.0.0.0:7420', ...PAIR, tlsClientCa: 'ca', tlsClientAuth: 'optional' },
+        { listen: '0.0.0.0:7420', ...PAIR, tlsClientCa: 'ca', tlsClientAuth: 'optional', ...OPEN_TO_ALL },
         'listen',
         /without identity$/,
         /--tokens/,
       ],
       ['a certificate without its key', { tlsCert: 'c' }, 'tlsCert', /cannot be used without --tls-key/, /--tls-key/],
-      ['authorities without TLS', { tlsClientCa: 'ca' }, 'tlsClientCa', /no effect without --tls-cert/, /--tls-cert/],
+      [
+        'authorities without TLS',
+        { tlsClientCa: 'ca', ...OPEN_TO_ALL },
+        'tlsClientCa',
+        /no effect without --tls-cert/,
+        /--tls-cert/,
+      ],
       ['client auth without authorities', { ...PAIR, tlsClientAuth: 'optional' }, 'tlsClientAuth', /no effect/, /-ca/],
       ['one address for both', { metricsListen: '127.0.0.1:7420' }, 'metricsListen', /too/, /another port/],
     ];
@@ -276,8 +263,8 @@ describe('settings', () => {
       }
       const open = { listen: '0.0.0.0:7420', metricsListen: '[::]:7421' };
       expect(problemsOf({ ...open, insecure: 'true' })).to.deep.equal([]);
-      expect(problemsOf({ ...open, ...PAIR, tokens: 't' })).to.deep.equal([]);
-      expect(problemsOf({ ...open, ...PAIR, tlsClientCa: 'ca' })).to.deep.equal([]);
+      expect(problemsOf({ ...open, ...PAIR, tokens: 't', permissions: 'p' })).to.deep.equal([]);
+      expect(problemsOf({ ...open, ...PAIR, tlsClientCa: 'ca', ...OPEN_TO_ALL })).to.deep.equal([]);
     });
   });
 
@@ -329,7 +316,13 @@ describe('settings', () => {
     const resolved = resolveSettings({ clockDrift: '2%', grace: '1m', dataDir: '/data/../leases' }, {});
     if (!resolved.ok) throw new Error('unexpected');
     const config = serverConfig(resolved.values);
-    expect(config.store).to.deep.equal({ kind: 'embedded', directory: '/leases', defersFlush: false });
+    expect(config.store).to.deep.equal({
+      kind: 'embedded',
+      directory: '/leases',
+      defersFlush: false,
+      isExposed: false,
+      createsStore: false,
+    });
     const { limits } = config.core;
     expect(rpcDefaults(limits)).to.deep.include(config.rpc);
     expect(config.core).to.deep.include({ clockRateDrift: 0.02, clockMarginMs: 5, minValidityShare: 0.1 });

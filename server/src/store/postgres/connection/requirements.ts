@@ -24,6 +24,8 @@ export class UnusableDatabaseError extends ConnectionError {}
 export interface DatabaseRequirements {
   /** Accepts `fsync = off`, because the platform makes writes durable. Omitted if the operator has no such option. */
   readonly withoutFsync?: boolean;
+  /** Allows creating or migrating the schema on a primary that has only asynchronous standbys. */
+  readonly acceptsAsynchronous?: boolean;
 }
 
 /** Prepares a new connection. Rejects unless the database is writable, durable, UTF-8 and a supported version. */

@@ -1,6 +1,7 @@
 import type { Clock, Timer } from '../../../core/ports/index.js';
 import type { GrantConditions } from '../operations/operation.js';
 import { callOf, type Row, type SqlCall } from '../sql-call.js';
+import { WITH_STANDBY_CHECK } from './address-watch.js';
 import { ClockFloor } from './clock-floor.js';
 import type { CommitCounter } from './commit-counter.js';
 import { DatabaseClock, type LocalTime, STEP_MS } from './database-clock.js';
@@ -52,6 +53,8 @@ export interface DatabaseHeartbeatOptions {
   /** Whether a second host has answered as a primary since that time. */
   readonly hasSeenRivalSince: (atMs: number) => boolean;
   readonly onCommitsLost: () => void;
+  /** The database has standbys, and its commits wait for none. Called at each heartbeat. */
+  readonly onAsynchronousStandby: () => void;
   /** The database has paused grants for all servers. */
   readonly onPaused: (leftMs: number) => void;
   /** This server has reached a promoted standby. */
@@ -215,7 +218,9 @@ export class DatabaseHeartbeat {
     const name = trustsFailover ? 'trusting_heartbeat' : 'heartbeat';
     const finishReading = this.floor.beginReading();
     const { latestMs, longestMs, seen } = this.grantConditions();
-    const [row = []] = await ask(callOf(name, [serverId, scope, `${latestMs}`, `${longestMs}`, seen, ...memory]));
+    const values = [serverId, scope, `${latestMs}`, `${longestMs}`, seen, ...memory];
+    const [row = []] = await ask(callOf(name, values, WITH_STANDBY_CHECK));
+    if (row.at(-1) === 't') this.options.onAsynchronousStandby();
     const [databaseMs, flushed, leftMs, ceilingMs, otherScopes, ...primary] = row;
     this.#follow(primaryOf(primary), Number(leftMs));
     const identity = primary[0] ?? '';

@@ -2,6 +2,7 @@ import type { Clock, Random, Timer } from '../../../core/ports/index.js';
 import type { PostgresAddress, PostgresHost } from '../connection/address.js';
 import type { Connection } from '../connection/connection.js';
 import { ConnectionError } from '../connection/connection-error.js';
+import { AddressWatch } from './address-watch.js';
 import { HostProbe } from './host-probe.js';
 import { IDENTIFY_PRIMARY, Lineage, type Primary, primaryOf } from './lineage.js';
 
@@ -42,6 +43,7 @@ export class PrimaryMonitor {
   readonly #waiting = new Set<() => void>();
   #checkedAt = { nowMs: Number.NEGATIVE_INFINITY, wallMs: 0 };
   #timer: Timer | undefined;
+  #addressWatch: AddressWatch | undefined;
   #wasSplit = false;
   #rivalSeenAtMs: number | undefined;
   #closed = false;
@@ -148,8 +150,23 @@ export class PrimaryMonitor {
     this.#follow(primary);
   }
 
+  /** Starts to watch the only host's address, which could move to that standby. Several hosts are checked anyway. */
+  noteAsynchronousStandby(): void {
+    const { address, callDeadlineMs: deadlineMs, clock } = this.options;
+    const [host] = address.hosts;
+    if (host === undefined || this.#probes.size > 0 || this.#closed) return;
+    this.#addressWatch ??= new AddressWatch({
+      ...{ address, host, deadlineMs, clock },
+      onPrimary: (primary) => {
+        if (this.#lineage.isSuccessor(primary)) this.#follow(primary);
+      },
+      onShutdown: (reason) => this.#dropAll(reason),
+    });
+  }
+
   async close(): Promise<void> {
     this.#closed = true;
+    this.#addressWatch?.stop();
     this.#timer?.cancel();
     this.#wake();
     await Promise.all([...this.#probes.values()].map((probe) => probe.close()));

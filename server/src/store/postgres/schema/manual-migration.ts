@@ -1,13 +1,14 @@
+import { checkStandbys } from '../asynchronous-standbys.js';
 import type { Connection } from '../connection/connection.js';
 import { ConnectionError } from '../connection/connection-error.js';
 import { ConnectionPool, type ServerFacts } from '../connection/connection-pool.js';
-import { checkRequirements } from '../connection/requirements.js';
+import { checkRequirements, type DatabaseRequirements } from '../connection/requirements.js';
 import type { OpenPostgresStoreOptions } from '../open-postgres-store.js';
 import { BEGIN, LOCK_SCHEMA, migrate, missingSteps } from './migrate.js';
 import { MIGRATIONS, type Migration, sqlOf } from './migrations.js';
 import { isViewOutdated, OUTDATED_VIEW } from './outdated-view.js';
 
-type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'clock' | 'random' | 'withoutFsync'>;
+type Options = Pick<OpenPostgresStoreOptions, 'address' | 'callDeadlineMs' | 'clock' | 'random'> & DatabaseRequirements;
 
 /** Formats migrations as a single-transaction script for `psql`. */
 export function migrationText(steps: readonly Migration[] = MIGRATIONS): string {
@@ -15,13 +16,17 @@ export function migrationText(steps: readonly Migration[] = MIGRATIONS): string 
 }
 
 export function missingMigrations(options: Options): Promise<readonly Migration[]> {
-  return onConnection(options, (connection) => missingSteps(connection));
+  return onConnection(options, async (connection) => {
+    const steps = await missingSteps(connection);
+    if (steps.length > 0) await checkStandbys(connection, options);
+    return steps;
+  });
 }
 
 /** Returns the versions that were applied. */
 export function applyMigrations(options: Options, warn?: (text: string) => void): Promise<readonly number[]> {
   return onConnection(options, async (connection) => {
-    const applied = await migrate(connection);
+    const applied = await migrate(connection, true, () => checkStandbys(connection, options));
     if (await isViewOutdated(connection)) warn?.(`${OUTDATED_VIEW.finding}; ${OUTDATED_VIEW.remedy}`);
     return applied;
   });

@@ -21,10 +21,16 @@ const LAST_APPLIED = 'select version, needs_server from holdfast.migrations orde
 
 /**
  * Applies the missing migrations in one transaction and returns their versions. If several servers start together, one
- * migrates and the others find nothing to do. Rejects as `missingSteps` does.
+ * migrates and the others find nothing to do. Rejects as `missingSteps` does, or as `approve` does, which runs only
+ * if there is something to apply.
  */
-export async function migrate(connection: Connection, allowed = true): Promise<readonly number[]> {
+export async function migrate(
+  connection: Connection,
+  allowed = true,
+  approve?: () => Promise<void>,
+): Promise<readonly number[]> {
   if ((await missingSteps(connection, allowed)).length === 0) return [];
+  await approve?.();
   const run = (text: string): Promise<unknown> => connection.ask({ text, values: [] });
   await run(BEGIN);
   try {

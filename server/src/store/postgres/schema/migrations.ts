@@ -62,6 +62,7 @@ const RECORD_OBJECTS = plainArray([
   'renew_retention',
   'retention_start',
   'probe_intents',
+  'has_asynchronous_standby',
   'jobs',
   'declare_job',
   'retire_job',

@@ -34,6 +34,8 @@ export interface UsableNode {
   readonly otherDatabase: number | undefined;
   /** Whether the Redis user may use the pub/sub channel through which servers notify each other. */
   readonly mayUseChannel: boolean;
+  /** Unlike the record, this outlasts a restart of a Redis that saves its data. */
+  readonly hasGranted: boolean;
   readonly replicas: readonly HostPort[];
 }
 
@@ -158,6 +160,7 @@ async function probe(
     record: readRecord(details.text()),
     otherDatabase: details.numberIfAny(),
     mayUseChannel: details.number() === 1,
+    hasGranted: details.number() === 1,
   };
 }
 

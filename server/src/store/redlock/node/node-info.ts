@@ -38,7 +38,7 @@ export function inspect(info: string, isReplica = false): Inspection {
       version: versionOf(field),
       evictedKeys: Number(field('evicted_keys')) || 0,
       isFull: isFull(field),
-      hasReplicas: Number(field('connected_slaves')) > 0,
+      hasReplicas: hasReplicas(field),
     },
   };
 }
@@ -59,7 +59,7 @@ function findUnsuitability(field: Field, isReplica: boolean): NodeFault | undefi
   if (policy !== POLICY) {
     const shown = POLICIES.test(policy) ? policy : '(unknown)';
     // Otherwise the operator of a managed Redis would correct the policy before learning that the node cannot be used.
-    const replica = Number(field('connected_slaves')) > 0 ? ALSO_REPLICATED : '';
+    const replica = hasReplicas(field) ? ALSO_REPLICATED : '';
     return unsuitable(`has the eviction policy ${shown}; it must be ${POLICY}${replica}`);
   }
   return undefined;
@@ -72,6 +72,12 @@ function findUnsuitability(field: Field, isReplica: boolean): NodeFault | undefi
 function promotionOf(field: Field): string {
   const before = field('master_replid2');
   return /^0*$/.test(before) ? '' : before;
+}
+
+/** Leaves out backups by `redis-cli --rdb`, which are listed as replicas without a port. */
+function hasReplicas(field: Field): boolean {
+  const listed = Array.from({ length: Number(field('connected_slaves')) }, (_, index) => field(`slave${index}`));
+  return listed.some((replica) => !replica.includes(',port=0,'));
 }
 
 /** Mirrors Redis's own check before a write, which excludes replica and AOF buffers. */

@@ -8,7 +8,6 @@ import type { Symptom } from '../../../../../server/src/core/diagnostics/symptom
 import type { NodeReport } from '../../../../../server/src/core/ports/index.js';
 import { diagnose } from '../../../../../server/src/process/health/diagnosis.js';
 import { storeSymptoms } from '../../../../../server/src/process/health/store-symptoms.js';
-import { unverifiedDatabases } from '../../../../../server/src/process/health/unverified-databases.js';
 
 const DAY_MS = 86_400_000;
 const NO_TROUBLE = { certificates: undefined, reloads: [], unknownNames: [] };
@@ -49,31 +48,20 @@ describe('the diagnosis of a server', () => {
     expect(await found(90)).to.deep.equal([]);
   });
 
-  it('reports identities without permissions, and a misspelt variable', async () => {
-    const warned = async (texts: Parameters<typeof config>[0], environment = {}): Promise<readonly string[]> =>
-      (await diagnose(config(texts), NO_TROUBLE, undefined, { environment }))
-        .filter(({ severity, subject }) => severity === 'warning' && /^(--|HOLDFAST)/.test(subject))
-        .map(({ subject }) => subject);
+  it('notes the risks that the operator has accepted, and warns of a misspelt variable', async () => {
+    const found = async (texts: Parameters<typeof config>[0], environment = {}): Promise<readonly string[]> =>
+      (await diagnose(config({ longHeld: '1h', ...texts }), NO_TROUBLE, undefined, { environment }))
+        .filter(({ subject }) => /^(--|HOLDFAST)/.test(subject))
+        .map(({ severity, subject }) => `${severity} ${subject}`);
     const jwt = { jwtKeys: 'keys', jwtIssuer: 'issuer', jwtAudience: 'holdfast' };
     const names = { tlsCert: 'cert', tlsKey: 'key', tlsClientCa: 'ca', tlsClientNames: 'true' };
     for (const texts of [{ tokens: 'tokens' }, jwt, names]) {
-      expect(await warned(texts)).to.deep.equal(['--permissions']);
-      expect(await warned({ ...texts, permissions: 'permissions' })).to.deep.equal([]);
+      expect(await found({ ...texts, withoutPermissions: 'true' })).to.deep.equal(['note --permissions']);
+      expect(await found({ ...texts, permissions: 'permissions' })).to.deep.equal([]);
     }
+    expect(await found({ insecure: 'true', createStore: 'true' })).to.deep.equal(['note --create-store']);
     const environment = { HOLDFAST_PERMISSION: 'a', HOLDFAST_HTTP_SERVER: 'b', OTEL_SERVICE_NAME: 'c' };
-    expect(await warned({}, environment)).to.deep.equal(['HOLDFAST_PERMISSION']);
-  });
-
-  it('reports verify-ca without a CA file in every connection string', () => {
-    const warned = (parameters: string): readonly string[] => {
-      const url = `postgres://db/app?${parameters}`;
-      const postgres = config({ store: 'postgres', postgresUrl: url, postgresDirectUrl: url });
-      const redis = config({ store: 'redlock', redisNodes: 'a=redis://a', intentsUrl: url });
-      return [postgres, redis].flatMap(unverifiedDatabases).map(({ subject }) => subject);
-    };
-    expect(warned('sslmode=verify-ca')).to.deep.equal(['--postgres-url', '--postgres-direct-url', '--intents-url']);
-    expect(warned('sslmode=verify-ca&sslrootcert=ca.pem')).to.deep.equal([]);
-    expect(warned('sslmode=verify-full')).to.deep.equal([]);
+    expect(await found({}, environment)).to.deep.equal(['warning HOLDFAST_PERMISSION']);
   });
 
   it('lists problems that prevent grants first', async () => {

@@ -11,6 +11,7 @@ function newHeartbeat(): DatabaseHeartbeat {
     ...{ serverId: 'one', scope: 'row', clock, sinceBootMs: () => 0, clockRateDrift: 0.01, longestMs: 60_000 },
     ...{ confirm: ignore, onCommitsLost: ignore, onPaused: ignore, onFailover: ignore, onScopeMismatch: ignore },
     onClockJump: ignore,
+    onAsynchronousStandby: ignore,
     hasSeenRivalSince: () => false,
   });
 }

@@ -1,6 +1,6 @@
 -- Tests whether this user could grant on this node, for --check and doctor. Leaves nothing behind.
 -- Fails like a grant would, or returns what the ACL denies, the cluster record, another database with this cluster,
--- and whether the user may use the hints channel.
+-- whether the user may use the hints channel, and whether the node has ever accepted a grant.
 --#include lib/other-database
 local sampleLockKey, isReplica = ARGV[1], ARGV[2] == '1'
 local probeKey = MEMBERSHIP_KEY .. '\0probe'
@@ -32,5 +32,6 @@ return {
   (SAME_KEY_MODE or redis.acl_check_cmd('set', sampleLockKey, '1')) and '' or 'the lock keys',
   call('GET', RECORD_KEY) or '',
   otherDatabase(),
-  redis.acl_check_cmd('publish', HINTS_CHANNEL, '') and redis.acl_check_cmd('subscribe', HINTS_CHANNEL) and 1 or 0
+  redis.acl_check_cmd('publish', HINTS_CHANNEL, '') and redis.acl_check_cmd('subscribe', HINTS_CHANNEL) and 1 or 0,
+  lastGrantTime and 1 or 0
 }
