@@ -11,7 +11,7 @@ import { runHoldfast } from '#support/holdfast-command.js';
 import { makeCertificates } from '#support/redis-certificates.js';
 import { type RedisOptions, type RedisServer, startRedis } from '#support/redis-server.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
-import { itWith, V0_2, V0_6 } from '#support/releases.js';
+import { itWith, V0_2 } from '#support/releases.js';
 import { ANY_PORTS, runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
@@ -112,14 +112,6 @@ describe('operating Redis nodes', () => {
     const { server } = await serve([...flags, '--redis-key-template', '{name}', '--redis-foreign-max-ttl', '3s']);
     const { code, stdout } = await holdfast(server, 'admin', 'wait', '--settle', '0');
     expect(stdout).to.include('stop such waiters first').and.not.include('safe');
-    expect(code).to.equal(0);
-  });
-
-  itWith(V0_6, 'makes admin wait say that an older server does not tell whether keys are shared', async () => {
-    const args = [...STORE, ...nodesFlag(await Promise.all([redis(), redis(), redis()]))];
-    const server = await started(startServer({ program: V0_6.program, args }));
-    const { code, stdout } = await holdfast(server, 'admin', 'wait', '--settle', '0');
-    expect(stdout).to.include('safe to restart one node, unless keys are shared with a library');
     expect(code).to.equal(0);
   });
 

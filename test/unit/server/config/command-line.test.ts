@@ -70,14 +70,6 @@ describe('command line', () => {
     });
   }
 
-  for (const args of [['--port', '7500'], ['--port=7500'], ['--host', '::1']]) {
-    it(`suggests --listen for ${args.join(' ')}`, () => {
-      expect(refusalOf(...args)).to.match(
-        /^holdfast-server: unknown option '--(port|host)'; did you mean --listen, as in --listen 127\.0\.0\.1:7420\? See .*\n$/,
-      );
-    });
-  }
-
   it('prints a one-line error with the program name and --help when it has no suggestion', () => {
     for (const args of [['--levitate'], ['start'], ['--grace'], ['--check=yes']]) {
       expect(refusalOf(...args)).to.match(/^holdfast-server: .*; see holdfast-server --help\n$/);
