@@ -1,7 +1,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { GUARD_SCHEMA, installGuard } from '@holdfast/client/postgres';
+import { GUARD_SCHEMA, installGuard, installRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import { Child } from '#support/child.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
@@ -23,10 +23,11 @@ const CLIENT_TESTS = [
 ];
 /** With fewer processors, Java 17 runs the stages of a CompletableFuture outside the common pool. */
 const FOUR_PROCESSORS = '-XX:ActiveProcessorCount=4';
+/** These run inside web requests, where open-in-view matters. */
+const JPA_TESTS = ['FencedTransactionsTest', 'JpaTransactionsTest', 'KeptLeasesTest', 'SpringOnceTest'];
 const SPRING_TESTS = [
-  'FencedTransactionsTest',
+  ...JPA_TESTS,
   'TransactionsTest',
-  'JpaTransactionsTest',
   'AutoConfigurationTest',
   'ShutdownTest',
   'JobBeansTest',
@@ -64,6 +65,7 @@ describe('the Java SDK', function () {
       await startServer({ args: [...tls.serverFlags, '--tls-client-ca', tls.authority.file] }),
     );
     await installGuard(deployment.database.client);
+    await installRecords(deployment.database.client);
     await deployment.database.client.query('create table tally (id text primary key, total int)');
     env = {
       ...process.env,
@@ -166,6 +168,15 @@ describe('the Java SDK', function () {
       [...SPRING_TESTS, 'IncrementsTest', 'SpringCronTest'],
       [await libraries('boot,boot-redis', '-Dboot.version=3.5.16')],
     ));
+
+  for (const [boot, ...flags] of [['4'], ['3.5', '-Dboot.version=3.5.16']]) {
+    it(`keeps the rules of transactions without open-in-view on Boot ${boot}`, async () =>
+      junit(
+        [...JPA_TESTS, 'IncrementsTest'],
+        [await libraries('boot,boot-redis', ...flags)],
+        ['java', '-Dspring.jpa.open-in-view=false'],
+      ));
+  }
 
   it('works on the newest Java, with virtual threads and without Unsafe', async () =>
     junit([...CLIENT_TESTS, 'VirtualThreadTest'], [], [await newestJava(), '--sun-misc-unsafe-memory-access=deny']));

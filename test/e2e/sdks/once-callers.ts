@@ -51,7 +51,8 @@ export const STACKS = {
     'SqlAlchemy',
     'AsyncSqlAlchemy',
   ],
-  java: ['Jdbc', 'JdbcAutosave', 'SpringJdbc', 'SpringJpa'],
+  // The last one runs inside a web request, with Boot's open-in-view.
+  java: ['Jdbc', 'JdbcAutosave', 'SpringJdbc', 'SpringJpa', 'SpringJpaInView'],
   typescript: ['Pg'],
 } as const;
 export type Language = keyof typeof STACKS;

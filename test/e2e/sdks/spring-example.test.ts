@@ -216,8 +216,9 @@ describe('the Spring example, built from the release archive, with three replica
     const flat = (text: string): string => text.replace(/\s+/g, ' ');
     const source = flat(files.map((file) => pageText(`${EXAMPLE}/src/${file}`)).join(''));
     for (const excerpt of tagged('excerpt')) expect(source).to.contain(flat(excerpt));
-    // shedlock.test.ts runs the last two kinds.
-    const untested = blocks.filter(({ words }) => !/^(excerpt|member|statements|job|shedlock)$/.test(words.join()));
+    // shedlock.test.ts runs `job` and `shedlock`, and transactional-once-languages.test.ts runs `spring` and `jdbc`.
+    const tested = /^(excerpt|member|statements|job|shedlock|spring|jdbc)$/;
+    const untested = blocks.filter(({ words }) => !tested.test(words.join()));
     expect(untested.map(({ language }) => language)).to.deep.equal(['sh']);
   });
 

@@ -30,7 +30,7 @@ const KEYS_AT_ONCE = 6;
 const KEYS_PER_KILL = 80;
 
 const snippet = (tag: string): string | undefined =>
-  blocksOf('', pageText('docs/guides/idempotency.md')).find(({ words }) => words.includes(tag))?.text;
+  blocksOf('', pageText('docs/guides/java.md')).find(({ words }) => words.includes(tag))?.text;
 
 /** A Boot application that calls each of the guide's Java snippets twice. It also tries a read-only transaction. */
 const GUIDE = `package guide;

@@ -183,7 +183,7 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     const failure: Step = ['attempt', [['savepoint', [once(t.key, { work: [t.pay, ['fail']] })]]]];
     const { answers, error } = await t.run(failure, once(t.key));
     // JPA would still have the first payment, and write it later.
-    if (t.stack === 'SpringJpa') {
+    if (t.stack.startsWith('SpringJpa')) {
       expect(error).to.match(BARRED);
       return t.paysAtTheRetry();
     }
@@ -302,7 +302,7 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     const fence = (token: number): Step => ['fence', sequencerOf(t.key, token), t.key];
     const guardLimits = assertLimits('1min', '1min');
     await t.commits([fence(2), once(`${t.key}/after`), guardLimits], PAID);
-    await t.commits([once(`${t.key}/before`), assertLimits('30s', '30s'), fence(2), guardLimits], PAID);
+    await t.commits([once(`${t.key}/before`), assertLimits('30s', '600001ms'), fence(2), guardLimits], PAID);
     await t.commits([once(`${t.key}/around`, { work: [fence(2), ['pay', `${t.key}/around`]] }), guardLimits], PAID);
     for (const place of ['after', 'before', 'around']) await t.has(1, 1, `${t.key}/${place}`);
     await t.fails(/LeaseLost/, once(t.key), fence(1));
@@ -394,7 +394,7 @@ const SETUPS: readonly Setup[] = [
   {
     title: 'Java with Boot 3.5',
     language: 'java',
-    stacks: ['SpringJdbc', 'SpringJpa'],
+    stacks: ['SpringJdbc', 'SpringJpa', 'SpringJpaInView'],
     mavenFlags: ['-Dboot.version=3.5.16'],
   },
 ];

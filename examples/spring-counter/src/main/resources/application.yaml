@@ -4,7 +4,5 @@ holdfast:
 spring:
   application:
     name: counter
-  jpa:
-    open-in-view: false
   datasource:
     url: jdbc:postgresql://localhost/shop

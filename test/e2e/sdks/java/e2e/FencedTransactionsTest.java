@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.catchThrowable;
 
 import holdfast.client.Lease;
 import holdfast.client.LossCause;
+import holdfast.client.Request;
 import holdfast.spring.FencedTransactions;
 import java.time.Duration;
 import java.util.List;
@@ -43,27 +44,16 @@ class FencedTransactionsTest extends JpaFixture {
         });
     }
 
-    private static void afterCommit(Runnable callback) {
-        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-            @Override
-            public void afterCommit() {
-                callback.run();
-            }
-        });
-    }
-
     private void assertRefused(String message, Runnable call) {
         assertThatThrownBy(call::run).isInstanceOf(IllegalStateException.class).hasMessageStartingWith(message);
     }
 
     @Test
-    void keepsEveryIncrementOfRequestsWithTwoStepsAndOpenInView() throws Exception {
-        repeat(
-                20,
-                () -> inOpenView(() -> {
-                    fenced.execute(name, lease -> increment());
-                    fenced.execute(name, lease -> template.execute(joined -> increment()));
-                }));
+    void keepsEveryIncrementOfRequestsWithTwoSteps() throws Exception {
+        repeat(20, () -> {
+            fenced.execute(name, lease -> increment());
+            fenced.execute(name, lease -> template.execute(joined -> increment()));
+        });
         assertThat(total()).isEqualTo(40);
         assertThat(isFree(name)).isTrue();
     }
@@ -172,11 +162,25 @@ class FencedTransactionsTest extends JpaFixture {
 
     @Test
     void refusesAnEntityThatOpenInViewHasKept() {
-        own(rival.acquire(name));
-        inOpenView(() -> {
-            entities.find(Tally.class, name);
+        entities.find(Tally.class, name);
+        if (HAS_OPEN_VIEW) {
+            own(rival.acquire(name));
             assertRefused("entities loaded before the lock", () -> fenced.execute(name, lease -> increment()));
-        });
+        } else {
+            fenced.execute(name, lease -> increment());
+            assertThat(total()).isEqualTo(1);
+        }
+    }
+
+    @Test
+    void aRollbackOnTheConnectionIsNotReportedAsACommit() {
+        assertRefused(
+                "transaction ended",
+                () -> fenced.execute(name, lease -> {
+                    jdbc.execute("rollback");
+                    return increment();
+                }));
+        assertThat(total()).isZero();
     }
 
     @Test
@@ -218,7 +222,7 @@ class FencedTransactionsTest extends JpaFixture {
         for (FencedTransactions each : List.of(fenced, plain)) {
             assertLost(
                     LossCause.RELEASED,
-                    () -> each.execute(name, lease -> {
+                    () -> each.execute(Request.exclusive(name).releaseAtClose(), lease -> {
                         freeze(lease);
                         return jdbc.update("update tally set total = 1 where id = ?", name);
                     }));
@@ -227,12 +231,13 @@ class FencedTransactionsTest extends JpaFixture {
     }
 
     @Test
-    void aCommitThatMayHaveTakenEffectIsNeverReportedAsALoss() {
-        assertThatThrownBy(() -> fenced.execute(name, lease -> {
-                    beforeCommit(() -> freeze(lease));
-                    return increment();
-                }))
-                .isInstanceOf(NestedRuntimeException.class);
+    void aCommitThatMayHaveTakenEffectIsNeverReportedAsALoss() throws Exception {
+        inRequest(() -> assertThatThrownBy(() ->
+                        fenced.execute(Request.exclusive(name).releaseAtClose(), lease -> {
+                            beforeCommit(() -> freeze(lease));
+                            return increment();
+                        }))
+                .isInstanceOf(NestedRuntimeException.class));
         assertRefused(
                 "commit callback failed",
                 () -> fenced.execute(name, lease -> {
@@ -244,10 +249,10 @@ class FencedTransactionsTest extends JpaFixture {
     }
 
     @Test
-    void aPauseBeyondTheLimitIsExplainedAlthoughTheRollbackFails() {
+    void aPauseBeyondTheLimitIsExplainedAlthoughTheRollbackFails() throws Exception {
         var outside = new JdbcTemplate(new DriverManagerDataSource(DATABASE));
         for (Runnable rest : List.<Runnable>of(() -> {}, this::increment, () -> entities.find(Tally.class, name))) {
-            Throwable failure = catchThrowable(() -> fenced.execute(name, lease -> {
+            Runnable call = () -> fenced.execute(name, lease -> {
                 int backend = jdbc.queryForObject(
                         "update tally set total = 1 where id = ? returning pg_backend_pid()", Integer.class, name);
                 transactions.fence(lease, Duration.ofSeconds(1));
@@ -257,8 +262,9 @@ class FencedTransactionsTest extends JpaFixture {
                 }
                 rest.run();
                 return null;
-            }));
-            assertThat(failure).hasMessageContainingAll("transaction not committed", "pause beyond the lease's TTL");
+            });
+            inRequest(() -> assertThatThrownBy(call::run)
+                    .hasMessageContainingAll("transaction not committed", "pause beyond the lease's TTL"));
         }
         assertThat(total()).isZero();
     }

@@ -4,6 +4,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import holdfast.client.Guard;
 import holdfast.client.Lease;
+import holdfast.client.Request;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -15,8 +16,9 @@ import org.junit.jupiter.api.Test;
 class IncrementsTest extends JpaFixture {
     private static final int INCREMENTS = 200;
 
+    /** Releases the lock before the commit. */
     private void incrementInBlock(Consumer<Lease> first) {
-        try (Lease lease = client.acquire(name)) {
+        try (Lease lease = bean.acquire(Request.exclusive(name).releaseAtClose())) {
             first.accept(lease);
             increment();
         }
@@ -49,8 +51,19 @@ class IncrementsTest extends JpaFixture {
     }
 
     @Test
-    void aBlockAloneLosesSome() throws Exception {
-        assertThat(countKept("a block alone", () -> incrementInBlock(Lease::check)))
+    void aBlockAloneKeepsAll() throws Exception {
+        Runnable work = () -> {
+            try (Lease lease = bean.acquire(name)) {
+                lease.check();
+                increment();
+            }
+        };
+        assertThat(countKept("a block alone", work)).isEqualTo(INCREMENTS);
+    }
+
+    @Test
+    void aReleaseBeforeTheCommitLosesSome() throws Exception {
+        assertThat(countKept("releaseAtClose", () -> incrementInBlock(Lease::check)))
                 .isLessThan(INCREMENTS);
     }
 

@@ -23,6 +23,11 @@ import jakarta.persistence.Id;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublishers;
+import java.net.http.HttpResponse.BodyHandlers;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
@@ -36,7 +41,6 @@ import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import javax.sql.DataSource;
-import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationContext;
@@ -47,6 +51,9 @@ import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.web.bind.annotation.PathVariable;
+import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RestController;
 
 /** Runs the transactions that once-callers.ts describes, each on a thread of its own, with JDBC, Spring or JPA. */
 public final class Caller {
@@ -55,6 +62,7 @@ public final class Caller {
             .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
             .create();
     private static final Map<Integer, CountDownLatch> PAUSED = new ConcurrentHashMap<>();
+    private static final Map<Integer, Runnable> REQUESTED = new ConcurrentHashMap<>();
     private static String url;
 
     private final int id;
@@ -67,7 +75,13 @@ public final class Caller {
     /** A Boot application without a client, which starts on first use. */
     @EnableAutoConfiguration
     @Import(Transactions.class)
+    @RestController
     static class Application {
+        @PostMapping("/{id}")
+        void run(@PathVariable("id") int id) {
+            REQUESTED.remove(id).run();
+        }
+
         @Bean
         JdbcTransactionManager jdbc(DataSource source) {
             return new JdbcTransactionManager(source);
@@ -81,9 +95,11 @@ public final class Caller {
 
     private static final class Spring {
         static final ApplicationContext CONTEXT = new SpringApplicationBuilder(Application.class)
-                .web(WebApplicationType.NONE)
+                .properties(
+                        "server.address=127.0.0.1", "server.port=0", "spring.datasource.hikari.maximum-pool-size=15")
                 .properties("holdfast.enabled=false", "spring.datasource.url=" + url, "logging.level.root=off")
                 .run();
+        static final HttpClient HTTP = HttpClient.newHttpClient();
     }
 
     interface Body {
@@ -129,10 +145,22 @@ public final class Caller {
             JsonObject request = JsonParser.parseString(line).getAsJsonObject();
             int id = request.get("id").getAsInt();
             if (request.has("steps")) {
-                new Thread(() -> new Caller(id, request.get("stack").getAsString()).serve(request)).start();
+                new Thread(() -> new Caller(id, request.get("stack").getAsString()).start(request)).start();
             } else {
                 PAUSED.remove(id).countDown();
             }
+        }
+    }
+
+    private void start(JsonObject request) {
+        if (stack.equals("SpringJpaInView")) {
+            REQUESTED.put(id, () -> serve(request));
+            String port = Spring.CONTEXT.getEnvironment().getProperty("local.server.port");
+            var post = HttpRequest.newBuilder(URI.create("http://127.0.0.1:" + port + "/" + id))
+                    .POST(BodyPublishers.noBody());
+            Spring.HTTP.sendAsync(post.build(), BodyHandlers.discarding()).join();
+        } else {
+            serve(request);
         }
     }
 
@@ -157,7 +185,7 @@ public final class Caller {
             }
         } else if (isAutocommit) {
             body.run();
-        } else if (stack.equals("SpringJpa")) {
+        } else if (stack.startsWith("SpringJpa")) {
             bean(Transactions.class).withJpa(body);
         } else {
             bean(Transactions.class).withJdbc(body);
@@ -220,7 +248,7 @@ public final class Caller {
     }
 
     private void pay(String key) throws SQLException {
-        if (stack.equals("SpringJpa")) {
+        if (stack.startsWith("SpringJpa")) {
             var payment = new Payment();
             payment.key = key;
             bean(EntityManager.class).persist(payment);
@@ -230,7 +258,7 @@ public final class Caller {
     }
 
     private void clear() {
-        if (stack.equals("SpringJpa")) {
+        if (stack.startsWith("SpringJpa")) {
             bean(EntityManager.class).clear();
         }
     }

@@ -227,10 +227,9 @@ final class JobLoop implements Schedule, ScheduleControl, Runnable {
         if (!(error instanceof RefusedException denial) || !denial.reason().equals("NOT_PERMITTED")) {
             return error;
         }
-        String line = "\n<identity> acquire " + escape(jobs.records.namespace).replace("/", "%2F") + "/";
-        String lines = line + escape(job.name()) + line + escape(Records.lockOf(Records.keyPrefixOf(job.name()))) + "*";
-        String remedy = "\nThe job " + job.name() + " needs these lines in the server's permissions file:";
-        return new RefusedException(denial.getMessage() + remedy + lines, denial.reason());
+        String resource = escape(jobs.records.namespace).replace("/", "%2F") + "/" + escape(job.name());
+        String remedy = "\nThe job needs this line in the server's permissions file:\n<identity> schedule ";
+        return new RefusedException(denial.getMessage() + remedy + resource, denial.reason());
     }
 
     private static String escape(String name) {

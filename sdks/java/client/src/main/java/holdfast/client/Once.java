@@ -32,7 +32,8 @@ public final class Once {
 
     /**
      * Claims a key that has no record, or that of an unfinished transactional attempt. A claim also sets the limits
-     * that end a frozen caller, unless the transaction has its own. It only avoids wasted work: the seal decides.
+     * that end a frozen caller, unless the transaction has its own. It only avoids wasted work: the seal decides. The
+     * odd millisecond tells this class's limits on pauses from those of the guard and of the application.
      */
     private static final String LOOK_UP = """
             select state, fingerprint, result, message,
@@ -41,12 +42,15 @@ public final class Once {
               expires_at is null and begun_at < clock_timestamp() - interval '10 minutes' as is_abandoned,
               case when state <> 'begun' or (state is not null and expires_at is null) then false
                 when holdfast_once.claim(wanted.namespace, wanted.key) then (
-                  select count(set_config(name, '30s', true)) >= 0
-                  from unnest(array['statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout'])
-                    as name where current_setting(name) = '0'
+                  select count(set_config(name, value, true)) >= 0 from (values
+                    ('statement_timeout', '30s', current_setting('statement_timeout') = '0'),
+                    ('tcp_user_timeout', '30s', current_setting('tcp_user_timeout') = '0'),
+                    ('idle_in_transaction_session_timeout', '30001ms', pause in ('0', '600001ms'))
+                  ) limits (name, value, is_ours) where is_ours
                 ) end as is_claimed
             from (select ?::text as namespace, ?::text as key) wanted left join json_populate_recordset(
-              null::holdfast_once.intents, holdfast_once.find(json_build_array(wanted))) on true""";
+              null::holdfast_once.intents, holdfast_once.find(json_build_array(wanted))) on true
+            cross join (select current_setting('idle_in_transaction_session_timeout') as pause offset 0) before_claim""";
     /**
      * A commit runs the query of each open cursor WITH HOLD, and this query fails. A rollback removes the cursor. Names
      * are numbered, because each random one would take an entry in pg_stat_statements.
@@ -57,6 +61,10 @@ public final class Once {
     private static final String SEAL = """
             select holdfast_once.seal(json_build_object('namespace', ?::text, 'key', ?::text, 'attempt', ?::text,
               'fingerprint', ?::text, 'state', 'done', 'result', ?::json::text), ?::interval, false)""";
+    /** A framework may have reported the answer before it commits, so a pause must not undo finished work so soon. */
+    private static final String ALLOW_PAUSE = """
+            , case current_setting('idle_in_transaction_session_timeout')
+              when '30001ms' then set_config('idle_in_transaction_session_timeout', '600001ms', true) end""";
 
     private final Connection connection;
     private final String key;
@@ -103,7 +111,8 @@ public final class Once {
 
     private <E extends Exception> Answer poll(Work<E> work) throws E, SQLException {
         if (connection.getAutoCommit()) {
-            throw new IllegalArgumentException("no transaction: the connection is in autocommit; turn that off");
+            throw new IllegalArgumentException(
+                    "no transaction: the connection is in autocommit; begin a new transaction, and commit it afterwards");
         }
         long start = System.nanoTime();
         for (long pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)) {
@@ -207,8 +216,9 @@ public final class Once {
         Arguments.require(json.getBytes(UTF_8).length <= MAX_RESULT_BYTES, "result", "at most 64 KiB are kept");
         // One new key in 256 deletes expired records, which outpaces the inserts.
         String purge = Fingerprint.sha256(key.getBytes(UTF_8))[0] == 0 ? ", holdfast_once.purge(1000)" : "";
+        String pause = found.barriers == 0 ? ALLOW_PAUSE : "";
         String close = "; close \"holdfast " + found.barriers + "\"";
-        try (PreparedStatement statement = connection.prepareStatement(SEAL + purge + close)) {
+        try (PreparedStatement statement = connection.prepareStatement(SEAL + purge + pause + close)) {
             String attempt = UUID.randomUUID().toString();
             bind(statement, options.namespace, key, attempt, found.fingerprint, json, options.keepSeconds + " seconds");
             statement.execute();

@@ -20,27 +20,33 @@ public final class Request {
     private static final long UNSET = -1;
 
     final Acquire terms;
+    final boolean releasesAtClose;
     private final long waitNanos;
 
-    private Request(Acquire.Builder terms, long waitNanos) {
+    private Request(Acquire.Builder terms, long waitNanos, boolean releasesAtClose) {
         this.terms = terms.build();
         this.waitNanos = waitNanos;
+        this.releasesAtClose = releasesAtClose;
+    }
+
+    private Request with(Acquire.Builder changed) {
+        return new Request(changed, waitNanos, releasesAtClose);
     }
 
     /** Asks for an exclusive lock on one name, or on all of several names at once. */
     public static Request exclusive(String... names) {
-        return new Request(claim(names), UNSET);
+        return new Request(claim(names), UNSET, false);
     }
 
     /** Asks for a read lock, which excludes only the exclusive locks on its names. */
     public static Request shared(String... names) {
-        return new Request(claim(names).setMode(LockMode.LOCK_MODE_SHARED), UNSET);
+        return new Request(claim(names).setMode(LockMode.LOCK_MODE_SHARED), UNSET, false);
     }
 
     /** Asks for one of a semaphore's permits. All holders must give the same limit, unless it is {@link #resizable}. */
     public static Request permits(String name, int limit) {
         Arguments.require(limit > 0, "limit", "give at least 1");
-        return new Request(claim(name).setPermit(Permit.newBuilder().setOf(limit)), UNSET);
+        return new Request(claim(name).setPermit(Permit.newBuilder().setOf(limit)), UNSET, false);
     }
 
     private static Acquire.Builder claim(String... names) {
@@ -60,12 +66,12 @@ public final class Request {
         } else {
             permit.clearOf().setWeight(weight).setCapacity(limit);
         }
-        return new Request(terms.toBuilder().setPermit(permit), waitNanos);
+        return with(terms.toBuilder().setPermit(permit));
     }
 
     /** Lets the semaphore's limit differ from that of other holders, as during a deploy that changes it. */
     public Request resizable() {
-        return new Request(terms.toBuilder().setPermit(permit("resizable").setResizable(true)), waitNanos);
+        return with(terms.toBuilder().setPermit(permit("resizable").setResizable(true)));
     }
 
     private Permit.Builder permit(String option) {
@@ -75,7 +81,7 @@ public final class Request {
 
     /** Sets how long the lock stays taken if this process crashes. The default is the server's. */
     public Request ttl(Duration ttl) {
-        return new Request(terms.toBuilder().setTtlMs(Arguments.positiveMillis("ttl", ttl)), waitNanos);
+        return with(terms.toBuilder().setTtlMs(Arguments.positiveMillis("ttl", ttl)));
     }
 
     /**
@@ -83,22 +89,30 @@ public final class Request {
      * which the first call loads classes does not count.
      */
     public Request waitUpTo(Duration wait) {
-        return new Request(terms.toBuilder(), Arguments.waitNanos("waitUpTo", wait));
+        return new Request(terms.toBuilder(), Arguments.waitNanos("waitUpTo", wait), releasesAtClose);
     }
 
     /** Ends the lease this long after its grant, however often it is extended. */
     public Request maxHold(Duration hold) {
-        return new Request(terms.toBuilder().setMaxHoldMs(Arguments.positiveMillis("maxHold", hold)), waitNanos);
+        return with(terms.toBuilder().setMaxHoldMs(Arguments.positiveMillis("maxHold", hold)));
     }
 
     /** Keeps the names taken this long after the grant, even if they are released earlier. */
     public Request holdLeast(Duration hold) {
-        return new Request(terms.toBuilder().setHoldLeastMs(Arguments.positiveMillis("holdLeast", hold)), waitNanos);
+        return with(terms.toBuilder().setHoldLeastMs(Arguments.positiveMillis("holdLeast", hold)));
     }
 
     /** Publishes up to 1,024 bytes of text with the lease, such as a leader's address. */
     public Request value(String value) {
-        return new Request(terms.toBuilder().setValue(Arguments.text("value", value)), waitNanos);
+        return with(terms.toBuilder().setValue(Arguments.text("value", value)));
+    }
+
+    /**
+     * Releases the lock at {@link Lease#close} even inside a Spring transaction. Use this only for a lock that protects
+     * nothing that the transaction writes.
+     */
+    public Request releaseAtClose() {
+        return new Request(terms.toBuilder(), waitNanos, true);
     }
 
     /** Returns the names to lock, without repetitions. */
@@ -122,7 +136,10 @@ public final class Request {
 
     @Override
     public boolean equals(@Nullable Object other) {
-        return other instanceof Request that && terms.equals(that.terms) && waitNanos == that.waitNanos;
+        return other instanceof Request that
+                && terms.equals(that.terms)
+                && waitNanos == that.waitNanos
+                && releasesAtClose == that.releasesAtClose;
     }
 
     @Override

@@ -5,6 +5,7 @@ import static holdfast.client.internal.session.Moment.NEVER;
 import static holdfast.client.internal.session.Moment.SECOND;
 import static java.util.Objects.requireNonNull;
 
+import holdfast.client.internal.LeaseKeeper;
 import holdfast.client.internal.ScheduleControl;
 import holdfast.client.internal.session.Failure;
 import holdfast.client.internal.session.Session;
@@ -29,7 +30,7 @@ import java.util.OptionalInt;
 import java.util.concurrent.Executor;
 
 /** The part of a client that runs on its callers' threads. It is not final, so that Spring can proxy it. */
-class SessionClient implements Holdfast, ScheduleControl.Owner {
+class SessionClient implements Holdfast, ScheduleControl.Owner, LeaseKeeper.Owner {
     private static final long DEFAULT_WAIT = 30 * SECOND;
     /** Bounds a try whose call was never started, because the client has stopped. */
     private static final long TRY_LIMIT = 10 * SECOND;
@@ -75,18 +76,31 @@ class SessionClient implements Holdfast, ScheduleControl.Owner {
 
     @Override
     public Lease acquire(Request request) {
-        return start(request, requireNonNull(request, "request").waitNanosOr(DEFAULT_WAIT))
-                .await();
+        return take(requireNonNull(request, "request"), request.waitNanosOr(DEFAULT_WAIT));
     }
 
     @Override
     public Optional<Lease> tryAcquire(Request request) {
         try {
-            return Optional.of(start(request, requireNonNull(request, "request").waitNanosOr(0))
-                    .await());
+            return Optional.of(take(requireNonNull(request, "request"), request.waitNanosOr(0)));
         } catch (LockHeldException held) {
             return Optional.empty();
         }
+    }
+
+    @Override
+    public void setKeeper(LeaseKeeper keeper) {
+        lifetime.keeper = keeper;
+    }
+
+    private Lease take(Request request, long wait) {
+        LeaseKeeper keeper = lifetime.keeper;
+        for (String name : request.names()) {
+            if (keeper != null && keeper.find(name) instanceof SessionLease kept && kept.reopenFor(request, wait)) {
+                return kept;
+            }
+        }
+        return start(request, wait).await();
     }
 
     private Acquisition start(Request request, long wait) {

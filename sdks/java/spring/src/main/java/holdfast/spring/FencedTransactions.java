@@ -29,7 +29,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  *
  * <p>A {@link LeaseLostException} means that the transaction was not committed. A commit that fails throws Spring's own
  * exception, and may have taken effect. If the work or a commit callback catches an SQL error, PostgreSQL cannot
- * commit, so the call throws. Neither may commit or roll back on the connection itself.
+ * commit, so the call throws. It also throws if they commit or roll back on the connection itself.
  */
 public class FencedTransactions {
     private final Holdfast client;

@@ -45,13 +45,19 @@ public class HoldfastOnce {
      * Runs the work, flushes JPA and records the result, or replays the key's result. An {@link SQLException} becomes
      * Spring's exception. If an SQL error is caught later in the transaction, the commit throws.
      *
-     * <p>If the work throws, the transaction cannot commit, even after a checked or a caught exception. With JDBC, you
-     * can carry on after a {@code NESTED} transaction around this call has rolled back.
+     * <p>If the work throws, {@code @Transactional} rolls back, also for a checked exception. If you catch it, the commit
+     * fails. With JDBC, you can carry on after a {@code NESTED} transaction around this call has rolled back.
      *
      * @throws IllegalTransactionStateException without a transaction, or in a read-only one
+     * @throws IllegalStateException in a listener or callback that follows a commit or rollback, unless it has begun a
+     *     new transaction
      */
     public <E extends Exception> Answer run(String key, Map<String, ?> fingerprint, Once.Work<E> work) throws E {
         requireNonNull(work, "work");
+        if (TransactionConnections.haveEnded(dataSource)) {
+            throw new IllegalStateException("transaction already ended: nothing would commit this work; in a commit"
+                    + " listener, call once in a method with @Transactional(propagation = REQUIRES_NEW)");
+        }
         HoldfastTransactions.requireTransaction();
         // Hibernate would ignore the changes to loaded entities.
         if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
@@ -59,8 +65,7 @@ public class HoldfastOnce {
         }
         Connection connection = TransactionConnections.find(dataSource);
         try {
-            Once.Work<E> flushed = HoldfastTransactions.HAS_JPA ? () -> runAndFlush(work) : work;
-            Answer answer = Once.run(connection, key, fingerprint, options, flushed);
+            Answer answer = Once.run(connection, key, fingerprint, options, () -> runAndFlush(work));
             if (!answer.replayed()) {
                 CommitCheck.register(connection);
             }
@@ -76,11 +81,16 @@ public class HoldfastOnce {
         try {
             String json = work.run();
             // A change that is still pending could be discarded after the record is written.
-            JpaWrites.flush();
+            if (HoldfastTransactions.HAS_JPA) {
+                JpaWrites.flush();
+            }
             return json;
         } catch (Throwable failure) {
+            TransactionSynchronizationManager.registerSynchronization(new FailedWork(failure));
             // A rollback to a savepoint would remove the barrier, but keep the work's pending changes.
-            TransactionConnections.list(dataSource).forEach(JpaWrites::setRollbackOnly);
+            if (HoldfastTransactions.HAS_JPA) {
+                TransactionConnections.list(dataSource).forEach(JpaWrites::setRollbackOnly);
+            }
             throw failure;
         }
     }

@@ -1,10 +1,12 @@
 package holdfast.spring;
 
+import jakarta.persistence.EntityManager;
 import java.util.Map;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.orm.jpa.EntityManagerProxy;
 import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -18,10 +20,17 @@ final class JpaWrites {
             if (factory instanceof EntityManagerFactoryInfo info
                     && TransactionConnections.list(info.getDataSource()).contains(connection)
                     && resource instanceof EntityManagerHolder holder
-                    && holder.getEntityManager().isJoinedToTransaction()) {
+                    && isJoined(holder)) {
                 holder.getEntityManager().getTransaction().setRollbackOnly();
             }
         });
+    }
+
+    /** Open-in-view binds Spring's proxy, which does not know that a transaction manager has begun a transaction. */
+    private static boolean isJoined(EntityManagerHolder holder) {
+        EntityManager manager = holder.getEntityManager();
+        return (manager instanceof EntityManagerProxy proxy ? proxy.getTargetEntityManager() : manager)
+                .isJoinedToTransaction();
     }
 
     static void flush() {
@@ -29,8 +38,7 @@ final class JpaWrites {
     }
 
     private static void flush(Object factory, Object resource) {
-        if (resource instanceof EntityManagerHolder holder
-                && holder.getEntityManager().isJoinedToTransaction()) {
+        if (resource instanceof EntityManagerHolder holder && isJoined(holder)) {
             try {
                 holder.getEntityManager().flush();
             } catch (RuntimeException failure) {

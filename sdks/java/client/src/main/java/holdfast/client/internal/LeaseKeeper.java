@@ -1,0 +1,25 @@
+package holdfast.client.internal;
+
+import holdfast.client.Lease;
+import org.jspecify.annotations.Nullable;
+
+/** Lets Spring keep a closed lease until the transaction of its holder has ended. Runs on the holder's thread. */
+public interface LeaseKeeper {
+    /** A client, whose exclusive leases can be kept. */
+    interface Owner {
+        void setKeeper(LeaseKeeper keeper);
+    }
+
+    /** A lease that is released when its holder and every transaction that keeps it have ended their uses. */
+    interface Kept extends Lease {
+        /** Throws as {@link Lease#close} does. */
+        void endUse();
+    }
+
+    /** Returns whether the thread's transaction takes over the holder's use of a lease. */
+    boolean keep(Kept lease);
+
+    /** Returns the lease that a transaction of this thread keeps for a name. */
+    @Nullable
+    Kept find(String name);
+}
