@@ -40,10 +40,13 @@ export async function transfer(
 ): Promise<OnceAnswer<Receipt>> {
   const { cents, from, to } = request;
   const accounts = accountsOf(request);
-  return client.once(key, { records: postgresRecords(pool), fingerprint: { from, to, cents } }, (attempt) =>
-    client.using(accounts, { under: attempt.lease }, (lease) =>
-      fencedTransaction(pool, lease, async (tx: pg.PoolClient) => attempt.complete(tx, await move(tx, key, request))),
-    ),
+  return client.once(
+    key,
+    { records: postgresRecords(pool), requireCompletion: true, fingerprint: { from, to, cents } },
+    (attempt) =>
+      client.using(accounts, { under: attempt.lease }, (lease) =>
+        fencedTransaction(pool, lease, async (tx: pg.PoolClient) => attempt.complete(tx, await move(tx, key, request))),
+      ),
   );
 }
 

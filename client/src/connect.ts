@@ -1,6 +1,5 @@
 import { hostname } from 'node:os';
 import { checkOptions, type OptionKeys } from './arguments/option-keys.js';
-import { namespaceWarning } from './arguments/stray-characters.js';
 import { checkTargets } from './arguments/targets.js';
 import { checkBoolean, checkInteger, checkName, MAX_NAME_BYTES } from './arguments/validation.js';
 import { Client } from './client.js';
@@ -107,9 +106,11 @@ export async function connect(targets: string | readonly string[], options?: Con
 export async function connectFromEnv(options?: ConnectOptions): Promise<Client> {
   const settings = checkOptions('connectFromEnv', options, CONNECT_OPTIONS);
   const { env } = process;
-  const { namespace = readNamespace(undefined, env), tls = readTls({}, env), token = readToken({}, env) } = settings;
-  const warning = settings.namespace === undefined ? namespaceWarning(namespace) : undefined;
-  if (warning !== undefined) process.emitWarning(warning, { code: 'HOLDFAST_NAMESPACE_STRAY' });
+  const {
+    namespace = readNamespace(undefined, env, 'the option namespace'),
+    tls = readTls({}, env),
+    token = readToken({}, env),
+  } = settings;
   return await connect(readServers(undefined, env), { ...settings, namespace, tls, token });
 }
 

@@ -89,8 +89,7 @@ export interface HolderInfo {
 }
 
 /**
- * `WAIT_TIMEOUT`: the resource was not granted within `waitMs`. The request holds nothing and has left the queue. If
- * `reason` is `STORE_UNAVAILABLE`, the wait ended in an outage, and the resource may be free.
+ * `WAIT_TIMEOUT`: the resource was not granted within `waitMs`. The request holds nothing and has left the queue.
  */
 export class WaitTimeoutError extends HoldfastError {
   constructor(

@@ -8,7 +8,7 @@ const { HOLDFAST_SERVER = 'localhost:7420', SCHEDULE = '*/5 * * * * *' } = proce
 
 @Injectable()
 class Reports {
-  @Scheduled('report', { cron: SCHEDULE, timeZone: 'UTC' })
+  @Scheduled('report', { cron: SCHEDULE, timeZone: 'UTC', catchUp: false })
   async send(): Promise<void> {
     const { signal, token } = currentLease();
     process.stdout.write(`process ${process.pid} starts a report, fencing token ${token}\n`);

@@ -1,5 +1,4 @@
-import { warnIgnored } from './ignored-argument.js';
-import { checkOptions, type OptionKeys } from './option-keys.js';
+import { checkOptions, NOT_OPTIONS, type OptionKeys } from './option-keys.js';
 import { checkInteger, show } from './validation.js';
 
 /** Options of `close`. */
@@ -25,13 +24,15 @@ export function gracePeriodOf(argument: unknown): number {
   if (typeof argument !== 'object' || argument === null || argument instanceof Error) {
     // Matches values such as 3000, '5s' and Infinity, but not 0.
     const isDuration = typeof argument !== 'object' && /^\d*\.?\d*[1-9]|^Infinity$/.test(String(argument));
-    if (isDuration) warnIgnored('close', `the bare value ${show(argument)}`, REMEDY);
+    if (isDuration) warnIgnored(`the bare value ${show(argument)}`, REMEDY);
     return 0;
   }
   const keys = Object.keys(argument);
   const { finishWithinMs: given } = argument as CloseOptions;
   if (keys.length <= 1) {
-    checkOptions('close', argument, CLOSE_OPTIONS);
+    const kind = Object.prototype.toString.call(argument).slice('[object '.length, -1);
+    if (NOT_OPTIONS.test(kind)) warnIgnored(`the ${kind} given as its options`, REMEDY);
+    else checkOptions('close', argument, CLOSE_OPTIONS);
     return given === undefined ? 0 : checkInteger('finishWithinMs', given, 0, MAX_FINISH_MS);
   }
   const isUsable = typeof given === 'number' && given >= 0;
@@ -39,7 +40,12 @@ export function gracePeriodOf(argument: unknown): number {
     key === 'finishWithinMs' ? given !== undefined && !isUsable : DURATION_KEY.test(key),
   );
   if (ignored.length > 0) {
-    warnIgnored('close', show(ignored.join(', ')), isUsable ? 'its only option is finishWithinMs' : REMEDY);
+    warnIgnored(show(ignored.join(', ')), isUsable ? 'its only option is finishWithinMs' : REMEDY);
   }
   return isUsable ? Math.min(Math.ceil(given), MAX_FINISH_MS) : 0;
+}
+
+/** An error would leave the client open during a shutdown. */
+function warnIgnored(what: string, remedy: string): void {
+  process.emitWarning(`argument ignored: close ignores ${what}; ${remedy}`, { code: 'HOLDFAST_ARGUMENT_IGNORED' });
 }

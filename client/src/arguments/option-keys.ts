@@ -1,5 +1,4 @@
 import { InvalidArgumentError } from '../errors.js';
-import { warnIgnored } from './ignored-argument.js';
 import { invalid, show } from './validation.js';
 
 /** The maximum edit distance for a "did you mean" suggestion. */
@@ -7,7 +6,7 @@ const MAX_TYPOS = 3;
 /** Longer keys get no suggestion. */
 const MAX_COMPARED = 64;
 /** Objects that have no keys of their own, and so would pass as empty options. */
-const NOT_OPTIONS = /^(Abort(Signal|Controller)|Map|Promise|Date)$/;
+export const NOT_OPTIONS = /^(Abort(Signal|Controller)|Map|Promise|Date)$/;
 
 /** The names of all options of a type: leaving one out does not compile. */
 export type OptionKeys<T> = Readonly<Record<keyof T, true>>;
@@ -23,7 +22,7 @@ export function checkOptions<T extends object>(call: string, options: T | undefi
     throw invalid('options', options, `an object such as ${example}`);
   }
   const kind = Object.prototype.toString.call(value).slice('[object '.length, -1);
-  if (NOT_OPTIONS.test(kind)) warnIgnored(call, `the ${kind} given as its options`, 'pass a plain object');
+  if (NOT_OPTIONS.test(kind)) throw invalid('options', kind, 'a plain object', `the type of the options of ${call}`);
   for (const key of Object.keys(value)) {
     if (!Object.hasOwn(known, key)) throw unknownOption(call, key, Reflect.get(value, key), Object.keys(known));
   }

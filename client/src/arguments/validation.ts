@@ -126,6 +126,17 @@ export function invalid(field: string, value: unknown, limit: string, what = fie
   });
 }
 
+/** Refuses a TTL passed to `extend`, as other lock libraries take one. */
+export function refuseTtl([argument]: readonly unknown[]): void {
+  if (typeof argument !== 'number' && !('ttlMs' in Object(argument))) return;
+  throw invalid('ttlMs', argument, 'left out: extend restarts the ttlMs given to acquire', 'the argument of extend');
+}
+
+/** Refuses an event name other than `state`, because its listener would be called for every state. */
+export function checkEvent(event: unknown): void {
+  if (event !== 'state') throw invalid('event', event, "'state', with a listener that tests the state");
+}
+
 /** Formats a value for an error message, truncated and with secrets redacted. */
 export function show(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(shortened(value));

@@ -48,6 +48,7 @@ export function idempotentUnary<Call extends UnaryCall, Response, Scope = Attemp
       encodeBeforeCommit: (response) => encodeResponseBeforeCommit(method, response),
       encode: (response, maxBytes) => encodeResponse(method, response, maxBytes),
       isSuccess: () => true,
+      isServerError: () => false,
     },
   );
   // A call without a key runs again when it is retried, so it is not repeatable.

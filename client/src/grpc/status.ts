@@ -1,6 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { type ErrorCode, HoldfastError, LeaseLostError } from '../errors.js';
 import { KEY_REUSED_ADVICE } from '../once/intent.js';
+import { unwrapLoss } from '../once/suppressed-error.js';
 import { isPassingFailure } from '../sql/sql-error.js';
 import { isPlainObject } from './plain-data.js';
 
@@ -58,9 +59,10 @@ const TRANSPORT_CODES = [
  * handler also gets it for a failed connection, a timeout or a serialization failure.
  */
 export function grpcStatusOf(
-  error: unknown,
+  thrown: unknown,
   options: { readonly repeatable?: boolean | undefined } = {},
 ): GrpcStatus | undefined {
+  const error = unwrapLoss(thrown);
   if (!(error instanceof HoldfastError)) {
     const isRetryable = options.repeatable === true && readStatus(error) === undefined && isPassingFailure(error);
     return isRetryable ? { code: status.UNAVAILABLE, details: INTERRUPTED.details } : undefined;

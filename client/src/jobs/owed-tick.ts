@@ -9,6 +9,7 @@ import {
   WaitTimeoutError,
 } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
+import { hasWaitedOut } from '../locks/wait-timeout.js';
 import { leaseName } from '../once/once.js';
 import { outcomeWait } from '../once/outcome-wait.js';
 import type { IntentAttempt, IntentKey, IntentRecord } from '../once/records.js';
@@ -47,7 +48,7 @@ export class NotStartedError extends Error {}
 /** Refuses a window in which a finished tick's record could expire, because that tick would run again. @internal */
 export function checkRetention(options: JobOptions, keepMs: number | undefined): void {
   const { catchUp, toleranceMs = DEFAULT_TOLERANCE_MS } = options;
-  if (catchUp === undefined || keepMs === undefined || catchUp.withinMs + toleranceMs <= keepMs) return;
+  if (!catchUp || keepMs === undefined || catchUp.withinMs + toleranceMs <= keepMs) return;
   const limit = `at most ${keepMs - toleranceMs}, the server's --intents-keep less toleranceMs`;
   throw invalid('catchUp.withinMs', catchUp.withinMs, limit);
 }
@@ -167,7 +168,7 @@ export class OwedTick<T> {
 
   /** A wait also runs out while a store grants nothing, so only the refusal of a request without one shows an overlap. */
   async #giveUp(waitedMs: number): Promise<TickOutcome<T>> {
-    let cause = this.#obstacle instanceof WaitTimeoutError ? undefined : this.#obstacle;
+    let cause = hasWaitedOut(this.#obstacle) ? undefined : this.#obstacle;
     if (cause !== undefined && this.#mayPass(cause)) throw cause;
     if (cause === undefined) {
       if (this.host.jobs.running.has(this.name)) return this.#skip('overlap');
@@ -294,20 +295,23 @@ export class OwedTick<T> {
     const { host } = this;
     const records = host.records();
     let result: T;
-    let isStopped = false;
+    let [hasSeenStop, isStopped] = [false, false];
     // Called when the function ends. What happens during the release of its lease cannot have caused its error.
     const checkStop = (): void => {
-      isStopped = lease.revoked || host.closing.aborted || this.options.signal?.aborted === true;
+      // This comes first, because the next line sees the stop too.
+      hasSeenStop = lease.hasSeenStop;
+      isStopped = hasSeenStop || lease.revoked || host.closing.aborted || this.options.signal?.aborted === true;
     };
     this.#hasStarted = true;
     try {
-      result = await host.runUnder(lease, (held) => this.#call(held).finally(checkStop));
+      result = await host.runUnder(lease, (held) => keyLease.runWork(() => this.#call(held).finally(checkStop)));
+      if (hasSeenStop) throw this.#unknown('returned after it had seen a request to stop');
     } catch (error) {
       if (error instanceof NotStartedError) {
         if (this.#mayDelete) await records.fail(id, undefined).catch(() => false);
         throw error;
       }
-      const message = error instanceof Error ? error.message : String(error);
+      const message = messageOf(error);
       const isLost = error instanceof LeaseLostError && error.resource === this.name;
       if (isLost || isStopped) {
         // An interrupted run gets no outcome.
@@ -338,4 +342,8 @@ export class OwedTick<T> {
     const remedy = `Check whether its work was done, and settle the key ${this.#key.key}`;
     return new OutcomeUnknownError(text, begunAt, { resource: this.#key.key }, remedy);
   }
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }

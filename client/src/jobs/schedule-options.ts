@@ -1,5 +1,6 @@
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
 import { checkInteger, checkName, checkTtl, invalid, MAX_NAME_BYTES, MAX_WAIT_MS } from '../arguments/validation.js';
+import { checkCron } from './ambiguous-cron.js';
 import { LAST_TICK_MS, tickKey } from './tick-key.js';
 
 /** @internal */
@@ -9,6 +10,8 @@ export const MAX_PERIOD_MS = 366 * MAX_WAIT_MS;
 const MIN_TOLERANCE_MS = 500;
 /** A tick that fails at once is followed by the next, so this also bounds the rate of errors. */
 const MIN_INTERVAL_MS = 100;
+const CATCH_UP_CHOICE =
+  'given with cron: { withinMs, since } runs a tick that a restart or an outage has delayed, and false skips it';
 
 type Bounds = Readonly<Record<'minTtlMs' | 'maxTtlMs', number>>;
 
@@ -37,8 +40,8 @@ export interface CatchUp {
 
 /** The options of a job whose function Holdfast calls itself. */
 export interface JobOptions extends ScheduleOptions {
-  /** Default: none, so a tick is lost unless it starts within `toleranceMs`. */
-  readonly catchUp?: CatchUp | undefined;
+  /** With `false`, a tick is lost unless it starts within `toleranceMs`. Required with `cron`; otherwise `false`. */
+  readonly catchUp?: CatchUp | false | undefined;
 }
 
 /** Options of `runScheduled`. Exactly one of `at` and `everyMs` is required. */
@@ -54,7 +57,7 @@ export interface TickOptions extends JobOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Options of `schedule`. Either `cron` and `timeZone` are required, or `everyMs`. */
+/** Options of `schedule`. Either `cron`, `timeZone` and `catchUp` are required, or `everyMs`. */
 export interface RecurringOptions extends JobOptions {
   /** A cron expression of five fields, or of six with the seconds first, or a name such as `@daily`. */
   readonly cron?: string | undefined;
@@ -113,6 +116,8 @@ export function checkRecurring(name: string, options: RecurringOptions): void {
     if (everyMs !== undefined) throw invalid('everyMs', everyMs, 'left out when cron is given');
     if (!timeZone) throw invalid('timeZone', timeZone, "the zone of cron, such as 'Europe/Berlin' or 'UTC'");
     checkName('timeZone', timeZone);
+    checkCron(cron);
+    if (options.catchUp === undefined) throw invalid('catchUp', undefined, CATCH_UP_CHOICE);
   }
   checkSchedule(options);
   checkCatchUp(name, options);
@@ -121,8 +126,9 @@ export function checkRecurring(name: string, options: RecurringOptions): void {
 
 /** Validates `catchUp`, and that the job's name leaves room for the keys of its records. @internal */
 export function checkCatchUp(name: string, { catchUp, toleranceMs = DEFAULT_TOLERANCE_MS }: JobOptions): void {
-  if (catchUp === undefined) return;
-  if (typeof catchUp !== 'object' || catchUp === null) throw invalid('catchUp', catchUp, '{ withinMs, since }');
+  if (catchUp === undefined || catchUp === false) return;
+  if (typeof catchUp !== 'object' || catchUp === null)
+    throw invalid('catchUp', catchUp, '{ withinMs, since } or false');
   const { ifUnknown = 'fail', since, withinMs } = checkOptions('catchUp', catchUp, CATCH_UP_OPTIONS);
   if (withinMs < toleranceMs)
     throw invalid('catchUp.withinMs', withinMs, `at least toleranceMs, which is ${toleranceMs}`);
@@ -138,7 +144,7 @@ export function isRecorded<Options extends JobOptions>(
   options: Options,
   atMs: number,
 ): options is Options & { readonly catchUp: CatchUp } {
-  return options.catchUp !== undefined && atMs > options.catchUp.since.getTime();
+  return typeof options.catchUp === 'object' && atMs > options.catchUp.since.getTime();
 }
 
 /** Validates a date by shape, because test runners have their own `Date` class. @internal */

@@ -33,9 +33,9 @@ export function checkSetup(host: JobHost, name: string, options: JobOptions, atM
   });
 }
 
-/** @internal */
+/** This is no error, because a fixed date is the present once too. @internal */
 export function warnOfMovingSince(host: JobHost, name: string, options: JobOptions): void {
-  const ageMs = host.clock.wallMs() - (options.catchUp?.since.getTime() ?? -Infinity);
+  const ageMs = host.clock.wallMs() - (options.catchUp ? options.catchUp.since.getTime() : -Infinity);
   if (ageMs >= 0 && ageMs <= Math.min(host.clock.nowMs(), START_MS)) {
     host.warn(WARNING, `job cannot catch up after a restart: ${name}: catchUp.since is the present; give a fixed date`);
   }
@@ -52,7 +52,7 @@ async function findProblem(host: JobHost, name: string, options: JobOptions, atM
   const limits = host.limits();
   checkSchedule(options, limits);
   if (limits !== undefined && !isRecorded(options, atMs)) checkTickLock(`${name}/tick/${atMs}`, options, limits);
-  if (options.catchUp === undefined) return;
+  if (!options.catchUp) return;
   const key = tickKey(name, 0);
   checkRetention(options, (await host.records().read({ namespace: host.namespace, key })).keepMs);
   // Only a request shows a missing permission. A tick without a record would be skipped while the run lock is taken.

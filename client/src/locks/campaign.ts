@@ -73,7 +73,7 @@ export async function leadTerms<T>(
       if (stop.signal.aborted) break;
       const sinceMs = clock.nowMs();
       try {
-        const run = runWithLease(held, async () => lead(held));
+        const run = runWithLease(held, () => lead(held));
         const result = await unlessLostAtRelease(held, run);
         if (held.loss === undefined) return result;
       } catch (error) {

@@ -1,7 +1,6 @@
 import { inspect } from 'node:util';
-import { warnOfEvent, warnOfTtl } from '../arguments/ignored-argument.js';
 import { formatSequencer } from '../arguments/sequencer.js';
-import { internalConstructorError } from '../arguments/validation.js';
+import { checkEvent, internalConstructorError, refuseTtl } from '../arguments/validation.js';
 import { LeaseLostError } from '../errors.js';
 import { inCallersContext } from '../runtime/async-context.js';
 import { withCallerStack } from '../runtime/caller-stack.js';
@@ -27,7 +26,8 @@ export interface LeaseJson {
  * Timers report a loss promptly, but cannot fire while the process is stalled or suspended. Call `assertHeld` or read
  * `token` right before each protected action, and pass the fencing token to the protected system.
  *
- * A loss that the program does not observe causes the process warning `HOLDFAST_LEASE_LOST`.
+ * `await using` throws a loss that its block has not noticed. Otherwise such a loss causes the process warning
+ * `HOLDFAST_LEASE_LOST`.
  */
 export class Lease implements AsyncDisposable {
   readonly #lease: HeldLease;
@@ -49,6 +49,8 @@ export class Lease implements AsyncDisposable {
   /** Set if this user released the lease while it was valid and had other users. */
   #hasLeft = false;
   #ignoresLoss = false;
+  /** Whether a function or an `await using` block is running under this user. */
+  #isWorking = false;
   #finished: Promise<ReleaseResult> | undefined;
 
   /** Leases come from `Client.acquire`. @internal */
@@ -105,7 +107,18 @@ export class Lease implements AsyncDisposable {
    * work and release it.
    */
   get revoked(): boolean {
+    if (this.#lease.isRevoked) this.noteStop();
     return this.#lease.isRevoked;
+  }
+
+  /** Notes that the work under this lease has seen a request to stop. @internal */
+  noteStop(): void {
+    this.#lease.hasSeenStop = true;
+  }
+
+  /** @internal */
+  get hasSeenStop(): boolean {
+    return this.#lease.hasSeenStop;
   }
 
   /**
@@ -114,7 +127,7 @@ export class Lease implements AsyncDisposable {
    * also aborts when the campaign's signal does.
    */
   get signal(): AbortSignal {
-    const { loss } = this;
+    const loss = this.#peekLoss();
     this.#lease.isLossObserved = true;
     const controller = this.#controller ?? new AbortController();
     if (this.#controller === undefined) {
@@ -166,6 +179,28 @@ export class Lease implements AsyncDisposable {
     this.#lease.isLossObserved = true;
   }
 
+  /** Notes that the guard has told the holder of the loss. @internal */
+  noteLoss(): void {
+    this.#lease.isLossObserved = this.#lease.isLossNoticed = true;
+  }
+
+  /** Runs a function, before whose end a close of the client does not free the lock. @internal */
+  async runWork<T>(fn: () => T | PromiseLike<T>): Promise<T> {
+    this.#setWorking(true);
+    try {
+      return await fn();
+    } finally {
+      this.#setWorking(false);
+    }
+  }
+
+  #setWorking(isWorking: boolean): void {
+    if (isWorking === this.#isWorking) return;
+    this.#isWorking = isWorking;
+    this.#lease.workCount += isWorking ? 1 : -1;
+    if (this.#lease.workCount === 0) this.#leases.onWorkEnded?.(this.#lease);
+  }
+
   /** Makes a release abort the signal too. @internal */
   abortOnRelease(): void {
     this.#abortsOnRelease = true;
@@ -178,8 +213,13 @@ export class Lease implements AsyncDisposable {
 
   /** The error for a lost lease; `undefined` if it is held or its holder released it. @internal */
   get loss(): LeaseLostError | undefined {
-    if (this.#hasLeft) return undefined;
-    this.#check();
+    if (!this.#hasLeft) this.#check();
+    return this.#peekLoss();
+  }
+
+  /** Like `loss`, but does not count as noticing it. */
+  #peekLoss(): LeaseLostError | undefined {
+    if (this.#hasLeft || this.isLive) return undefined;
     // `how` is the reason why the lease ended, and `undefined` while the lease is live.
     const { how } = this.#lease;
     return how === undefined || how === 'released' ? undefined : this.#lease.error;
@@ -253,8 +293,8 @@ export class Lease implements AsyncDisposable {
    */
   extend(): Promise<void>;
   extend(...ignored: unknown[]): Promise<void> {
-    warnOfTtl(ignored);
     const extended = new Promise<void>((done, failed) => {
+      refuseTtl(ignored);
       if (this.#hasLeft) failed(this.#error());
       else this.#leases.extend(this.#lease, { done, failed });
     });
@@ -269,6 +309,11 @@ export class Lease implements AsyncDisposable {
    * lock stays held until its last user has released it.
    */
   release(): Promise<ReleaseResult> {
+    this.#setWorking(false);
+    return this.#release();
+  }
+
+  #release(): Promise<ReleaseResult> {
     const users = this.#users;
     if (users === undefined) return this.#leases.release(this.#lease);
     const isValid = this.#leases.check(this.#lease);
@@ -283,7 +328,7 @@ export class Lease implements AsyncDisposable {
 
   /** Like `release`, for work that has ended: does not wait out an outage. @internal */
   finish(): Promise<ReleaseResult> {
-    this.#finished ??= this.#leases.releaseWaits.wait(this.release()).then((result) => {
+    this.#finished ??= this.#leases.releaseWaits.wait(this.#release()).then((result) => {
       // Only a warning can now report a loss that the answer shows, even if the work has watched its signal.
       if (result === undefined) this.#lease.isLossObserved = this.#ignoresLoss;
       return result ?? { outcome: 'unknown' };
@@ -297,23 +342,34 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Releases the lease. Never throws, so that it does not hide what the body threw. Without a server, resolves within
-   * about two seconds, and the client keeps trying.
+   * Releases the lease at the end of an `await using` block. Without a server, settles within about two seconds, and the
+   * client keeps trying.
+   *
+   * @throws LeaseLostError after a loss that the block has not noticed.
    */
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.finish();
+  get [Symbol.asyncDispose](): () => Promise<void> {
+    // The declaration reads this property, which is how the client learns that the block has begun.
+    this.#setWorking(this.isLive || this.#isWorking);
+    return async () => {
+      this.#setWorking(false);
+      const wasNoticed = this.#lease.isLossNoticed;
+      const known = this.loss;
+      const found = await this.lossAtRelease();
+      const loss = known ?? found;
+      if (loss !== undefined && !wasNoticed) throw withCallerStack(loss);
+    };
   }
 
   /** Returns a snapshot for logging. Never throws, so do not use it to check that the lease is held. */
   toJSON(): LeaseJson {
-    const { id, name, state, ttlMs } = this;
+    const { id, isLive, name, ttlMs } = this;
     return {
       name,
       id,
-      state,
+      state: this.#hasLeft ? 'released' : this.#lease.state,
       token: String(this.#lease.tokens[0]),
       ttlMs,
-      remainingMs: Math.floor(this.remainingMs()),
+      remainingMs: isLive ? Math.floor(this.#leases.remainingMs(this.#lease)) : 0,
     };
   }
 
@@ -324,7 +380,7 @@ export class Lease implements AsyncDisposable {
 
   /** Adds a listener for changes of `state`. It receives the error if the lease is lost. */
   on(event: 'state', listener: (state: LeaseState, error: LeaseLostError | undefined) => void): this {
-    warnOfEvent(event);
+    checkEvent(event);
     this.#listeners ??= new Listeners();
     this.#listeners.add(listener);
     return this;
@@ -336,10 +392,10 @@ export class Lease implements AsyncDisposable {
     return this;
   }
 
-  /** Returns whether the lease is valid. Marks a loss as observed, because the caller reports it to the program. */
+  /** Returns whether the lease is valid. Marks a loss as noticed, because the caller reports it to the program. */
   #check(): boolean {
     if (this.#leases.check(this.#lease)) return true;
-    this.#lease.isLossObserved ||= this.#lease.how !== 'released';
+    if (this.#lease.how !== 'released') this.noteLoss();
     return false;
   }
 

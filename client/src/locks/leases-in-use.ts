@@ -8,14 +8,19 @@ const NONE: readonly Lease[] = [];
 /** The leases of the enclosing `using` calls, innermost first. */
 const inUse = new AsyncLocalStorage<readonly Lease[]>();
 
-/** Runs a `using` callback with its lease added to the async context. */
-export function runWithLease<T>(lease: Lease, fn: () => T): T {
+/** Runs a function as the work of a lease, with that lease added to the async context. */
+export function runWithLease<T>(lease: Lease, fn: () => T | PromiseLike<T>): Promise<T> {
   const outer = leasesInUse();
   // A re-entered lease has one `Lease` object per level. Keep only the innermost and outermost, so that recursion does
   // not push other leases beyond `MAX_DEPTH`.
   const outermost = outer.findLast(({ id }) => id === lease.id);
   const kept = outer.filter((each) => each === outermost || each.id !== lease.id);
-  return inUse.run([lease, ...kept].slice(0, MAX_DEPTH), fn);
+  return inUse.run([lease, ...kept].slice(0, MAX_DEPTH), () => lease.runWork(fn));
+}
+
+/** Runs a function that is not part of its caller's work. */
+export function runWithoutLeases(fn: () => void): void {
+  inUse.run(NONE, fn);
 }
 
 /**

@@ -12,6 +12,8 @@ export async function runUnderLease<T>(
   clock: Clock,
   gracePeriodMs: number,
 ): Promise<T> {
+  // A close that has just come between the grant and this call has freed the lock.
+  if (lease.loss?.how === 'closed') throw lease.loss;
   const running = (async () => fn(lease))();
   const overdue = afterLoss(lease, clock, gracePeriodMs);
   try {

@@ -1,10 +1,11 @@
 import type { Holder } from '@holdfast/protocol';
-import { type DeadlockWait, type HolderInfo, WaitTimeoutError } from '../errors.js';
+import { type DeadlockWait, type HolderInfo, UnavailableError, WaitTimeoutError } from '../errors.js';
 import type { QueueView } from '../session/request-state.js';
 
 /**
  * Builds a `WaitTimeoutError` with the last known holder, hold time and queue position. `isOwn` tests whether the
- * holder is the requesting client.
+ * holder is the requesting client. If the wait ended in an outage, the lock may be free, so that error is only the
+ * cause of an `UnavailableError`.
  */
 export function waitTimeout(
   name: string,
@@ -14,7 +15,7 @@ export function waitTimeout(
   isOwn: (holder: HolderInfo) => boolean,
   permitsOf?: number,
   weight = 1,
-): WaitTimeoutError {
+): WaitTimeoutError | UnavailableError {
   // `view` is the server's last report on the queue. Its position is 0 if unknown.
   const holder = view.holder === undefined ? undefined : holderInfo(view.holder, nowMs - view.receivedAtMs);
   const position = view.position > 0 ? view.position : undefined;
@@ -31,7 +32,13 @@ export function waitTimeout(
   const wanted =
     permitsOf === undefined ? name : `a ${weight === 1 ? 'permit' : `set of ${weight} permits`} for ${name}`;
   const details = { resource: name, reason: view.storeProblem ? 'STORE_UNAVAILABLE' : undefined };
-  return new WaitTimeoutError(`${wanted} ${what}${who}${where}${why}`, holder, position, details, cycle);
+  const cause = new WaitTimeoutError(`${wanted} ${what}${who}${where}${why}`, holder, position, details, cycle);
+  return view.storeProblem ? new UnavailableError(cause.message, { ...details, cause }) : cause;
+}
+
+/** Whether a request waited for all of its `waitMs`, either behind a holder or in an outage. */
+export function hasWaitedOut(error: unknown): boolean {
+  return (error instanceof UnavailableError ? error.cause : error) instanceof WaitTimeoutError;
 }
 
 function cycleText(cycle: readonly DeadlockWait[]): string {

@@ -1,6 +1,7 @@
 import { checkBoolean, invalid } from '../arguments/validation.js';
+import { InvalidArgumentError } from '../errors.js';
 import { callerKey } from '../once/key.js';
-import { checkRequireCompletion } from '../once/options.js';
+import { checkKindOfWork } from '../once/options.js';
 import { RESULT_FORMAT, type ResultFormat } from '../once/result.js';
 import { randomId } from '../runtime/system-random.js';
 
@@ -38,14 +39,10 @@ interface KeyedRequest<Request> {
 /** The size limit of a response that is recorded inside the work's transaction. */
 export const MAX_TRANSACTIONAL_BYTES = 8 * 1_024 * 1_024;
 const CREDENTIAL = /^(?:bearer|basic|digest|dpop) \S|\beyJ[\w-]+\.[\w-]+\.|^[sr]k_(?:live|test)_/i;
+const CALLER_IS_CREDENTIAL =
+  'caller is a credential: it would be stored, and a retry with a refreshed one would repeat the work. ' +
+  'Return a stable user id, and move existing records with renameCallers()';
 const WARNINGS = {
-  HOLDFAST_CALLER_CREDENTIAL:
-    'caller looks like a credential: it is stored in records, and a retry with a refreshed one repeats the work. ' +
-    'Return a stable user id, and move existing records with renameCallers()',
-  HOLDFAST_COMPLETION_MISSING:
-    'completion missing: a handler succeeded without attempt.transaction or attempt.complete, so a crash can repeat ' +
-    'its work, and a rollback counts as done. Use one of them and set `requireCompletion`, or set `ifUnknown` for ' +
-    'external work',
   HOLDFAST_PROPERTY_IGNORED: 'property ignored: a handler returned more than { status, headers, body }',
   HOLDFAST_RESPONSE_IGNORED:
     'response ignored: a handler changed its response after the commit, and the committed one was sent. ' +
@@ -62,16 +59,15 @@ export class IdempotentCalls<Request, Scope, Answer> {
     private readonly runner: Runner<Scope, Answer>,
     private readonly options: KeyOptions<Request> & { readonly waitMs?: number | undefined },
     adapterOptions: readonly string[],
-    format: Omit<ResultFormat, 'onMissingCompletion'>,
+    format: ResultFormat,
   ) {
     const { caller, keyRequired = true, fingerprint, waitMs = 0, ...rest } = options;
     if (caller === undefined) throw invalid('caller', caller, 'a function');
     checkCallbacks({ caller, fingerprint });
     checkBoolean('keyRequired', keyRequired);
-    checkRequireCompletion(rest);
+    checkKindOfWork(rest);
     for (const name of adapterOptions) Reflect.deleteProperty(rest, name);
-    const onMissingCompletion = (): void => this.warn('HOLDFAST_COMPLETION_MISSING');
-    this.#onceOptions = { ...rest, waitMs, [RESULT_FORMAT]: { ...format, onMissingCompletion } };
+    this.#onceOptions = { ...rest, waitMs, [RESULT_FORMAT]: format };
   }
 
   /** Whether a request with this key, or without one, may run. */
@@ -87,7 +83,7 @@ export class IdempotentCalls<Request, Scope, Answer> {
   ): ReturnType<Runner<Scope, Answer>['once']> {
     const caller = this.options.caller(request);
     const stored = callerKey(caller, key ?? randomId());
-    if (isCredential(caller, headers)) this.warn('HOLDFAST_CALLER_CREDENTIAL');
+    if (isCredential(caller, headers)) throw new InvalidArgumentError(CALLER_IS_CREDENTIAL, { field: 'caller' });
     const fingerprint = key === undefined ? {} : await identify(await this.#chosenFingerprint(request));
     const options: object = { ...this.#onceOptions, ...fingerprint, ...(signal && { signal }) };
     return await this.runner.once(stored, options, work);

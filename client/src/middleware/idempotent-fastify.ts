@@ -19,7 +19,7 @@ export interface FastifyReplyLike {
  * `idempotent` for Fastify. The route's response schema and hooks apply, and errors go to Fastify's error handler.
  *
  * ```ts
- * app.post('/payments', idempotentFastify(client, { records, caller }, async (request, attempt) => …));
+ * app.post('/payments', idempotentFastify(client, { caller }, async (request, attempt) => …));
  * ```
  */
 export function idempotentFastify<Request extends HttpRequest, Scope = Attempt>(

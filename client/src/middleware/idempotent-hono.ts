@@ -29,7 +29,7 @@ export interface HonoContextLike {
  * `idempotent` for Hono. Headers set by middleware apply, and errors go to `onError`.
  *
  * ```ts
- * app.post('/payments', idempotentHono(client, { records, caller }, async (context, attempt) => …));
+ * app.post('/payments', idempotentHono(client, { caller }, async (context, attempt) => …));
  * ```
  */
 export function idempotentHono<Context extends HonoContextLike, Scope = Attempt>(

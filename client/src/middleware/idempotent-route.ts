@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { checkWork } from '../arguments/validation.js';
 import { LEGACY_FINGERPRINT } from '../once/intent.js';
 import type { OnceOptions } from '../once/options.js';
-import { decodeJson } from '../once/result.js';
+import { decodeJson, RollbackError } from '../once/result.js';
 import {
   encodeAnswer,
   encodeAnswerBeforeCommit,
@@ -70,6 +70,7 @@ export class IdempotentRoute<Request, Scope> {
       encodeBeforeCommit: encodeAnswerBeforeCommit,
       encode: encodeAnswer,
       isSuccess: (answer) => !(Object(answer).status >= 400),
+      isServerError: (answer) => Object(answer).status >= 500,
     });
   }
 
@@ -101,6 +102,7 @@ export class IdempotentRoute<Request, Scope> {
       if (!replayed && differs(returned, result)) this.#calls.warn('HOLDFAST_RESPONSE_IGNORED');
       return responseOf(result as HttpAnswer | undefined, replayed);
     } catch (error) {
+      if (error instanceof RollbackError) return responseOf(error.result as HttpAnswer, false);
       const problem = problemOf(error);
       if (problem === undefined) throw error;
       return this.#refuse(problem, request);

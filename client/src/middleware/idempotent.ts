@@ -22,7 +22,7 @@ export interface HttpResponse {
  * reused for another request 422. Errors of the handler go to `next`.
  *
  * ```ts
- * app.post('/payments', express.json(), idempotent(client, { records, caller }, async (request, attempt) => …));
+ * app.post('/payments', express.json(), idempotent(client, { caller }, async (request, attempt) => …));
  * ```
  */
 export function idempotent<Request extends HttpRequest, Scope = Attempt>(

@@ -2,17 +2,11 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { Inject } from '@nestjs/common';
 import { from, mergeAll, Observable } from 'rxjs';
 import { checkOptions, type OptionKeys } from '../arguments/option-keys.js';
-import { checkName, checkWork } from '../arguments/validation.js';
+import { checkWork } from '../arguments/validation.js';
 import type { Wanted } from '../arguments/wanted.js';
 import type { AcquireOptions } from '../client.js';
 import { InvalidArgumentError } from '../errors.js';
-import {
-  checkCatchUp,
-  checkRecurring,
-  checkSchedule,
-  JOB_OPTIONS,
-  type RecurringOptions,
-} from '../jobs/schedule-options.js';
+import { checkRecurring, JOB_OPTIONS, type RecurringOptions } from '../jobs/schedule-options.js';
 import type { Lease } from '../locks/lease.js';
 import { MethodRunner } from './method-runner.js';
 import { callLocked, callToEnd } from './observables.js';
@@ -49,7 +43,7 @@ export function Locked(name: Wanted | ((...args: never[]) => Wanted), options: A
 
 /** The options of `client.schedule` without `signal`, because the application's shutdown ends the job. */
 export type ScheduledOptions = Omit<RecurringOptions, 'signal'> &
-  (Required<Pick<RecurringOptions, 'cron' | 'timeZone'>> | Required<Pick<RecurringOptions, 'everyMs'>>);
+  (Required<Pick<RecurringOptions, 'cron' | 'timeZone' | 'catchUp'>> | Required<Pick<RecurringOptions, 'everyMs'>>);
 
 const SCHEDULED_OPTIONS: OptionKeys<Omit<RecurringOptions, 'signal'>> = {
   ...JOB_OPTIONS,
@@ -61,14 +55,11 @@ const SCHEDULED_OPTIONS: OptionKeys<Omit<RecurringOptions, 'signal'>> = {
 
 /**
  * Runs a method as a job of `client.schedule`, and passes it the time of each tick:
- * `@Scheduled('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin' })`. Errors go to `onError` or Nest's logger.
- * A call from your own code is no tick, and runs under the job's lock as with `@Locked`.
+ * `@Scheduled('billing', { cron: '0 3 * * *', timeZone: 'Europe/Berlin', catchUp })`. Errors go to `onError` or Nest's
+ * logger. A call from your own code is no tick, and runs under the job's lock as with `@Locked`.
  */
 export function Scheduled(name: string, options: ScheduledOptions): MethodDecorator {
   const settings = checkOptions('@Scheduled', options, SCHEDULED_OPTIONS);
-  checkName('name', name, Number.POSITIVE_INFINITY);
-  checkSchedule(settings);
-  checkCatchUp(name, settings);
   checkRecurring(name, settings);
   const decorate = around(({ args, invoke, runner }) =>
     runner.runJob(name, settings, args[0], (lease) => methodLease.run(lease, callToEnd, lease, invoke)),

@@ -1,8 +1,9 @@
 import { checkWork, invalid } from '../arguments/validation.js';
 import { LeaseLostError } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
-import type { Database } from '../sql/database.js';
+import { type Database, run } from '../sql/database.js';
 import { errorChain, isConnectionLoss } from '../sql/sql-error.js';
+import { raising } from '../sql/sql-text.js';
 import {
   inTransaction,
   type ManagedTransaction,
@@ -10,10 +11,11 @@ import {
   type Pool,
   type PooledClient,
   type TransactionOptions,
+  timeoutStatements,
 } from '../sql/transaction.js';
 import type { Step } from '../sql/transaction-scope.js';
 import type { IntentAttempt, IntentRecords, IntentResult, TransactionalRecords } from './records.js';
-import { encodeResult, type ResultFormat } from './result.js';
+import { encodeResult, type ResultFormat, RollbackError } from './result.js';
 
 /** One call of `Attempt.complete`. */
 interface Completion {
@@ -41,7 +43,7 @@ export class Attempt {
   /** The signal of the latest transaction. */
   #signal: AbortSignal | undefined;
   readonly #completions: Completion[] = [];
-  #hasUsedTransaction = false;
+  #rollback: RollbackError | undefined;
 
   /** Attempts come from `Client.once`. @internal */
   constructor(
@@ -69,7 +71,8 @@ export class Attempt {
    * Runs `work` in a transaction on a connection from a pg pool and records its result in that transaction. The record
    * refuses a stale attempt, so no separate fencing check is needed. An attempt can commit only one transaction.
    *
-   * If `once` was given `ifUnknown`, `signal` is ignored, because the transaction may record finished external work.
+   * `withinMs` defaults to the lease's TTL. If `once` was given `ifUnknown`, `signal` is ignored, because the transaction
+   * may record finished external work.
    *
    * @throws LeaseLostError if the lease is lost, a later attempt has taken over or this attempt has already committed.
    */
@@ -81,14 +84,15 @@ export class Attempt {
     // Throws early if the record store cannot write in the work's transaction.
     this.#transactional();
     checkWork('work', work, 'a function that does the work');
-    this.#hasUsedTransaction = true;
-    // Runs once a connection is free, because the lease may be lost during that wait. It adds no SQL statements.
+    const { withinMs = this.lease.ttlMs } = options;
+    // Runs once a connection is free, because the lease may be lost during that wait.
     const opening = (): readonly string[] => {
       this.lease.assertHeld();
-      return [];
+      return timeoutStatements(withinMs, 'tcp_user_timeout');
     };
     if (this.#isTransactional) this.#signal = options.signal;
-    return await inTransaction(pool, { ...options, signal: this.#signal }, opening, async (transaction, managed) => {
+    const settings = { ...options, signal: this.#signal, withinMs };
+    return await inTransaction(pool, settings, opening, async (transaction, managed) => {
       if (!this.#isTransactional) managed.cancellation.disable();
       const result = await work(transaction);
       const isCompleted = this.#completions.some((each) => each.managed === managed && !each.step?.isUndone);
@@ -105,6 +109,12 @@ export class Attempt {
   async complete<Result = undefined>(transaction: Database, result?: Result): Promise<Result> {
     const records = this.#transactional();
     const recorded = this.#format?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
+    if (this.#isTransactional && this.#format?.isServerError(result)) {
+      this.#rollback = new RollbackError(result);
+      // Work that catches the error must not be able to commit.
+      await Promise.allSettled([run(transaction, raising(this.#rollback.message))]);
+      throw this.#rollback;
+    }
     const managed = managedTransaction(transaction);
     const completion: Completion = { result, recorded, managed, step: managed?.markStep(), isCommitted: () => false };
     this.#completions.push(completion);
@@ -122,9 +132,9 @@ export class Attempt {
     return this.#completions;
   }
 
-  /** Whether the work has called `transaction`. Without a completion, that call has failed or still runs. @internal */
-  get hasUsedTransaction(): boolean {
-    return this.#hasUsedTransaction;
+  /** The error with which a completion refused a server error, even if the work caught it. @internal */
+  get rollback(): RollbackError | undefined {
+    return this.#rollback;
   }
 
   /** The error with which the record refused a transaction, even if the work caught it. @internal */

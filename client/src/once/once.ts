@@ -11,29 +11,24 @@ import {
   NothingDoneError,
   OutcomeUnknownError,
   UnavailableError,
-  WaitTimeoutError,
 } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import { runWithLease } from '../locks/leases-in-use.js';
 import { afterLoss } from '../locks/under-lease.js';
+import { hasWaitedOut } from '../locks/wait-timeout.js';
 import { unlessAborted } from '../runtime/abort-watch.js';
 import type { Clock } from '../session/ports.js';
 import { isOutage } from '../sql/sql-error.js';
-import { Attempt, isTransactional } from './attempt.js';
+import { Attempt } from './attempt.js';
 import { COMPLETION_MISSING, type FinishedRecord, Intent, isFinished } from './intent.js';
 import { markLeaving, watchNestedCalls } from './nothing-done.js';
-import {
-  checkRequireCompletion,
-  type KeyLeaseOptions,
-  type OnceAnswer,
-  type OnceOptions,
-  type Verdict,
-} from './options.js';
+import { checkKindOfWork, type KeyLeaseOptions, type OnceAnswer, type OnceOptions, type Verdict } from './options.js';
 import { DEFAULT_WAIT_MS, OutageWait } from './outage-wait.js';
 import { outcomeWait } from './outcome-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentRecords, IntentResult } from './records.js';
 import type { ReleaseBatcher } from './release-batcher.js';
 import { encodeFailure, encodeResult, type ResultFormat, resultFormatOf } from './result.js';
+import { unwrapLoss } from './suppressed-error.js';
 import type { Withdrawals } from './withdrawals.js';
 
 /** The parts of a client that `once` needs. */
@@ -70,10 +65,7 @@ const ONCE_OPTIONS: OptionKeys<OnceOptions<unknown>> = {
   under: true,
 };
 
-const COMPLETE =
-  'Call attempt.complete(tx, result) in the transaction that does the work, or set `ifUnknown` for external work';
-const COMPLETE_ALWAYS = 'Call attempt.complete(tx, result) before every success, and throw after a rollback';
-const AWAIT_TRANSACTION = 'Await attempt.transaction and let its error through, or throw a FinalError';
+const COMPLETE = 'Call attempt.complete(tx, result) before every success, and throw after a rollback';
 
 /**
  * Implements `Client.once`: runs `work` for an idempotency key and records the outcome, which later calls replay. Each
@@ -90,7 +82,7 @@ export async function once<Result>(
   if (typeof records?.begin !== 'function') throw invalid('records', records, 'a record store: postgresRecords(pool)');
   if (ifUnknown !== undefined && typeof ifUnknown !== 'function' && ifUnknown !== 'fail' && ifUnknown !== 'retry')
     throw invalid('ifUnknown', ifUnknown, "'fail', 'retry' or a function");
-  checkRequireCompletion({ ...options, records });
+  checkKindOfWork({ ...options, records });
   checkWork('fn', work, 'a function that does the work');
   try {
     return await new OnceCall(host, key, { ...options, records }, work).run();
@@ -123,7 +115,7 @@ class OnceCall<Result> {
     this.#records = options.records;
     this.#intent = new Intent(options.records, host.namespace, givenKey, options);
     this.#format = resultFormatOf(options);
-    this.#isTransactional = isTransactional(options.records) && options.ifUnknown === undefined;
+    this.#isTransactional = options.requireCompletion === true;
     this.#waitMs = checkWait(options.waitMs ?? DEFAULT_WAIT_MS);
     this.#wait = new OutageWait(host.clock, this.#waitMs, checkSignal(options.signal), host.refusal);
   }
@@ -177,8 +169,8 @@ class OnceCall<Result> {
     try {
       return await this.host.client.acquire(name, { maxHoldMs, signal, ttlMs, under, value, waitMs });
     } catch (error) {
-      if (!(error instanceof WaitTimeoutError)) throw error;
-      const { message, reason } = error;
+      if (!hasWaitedOut(error)) throw error;
+      const { message, reason } = error as HoldfastError;
       const what = reason === 'STORE_UNAVAILABLE' ? 'could not be started' : 'is in progress';
       throw new InProgressError(`${this.#key} ${what}: ${message}`, { reason, resource: this.#key, cause: error });
     }
@@ -271,9 +263,11 @@ class OnceCall<Result> {
     let result: Result;
     try {
       result = await this.work(attempt);
+      // The work may have caught this error, and must not record its response in another way.
+      if (attempt.rollback !== undefined && attempt.completions.length === 0) throw attempt.rollback;
     } catch (error) {
       if (attempt.isCancellation(error)) throw error;
-      return await this.#handleError(error, attempt, id);
+      return await this.#handleError(unwrapLoss(error), attempt, id);
     }
     // A completion is a call of `attempt.complete`, which writes the result in the work's own transaction.
     const [completion, another] = attempt.completions;
@@ -291,21 +285,12 @@ class OnceCall<Result> {
     const { lease } = attempt;
     const format = this.#format;
     if (!this.#isTransactional || format?.isSuccess(result) === false) return this.#complete(lease, id, result, false);
-    if (this.options.requireCompletion) {
-      const failure = { message: COMPLETION_MISSING, json: undefined };
-      // The error of an outage would invite a retry, and hide the mistake.
-      const isOwner = await this.#records.fail(id, failure, outcomeWait(this.host, lease)).catch(() => true);
-      if (!isOwner) return this.#replayWinner();
-      throw this.#missingCompletion('may have committed or rolled back, so every retry fails', COMPLETE_ALWAYS);
-    }
-    if (format === undefined && attempt.hasUsedTransaction) {
-      const error = this.#missingCompletion('is not recorded as done, so a retry runs it again', AWAIT_TRANSACTION);
-      return this.#handleError(error, attempt, id);
-    }
-    const answer = await this.#complete(lease, id, result, false);
-    if (format === undefined) throw this.#missingCompletion('is recorded as done, even if it rolled back', COMPLETE);
-    format.onMissingCompletion();
-    return answer;
+    const failure = { message: COMPLETION_MISSING, json: undefined };
+    // The error of an outage would invite a retry, and hide the mistake.
+    const isOwner = await this.#records.fail(id, failure, outcomeWait(this.host, lease)).catch(() => true);
+    if (!isOwner) return this.#replayWinner();
+    const state = 'may have committed or rolled back, so every retry fails';
+    throw new TypeError(`completion missing: the work of ${this.#key} ${state}. ${COMPLETE}`);
   }
 
   /** An error alone does not tell what happened: the connection may have broken during a commit. */
@@ -393,10 +378,6 @@ class OnceCall<Result> {
   #notCommitted(): HoldfastError {
     const text = `the transaction that completes ${this.#key} was not committed when the function returned; try again`;
     return new NothingDoneError(text, { resource: this.#key });
-  }
-
-  #missingCompletion(state: string, remedy: string): Error {
-    return new TypeError(`completion missing: the work of ${this.#key} ${state}. ${remedy}`);
   }
 }
 

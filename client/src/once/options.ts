@@ -1,4 +1,5 @@
 import { checkBoolean, invalid } from '../arguments/validation.js';
+import { InvalidArgumentError } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import type { AsJson } from './as-json.js';
 import { type Attempt, isTransactional } from './attempt.js';
@@ -18,7 +19,10 @@ export interface KeyLeaseOptions {
 
 /** The options of `Client.once`. */
 export interface OnceOptions<Result> extends KeyLeaseOptions {
-  /** Where keys and outcomes are recorded: `postgresRecords(pool)` for your own PostgreSQL. Default: at the server. */
+  /**
+   * Where keys and outcomes are recorded: `postgresRecords(pool)` for your own PostgreSQL. Default: at the server.
+   * Needs either `ifUnknown` or `requireCompletion`.
+   */
   readonly records?: IntentRecords | undefined;
   /**
    * Identifies the request: a JSON value, which may contain bytes and `bigint`s. Property order does not matter.
@@ -27,7 +31,7 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
   readonly fingerprint?: unknown;
   /**
    * What to do if the outcome of an earlier attempt is unknown: `fail` with `OutcomeUnknownError`, `retry`, or call a
-   * function that checks. Default: `fail`, or `retry` if the completion is part of the transaction.
+   * function that checks. Default: `fail`. With `records`, set it for work that has any effect outside its transaction.
    */
   readonly ifUnknown?:
     | 'fail'
@@ -35,19 +39,27 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
     | ((attempt: Attempt) => Verdict<Result> | PromiseLike<Verdict<Result>>)
     | undefined;
   /**
-   * Makes a success without `attempt.complete` or `attempt.transaction` an error, also for every retry, and does not run
-   * the work again. Set it with an ORM, whose rollbacks Holdfast cannot see. Needs `records`, and no `ifUnknown`.
+   * Declares that all effects of the work are in the transaction of `attempt.complete` or `attempt.transaction`, so that
+   * an interrupted attempt can run again. A success without one of them is an error, also for every retry. Needs
+   * `records`, and no `ifUnknown`.
    */
   readonly requireCompletion?: boolean | undefined;
   /** How long to wait before the work, for a running attempt or through an outage, in milliseconds. Default: 30,000. */
   readonly waitMs?: number | undefined;
 }
 
-/** Refuses `requireCompletion` for work that is not purely transactional. @internal */
-export function checkRequireCompletion({ ifUnknown, records, requireCompletion = false }: OnceOptions<unknown>): void {
+/** Makes a call with `records` say whether its work is purely transactional, which Holdfast cannot see. @internal */
+export function checkKindOfWork({ ifUnknown, records, requireCompletion = false }: OnceOptions<unknown>): void {
   checkBoolean('requireCompletion', requireCompletion);
-  if (!requireCompletion || (ifUnknown === undefined && isTransactional(Object(records)))) return;
-  throw invalid('requireCompletion', true, 'set only with `records: postgresRecords(…)`, and without `ifUnknown`');
+  const mustComplete = ifUnknown === undefined && isTransactional(Object(records));
+  if (requireCompletion === mustComplete) return;
+  if (requireCompletion)
+    throw invalid('requireCompletion', true, 'set only with `records: postgresRecords(…)`, and without `ifUnknown`');
+  throw new InvalidArgumentError(
+    "records needs ifUnknown or requireCompletion: set `ifUnknown: 'fail'` if the work has any effect outside its " +
+      'transaction, such as a call to a bank. Set `requireCompletion: true` only if it has none',
+    { reason: 'FIELD_INVALID', field: 'ifUnknown' },
+  );
 }
 
 /** The outcome of an earlier attempt, as `ifUnknown` found it. Any other shape is an error. */

@@ -14,8 +14,15 @@ export interface ResultFormat {
   encode(result: unknown, maxBytes: number): IntentResult;
   /** Whether a result tells the caller that the work was done. */
   isSuccess(result: unknown): boolean;
-  /** Replaces the error for transactional work that succeeded without a completion, unless one is required. */
-  onMissingCompletion(): void;
+  /** Whether a result reports a fault of the service, so that purely transactional work must roll back. */
+  isServerError(result: unknown): boolean;
+}
+
+/** Rolls back a transaction whose result is a server error. The route sends that result without recording it. */
+export class RollbackError extends Error {
+  constructor(readonly result: unknown) {
+    super('the transaction was rolled back, because its response has a status from 500 on');
+  }
 }
 
 export function resultFormatOf(options: object): ResultFormat | undefined {

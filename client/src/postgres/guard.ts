@@ -30,6 +30,8 @@ export interface GuardingLease {
   readonly slot?: number | undefined;
   readonly slots?: readonly number[];
   readonly ttlMs?: number;
+  /** @internal */
+  noteLoss?(): void;
 }
 
 /** Options of `fence` and `fencedTransaction`. */
@@ -104,6 +106,7 @@ async function passFence(database: Database, lease: Fence | string, options: Fen
 
 /**
  * Runs `work` after `fence` in a transaction on a pooled connection. Commits if it returns and rolls back if it throws.
+ * Rejects whenever nothing was committed, also after a `ROLLBACK` of the work.
  */
 export async function fencedTransaction<Client extends PooledClient, Result>(
   pool: Pool<Client>,
@@ -161,7 +164,7 @@ async function passGuard(database: Database, fence: Fence, options: FenceOptions
   try {
     for (const call of passCalls(fence, options)) await callVerified(database, call);
   } catch (error) {
-    throw guardError(error, options, limits);
+    throw guardError(error, fence, options, limits);
   } finally {
     endWait();
   }
@@ -172,13 +175,20 @@ function namesOf(fence: Fence): Iterable<string> {
   return 'tokens' in fence ? fence.tokens.keys() : Array.from(fence, ([name]) => name);
 }
 
-function guardError(error: unknown, { namespace }: FenceOptions, { timedOut }: Limits): unknown {
+function guardError(error: unknown, fence: Fence, { namespace }: FenceOptions, { timedOut }: Limits): unknown {
   // 55P03 comes from the database's own lock_timeout.
   if (['57014', '55P03'].includes(sqlState(error) ?? '')) {
     return new UnavailableError(timedOut, { cause: error });
   }
+  if (sqlState(error) === 'HF005') {
+    const text = `namespace missing: a token of ${JSON.stringify([...namesOf(fence)])} was recorded outside "default"`;
+    const remedy = 'Pass the `namespace` of the lock together with its tokens';
+    return new InvalidArgumentError(`${text}. ${remedy}`, { field: 'namespace', cause: error });
+  }
   const hint = "; if this name is used in several namespaces, pass the guard's `namespace` option";
-  return staleError(error, namespace === undefined ? hint : '') ?? error;
+  const stale = staleError(error, namespace === undefined ? hint : '');
+  if (stale !== undefined && 'tokens' in fence) fence.noteLoss?.();
+  return stale ?? error;
 }
 
 /**
@@ -187,12 +197,15 @@ function guardError(error: unknown, { namespace }: FenceOptions, { timedOut }: L
  * Checking only one would let a stale holder overwrite a successor that uses the other.
  */
 function passCalls(fence: Fence, { namespace }: FenceOptions): readonly string[] {
-  const [entries, own = 'default'] = 'tokens' in fence ? [entriesOf(fence), fence.namespace] : [[...fence]];
+  const [entries, own] = 'tokens' in fence ? [entriesOf(fence), fence.namespace] : [[...fence]];
   const names = entries.map(([name]) => textLiteral(name)).join(', ');
   const tokens = entries.map(([, token]) => BigInt(token)).join(', ');
-  return (namespace === undefined ? [...new Set(['default', own])] : [namespace]).map(
-    (each) => `holdfast_guard.pass(array[${names}]::text[], array[${tokens}]::bigint[], ${textLiteral(each)})`,
-  );
+  const call = (last: string): string =>
+    `holdfast_guard.pass(array[${names}]::text[], array[${tokens}]::bigint[]${last})`;
+  if (namespace !== undefined) return [call(`, ${textLiteral(namespace)}`)];
+  // Without a namespace, the database uses `default`, and refuses a name that it knows from another one.
+  if (own === undefined) return [call('')];
+  return [...new Set(['default', own])].map((each) => call(`, ${textLiteral(each)}`));
 }
 
 /** Each semaphore permit has its own token sequence, and therefore its own row. */
@@ -232,7 +245,7 @@ async function runGuarded<Client extends PooledClient, Result>(
     return await inTransaction(pool, options, opening, guarded);
   } catch (error) {
     endWait?.();
-    throw hasPassed ? error : guardError(error, options, limits);
+    throw hasPassed ? error : guardError(error, fence, options, limits);
   }
 }
 

@@ -14,7 +14,8 @@ import { markLeaving } from '../once/nothing-done.js';
 import type { OnceAnswer, OnceOptions } from '../once/options.js';
 import { DEFAULT_WAIT_MS, OutageWait } from '../once/outage-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentResult } from '../once/records.js';
-import { encodeFailure, encodeResult, resultFormatOf } from '../once/result.js';
+import { encodeFailure, encodeResult, RollbackError, resultFormatOf } from '../once/result.js';
+import { unwrapLoss } from '../once/suppressed-error.js';
 import { unlessAborted } from '../runtime/abort-watch.js';
 import { SystemClock } from '../runtime/system-clock.js';
 import { randomId } from '../runtime/system-random.js';
@@ -186,8 +187,9 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
       this.#hasStarted = true;
       records.purgeSometimes(id);
       const result = await this.work(client);
-      const encoded =
-        resultFormatOf(options)?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
+      const format = resultFormatOf(options);
+      const encoded = format?.encodeBeforeCommit(result) ?? encodeResult(result, records.maxResultBytes);
+      if (format?.isServerError(result)) throw new RollbackError(result);
       // `inTransaction` sends these statements together with the commit.
       transaction.completions.push({ statement: this.#seal(id, encoded) });
       answer = () => intent.answer(encoded, result);
@@ -195,7 +197,8 @@ class LeaseFreeCall<Client extends PooledClient, Result> {
     try {
       await inTransaction(this.pool, options, () => [records.claimStatement(id)], runIfClaimed);
       return answer?.();
-    } catch (error) {
+    } catch (thrown) {
+      const error = unwrapLoss(thrown);
       if (started === undefined) {
         throwIfAborted(options.signal);
         throw recordsError(error);

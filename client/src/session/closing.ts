@@ -2,16 +2,21 @@ import { ClientClosedError } from '../errors.js';
 import type { Acquisitions } from './acquisitions.js';
 import type { SessionContext } from './context.js';
 import type { Leases } from './leases.js';
-import type { ReleaseOutcome, ReleaseResult } from './request-state.js';
+import type { HeldLease, ReleaseOutcome, ReleaseResult } from './request-state.js';
 import { Timeout } from './timeout.js';
 
 /**
  * Implements `client.close()` in two steps. While `finishing`, holders get a grace period to end their work and release
  * their leases. While `releasing`, a Close frame releases what is left, and the session waits for the server's
  * confirmation or a timeout.
+ *
+ * That frame would also free the locks of running work, so it waits until all such work has ended. Meanwhile the other
+ * leases are released one by one. After the timeout, the locks of running work are left to expire.
  */
 export class Closing {
   #step: 'none' | 'finishing' | 'releasing' | 'over' = 'none';
+  /** The leases whose work the Close frame waits for. */
+  #working = new Set<HeldLease>();
   readonly #graceTimeout: Timeout;
   readonly #releaseTimeout: Timeout;
   readonly #result: Promise<ReleaseResult>;
@@ -71,9 +76,9 @@ export class Closing {
     await this.#result;
   }
 
-  /** Sends `Close` on the open stream. */
+  /** Sends `Close` on the open stream, unless work is still running. */
   opened(): void {
-    this.ctx.outbox.send({ $case: 'close', value: {} });
+    if (this.#working.size === 0) this.ctx.outbox.send({ $case: 'close', value: {} });
   }
 
   /** Handles a broken stream. Waits for a reconnection only if there is something to release. */
@@ -84,6 +89,7 @@ export class Closing {
   end(outcome: ReleaseOutcome): void {
     if (this.#step !== 'releasing') return;
     this.#step = 'over';
+    for (const lease of this.#heldLeases()) this.leases.closed(lease, Promise.resolve({ outcome: 'unknown' }));
     this.events.over(outcome);
     this.ctx.disengage();
     this.#resolve({ outcome });
@@ -104,9 +110,32 @@ export class Closing {
     this.ctx.engage();
     this.acquisitions.failAll(() => new ClientClosedError());
     this.#releaseTimeout.start(options.closeTimeoutMs);
-    this.leases.reportLosses();
-    if (outbox.open) this.opened();
-    for (const { stage } of requests.values()) if (stage.kind === 'held') this.leases.closed(stage.lease, this.#result);
+    const held = this.#heldLeases();
+    this.#working = new Set(held.filter(({ workCount }) => workCount > 0));
+    if (this.#working.size === 0) {
+      this.leases.reportLosses();
+      if (outbox.open) this.opened();
+      for (const { stage } of requests.values())
+        if (stage.kind === 'held') this.leases.closed(stage.lease, this.#result);
+    } else {
+      this.leases.onWorkEnded = (lease) => this.#workEnded(lease);
+      for (const lease of held) this.leases.closeAlone(lease);
+    }
     if (!outbox.open) this.broken();
+  }
+
+  #workEnded(lease: HeldLease): void {
+    const { clock, outbox } = this.ctx;
+    this.leases.closeAlone(lease);
+    // A holder's listener can end its work while `#releaseAll` is still going through the leases.
+    clock.atTurnEnd(() => {
+      if (!this.#working.delete(lease) || !this.isReleasing) return;
+      if (outbox.open) this.opened();
+      else this.broken();
+    });
+  }
+
+  #heldLeases(): readonly HeldLease[] {
+    return [...this.ctx.requests.values()].flatMap(({ stage }) => (stage.kind === 'held' ? stage.lease : []));
   }
 }

@@ -34,6 +34,8 @@ const WALL_TOLERANCE_MS = 1;
  */
 export class Leases {
   readonly releaseWaits: ReleaseWaits;
+  /** Called when the last function or block under a lease has ended. */
+  onWorkEnded: ((lease: HeldLease) => void) | undefined;
   /** The wall clock minus the monotonic clock, as last noted. A rise shows that the wall clock has jumped ahead. */
   #wallLeadMs: number;
   #hasWarnedOfMargin = false;
@@ -166,6 +168,8 @@ export class Leases {
   release(lease: HeldLease): Promise<ReleaseResult> {
     // `close` ended the lease while its holder was still working. Warn unless the holder notices.
     if (lease.how === 'closed') this.losses.reportSoon(lease);
+    // `using` stops waiting for a function that ignores its signal. The lock must stay taken until that has ended.
+    if (lease.how === 'closed' && lease.workCount > 0) return Promise.resolve({ outcome: 'unknown' });
     lease.release ??= this.#release(lease);
     return lease.release;
   }
@@ -210,6 +214,15 @@ export class Leases {
     }
   }
 
+  /** Ends a lease ahead of the Close frame, and releases it unless its work is running. */
+  closeAlone(lease: HeldLease): void {
+    if (lease.isLive) {
+      this.ctx.alarms.clear(lease.request.alarm);
+      this.#end(lease, 'released', 'closed');
+    }
+    if (lease.workCount === 0) lease.release ??= this.#release(lease);
+  }
+
   /** Ends a lease because the client is closing. */
   closed(lease: HeldLease, result: Promise<ReleaseResult>): void {
     this.ctx.disengage();
@@ -233,10 +246,12 @@ export class Leases {
 
   #release(lease: HeldLease): Promise<ReleaseResult> {
     const { request, ttlMs } = lease;
-    const leftMs = this.#leftMs(lease);
-    if (leftMs === 0) {
+    const isHeld = (): boolean => request.stage.kind === 'held' && this.ctx.requests.has(request.id);
+    const leftMs =
+      lease.how === 'closed' && isHeld() ? lease.deadline.remainingMs(this.ctx.clock) : this.#leftMs(lease);
+    if (leftMs <= 0) {
       // Already lost. The holder has now stopped, so there is no need to wait for the deadline.
-      if (request.stage.kind === 'held' && this.ctx.requests.has(request.id)) this.#releaseLost(lease);
+      if (isHeld()) this.#releaseLost(lease);
       return Promise.resolve(this.losses.releasedLate(lease));
     }
     const result = new Promise<ReleaseResult>((resolve) => {
@@ -245,7 +260,7 @@ export class Leases {
         resolve(outcome === 'expired' ? this.losses.releasedLate(lease) : { outcome });
       });
     });
-    this.#end(lease, 'released', 'released');
+    if (lease.isLive) this.#end(lease, 'released', 'released');
     return result;
   }
 

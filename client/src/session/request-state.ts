@@ -34,6 +34,12 @@ export class HeldLease {
   isCapped = false;
   /** Whether the holder watches for a loss, or has been told of one. */
   isLossObserved = false;
+  /** Whether a call has shown the loss to the holder. A signal or a listener does not prove that the work has seen it. */
+  isLossNoticed = false;
+  /** Whether the work under the lease has seen that the client is closing, or that the lease is revoked. */
+  hasSeenStop = false;
+  /** How many functions and `await using` blocks are running under the lease. */
+  workCount = 0;
   listener: LeaseListener | undefined;
   /** Set by the first release. */
   release: Promise<ReleaseResult> | undefined;

@@ -5,7 +5,7 @@ import type { HeldLease, ReleaseResult } from './request-state.js';
 
 /**
  * Reports the loss of a lease whose holder has not noticed it: when the holder releases the lease, one TTL after the
- * loss, or when the session ends. Otherwise an `await using` block that ignores the signal would end without a trace.
+ * loss, or when the session ends. Otherwise work that ignores the signal would end without a trace.
  */
 export class UnobservedLosses {
   readonly #pending = new Map<HeldLease, Alarm>();
@@ -28,7 +28,7 @@ export class UnobservedLosses {
     this.reportSoon(lease);
     const result = {
       get outcome(): 'expired' {
-        lease.isLossObserved = true;
+        lease.isLossObserved = lease.isLossNoticed = true;
         return 'expired';
       },
     };

@@ -1,5 +1,6 @@
 /** The connection settings that the CLI and `connectFromEnv` read from the environment. The CLI's flags override them. */
 import { readFileSync } from 'node:fs';
+import { refuseStrayCharacters } from '../arguments/stray-characters.js';
 import { isTarget, TARGET_FORMS } from '../arguments/targets.js';
 import { checkName } from '../arguments/validation.js';
 import { InvalidArgumentError } from '../errors.js';
@@ -33,8 +34,13 @@ export function readServers(flag: readonly string[] | undefined, environment: En
 }
 
 /** @internal */
-export function readNamespace(flag: string | undefined, environment: Environment): string | undefined {
+export function readNamespace(
+  flag: string | undefined,
+  environment: Environment,
+  how = '--namespace',
+): string | undefined {
   const setting = settingOf('--namespace', flag, environment);
+  if (flag === undefined && setting !== undefined) refuseStrayCharacters(setting.text, how);
   return setting && checkName(setting.source, setting.text);
 }
 

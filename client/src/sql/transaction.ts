@@ -17,8 +17,8 @@ const CLOCK = new SystemClock();
 /** Options of a transaction that completes an idempotent operation. */
 export interface TransactionOptions {
   /**
-   * Ends the transaction when a statement, or a pause between two, takes longer. Pass `lease.remainingMs()` to stop
-   * work for a lease that has ended. Default: the database's settings.
+   * Ends the transaction when a statement, or a pause between two, takes longer. Default: the lease's TTL, or without a
+   * lease the database's settings.
    */
   readonly withinMs?: number | undefined;
   /** The isolation level. Default: the database's setting. */
@@ -112,9 +112,12 @@ export async function inTransaction<Client extends PooledClient, Result>(
     // From here on, the caller must learn the real outcome.
     cancellation.disable();
     // `close` refuses further queries from the work, and returns false if the work has already rolled back.
-    if (scope.close()) await commit(client, transaction);
-    else if (transaction.completions.length > 0) throw new Error('the transaction was rolled back by the work');
-    else if (scope.isMismatched) throw new Error('the transaction was rolled back, because a nested one failed');
+    if (!scope.close()) {
+      throw new Error(
+        `the transaction was rolled back${scope.isMismatched ? ', because a nested one failed' : ' by the work'}`,
+      );
+    }
+    await commit(client, transaction);
     return result;
   } catch (error) {
     cancellation.throwIfCancelled();

@@ -1,6 +1,5 @@
-import { warnOfTtl } from '../arguments/ignored-argument.js';
 import { formatSequencer } from '../arguments/sequencer.js';
-import { checkWork, internalConstructorError } from '../arguments/validation.js';
+import { checkWork, internalConstructorError, refuseTtl } from '../arguments/validation.js';
 import { HoldfastError, LeaseLostError, type LossCause } from '../errors.js';
 import { warnOfLoss } from '../runtime/loss-warning.js';
 import { Deadline } from '../session/deadline.js';
@@ -40,7 +39,7 @@ export class LockHandle implements AsyncDisposable {
   #isSuperseded = false;
   /** Whether a timer watches the deadline, which starts when `signal` is read or `keepAlive` is called. */
   #isWatched = false;
-  /** Whether the program has been told of a loss. */
+  /** Whether a call has shown the loss to the program. Its signal does not prove that the work has seen it. */
   #isLossObserved = false;
   #revokeRequested = false;
   #timer: Timer | undefined;
@@ -192,7 +191,7 @@ export class LockHandle implements AsyncDisposable {
    */
   extend(): Promise<void>;
   async extend(...ignored: unknown[]): Promise<void> {
-    warnOfTtl(ignored);
+    refuseTtl(ignored);
     if (this.#deadline !== undefined || this.#acquireAgain === undefined) return await this.#extend();
     this.#confirming ??= this.#extend(this.#acquireAgain).finally(() => {
       this.#confirming = undefined;
@@ -276,6 +275,7 @@ export class LockHandle implements AsyncDisposable {
       this.#enforceDeadline();
       const loss: LeaseLostError | undefined = this.#lost.signal.reason;
       if (outcome.status === 'fulfilled' && loss === undefined) return outcome.value;
+      this.noteLoss();
       const cause: unknown = outcome.status === 'rejected' ? outcome.reason : undefined;
       throw loss === undefined ? cause : new LeaseLostError(loss.message, this.name, this.id, loss.how, { cause });
     } finally {
@@ -307,21 +307,34 @@ export class LockHandle implements AsyncDisposable {
     this.#enforceDeadline();
     const loss: LeaseLostError | undefined = this.#lost.signal.reason;
     if (loss !== undefined && !this.#isWatched && !this.#isLossObserved) warnOfLoss(loss);
-    this.#isLossObserved = true;
+    // The warning comes only once.
+    this.#isWatched = true;
     this.#finish('released', 'it was released');
     if (this.#isSuperseded) return 'released';
     const lock: ReleaseFields = { ...this.#state.lock, ...(loss && { lost: true }) };
     return await releaseLock(this.#host, lock, this.#host.timeoutMs, onFailure);
   }
 
-  /** Releases the lock unless it was handed off. Never throws. */
+  /** Notes that an error has told the program of the loss. @internal */
+  noteLoss(): void {
+    this.#isLossObserved = true;
+  }
+
+  /**
+   * Releases the lock at the end of an `await using` block, unless it was handed off.
+   *
+   * @throws LeaseLostError after a loss that the block has not noticed.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
+    const wasObserved = this.#isLossObserved;
+    this.noteLoss();
     await this.#releaseAfterWork();
+    if (!wasObserved) this.#lost.signal.throwIfAborted();
   }
 
   /** Returns a snapshot for logging, without the secret. Use `handOff` to serialise the handle. */
   toJSON(): { readonly name: string; readonly id: string; readonly token: string; readonly remainingMs: number } {
-    return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.remainingMs()) };
+    return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.#enforceDeadline()) };
   }
 
   #confirm(sentAt: SentAt, { revokeRequested, validMs }: Extension): void {
@@ -340,7 +353,7 @@ export class LockHandle implements AsyncDisposable {
     this.#isWatched = true;
     this.#stalls?.onTimer();
     this.#timer?.cancel();
-    const leftMs = this.remainingMs();
+    const leftMs = this.#enforceDeadline();
     if (leftMs === 0) return;
     const { runtime } = this.#host;
     const delayMs = Math.min(leftMs, CHECK_INTERVAL_MS);

@@ -11,15 +11,19 @@ describe('a namespace with stray characters', () => {
   });
   afterEach(() => server.stop());
 
-  it('is used by holdfast as given, with a warning', async () => {
+  it('is refused in the variable, and used as given in the flag', async () => {
     await using client = await connect(server.address, { namespace: 'billing ' });
     await client.acquire('nightly');
-    const run = (namespace: string) =>
-      runHoldfast(['run', 'nightly', '--', 'true'], { server: server.address, env: { HOLDFAST_NAMESPACE: namespace } });
-    const stray = await run('billing ');
-    expect(stray.code).to.equal(75);
-    expect(stray.stderr).to.include('uses "billing ", which shares no locks with "billing"');
-    expect(await run('billing')).to.include({ code: 0, stderr: '' });
+    const run = (...flags: readonly string[]) =>
+      runHoldfast(['run', 'nightly', ...flags, '--', 'true'], {
+        server: server.address,
+        env: { HOLDFAST_NAMESPACE: 'billing ' },
+      });
+    const stray = await run();
+    expect(stray.code).to.equal(64);
+    expect(stray.stderr).to.match(/"billing " has blanks .* no locks with "billing"\. .* pass it as --namespace/);
+    expect(await run('--namespace', 'billing ')).to.include({ code: 75 });
+    expect(await run('--namespace', 'billing')).to.include({ code: 0, stderr: '' });
   });
 
   it('is reported by doctor beside the namespace that was meant', async () => {

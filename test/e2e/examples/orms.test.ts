@@ -121,7 +121,9 @@ describe('the ORM guide', () => {
       const leaseOf = (token: bigint) => ({ tokens: new Map([[key, token]]), ttlMs: 30_000 });
       const insert = (what: string): string => `insert into ledger (key) values ('${name} ${what}')`;
       const replay = async (database: Database) =>
-        ledger.client.once(key, { records: postgresRecords(database), waitMs: 0 }, () => expect.fail('called'));
+        ledger.client.once(key, { records: postgresRecords(database), requireCompletion: true, waitMs: 0 }, () =>
+          expect.fail('called'),
+        );
 
       before(async () => {
         const { host } = new URL(ledger.url);

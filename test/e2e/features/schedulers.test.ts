@@ -35,7 +35,7 @@ feature('NestJS', (deployment) => {
   }
 
   it('shares a job with schedule, and passes the tick and the lease to its method', async () => {
-    const [name, options] = ['nest/shared', { cron: EVERY_SECOND, timeZone: 'Asia/Kolkata' }];
+    const [name, options] = ['nest/shared', { cron: EVERY_SECOND, timeZone: 'Asia/Kolkata', catchUp: false }];
     const ticks: number[] = [];
     const run = async (at: Date): Promise<unknown> => currentLease().name === name && ticks.push(at.getTime());
     const { app } = await start([Scheduled(name, options)], run);
@@ -48,7 +48,7 @@ feature('NestJS', (deployment) => {
   });
 
   it("runs a job's method under its lock when the application calls it", async () => {
-    const job = Scheduled('nest/by-hand', { cron: '0 3 29 2 *', timeZone: 'UTC' });
+    const job = Scheduled('nest/by-hand', { cron: '0 3 29 2 *', timeZone: 'UTC', catchUp: false });
     const { service } = await start([job], async (_: Date) => currentLease().name);
     expect(await service.run(new Date())).to.equal('nest/by-hand');
   });
@@ -56,12 +56,17 @@ feature('NestJS', (deployment) => {
   it('refuses or reports a job whose schedule is missing, doubled or invalid', async () => {
     expect(() => Scheduled('nest/bad', { cron: undefined, timeZone: 'UTC' })).to.throw('cron is undefined');
     expect(() => Scheduled('nest/bad', undefined as never)).to.throw('everyMs');
+    expect(() => Scheduled('nest/bad', { cron: '@daily', timeZone: 'UTC' } as never)).to.throw('catchUp is undefined');
+    expect(() => Scheduled('nest/bad', { cron: '0 3 * * ? *', timeZone: 'UTC', catchUp: false })).to.throw('ambiguous');
     const job = Scheduled('nest/bad', { everyMs: 1_000 });
     for (const second of [job, Cron('0 3 1 1 *', { disabled: true }), Interval(60_000)])
       expect(await start([second, job], String).catch(String)).to.include('two schedules for Service.run');
     const errors: unknown[] = [];
     const onError = (error: unknown): unknown => errors.push(error);
-    await start([Scheduled('nest/bad', { cron: '@daily', timeZone: 'Europe/Munich', onError })], String);
+    await start(
+      [Scheduled('nest/bad', { cron: '@daily', timeZone: 'Europe/Munich', catchUp: false, onError })],
+      String,
+    );
     expect(String(await eventually(PATIENCE_MS, 'the error', () => errors[0]))).to.include('Europe/Munich');
   });
 
@@ -164,7 +169,10 @@ feature('NestJS', (deployment) => {
 
   it("names the remedy when a method is called after the shutdown, and leaves the method's own error alone", async () => {
     const own = new ClientClosedError();
-    for (const decorator of [Locked('nest/late'), Scheduled('nest/late', { cron: '0 3 29 2 *', timeZone: 'UTC' })]) {
+    for (const decorator of [
+      Locked('nest/late'),
+      Scheduled('nest/late', { cron: '0 3 29 2 *', timeZone: 'UTC', catchUp: false }),
+    ]) {
       const { app, service } = await start([decorator], () => Promise.reject(own));
       expect(await service.run().catch((error: unknown) => error)).to.equal(own);
       await app.close();

@@ -140,7 +140,7 @@ describe('requests and responses of idempotent routes', () => {
   });
 
   it('replays an early 400, and rolls back a transaction that returns no valid response', async () => {
-    const options = { caller, records: postgresRecords(ledger.pool) };
+    const options = { caller, records: postgresRecords(ledger.pool), requireCompletion: true };
     const early = inExpress(idempotent(ledger.client, options, () => ({ status: 400 })));
     expect([(await early()).status, (await early()).status]).to.deep.equal([400, 400]);
     for (const result of [undefined, 7, { id: 7 }, { status: 'paid' }, { headers: { 'a b': '' } }, { body: 7n }]) {
@@ -152,6 +152,48 @@ describe('requests and responses of idempotent routes', () => {
       expect(await (await post()).text()).to.include('invalid response');
     }
     expect(await ledger.paid('invalid')).to.equal(0);
+  });
+
+  it('rolls back a transaction that answers with a server error, and records nothing', async () => {
+    const { client, pool } = ledger;
+    const leased = { caller, records: postgresRecords(pool), requireCompletion: true };
+    type Work = (tx: pg.PoolClient) => Promise<HttpAnswer>;
+    const routes: Record<string, (work: Work) => express.RequestHandler> = {
+      postgresOnce: (work) => idempotent(postgresOnce(pool), { caller, ifUnknown: 'retry' }, (_, tx) => work(tx)),
+      'attempt.transaction': (work) => idempotent(client, leased, (_, attempt) => attempt.transaction(pool, work)),
+      'a caught completion': (work) =>
+        idempotent(client, leased, async (_, attempt) => {
+          const tx = await pool.connect();
+          await tx.query('begin');
+          const answer = await attempt.complete(tx, await work(tx)).catch(created);
+          await tx.query('commit').finally(() => tx.release());
+          return answer;
+        }),
+    };
+    for (const [name, route] of Object.entries(routes)) {
+      const statuses = [500, 503, 499];
+      const post = inExpress(
+        route((tx) => pay(tx, name).then(() => ({ status: statuses.shift() ?? 201, body: name }))),
+      );
+      for (const status of [500, 503, 499, 499]) {
+        const response = await post();
+        expect([response.status, await response.json()]).to.deep.equal([status, name]);
+      }
+      expect(await ledger.paid(name), name).to.equal(1);
+    }
+  });
+
+  it('records a server error of external work, and one without a completion', async () => {
+    const { client, pool } = ledger;
+    const options = { caller, records: postgresRecords(pool) };
+    const failed = (): HttpAnswer => ({ status: 502 });
+    for (const route of [
+      idempotent(client, { ...options, ifUnknown: 'fail' }, (_, attempt) => attempt.transaction(pool, failed)),
+      idempotent(client, { ...options, requireCompletion: true }, failed),
+    ]) {
+      const post = inExpress(route);
+      expect([(await post()).status, (await post()).headers.get('idempotent-replayed')]).to.deep.equal([502, 'true']);
+    }
   });
 
   /** Serves one handler through each adapter. Errors become 500 with their message. */
@@ -173,15 +215,14 @@ describe('requests and responses of idempotent routes', () => {
   };
 
   const WITHOUT_COMPLETION = [
-    { requireCompletion: true, answer: undefined, sent: 500 },
-    { requireCompletion: true, answer: { status: 303 }, sent: 500 },
-    { requireCompletion: true, answer: { status: 402 }, sent: 402 },
-    { requireCompletion: undefined, answer: { status: 200 }, sent: 200 },
+    { answer: undefined, sent: 500 },
+    { answer: { status: 303 }, sent: 500 },
+    { answer: { status: 402 }, sent: 402 },
   ];
-  for (const { requireCompletion, answer, sent } of WITHOUT_COMPLETION) {
-    it(`sends ${sent} for ${JSON.stringify({ requireCompletion, answer })} without a completion`, async () => {
+  for (const { answer, sent } of WITHOUT_COMPLETION) {
+    it(`sends ${sent} for ${JSON.stringify({ answer })} without a completion`, async () => {
       let runs = 0;
-      const options = { caller, records: postgresRecords(ledger.pool), requireCompletion };
+      const options = { caller, records: postgresRecords(ledger.pool), requireCompletion: true };
       const handler = (): HttpAnswer => {
         runs += 1;
         return answer as HttpAnswer;
@@ -263,20 +304,20 @@ describe('requests and responses of idempotent routes', () => {
     expect(await (await post(undefined, { 'idempotency-key': 'a b' })).json()).to.deep.equal({ code: 400 });
   });
 
-  it('warns of a credential as caller, and migrates its records', async () => {
+  it('refuses a credential as caller, and migrates its records', async () => {
     let id = '';
     const post = inExpress(
       idempotent(postgresOnce(ledger.pool), { caller: () => id }, (_, tx) => pay(tx, 'moved').then(created)),
     );
-    const warned = once(process, 'warning');
-    for (id of ['Bearer secret/1', 'Bearer secret/2']) await post(undefined, { 'idempotency-key': 'k/1' });
-    const [warning] = await warned;
-    expect(warning)
-      .to.include({ code: 'HOLDFAST_CALLER_CREDENTIAL' })
-      .and.have.property('message')
-      .not.include('secret');
+    for (id of ['Bearer secret/1', 'Bearer secret/2']) {
+      const refusal = await (await post(undefined, { 'idempotency-key': 'k/1' })).text();
+      expect(refusal).to.include('caller is a credential').and.not.include('secret');
+    }
+    expect(await ledger.paid('moved')).to.equal(0);
+    // These records stand for those that an earlier release has stored.
+    for (id of ['secret/1', 'secret/2']) await post(undefined, { 'idempotency-key': 'k/1' });
     id = 'user 7';
-    const moved = await renameCallers(ledger.pool, (old) => (old.startsWith('Bearer ') ? id : undefined));
+    const moved = await renameCallers(ledger.pool, (old) => (old.startsWith('secret/') ? id : undefined));
     expect(moved).to.deep.equal({ renamed: 2, duplicates: ['user%207/k/1'] });
     expect((await post(undefined, { 'idempotency-key': 'k/1' })).headers.get('idempotent-replayed')).to.equal('true');
     expect((await ledger.pool.query("select from holdfast_once.intents where key like '%secret%'")).rowCount).to.equal(

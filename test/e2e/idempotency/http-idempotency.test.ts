@@ -36,6 +36,7 @@ describe('Idempotency-Key in a web application', () => {
     client = await connect(server.address);
     const options = {
       records: postgresRecords(pool),
+      requireCompletion: true,
       caller: (request: express.Request) => request.get('User') ?? 'anybody',
       documentation: 'https://pay.example/idempotency',
     };

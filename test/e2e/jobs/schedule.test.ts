@@ -7,7 +7,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { SnippetFolder } from '#support/snippets.js';
 
-const EVERY_SECOND = { cron: '* * * * * *', timeZone: 'UTC' };
+const EVERY_SECOND = { cron: '* * * * * *', timeZone: 'UTC', catchUp: false } as const;
 
 const until = (what: string, holds: () => boolean): Promise<true> =>
   eventually(PATIENCE_MS, what, () => holds() || undefined);

@@ -26,7 +26,13 @@ function useLedgerOf(release: Release) {
 
   const run = (client: Client, recordsIn: typeof postgresRecords, key: string, work: Work, fingerprint: unknown) => {
     const { pool } = parts.ledger;
-    return client.once(key, { records: recordsIn(pool), fingerprint }, (attempt) => attempt.transaction(pool, work));
+    // Most releases do not know this option, and treat all such work as transactional.
+    const options = {
+      records: recordsIn(pool),
+      fingerprint,
+      ...(client !== parts.oldClient && { requireCompletion: true }),
+    };
+    return client.once(key, options, (attempt) => attempt.transaction(pool, work));
   };
   return {
     parts,

@@ -24,7 +24,11 @@ describe('once with an ORM that finds its transaction in the asynchronous contex
 
   const orm = { query: (text: string) => (context.getStore() ?? pool).query(text) };
   const once = (options: OnceOptions<unknown>, work: (attempt: Attempt) => unknown, name = key) =>
-    ledger.client.once(name, { records: postgresRecords(orm), ...options }, work);
+    ledger.client.once(
+      name,
+      { records: postgresRecords(orm), requireCompletion: !('ifUnknown' in options), ...options },
+      work,
+    );
   const paying = (tx: pg.PoolClient) => once({}, async (attempt) => attempt.complete(orm, await pay(tx, key)));
 
   async function transaction<T>(ending: 'commit' | 'rollback', work: (tx: pg.PoolClient) => Promise<T>): Promise<T> {

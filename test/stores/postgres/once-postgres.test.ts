@@ -71,7 +71,7 @@ describe("once, with records in the application's PostgreSQL", () => {
       return await attempt.complete(tx, { number: Number(rows[0].number) });
     });
   const paying = (key: string, options: Partial<OnceOptions<{ readonly number: number }>> = {}, by = client) =>
-    by.once(key, { records: postgresRecords(pool), ...options }, pay);
+    by.once(key, { records: postgresRecords(pool), requireCompletion: !('ifUnknown' in options), ...options }, pay);
 
   /** Begins an attempt and abandons it, as a crashed process would. */
   const crashed = async (key: string, fingerprint = ''): Promise<IntentAttempt> => {
@@ -136,7 +136,7 @@ describe("once, with records in the application's PostgreSQL", () => {
     const signalled = new Promise<void>((resolve) => {
       finish = resolve;
     });
-    const slow = client.once('c2', { records: postgresRecords(pool) }, async (attempt) => {
+    const slow = client.once('c2', { records: postgresRecords(pool), requireCompletion: true }, async (attempt) => {
       entered();
       await signalled;
       await pay(attempt);
@@ -168,7 +168,11 @@ describe("once, with records in the application's PostgreSQL", () => {
 
   it('J7: reports external work as unknown unless the caller can check it (S7)', async () => {
     const send = (key: string, options: Partial<OnceOptions<string>>) =>
-      client.once(key, { records: postgresRecords(pool), ...options }, () => 'sent');
+      client.once(
+        key,
+        { records: postgresRecords(pool), requireCompletion: !('ifUnknown' in options), ...options },
+        () => 'sent',
+      );
     await crashed('f');
     const error = await refusal(send('f', { ifUnknown: 'fail' }));
     expect(error).to.be.instanceOf(OutcomeUnknownError).and.include({ retryable: false, resource: 'f' });
@@ -199,7 +203,11 @@ describe("once, with records in the application's PostgreSQL", () => {
       if (record.state === 'new') abort.abort();
       return record;
     };
-    const call = client.once(key, { records, signal: abort.signal, ...options }, () => expect.fail('called'));
+    const call = client.once(
+      key,
+      { records, signal: abort.signal, requireCompletion: !options.ifUnknown, ...options },
+      () => expect.fail('called'),
+    );
     expect(await refusal(call)).to.equal(abort.signal.reason);
   };
   const isRecorded = async (key: string): Promise<boolean> =>
@@ -297,7 +305,7 @@ describe("once, with records in the application's PostgreSQL", () => {
   });
 
   it("J10: returns the later attempt's result to a superseded attempt", async () => {
-    const answer = client.once('s', { records: postgresRecords(pool) }, async () => {
+    const answer = client.once('s', { records: postgresRecords(pool), requireCompletion: true }, async () => {
       // Simulate a takeover after the attempt's lease expired.
       await pool.query("update holdfast_once.intents set attempt = gen_random_uuid(), token = 1 where key = 's'");
       await pool.query(
@@ -322,14 +330,18 @@ describe("once, with records in the application's PostgreSQL", () => {
   });
 
   it('relies on the record when the connection breaks during the commit', async () => {
-    const broken = await client.once('l', { records: postgresRecords(pool) }, async (attempt) => {
-      const tx = await pool.connect();
-      await tx.query("begin; insert into effects (key) values ('l')");
-      await attempt.complete(tx, 1);
-      await tx.query('commit');
-      tx.release();
-      throw new Error('Connection terminated unexpectedly');
-    });
+    const broken = await client.once(
+      'l',
+      { records: postgresRecords(pool), requireCompletion: true },
+      async (attempt) => {
+        const tx = await pool.connect();
+        await tx.query("begin; insert into effects (key) values ('l')");
+        await attempt.complete(tx, 1);
+        await tx.query('commit');
+        tx.release();
+        throw new Error('Connection terminated unexpectedly');
+      },
+    );
     expect(broken).to.deep.equal({ result: 1, replayed: false });
     expect(await paying('l')).to.deep.equal({ result: 1, replayed: true });
   });
@@ -337,7 +349,7 @@ describe("once, with records in the application's PostgreSQL", () => {
   const effect = async (tx: pg.PoolClient, key: string): Promise<number> =>
     (await tx.query('insert into effects (key) values ($1) returning number', [key])).rows[0].number;
   const transacting = <Result>(key: string, work: (tx: pg.PoolClient, attempt: Attempt) => Promise<Result>) =>
-    client.once(key, { records: postgresRecords(pool) }, (attempt) =>
+    client.once(key, { records: postgresRecords(pool), requireCompletion: true }, (attempt) =>
       attempt.transaction(pool, (tx: pg.PoolClient) => work(tx, attempt)),
     );
 
@@ -378,7 +390,7 @@ describe("once, with records in the application's PostgreSQL", () => {
 
   it('commits one transaction of an attempt that repeats it, and reports the refusal (S7)', async () => {
     let first: unknown;
-    const repeated = client.once('w4', { records: postgresRecords(pool) }, async (attempt) => {
+    const repeated = client.once('w4', { records: postgresRecords(pool), requireCompletion: true }, async (attempt) => {
       first = await pay(attempt);
       // A retry loop repeats the transaction like this when a commit's reply is lost.
       return await pay(attempt);
@@ -398,13 +410,17 @@ describe("once, with records in the application's PostgreSQL", () => {
   });
 
   it('reports an uncommitted transaction and allows a retry', async () => {
-    const rolledBack = client.once('m', { records: postgresRecords(pool) }, async (attempt) => {
-      await fencedTransaction(pool, attempt.lease, async (tx) => {
-        await attempt.complete(tx, 1);
-        await tx.query('nonsense');
-      }).catch(() => undefined);
-      return 1;
-    });
+    const rolledBack = client.once(
+      'm',
+      { records: postgresRecords(pool), requireCompletion: true },
+      async (attempt) => {
+        await fencedTransaction(pool, attempt.lease, async (tx) => {
+          await attempt.complete(tx, 1);
+          await tx.query('nonsense');
+        }).catch(() => undefined);
+        return 1;
+      },
+    );
     expect(await refusal(rolledBack))
       .to.be.instanceOf(NothingDoneError)
       .and.include({ retryable: true });
@@ -414,7 +430,7 @@ describe("once, with records in the application's PostgreSQL", () => {
   it('replays a final error and retries an attempt that had no effect', async () => {
     let runs = 0;
     const refused = () =>
-      client.once('n', { records: postgresRecords(pool) }, () => {
+      client.once('n', { records: postgresRecords(pool), requireCompletion: true }, () => {
         runs += 1;
         if (runs === 1) throw new NothingDoneError('the bank was closed');
         throw new FinalError('not covered', { missing: 5 });
@@ -449,7 +465,7 @@ describe("once, with records in the application's PostgreSQL", () => {
       ['p4', { rate: Number.NaN }, /"rate" is NaN/],
     ] as const) {
       const send = () =>
-        client.once(key, { records: postgresRecords(pool) }, (attempt) =>
+        client.once(key, { records: postgresRecords(pool), requireCompletion: true }, (attempt) =>
           fencedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, result)),
         );
       expect(await send()).to.deep.equal({ result, replayed: false });
@@ -461,7 +477,7 @@ describe("once, with records in the application's PostgreSQL", () => {
   it('accepts any text as key and result', async () => {
     for (const text of ["'; drop table effects --", '\u{1f512} ü ? $1 :b \\', 'k'.repeat(256)]) {
       const send = () =>
-        client.once(text, { records: postgresRecords(pool) }, (attempt) =>
+        client.once(text, { records: postgresRecords(pool), requireCompletion: true }, (attempt) =>
           fencedTransaction(pool, attempt.lease, (tx) => attempt.complete(tx, `${text}\u0000\ud800`)),
         );
       expect([await send(), await send()]).to.deep.equal([
@@ -488,23 +504,27 @@ describe("once, with records in the application's PostgreSQL", () => {
   });
 
   it('refuses a completion outside a transaction, and detects a missing one', async () => {
-    const outside = client.once('q', { records: postgresRecords(pool) }, (attempt) => attempt.complete(pool, 1));
+    const outside = client.once('q', { records: postgresRecords(pool), requireCompletion: true }, (attempt) =>
+      attempt.complete(pool, 1),
+    );
     expect(await refusal(outside)).to.include({ code: 'HF002' });
-    const forgotten = () => client.once('q2', { records: postgresRecords(pool) }, () => 1);
+    const forgotten = () => client.once('q2', { records: postgresRecords(pool), requireCompletion: true }, () => 1);
     expect(await refusal(forgotten()))
       .to.be.instanceOf(TypeError)
       .with.property('message')
       .that.includes('attempt.complete');
-    expect(await forgotten()).to.deep.equal({ result: 1, replayed: true });
+    expect(await refusal(forgotten())).to.be.instanceOf(OutcomeUnknownError);
   });
 
   it('explains a missing schema and an unreachable database', async () => {
     const empty = await (await sharedPostgres()).newDatabase();
-    expect(await refusal(paying('r', { records: postgresRecords(empty.client) })))
+    expect(await refusal(paying('r', { records: postgresRecords(empty.client), requireCompletion: true })))
       .to.be.instanceOf(TypeError)
       .with.property('message')
       .that.includes('installRecords');
     await empty.stop();
-    expect(await refusal(paying('r', { records: postgresRecords(empty.client) }))).to.be.instanceOf(UnavailableError);
+    expect(
+      await refusal(paying('r', { records: postgresRecords(empty.client), requireCompletion: true })),
+    ).to.be.instanceOf(UnavailableError);
   });
 });

@@ -54,8 +54,14 @@ describe('once in a real application', () => {
   after(() => ledger.stop());
 
   const leased: Run = (key, work = (tx) => pay(tx, key), { pool = ledger.pool, isolation, ...options } = {}) =>
-    ledger.client.once(key, { records: postgresRecords((text) => pool.query(text)), ...options }, (attempt) =>
-      attempt.transaction(pool, work, { isolation }),
+    ledger.client.once(
+      key,
+      {
+        records: postgresRecords((text) => pool.query(text)),
+        requireCompletion: !('ifUnknown' in options),
+        ...options,
+      },
+      (attempt) => attempt.transaction(pool, work, { isolation }),
     );
   const leaseFree: Run = (key, work = (tx) => pay(tx, key), { pool = ledger.pool, ...options } = {}) =>
     postgresOnce<pg.PoolClient>(pool).once(key, options, work);
@@ -478,7 +484,7 @@ describe('once in a real application', () => {
 
   it('reports errors after the commit, and a refused transaction that the work caught', async () => {
     const { client, pool } = ledger;
-    const options = { records: postgresRecords(pool) };
+    const options = { records: postgresRecords(pool), requireCompletion: true };
     const thrown = client.once(randomUUID(), options, (attempt) =>
       drizzle(pool)
         .transaction((tx) => attempt.complete((text) => tx.execute(text), 1))
@@ -494,16 +500,22 @@ describe('once in a real application', () => {
   });
 
   it('reports a lost lease as retryable', async () => {
-    const lost = ledger.client.once(key, { records: postgresRecords(ledger.pool) }, async (attempt) => {
-      await attempt.lease.release();
-      await attempt.transaction(ledger.pool, (tx) => pay(tx, key));
-    });
+    const lost = ledger.client.once(
+      key,
+      { records: postgresRecords(ledger.pool), requireCompletion: true },
+      async (attempt) => {
+        await attempt.lease.release();
+        await attempt.transaction(ledger.pool, (tx) => pay(tx, key));
+      },
+    );
     expect(await errorOf(lost)).to.include({ code: 'LEASE_LOST', retryable: true });
   });
 
   it('refuses a completion whose adapter runs nothing', async () => {
-    const lazy = ledger.client.once(key, { records: postgresRecords(ledger.pool) }, (attempt) =>
-      drizzle(ledger.pool).transaction((tx) => attempt.complete(async (text) => void tx.execute(text))),
+    const lazy = ledger.client.once(
+      key,
+      { records: postgresRecords(ledger.pool), requireCompletion: true },
+      (attempt) => drizzle(ledger.pool).transaction((tx) => attempt.complete(async (text) => void tx.execute(text))),
     );
     expect(String(await errorOf(lazy))).to.include('query adapter did not run');
   });

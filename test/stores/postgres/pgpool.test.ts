@@ -61,7 +61,7 @@ describe('behind Pgpool-II, which sends every read to a standby,', function () {
     const client = await connect(server.address);
     cleanups.push(() => client.close());
     const adapter = (text: string): Promise<unknown> => pool.query(text);
-    const options = { records: postgresRecords(adapter), waitMs: 0 };
+    const options = { records: postgresRecords(adapter), requireCompletion: true, waitMs: 0 };
 
     await client.once('outside', { ...options, ifUnknown: 'fail' }, () => 1);
     // The pool has one connection, so the adapter joins this transaction.

@@ -56,7 +56,7 @@ describe('a cancelled transaction', () => {
     postgresOnce: (pool, work, signal) => postgresOnce(pool).once('k', { signal, rollBackOnAbort: true }, fenced(work)),
     'fence in postgresOnce': (pool, work, signal) => postgresOnce(pool).once('k', { signal }, fenced(work, signal)),
     'attempt.transaction': (pool, work, signal) =>
-      client.once('k', { records: postgresRecords(pool), signal }, (attempt) =>
+      client.once('k', { records: postgresRecords(pool), requireCompletion: true, signal }, (attempt) =>
         attempt.transaction(pool, fenced(work), { signal }),
       ),
   };

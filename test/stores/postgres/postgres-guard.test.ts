@@ -77,8 +77,41 @@ describe('the PostgreSQL fencing guard', () => {
         expect(await refusal(stale), namespace).to.be.instanceOf(LeaseLostError);
       }
     }
-    await fencedTransaction(pool, leaseOf(1_000n, 'a'), add(1));
+    await fencedTransaction(pool, leaseOf(1_000n, 'a'), add(1), { namespace: 'default' });
     await fencedTransaction(pool, lease(999n), add(1), { namespace: 'billing' });
+  });
+
+  it('refuses a call without a namespace only if one of its names has a token in another (S2)', async () => {
+    for (const namespace of ['billing', 'default', 'shop'])
+      await fencedTransaction(pool, leaseOf(9n, namespace), add(1), { namespace });
+    const inSql = (name: string) =>
+      pool.query(`set local holdfast.guard = 'on'; select holdfast_guard.pass(array['${name}'], array[9])`);
+    for (const name of ['billing', 'shop']) {
+      const { tokens } = leaseOf(8n, 'new', name);
+      const error = await refusal(fencedTransaction(pool, tokens, add(10), { withinMs: 60_000 }));
+      expect(error).to.include({ code: 'INVALID_ARGUMENT', field: 'namespace' });
+      expect(await refusal(inSql(name))).to.include({ code: 'HF005' });
+      await fencedTransaction(pool, { ...leaseOf(8n, name), namespace: 'default' }, add(100));
+    }
+    for (const name of ['default', 'new']) await inSql(name);
+    expect(await refusal(fencedTransaction(pool, leaseOf(8n, 'new'), add(10)))).to.be.instanceOf(LeaseLostError);
+    expect(await balance()).to.equal(203);
+  });
+
+  it('reads only a few rows for a call without a namespace, even with a plan from an empty table', async () => {
+    const { client } = database;
+    const read = `select seq_tup_read + idx_tup_fetch as rows from pg_stat_xact_user_tables where relname = 'tokens'`;
+    await client.query('analyze holdfast_guard.tokens; begin');
+    try {
+      for (let call = 0; call < 10; call += 1) await fence(client, leaseOf(7n, 'a'));
+      await client.query(`insert into holdfast_guard.tokens
+        select namespace, n, 1 from unnest(array['default', 'shop']) namespace, generate_series(1, 1000) n`);
+      const before = Number((await client.query(read)).rows[0].rows);
+      await fence(client, leaseOf(7n, 'a'));
+      expect((await client.query(read)).rows[0].rows - before).to.be.within(1, 10);
+    } finally {
+      await client.query('rollback');
+    }
   });
 
   for (const level of ISOLATION_LEVELS) {

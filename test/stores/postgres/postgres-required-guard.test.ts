@@ -92,7 +92,7 @@ describe('a table that requires the guard', () => {
     try {
       await using locks = await connect(server.address);
       const attempt = (isFenced: boolean) =>
-        locks.once('b', { records: postgresRecords(pool) }, (each) =>
+        locks.once('b', { records: postgresRecords(pool), requireCompletion: true }, (each) =>
           each.transaction(pool, async (tx) => {
             if (isFenced) await fence(tx, each.lease);
             await tx.query(WRITE);

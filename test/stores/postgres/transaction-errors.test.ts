@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto';
+import { once as eventOf } from 'node:events';
 import { type Attempt, InvalidArgumentError, idempotent, LeaseLostError } from '@holdfast/client';
+import { idempotentUnary } from '@holdfast/client/grpc';
 import { fence, fencedTransaction, installGuard, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
-import type pg from 'pg';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
 import { type Transactions, testTransactionErrors } from '#support/postgres/transaction-errors.js';
 
@@ -29,7 +30,11 @@ describe('errors in a transaction of pg', () => {
     nested,
   };
   const once = (work: (attempt: Attempt) => unknown, options = {}) =>
-    ledger.client.once(key, { records: postgresRecords(ledger.pool), ...options }, work);
+    ledger.client.once(
+      key,
+      { records: postgresRecords(ledger.pool), requireCompletion: !('ifUnknown' in options), ...options },
+      work,
+    );
   /** Sends statements whose errors the work ignores. `fail` is a syntax error. */
   const paying = (...statements: readonly string[]) =>
     ledger.client.using(key, (lease) =>
@@ -49,14 +54,42 @@ describe('errors in a transaction of pg', () => {
 
   testTransactionErrors(() => [ledger, db], true);
 
-  it('runs the work again if it has caught the failure of attempt.transaction', async () => {
-    const failing = (tx: pg.PoolClient) => pay(tx, key).then(() => tx.query('select 1 / 0'));
-    const first = once((attempt) => attempt.transaction(ledger.pool, failing).catch(() => 'failed'));
-    expect(String(await errorOf(first))).to.match(/^TypeError: completion missing: .* is not recorded as done/);
-    expect(await once((attempt) => attempt.transaction(ledger.pool, (tx) => pay(tx, key)))).to.include({
-      replayed: false,
-    });
-    expect(await ledger.paid(key)).to.equal(1);
+  it('refuses records without a kind of work, in a call and when a handler is created', async () => {
+    for (const requireCompletion of [undefined, false]) {
+      const options = { records: postgresRecords(ledger.pool), requireCompletion };
+      expect(await errorOf(once(() => expect.fail(), options))).to.include({ field: 'ifUnknown' });
+      const method = { path: '/a/b', responseSerialize: () => Buffer.alloc(0), responseDeserialize: Object };
+      for (const create of [idempotent, idempotentUnary] as (typeof idempotent)[]) {
+        const keyed = { ...options, caller: () => 'ann', method };
+        expect(() => create(ledger.client, keyed, () => ({}))).to.throw(
+          InvalidArgumentError,
+          'records needs ifUnknown',
+        );
+      }
+    }
+  });
+
+  it("limits attempt.transaction to the lease's TTL, unless it has a limit of its own", async () => {
+    const text = "select current_setting('idle_in_transaction_session_timeout') as limit";
+    for (const [withinMs, limit] of [
+      [undefined, '7s'],
+      [9_000, '9s'],
+    ] as const) {
+      key = randomUUID();
+      const work = (attempt: Attempt) =>
+        attempt.transaction(ledger.pool, async (tx) => (await tx.query(text)).rows[0].limit, { withinMs });
+      expect(await once(work, { ttlMs: 7_000 })).to.include({ result: limit });
+    }
+  });
+
+  it('counts a refusal of the guard as noticing the loss', async () => {
+    const block = async (): Promise<void> => {
+      await using lease = await ledger.client.acquire(key, { ttlMs: 1_000, autoExtend: false });
+      await fencedTransaction(ledger.pool, new Map([[key, lease.token + 1n]]), Object, { withinMs: 9_000 });
+      const ended = eventOf(lease.signal, 'abort');
+      await fencedTransaction(ledger.pool, lease, Object).finally(() => ended);
+    };
+    expect(await errorOf(block())).to.include({ code: 'LEASE_LOST', how: 'displaced' });
   });
 
   it('records external work whose attempt.transaction has failed', async () => {
@@ -78,10 +111,10 @@ describe('errors in a transaction of pg', () => {
   });
 
   const SEQUENCES: Record<string, readonly [outcome: string, paid: number, ...statements: string[]]> = {
-    'a deliberate rollback': ['returns', 0, 'pay', 'rollback'],
+    'a deliberate rollback': ['fails', 0, 'pay', 'rollback'],
     'a failed nested commit': ['fails', 0, 'pay', 'begin', 'fail', 'commit', 'rollback'],
     'a nested rollback': ['returns', 1, 'pay', 'begin', 'fail', 'rollback'],
-    'a deliberate rollback after a nested one': ['returns', 0, 'pay', 'begin', 'fail', 'rollback', 'rollback'],
+    'a deliberate rollback after a nested one': ['fails', 0, 'pay', 'begin', 'fail', 'rollback', 'rollback'],
     'a nested transaction that cannot begin': ['fails', 0, 'begin', 'rollback', 'pay', 'fail', 'begin', 'rollback'],
     'two nested transactions at once': ['fails', 0, 'pay', 'begin', 'begin', 'rollback', 'commit', 'rollback'],
   };

@@ -31,7 +31,11 @@ export function testTransactionErrors(context: () => [Ledger, Transactions], can
     return Promise.resolve(typeof tx === 'function' ? tx(text) : tx.query(text));
   };
   const once = (work: (attempt: Attempt) => unknown, options = {}) =>
-    ledger.client.once(key, { records: postgresRecords(db.adapter), ...options }, work);
+    ledger.client.once(
+      key,
+      { records: postgresRecords(db.adapter), requireCompletion: !('ifUnknown' in options), ...options },
+      work,
+    );
 
   beforeEach(() => {
     [ledger, db] = context();
@@ -46,7 +50,7 @@ export function testTransactionErrors(context: () => [Ledger, Transactions], can
       it(`reports no success and repeats nothing if the work ${name} without a completion`, async () => {
         const first = once(() => ignore(db.transaction((tx) => write(tx).then(end))), strict);
         expect(String(await errorOf(first))).to.match(/^TypeError: completion missing/);
-        for (const options of [strict, {}])
+        for (const options of [strict, { ifUnknown: 'fail' }])
           expect(await errorOf(once(() => write(db.adapter), options))).to.be.instanceOf(OutcomeUnknownError);
         expect(await ledger.paid(key)).to.equal(paid);
       });

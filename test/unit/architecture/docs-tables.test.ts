@@ -125,7 +125,10 @@ describe('docs/reference/client.md', () => {
         'countAsLost',
         'lossAtRelease',
         'endedAtMaxHold',
-        'checkJob',
+        'noteLoss',
+        'noteStop',
+        'hasSeenStop',
+        'runWork',
         'ticksAround',
         ...internal,
       ])

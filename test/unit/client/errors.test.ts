@@ -121,7 +121,11 @@ describe('client: errors', () => {
     harness.stream.queue(late, 1, holder('other', 5));
     harness.stream.deny(readers, 2);
     await harness.clock.advance(700);
-    const reasons = (await Promise.all(waits)).map((error) => error instanceof WaitTimeoutError && error.reason);
-    expect(reasons).to.deep.equal(['STORE_UNAVAILABLE', 'STORE_UNAVAILABLE', undefined, undefined, undefined]);
+    const outcomes = (await Promise.all(waits)).map((error) => [error.name, Reflect.get(error, 'reason')]);
+    const [outage, held] = [
+      ['UnavailableError', 'STORE_UNAVAILABLE'],
+      ['WaitTimeoutError', undefined],
+    ];
+    expect(outcomes).to.deep.equal([outage, outage, held, held, held]);
   });
 });

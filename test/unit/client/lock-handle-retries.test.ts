@@ -91,6 +91,18 @@ describe('the retries of lock handles', () => {
     expect([await replaced.using(({ reacquired }) => reacquired), releases]).to.deep.equal([true, 1]);
   });
 
+  it('end an `await using` block with a loss that no error has shown to it', async () => {
+    const block = async (use: (lock: LockHandle) => unknown): Promise<void> => {
+      await using lock = await acquireLock(hostWith({}), 'a');
+      const { signal } = lock;
+      await clock.advance(TTL_MS);
+      expect(signal.aborted).to.equal(true);
+      use(lock);
+    };
+    expect(await block(JSON.stringify).catch((error: unknown) => error)).to.include({ code: 'LEASE_LOST' });
+    await block((lock) => expect(() => lock.token).to.throw('not extended'));
+  });
+
   it('repeat a request without a wait over a new connection, but not after a timeout or an answer', async () => {
     async function tries(failures: number, afterMs: number, error: Error): Promise<[number, boolean]> {
       let count = 0;

@@ -1,6 +1,8 @@
 import { setImmediate } from 'node:timers/promises';
-import type { Lease } from '@holdfast/client';
+import { FinalError, type Lease, LeaseLostError } from '@holdfast/client';
+import { grpcStatusOf } from '@holdfast/client/grpc';
 import { expect } from 'chai';
+import { rejectionOf } from '#support/client/harness.js';
 import { openTestServer, type TestServer } from '../../../testing/src/test-server.js';
 import { VirtualClock } from '../../../testing/src/virtual-clock.js';
 
@@ -30,7 +32,6 @@ describe('the warning of a lost lease', () => {
   });
 
   const endings: Record<string, () => Promise<unknown>> = {
-    'the block ends': () => lease[Symbol.asyncDispose](),
     'the lease is released without a look at the outcome': () => lease.release(),
     'the lease is never released': () => holdfast.advance(30_000),
     'the client is closed': () => holdfast.client.close(),
@@ -64,6 +65,48 @@ describe('the warning of a lost lease', () => {
       expect(warnings).to.deep.equal([]);
     });
   }
+
+  /** Loses the lease in an `await using` block. */
+  async function block(before: () => unknown, after: () => unknown = String): Promise<void> {
+    await using _ = lease;
+    before();
+    await holdfast.lose('a');
+    await after();
+  }
+
+  const notNoticing: Record<string, () => unknown> = {
+    nothing: String,
+    'a signal': () => lease.signal.aborted,
+    'a listener': () => lease.on('state', String),
+    'a log': () => JSON.stringify(lease),
+  };
+  for (const [name, use] of Object.entries(notNoticing)) {
+    it(`is an error at the end of a block that has used ${name}`, async () => {
+      expect(await rejectionOf(block(use, use))).to.include({ code: 'LEASE_LOST', how: 'revoked' });
+      await holdfast.advance(60_000);
+      expect(warnings).to.deep.equal([]);
+    });
+  }
+
+  for (const [member, observe] of Object.entries(observations).slice(1)) {
+    it(`is no error in a block that has learnt of the loss from ${member}`, () => block(String, observe));
+  }
+
+  it('is unwrapped by once and gRPC handlers if the block throws too, unless that states the outcome', async () => {
+    for (const thrown of [new Error('aborted'), new FinalError('declined')]) {
+      let wrapped: unknown;
+      const work = async (): Promise<never> => {
+        wrapped = await rejectionOf(block(String, () => Promise.reject(thrown)));
+        throw wrapped;
+      };
+      const error = await rejectionOf(holdfast.client.once(thrown.message, {}, work));
+      expect(wrapped).to.include({ name: 'SuppressedError', suppressed: thrown });
+      if (thrown instanceof FinalError) expect(error).to.equal(thrown);
+      else expect(error).to.be.instanceOf(LeaseLostError).and.nested.include({ 'cause.cause': thrown });
+      expect(grpcStatusOf(wrapped)?.details).to.equal(thrown instanceof FinalError ? 'declined' : 'call interrupted');
+      lease = await holdfast.client.acquire('a');
+    }
+  });
 
   it('does not come from using, for a listener, or for a lease that was only left to close', async () => {
     lease.on('state', String);

@@ -13,7 +13,7 @@ import { rejectionOf } from '#support/client/harness.js';
 import { VirtualClock } from '../../../testing/src/virtual-clock.js';
 
 const MINUTE_MS = 60_000;
-const CRON = { cron: '* * * * *', timeZone: 'Europe/Berlin' };
+const CRON = { cron: '* * * * *', timeZone: 'Europe/Berlin', catchUp: false } as const;
 const catchUp = { withinMs: 60 * MINUTE_MS, since: new Date(0) };
 
 describe('schedule', () => {
@@ -140,7 +140,7 @@ describe('schedule', () => {
 
   it('asks ahead, keeps its ticks while no server answers, and reports that every minute', async () => {
     const asked = mock.method(client, 'ticksAround');
-    void start({ cron: '*/2 * * * * *', timeZone: 'UTC' });
+    void start({ ...CRON, cron: '*/2 * * * * *' });
     await holdfast.advance(1_000);
     asked.mock.mockImplementation(() => Promise.reject(new UnavailableError('no answer')));
     await holdfast.advance(180_000);
@@ -222,6 +222,9 @@ describe('schedule', () => {
     const refused: readonly (readonly [object, RegExp])[] = [
       [{}, /^cron is undefined/],
       [{ cron: '0 3 * * *' }, /^timeZone is undefined/],
+      [{ ...CRON, catchUp: undefined }, /^catchUp is undefined; it must be given with cron/],
+      [{ ...CRON, cron: '0 3 ? * 2-6 *' }, /"0 3 \* \* 2-6 \*" to keep these ticks, or "0 3 \* \* MON-FRI"/],
+      [{ ...CRON, cron: '0 0 3 ? * 6#3' }, /"0 0 3 \* \* 6#3" to keep these ticks, or "0 0 3 \* \* FRI#3"/],
       [{ ...CRON, everyMs: 1_000 }, /^everyMs/],
       [{ everyMs: 1_000, timeZone: 'UTC' }, /^timeZone/],
       [{ everyMs: 99 }, /^everyMs/],

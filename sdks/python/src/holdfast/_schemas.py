@@ -12,16 +12,29 @@ create table if not exists holdfast_guard.tokens (
   primary key (namespace, name)
 );
 
-create or replace function holdfast_guard.pass(names text[], tokens bigint[], namespace text default 'default')
-returns void language plpgsql as $function$
+-- PL/pgSQL caches plans made while the table was small, so scans are disabled.
+create or replace function holdfast_guard.pass(names text[], tokens bigint[], namespace text default null)
+returns void language plpgsql set enable_seqscan = off as $function$
 declare
   entry record;
+  other text := '';
 begin
   -- Refuse autocommit, where the lock would end with this statement. The local setting proves a transaction.
   if current_setting('holdfast.guard', true) is distinct from 'on' then
     raise exception 'the guard protects nothing outside of a transaction' using errcode = 'HF002',
       hint = 'begin; set local holdfast.guard = ''on''; select holdfast_guard.pass(...); ...; commit';
   end if;
+  -- A row of 'default' does not fence the holders of another namespace. The index leads from one namespace to the next.
+  while pass.namespace is null loop
+    select t.namespace into other from holdfast_guard.tokens t where t.namespace > other order by t.namespace limit 1;
+    if not found then
+      pass.namespace := 'default';
+    elsif other <> 'default' and exists (select from unnest(names) e(name)
+      where (select true from holdfast_guard.tokens t where t.namespace = other and t.name = e.name)) then
+      raise exception 'namespace missing: one of % has a token in the namespace %', names, other using errcode = 'HF005',
+        hint = 'Pass the namespace of the lock as the third argument, also if it is ''default''.';
+    end if;
+  end loop;
   for entry in
     select e.name, e.token, hashtextextended(pass.namespace || '/' || e.name, 0) as key
     from unnest(names, tokens) e(name, token) order by key, e.name

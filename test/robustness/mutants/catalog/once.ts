@@ -271,16 +271,20 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'once-required-completion',
     title: 'work without a required completion is not done',
-    edits: [{ file: ONCE, original: 'if (this.options.requireCompletion)', replacement: 'if (false)' }],
+    edits: [
+      { file: ONCE, original: '!this.#isTransactional || format?.isSuccess(result) === false', replacement: 'true' },
+    ],
     tests: [ERRORS_TEST],
     test: 'if the work rolls back without a completion',
   },
   {
-    id: 'once-failed-transaction',
-    title: 'work whose transaction has failed is not done',
-    edits: [{ file: ONCE, original: 'attempt.hasUsedTransaction', replacement: 'false' }],
+    id: 'once-kind-of-work',
+    title: 'records need a kind of work',
+    edits: [
+      { file: 'client/src/once/options.ts', original: 'requireCompletion === mustComplete', replacement: 'true' },
+    ],
     tests: [ERRORS_TEST],
-    test: 'runs the work again if it has caught the failure of attempt.transaction',
+    test: 'refuses records without a kind of work, in a call and when a handler is created',
   },
   {
     id: 'fence-known-loss',

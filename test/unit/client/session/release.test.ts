@@ -88,11 +88,13 @@ describe('client: release', () => {
     expect(await releasing).to.deep.equal({ outcome: 'expired' });
   });
 
-  it('runs on disposal and never throws', async () => {
+  it('runs on disposal, which throws a loss that only its answer shows', async () => {
     const harness = await ClientHarness.connected();
-    const { lease, id } = await harness.hold('r');
-    harness.stream.lose(id);
-    await lease[Symbol.asyncDispose]();
+    const { lease } = await harness.hold('r');
+    const disposed = lease[Symbol.asyncDispose]().catch((error: unknown) => error);
+    await harness.clock.settle();
+    harness.stream.released(Released_Outcome.OUTCOME_EXPIRED);
+    expect(await disposed).to.include({ code: 'LEASE_LOST', how: 'expired' });
   });
 });
 

@@ -20,8 +20,8 @@ const A7: Scenario = {
       },
       {
         file: 'client/src/locks/lease.ts',
-        original: 'this.#leases.releaseWaits.wait(this.release())',
-        replacement: 'this.release()',
+        original: 'this.#leases.releaseWaits.wait(this.#release())',
+        replacement: 'this.#release()',
       },
     ],
     breaks: /^A7: the disposal/,
