@@ -1,10 +1,11 @@
-"""`fenced` in sessions. python.test.ts runs this module with each supported version of SQLAlchemy."""
+"""`fenced` and `once` in sessions. python.test.ts runs this module with each supported version of SQLAlchemy."""
 
 import asyncio
 import contextlib
 import gc
 import os
 import unittest
+import uuid
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -16,10 +17,10 @@ import holdfast
 import psycopg
 import sqlalchemy as sa
 from holdfast import LeaseLostError
-from holdfast.postgres import GUARD_SCHEMA, fence, fence_async, fenced, fenced_async
+from holdfast.postgres import GUARD_SCHEMA, RECORDS_SCHEMA, fence, fence_async, fenced, fenced_async, once
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, create_async_engine
 from sqlalchemy.ext.horizontal_shard import ShardedSession
-from sqlalchemy.orm import Session, declarative_base
+from sqlalchemy.orm import Session, declarative_base, sessionmaker
 from sqlalchemy.sql.expression import Delete, TextClause, Update
 from support import PATIENCE, SERVER
 
@@ -217,6 +218,38 @@ class SessionWithShards(Fixture):
             self.assertRaises(LeaseLostError, fence, session, lease)
             session.commit()
         self.assertEqual(self.notes(), ["a"])
+
+
+class CommitAfterOnce(Fixture):
+    def setUp(self) -> None:
+        super().setUp()
+        self.database.execute(RECORDS_SCHEMA)
+        self.engine = self.recorded(sa.create_engine(URL, pool_size=1, max_overflow=0))
+        self.addCleanup(self.engine.dispose)
+
+    def book(self, target: Any) -> None:
+        insert = sa.text("insert into notes values (2, 'booked')")
+        once(target, str(uuid.uuid4()), lambda: target.execute(insert).rowcount, fingerprint=None)
+
+    def test_a_failed_transaction_raises_and_leaves_its_connection_usable(self) -> None:
+        for begin in (self.engine.begin, sessionmaker(self.engine).begin):
+            with self.assertRaisesRegex(sa.exc.DBAPIError, "aborted") as raised, begin() as target:
+                self.book(target)
+                self.assertRaises(sa.exc.DBAPIError, target.execute, sa.text("select 1 / 0"))
+            self.assertRegex(raised.exception.__notes__[0], "^transaction not committed")
+            with begin() as target:
+                self.assertEqual(target.scalar(sa.text("select count(*) from notes")), 1)
+
+    def test_only_that_transaction_is_checked_and_an_error_in_a_savepoint_does_not_fail_it(self) -> None:
+        with self.engine.connect() as connection:
+            with connection.begin():
+                once(connection, str(uuid.uuid4()), lambda: None, fingerprint=None)
+                self.book(connection)
+                with self.assertRaises(sa.exc.DBAPIError), connection.begin_nested():
+                    connection.execute(sa.text("select 1 / 0"))
+            with connection.begin():
+                connection.execute(sa.text("select 2"))
+        self.assertEqual((self.notes(), self.statements.count("select 1")), (["a", "booked"], 1))
 
 
 class MockSession(unittest.TestCase):

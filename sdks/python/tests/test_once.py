@@ -218,6 +218,12 @@ class Once(unittest.TestCase):
             self.assertEqual(self.once(mock.Mock(return_value=result)).result, result)
             self.assertRaises(holdfast.ResultMissingError, self.once)
 
+    def test_a_decimal_a_uuid_and_a_date_in_a_fingerprint_count_as_their_text(self):
+        request = {"amount": Decimal("12.50"), "order": uuid.uuid4(), "due": date(2026, 1, 1)}
+        self.once(fingerprint=request)
+        self.assertTrue(self.once(fingerprint={name: str(value) for name, value in request.items()}).replayed)
+        self.assertRaises(holdfast.KeyReusedError, self.once, fingerprint={**request, "amount": Decimal("12.51")})
+
     def test_another_fingerprint_is_refused(self):
         self.once(fingerprint={"cents": 1, "to": "a"})
         self.assertTrue(self.once(fingerprint={"to": "a", "cents": 1.0}).replayed)
@@ -234,7 +240,7 @@ class Once(unittest.TestCase):
         self.assertRaises(holdfast.KeyReusedError, self.once, fingerprint=request(6, 4))
 
     def test_mistakes_are_refused_before_anything_is_recorded(self):
-        for fingerprint in (Decimal(1), object(), {1: 2}, [float("nan")], {"a": {1}}, type("MultiDict", (dict,), {})()):
+        for fingerprint in (object(), {1: 2}, [float("nan")], {"a": {1}}, type("MultiDict", (dict,), {})()):
             self.assertRaisesRegex(TypeError, "invalid fingerprint", self.once, fingerprint=fingerprint)
         for work in (lambda: 1, asyncio.sleep, "paid"):
             self.assertRaisesRegex(TypeError, "invalid work", self.once, work)

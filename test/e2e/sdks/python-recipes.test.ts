@@ -9,11 +9,12 @@ import { ROOT } from '#support/project-root.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
-const BLOCKS = ['python-production', 'idempotency'].flatMap((name) => blocksOf('', pageText(`docs/guides/${name}.md`)));
+const BLOCKS = blocksOf('', pageText('docs/guides/python-production.md'));
 
 describe("the manual's Python recipe", () => {
   let server: ServerProcess;
   let client: Client;
+  let database: TestDatabase;
 
   /** Serves an application from ./apps, which runs the blocks with this tag. */
   async function serve(tag: string, application: string, settings: NodeJS.ProcessEnv) {
@@ -29,31 +30,31 @@ describe("the manual's Python recipe", () => {
   const permitsAreFree = (): Promise<true> =>
     eventually(PATIENCE_MS, 'free permits', async () => (await client.holders('exports')).length === 0 || undefined);
 
+  const paymentsOf = async (order: number) =>
+    (await database.client.query('select id as payment from payments where order_id = $1', [order])).rows;
+  const countOf = async (order: number) =>
+    (await database.client.query('select count from orders where id = $1', [order])).rows[0].count;
+
   before(async () => {
     server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
     client = await connect(server.address);
+    database = await (await sharedPostgres()).newDatabase();
+    await installGuard(database.client);
+    await database.client.query(`create table orders as select generate_series(42, 44) as id, 0 as count;
+      create table payments (id serial primary key, order_id int)`);
   });
   afterEach(() => PythonProgram.killAll());
   after(async () => {
     await client.close();
-    await server.stop();
+    await Promise.all([server.stop(), database.stop()]);
   });
 
   describe('for Django', () => {
-    let database: TestDatabase;
-
-    function serveDjango() {
+    function serveDjango(settings: object = { ATOMIC_REQUESTS: true }) {
       const { database: NAME, host: HOST, password: PASSWORD, port: PORT, user: USER } = database.client;
-      return serve('django', 'orders:site', { DATABASE: JSON.stringify({ HOST, PORT, NAME, USER, PASSWORD }) });
+      const DATABASE = JSON.stringify({ HOST, PORT, NAME, USER, PASSWORD, ...settings });
+      return serve('django', 'orders:site', { DATABASE });
     }
-
-    before(async () => {
-      database = await (await sharedPostgres()).newDatabase();
-      await installGuard(database.client);
-      await database.client.query(`create table orders as select 42 as id, 0 as count;
-        create table payments (id serial primary key, order_id int)`);
-    });
-    after(() => database.stop());
 
     it('commits under the lock, with ATOMIC_REQUESTS and after a cancellation', async () => {
       const { get, program } = await serveDjango();
@@ -63,34 +64,62 @@ describe("the manual's Python recipe", () => {
       await program.prints(/saved 9.*\n/);
       const expected = Array.from({ length: 9 }, (_, index) => `saved ${index + 1}, holders: 1`);
       expect(program.output.match(/saved .*/g)).to.deep.equal(expected);
-      expect((await database.client.query('select count from orders')).rows).to.deep.equal([{ count: 9 }]);
+      expect(await countOf(42)).to.equal(9);
     });
 
-    const FAULTS = { 'caught-error': 0, 'caught-disconnect': 0, 'crash-after-commit': 1, 'crash-after-once': 0 };
+    it('loses no update and pays once with the default settings, and refuses a lock inside a transaction', async () => {
+      const { get, url } = await serveDjango({});
+      const paths = [1, 2, 3, 4].flatMap(() => ['lock_around_atomic/43', 'add_one/43', 'once_around_atomic/43']);
+      for (const { status } of await Promise.all(paths.map((path) => fetch(`${url}/${path}`))))
+        expect(status).to.equal(200);
+      expect(await get('lock_inside_atomic/43')).to.contain('lock inside atomic()');
+      expect(await get('nested_lock/43')).to.contain('take several locks before it');
+      expect([await countOf(43), (await paymentsOf(43)).length]).to.deep.equal([8, 1]);
+    });
+
+    it('refuses a lock and client.once under ATOMIC_REQUESTS, before the work', async () => {
+      const { get } = await serveDjango();
+      expect(await get('lock_around_atomic/44')).to.contain('lock inside atomic()');
+      expect(await get('once_around_atomic/44')).to.contain('client.once inside atomic()');
+      expect([await countOf(44), await paymentsOf(44)]).to.deep.equal([0, []]);
+    });
+
+    const FAULTS = { 'caught-error': 0, 'caught-disconnect': 0, 'crash-after-commit': 1, 'crash-after-once': 1 };
     for (const [order, [fault, committed]] of Object.entries(FAULTS).entries()) {
       it(`reports no success after the fault ${fault}, and has one payment after the retries`, async () => {
         const { program, url } = await serveDjango();
         const pay = (query = '') => fetch(`${url}/pay/${order}${query}`, { headers: { 'Idempotency-Key': fault } });
-        const payments = async () =>
-          (await database.client.query('select id as payment from payments where order_id = $1', [order])).rows;
         expect((await pay(`?fault=${fault}`)).status).to.equal(500);
-        expect(await payments(), program.output).to.have.lengthOf(committed);
-        for (const _ of [1, 2]) expect([await (await pay()).json()]).to.deep.equal(await payments());
+        expect(await paymentsOf(order), program.output).to.have.lengthOf(committed);
+        for (const _ of [1, 2]) expect([await (await pay()).json()]).to.deep.equal(await paymentsOf(order));
         await program.prints(/receipt sent\n/);
         expect(program.output.match(/^receipt sent$/gm)).to.have.lengthOf(1);
       });
     }
   });
 
+  // Debian's FastAPI has no scopes for dependencies.
+  if (process.env['SDK_TOOLS'] !== 'debian') {
+    it('for FastAPI reports only a payment that has committed, and gives a late commit ten minutes', async () => {
+      const { program, url } = await serve('payments', 'payments:app', { DATABASE_URL: database.url });
+      const post = (path: string) => fetch(`${url}/${path}`, { method: 'POST', headers: { 'Idempotency-Key': 'a' } });
+      expect((await post('pay-and-ignore-an-error/50')).status).to.equal(500);
+      expect(await paymentsOf(50)).to.deep.equal([]);
+      for (const _ of [1, 2]) expect([await (await post('pay/50')).json()]).to.deep.equal(await paymentsOf(50));
+      await post('pay-before-a-task');
+      expect((await program.prints(/(?<=^limit )\w+\n/m))[0]).to.equal('600001ms\n');
+    });
+  }
+
   it('for FastAPI streams under a permit, with more requests than threads', async () => {
-    const { get, program } = await serve('fastapi', 'exports:app', { ROWS: '2' });
+    const { get, program } = await serve('exports', 'exports:app', { ROWS: '2' });
     for (const body of await Promise.all(Array.from({ length: 45 }, () => get('export'))))
       expect(body, program.output).to.match(/^([12]\n){2}$/);
     await permitsAreFree();
   });
 
   it('for FastAPI frees the permit of a caller that disconnects', async () => {
-    const { url } = await serve('fastapi', 'exports:app', { ROWS: '1000000' });
+    const { url } = await serve('exports', 'exports:app', { ROWS: '1000000' });
     const reader = (await fetch(`${url}/export`)).body?.getReader();
     await reader?.read();
     expect(await client.holders('exports')).to.have.lengthOf(1);

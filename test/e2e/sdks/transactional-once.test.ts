@@ -210,6 +210,7 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     await t.fails(/aborted/, once(t.key, { work: [t.pay, swallow] }));
     const { error } = await t.run(once(t.key), swallow);
     if (t.stack.startsWith('Spring')) expect(error).to.match(/transaction not committed/);
+    if (t.stack.includes('SqlAlchemy')) expect(error).to.match(/aborted/);
     await t.paysAtTheRetry();
   },
 
@@ -307,6 +308,14 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     for (const place of ['after', 'before', 'around']) await t.has(1, 1, `${t.key}/${place}`);
     await t.fails(/LeaseLost/, once(t.key), fence(1));
     await t.paysAtTheRetry();
+  },
+
+  async 'allows a long pause only while no work runs, and keeps a limit of the caller'(t) {
+    const [short, long] = [assertLimits('30s', '30001ms'), assertLimits('30s', '600001ms')];
+    const outer = once(`${t.key}/outer`, { work: [short, once(`${t.key}/inner`), short] });
+    await t.commits([once(t.key), long, outer, long], PAID, PAID, PAID);
+    const own: Step = ['sql', "set local idle_in_transaction_session_timeout = '30s'"];
+    await t.commits([own, once(`${t.key}/own`), assertLimits('30s', '30s')], PAID);
   },
 
   async 'replays after the answer to a commit was lost'(t) {

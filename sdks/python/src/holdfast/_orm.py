@@ -1,6 +1,6 @@
-"""SQLAlchemy support for `postgres.fence`, which checks a fencing token inside the application's transaction.
+"""SQLAlchemy support for `postgres.fence` and `postgres.once`, which run inside the application's transaction.
 
-Objects that a session loaded before that check may be stale, so they are reloaded. SQLAlchemy is never imported here.
+Objects that a session loaded before the guard may be stale, so they are reloaded. SQLAlchemy is never imported here.
 """
 
 import contextlib
@@ -8,7 +8,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 # Keeps a query within PostgreSQL's limit on parameters.
 BATCH_SIZE = 500
@@ -17,6 +17,8 @@ NOT_LOADED = ("noload", None, "dynamic", "write_only")
 
 # The hooks of `on_next_begin`, each with its engine, by the session's transaction.
 _hooks: WeakKeyDictionary[Any, list[tuple[Any, Callable[[Any], None]]]] = WeakKeyDictionary()
+# The transactions of `check_commit`.
+_checked: WeakSet[Any] = WeakSet()
 
 
 def session_of(value: Any) -> Any:
@@ -81,6 +83,27 @@ def _run_hooks(_session: Any, transaction: Any, connection: Any) -> None:
     for engine, hook in _hooks.get(transaction, ()):
         if connection.engine is engine:
             hook(connection)
+
+
+def check_commit(connection: Any) -> None:
+    """Makes the commit of a connection's current transaction raise if that transaction has failed."""
+    _checked.add(transaction := connection.get_transaction())
+    sys.modules["sqlalchemy.event"].listen(transaction.connection, "commit", _before_commit)
+
+
+def _before_commit(connection: Any) -> None:
+    if connection.get_transaction() in _checked:
+        try:
+            connection.exec_driver_sql("select 1")
+        except Exception as error:
+            # SQLAlchemy takes a failed commit for the end of the transaction, and would pool the connection as it is.
+            if not connection.invalidated:
+                connection.connection.rollback()
+            error.add_note(
+                "transaction not committed: it has failed after once, so the work and its record are rolled back. "
+                "Let an SQL error leave the transaction, or put its statement in a savepoint"
+            )
+            raise
 
 
 def reload_objects(session: Any) -> None:

@@ -18,7 +18,7 @@ import holdfast
 from django.db import DatabaseError, connection, migrations, models, transaction
 from holdfast.postgres import RECORDS_SCHEMA
 
-database = {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True, **json.loads(os.environ["DATABASE"])}
+database = {"ENGINE": "django.db.backends.postgresql", **json.loads(os.environ["DATABASE"])}
 django.conf.settings.configure(ROOT_URLCONF=__name__, DEBUG=True, SECRET_KEY="test", DATABASES={"default": database})
 site = django.core.asgi.get_asgi_application()
 client = holdfast.Client(os.environ["HOLDFAST_URL"])
@@ -73,6 +73,7 @@ async def cancel(request, order_id):
     return django.http.HttpResponse()
 
 
+@transaction.non_atomic_requests
 def pay(request, order_id):
     """Runs the recipe's view with the fault that the request names."""
     request.user, fault = types.SimpleNamespace(pk=1), request.GET.get("fault")
@@ -98,5 +99,30 @@ def pay(request, order_id):
     return response
 
 
+def lock_around_atomic(request, order_id):
+    """Is right with Django's defaults, and would release the lock before the commit under ATOMIC_REQUESTS."""
+    with client.lock(f"orders/{order_id}"), transaction.atomic():
+        order = Order.objects.get(id=order_id)
+        order.count += 1
+        order.save()
+    return django.http.HttpResponse()
+
+
+def once_around_atomic(request, order_id):
+    client.once(f"payments/{order_id}", transaction.atomic(lambda _: Payment.objects.create(order_id=order_id).id))
+    return django.http.HttpResponse()
+
+
+def lock_inside_atomic(request, order_id):
+    return transaction.atomic(lock_around_atomic)(request, order_id)
+
+
+@transaction.non_atomic_requests
+def nested_lock(request, order_id):
+    with recipe["locked_transaction"]("customers/1"):
+        return lock_around_atomic(request, order_id)
+
+
 views = (recipe["add_one"], recipe["add_one_async"], cancel, pay)
+views += (lock_around_atomic, once_around_atomic, lock_inside_atomic, nested_lock)
 urlpatterns = [django.urls.path(f"{view.__name__}/<int:order_id>", view) for view in views]

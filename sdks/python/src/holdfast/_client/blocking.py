@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from datetime import datetime
 from typing import Any, Literal, Self, TypeVar, cast, overload
 
+from .._django import ONCE_IN_ATOMIC, refuse_atomic_block
 from .._errors import HeldError, InProgressError
 from .._jobs.catch_up import CatchUp, CatchUpCall
 from .._jobs.partition_work import run_in_threads
@@ -225,8 +226,12 @@ class Client(BaseClient[Lock]):
         if_unknown: Literal["fail", "retry"] | Callable[[Attempt[Lease]], Done | NotDone] = "fail",
         ttl: Duration | None = None,
         wait: Duration = DEFAULT_WAIT,
+        inside_atomic: bool = False,
     ) -> Answer:
-        """Runs `work` once per idempotency key, and gives every retry the same result."""
+        """Runs `work` once per idempotency key, and gives every retry the same result.
+
+        It is refused inside Django's `atomic`, unless `inside_atomic` says that the work writes nothing there.
+        """
 
         # `OnceCall` is async code that both clients share. Here its hooks block, so `_finish` needs no event loop.
         async def result_of(future: Future[Any]) -> Any:
@@ -236,6 +241,8 @@ class Client(BaseClient[Lock]):
             return refuse_deferred(function(attempt))
 
         _check_blocking(work)
+        if not inside_atomic:
+            refuse_atomic_block(ONCE_IN_ATOMIC)
         host = Host(self._namespace, self.name, self._call, self._withdraw, self._find_withdrawn, result_of, invoke)
         once = OnceCall(host, key, work, fingerprint, if_unknown)
         with self._key_lock(once.key, ttl, wait) as lock:

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from .._background import Background, end_daemon_at_exit
+from .._django import LOCK_IN_ATOMIC, refuse_atomic_block
 from .._errors import HeldError, HoldfastError
 from .._runtime.cancellation import current_task
 from .._runtime.clock import Duration, time_limit
@@ -40,6 +41,8 @@ class BaseLock(Generic[L]):
         self._acquisition_type: Callable[[AcquireRequest, float, dict[str, str]], Acquisition] = Acquisition
         # Whether a loss cancels the block and is raised at its end.
         self._raises_loss = True
+        # Whether the lock may be taken inside an atomic block of Django.
+        self._inside_atomic = False
         self._entries: Entries[L] = Entries()
 
     @property
@@ -143,6 +146,8 @@ class Lock(BaseLock[Lease]):
         return locked
 
     def _acquire(self, wait: Duration | None, block: Block | None) -> Lease:
+        if self._request.names and not self._inside_atomic:
+            refuse_atomic_block(LOCK_IN_ATOMIC)
         acquisition, entry = self._prepare(wait, block, None)
         try:
             self._send(acquisition, entry)

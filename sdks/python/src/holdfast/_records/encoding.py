@@ -95,11 +95,11 @@ def _canonical(value: object) -> str:
         return f"[{','.join(map(_canonical, value))}]"
     if isinstance(value, float) and math.isfinite(value):
         return _number(value)
-    if value is None or isinstance(value, str | int):
+    if value is None or isinstance(value, str | int | Decimal | UUID | date | time):
         return to_json(value, 2**63)
     raise TypeError(
         f"invalid fingerprint: cannot compare a {type(value).__name__}; "
-        "use only plain dicts with string keys, lists, strings, bytes, finite numbers, booleans and None"
+        "use only plain dicts with string keys, lists, strings, bytes, finite numbers, booleans, UUIDs, dates and None"
     )
 
 

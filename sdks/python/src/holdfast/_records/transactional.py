@@ -39,24 +39,31 @@ MAX_RESULT_BYTES = 65_536
 COMPLETION_MISSING = "outcome unknown: the work returned without a completion, and may have committed"
 NO_TRANSACTION = "no transaction: call once inside a transaction, so that its record commits with the work"
 
+# The limits on a pause, during the work and after it. The odd millisecond tells them from those of `fence` or the user.
+PAUSE, WORK_PAUSE, COMMIT_PAUSE = "'idle_in_transaction_session_timeout'", "'30001ms'", "'600001ms'"
+
 # Claims a key that has no record, or that of an unfinished transactional attempt. A claim also sets the limits that end
-# a frozen caller, unless the transaction has its own. One column of text suits every driver and row factory.
-LOOK_UP = """select json_build_object(
+# a frozen caller, unless the transaction has its own. `claim` sets the one on pauses too, so that is read before it.
+# One column of text suits every driver and row factory.
+LOOK_UP = f"""select json_build_object(
   'record', record,
   'is_open', current_setting('holdfast.guard', true) = 'on',
   'can_wait', current_setting('transaction_isolation') in ('read committed', 'read uncommitted'),
   'barriers', (select count(*) from pg_cursors where starts_with(name, 'holdfast ')),
   'is_abandoned', (record ->> 'begun_at')::timestamptz < clock_timestamp() - interval '10 minutes',
   'is_claimed', case when record ->> 'state' <> 'begun' or (record is not null and record ->> 'expires_at' is null)
-    then false when holdfast_once.claim({namespace}, {key}) then (
-      select count(set_config(name, '30s', true)) >= 0
-      from unnest(array['statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout']) name
-      where current_setting(name) = '0'
+    then false when holdfast_once.claim({{namespace}}, {{key}}) then (
+      select count(set_config(name, case name when {PAUSE} then {WORK_PAUSE} else '30s' end, true)) >= 0
+      from unnest(array['statement_timeout', {PAUSE}, 'tcp_user_timeout']) name
+      where case name when {PAUSE} then pause in ('0', {COMMIT_PAUSE}) else current_setting(name) = '0' end
     ) end
 )::text as answer from (
-  select holdfast_once.find(json_build_array(json_build_object('namespace', {namespace}, 'key', {key}))) -> 0 as record
+  select current_setting({PAUSE}) as pause,
+    holdfast_once.find(json_build_array(json_build_object('namespace', {{namespace}}, 'key', {{key}}))) -> 0 as record
   offset 0
 ) found"""
+# A framework may report the answer before it commits, so a pause must not undo finished work so soon.
+ALLOW_PAUSE = f"case current_setting({PAUSE}) when {WORK_PAUSE} then set_config({PAUSE}, {COMMIT_PAUSE}, true) end"
 # A commit runs the query of each open cursor WITH HOLD, and this query fails. A rollback removes the cursor.
 # Names are numbered, because each random one would take an entry in pg_stat_statements.
 BARRIER = (
@@ -130,6 +137,13 @@ class _Transaction:
         row = await self.resolve((result if hasattr(result, "fetchone") else self._cursor).fetchone())
         return next(iter(row.values())) if isinstance(row, Mapping) else row if isinstance(row, str) else row[0]
 
+    def check_commit(self) -> None:
+        """Makes SQLAlchemy's commit of this transaction raise where PostgreSQL would silently roll back."""
+        if self.session:
+            _orm.check_commit(_connection_of(getattr(self.session, "sync_session", self.session)))
+        elif hasattr(self._cursor, "exec_driver_sql"):
+            _orm.check_commit(getattr(self._cursor, "sync_connection", self._cursor))
+
     async def resolve(self, value: Any) -> Any:
         if inspect.isawaitable(value):
             if inspect.iscoroutine(value):
@@ -155,9 +169,13 @@ class _AsyncTransaction(_Transaction):
         await asyncio.sleep(pause)
 
 
+def _connection_of(session: Any) -> Any:
+    return session.connection(bind_arguments={"bind": _orm.writer_of(session)})
+
+
 def _execute_in_sqlalchemy(target: Any, statement: str) -> Any:
     if _orm.session_of(target):
-        target = target.connection(bind_arguments={"bind": _orm.writer_of(target)})
+        target = _connection_of(target)
     result = target.exec_driver_sql(statement)
     # SQLAlchemy 1.4 would commit after each write.
     if not target.in_transaction():
@@ -253,6 +271,7 @@ class _Call:
                 if not transaction.session or transaction.session.in_transaction():
                     await transaction.execute(BARRIER.format(f"{number} failed"))
             raise
+        transaction.check_commit()
         return Answer(from_json(result), replayed=False)
 
     async def _invoke(self, number: int) -> str:
@@ -282,6 +301,9 @@ class _Call:
         attempt = {"namespace": self._namespace, "key": self._key, "attempt": str(uuid.uuid4())}
         row = literal(json.dumps(attempt | outcome, ensure_ascii=False))
         statement = f"select holdfast_once.seal({row}, make_interval(secs => {self._keep}), false)::text"
+        # The work of an enclosing call keeps the short limit.
+        if number == 0:
+            statement += f", {ALLOW_PAUSE}"
         # One new key in 256 deletes expired records, which outpaces the inserts.
         if hashlib.sha256(self._key.encode()).digest()[0] == 0:
             statement += " where holdfast_once.purge(1000) >= 0"
