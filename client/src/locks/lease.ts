@@ -179,7 +179,7 @@ export class Lease implements AsyncDisposable {
     this.#lease.isLossObserved = true;
   }
 
-  /** Notes that the guard has told the holder of the loss. @internal */
+  /** Notes that an error has told the holder of the loss. @internal */
   noteLoss(): void {
     this.#lease.isLossObserved = this.#lease.isLossNoticed = true;
   }
@@ -213,8 +213,9 @@ export class Lease implements AsyncDisposable {
 
   /** The error for a lost lease; `undefined` if it is held or its holder released it. @internal */
   get loss(): LeaseLostError | undefined {
-    if (!this.#hasLeft) this.#check();
-    return this.#peekLoss();
+    const loss = this.#peekLoss();
+    if (loss !== undefined) this.noteLoss();
+    return loss;
   }
 
   /** Like `loss`, but does not count as noticing it. */
@@ -282,7 +283,7 @@ export class Lease implements AsyncDisposable {
    * @throws LeaseLostError if the lease is no longer valid.
    */
   assertHeld(): void {
-    if (this.#hasLeft || !this.#check()) throw withCallerStack(this.#error());
+    if (this.#hasLeft || !this.#check()) throw withCallerStack(this.loss ?? this.#error());
   }
 
   /**
@@ -299,7 +300,7 @@ export class Lease implements AsyncDisposable {
       else this.#leases.extend(this.#lease, { done, failed });
     });
     return extended.catch((error: unknown) => {
-      this.#check();
+      if (error === this.#peekLoss()) this.noteLoss();
       throw withCallerStack(error, this.name);
     });
   }
@@ -362,14 +363,14 @@ export class Lease implements AsyncDisposable {
 
   /** Returns a snapshot for logging. Never throws, so do not use it to check that the lease is held. */
   toJSON(): LeaseJson {
-    const { id, isLive, name, ttlMs } = this;
+    const { id, name, state, ttlMs } = this;
     return {
       name,
       id,
-      state: this.#hasLeft ? 'released' : this.#lease.state,
+      state,
       token: String(this.#lease.tokens[0]),
       ttlMs,
-      remainingMs: isLive ? Math.floor(this.#leases.remainingMs(this.#lease)) : 0,
+      remainingMs: Math.floor(this.remainingMs()),
     };
   }
 
@@ -392,10 +393,10 @@ export class Lease implements AsyncDisposable {
     return this;
   }
 
-  /** Returns whether the lease is valid. Marks a loss as noticed, because the caller reports it to the program. */
+  /** Returns whether the lease is valid. Marks a loss as observed, because the caller reports it to the program. */
   #check(): boolean {
     if (this.#leases.check(this.#lease)) return true;
-    if (this.#lease.how !== 'released') this.noteLoss();
+    this.#lease.isLossObserved ||= this.#lease.how !== 'released';
     return false;
   }
 

@@ -34,7 +34,7 @@ export class HeldLease {
   isCapped = false;
   /** Whether the holder watches for a loss, or has been told of one. */
   isLossObserved = false;
-  /** Whether a call has shown the loss to the holder. A signal or a listener does not prove that the work has seen it. */
+  /** Whether an error or a release's outcome has told the holder of the loss. Anything else may only have been logged. */
   isLossNoticed = false;
   /** Whether the work under the lease has seen that the client is closing, or that the lease is revoked. */
   hasSeenStop = false;

@@ -39,8 +39,10 @@ export class LockHandle implements AsyncDisposable {
   #isSuperseded = false;
   /** Whether a timer watches the deadline, which starts when `signal` is read or `keepAlive` is called. */
   #isWatched = false;
-  /** Whether a call has shown the loss to the program. Its signal does not prove that the work has seen it. */
+  /** Whether the program has been told of a loss. */
   #isLossObserved = false;
+  /** Whether it was told by an error. Anything else may only have been logged. */
+  #isLossNoticed = false;
   #revokeRequested = false;
   #timer: Timer | undefined;
   /** Set once the lock is extended in the background. */
@@ -179,6 +181,7 @@ export class LockHandle implements AsyncDisposable {
    */
   assertHeld(): void {
     if (this.remainingMs() > 0) return;
+    if (this.#end !== undefined) this.noteLoss();
     const message = `lock not confirmed: the restored handle of ${this.name} is not valid until extend() succeeds`;
     throw this.#end ?? new LeaseLostError(message, this.name, this.id, 'deadline');
   }
@@ -214,7 +217,7 @@ export class LockHandle implements AsyncDisposable {
   async #extend(acquireAgain?: () => Promise<LockHandle>): Promise<void> {
     const { servers, timeoutMs } = this.#host;
     const leftMs = this.#deadline === undefined ? Infinity : this.remainingMs();
-    if (this.#end !== undefined) throw this.#end;
+    if (this.#end !== undefined) this.assertHeld();
     const withinMs = Math.min(timeoutMs, leftMs);
     // A restored handle has at most its TTL left.
     const remainingMs = (): number => (leftMs === Infinity ? this.#state.ttlMs || Infinity : this.#enforceDeadline());
@@ -307,8 +310,7 @@ export class LockHandle implements AsyncDisposable {
     this.#enforceDeadline();
     const loss: LeaseLostError | undefined = this.#lost.signal.reason;
     if (loss !== undefined && !this.#isWatched && !this.#isLossObserved) warnOfLoss(loss);
-    // The warning comes only once.
-    this.#isWatched = true;
+    this.#isLossObserved = true;
     this.#finish('released', 'it was released');
     if (this.#isSuperseded) return 'released';
     const lock: ReleaseFields = { ...this.#state.lock, ...(loss && { lost: true }) };
@@ -317,7 +319,7 @@ export class LockHandle implements AsyncDisposable {
 
   /** Notes that an error has told the program of the loss. @internal */
   noteLoss(): void {
-    this.#isLossObserved = true;
+    this.#isLossObserved = this.#isLossNoticed = true;
   }
 
   /**
@@ -326,15 +328,15 @@ export class LockHandle implements AsyncDisposable {
    * @throws LeaseLostError after a loss that the block has not noticed.
    */
   async [Symbol.asyncDispose](): Promise<void> {
-    const wasObserved = this.#isLossObserved;
+    const wasNoticed = this.#isLossNoticed;
     this.noteLoss();
     await this.#releaseAfterWork();
-    if (!wasObserved) this.#lost.signal.throwIfAborted();
+    if (!wasNoticed) this.#lost.signal.throwIfAborted();
   }
 
   /** Returns a snapshot for logging, without the secret. Use `handOff` to serialise the handle. */
   toJSON(): { readonly name: string; readonly id: string; readonly token: string; readonly remainingMs: number } {
-    return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.#enforceDeadline()) };
+    return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.remainingMs()) };
   }
 
   #confirm(sentAt: SentAt, { revokeRequested, validMs }: Extension): void {
@@ -353,7 +355,7 @@ export class LockHandle implements AsyncDisposable {
     this.#isWatched = true;
     this.#stalls?.onTimer();
     this.#timer?.cancel();
-    const leftMs = this.#enforceDeadline();
+    const leftMs = this.remainingMs();
     if (leftMs === 0) return;
     const { runtime } = this.#host;
     const delayMs = Math.min(leftMs, CHECK_INTERVAL_MS);

@@ -1,4 +1,4 @@
-import { type Client, connect, WaitTimeoutError } from '@holdfast/client';
+import { type Client, connect } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
@@ -45,7 +45,11 @@ describe('a wait for a free name while the store grants nothing', () => {
       new LockClient(server.httpUrl).acquire('g', { waitMs }),
     ];
     const errors = await Promise.all(calls.map((call) => call.catch((error: unknown) => error)));
-    expect(errors[0]).to.be.instanceOf(WaitTimeoutError);
+    expect(errors.map((error) => Object(error).name)).to.deep.equal([
+      ...Array(4).fill('UnavailableError'),
+      'InProgressError',
+      'UnavailableError',
+    ]);
     for (const error of errors) {
       expect(error).to.include({ reason, retryable: true });
       expect(problemOf(error)).to.include({ status: 503 });

@@ -58,7 +58,9 @@ feature('the order of waiters (L2)', (deployment) => {
     for (const wanted of ['order/left', { name: 'order/left-pool', of: 2 }]) {
       const other = typeof wanted === 'string' ? undefined : await holder.acquire(wanted);
       const lease = await holder.acquire(wanted);
-      await waiter.acquire(wanted, { waitMs: 30 }).catch((error) => expect(error.name).to.equal('WaitTimeoutError'));
+      // If the client's timer beats the server's answer, the timeout is the cause of an `UnavailableError`.
+      const error = await waiter.acquire(wanted, { waitMs: 30 }).catch((thrown) => thrown.cause ?? thrown);
+      expect(error.name).to.equal('WaitTimeoutError');
       await lease.release();
       await (await latecomer.acquire(wanted, { waitMs: 0 })).release();
       await other?.release();

@@ -142,7 +142,7 @@ describe('servers during a PostgreSQL failover', () => {
     // The client's own timer, which knows no cause, can beat the server's answer.
     await eventually(PATIENCE_MS, 'a timeout that names the cause', async () => {
       const error = await b.acquire('free', 300).then(() => expect.fail('granted'), String);
-      return /^WaitTimeoutError.*superseded primary/.test(error) || undefined;
+      return /^UnavailableError.*was not granted.*superseded primary/.test(error) || undefined;
     });
     expect(await runHoldfast(['doctor'], { server: b.server.address })).to.include({ code: 69 });
     expect(await sql(old, 'select from holdfast.leases')).to.deep.equal([]);

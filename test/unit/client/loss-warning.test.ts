@@ -78,7 +78,7 @@ describe('the warning of a lost lease', () => {
     nothing: String,
     'a signal': () => lease.signal.aborted,
     'a listener': () => lease.on('state', String),
-    'a log': () => JSON.stringify(lease),
+    'a log': () => JSON.stringify([lease, lease.state, lease.remainingMs()]),
   };
   for (const [name, use] of Object.entries(notNoticing)) {
     it(`is an error at the end of a block that has used ${name}`, async () => {
@@ -88,7 +88,7 @@ describe('the warning of a lost lease', () => {
     });
   }
 
-  for (const [member, observe] of Object.entries(observations).slice(1)) {
+  for (const [member, observe] of Object.entries(observations).slice(-3)) {
     it(`is no error in a block that has learnt of the loss from ${member}`, () => block(String, observe));
   }
 
