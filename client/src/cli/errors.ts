@@ -130,7 +130,7 @@ export function explain(error: unknown): Explanation {
 
 function explainHoldfast(error: HoldfastError): Explanation {
   const { code, message } = error;
-  // A wait that ended in an outage has the code of a busy lock.
+  // `once` reports a wait that ended in an outage as work in progress.
   switch (error.reason === 'STORE_UNAVAILABLE' ? 'UNAVAILABLE' : code) {
     case 'WAIT_TIMEOUT':
       return { code, message: `${message}; wait longer with --wait`, exitCode: EXIT.notAcquired.code };
