@@ -288,21 +288,31 @@ tests:
               summary: Requests for default/reports/* wait too long or time out
               runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
 
-  - name: runs of jobs that fail or are unknown, also before the first scrape
+  - name: two failed jobs through a restart of the servers, until one is rerun
     interval: 1m
     input_series:
-      - { series: 'holdfast_process_uptime_seconds{instance="a"}', values: '9000+60x80' }
-      - { series: 'holdfast_job_runs_total{instance="a",outcome="done"}', values: '0+1x80' }
-      - { series: 'holdfast_job_runs_total{instance="a",outcome="failed"}', values: '2x5 3x75' }
-      - { series: 'holdfast_process_uptime_seconds{instance="b"}', values: '10+60x80' }
-      - { series: 'holdfast_job_runs_total{instance="b",outcome="unknown"}', values: '1x80' }
+      - *up
+      - series: 'holdfast_jobs_in_trouble{job="holdfast",instance="a",state="failed",job_namespace="shop",job_name="billing"}'
+        values: '1x5 stale _ 1x4 stale'
+      - series: 'holdfast_jobs_in_trouble{job="holdfast",instance="a",state="failed",job_namespace="shop",job_name="mail"}'
+        values: '1x5 stale _ 1x12'
+      - { series: 'holdfast_jobs_in_trouble{job="holdfast",instance="a",state="failed"}', values: '0x5 stale _ 0x12' }
     promql_expr_test:
-      - expr: &jobs count by (outcome) (ALERTS{alertname="HoldfastJobFailed",alertstate="firing"})
-        eval_time: 10m
+      - expr: sum by (alertname, job_name) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 15m
         exp_samples:
-          - { labels: '{outcome="failed"}', value: 1 }
-          - { labels: '{outcome="unknown"}', value: 1 }
-      - { expr: *jobs, eval_time: 70m, exp_samples: [] }
+          - { labels: '{alertname="HoldfastJobFailed",job_name="billing"}', value: 10 }
+          - { labels: '{alertname="HoldfastJobFailed",job_name="mail"}', value: 13 }
+    alert_rule_test:
+      - alertname: HoldfastJobFailed
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: holdfast, job_namespace: shop, job_name: mail }
+            exp_annotations:
+              summary: >-
+                The job mail in the namespace shop has failed: see holdfast jobs.
+                Rerun its tick with holdfast tick NAME --rerun TIME, or if it was removed, run holdfast jobs NAME --retire
+              runbook_url: docs/operations/runbook.md#holdfastjobfailed
 
   - name: jobs off schedule at two replicas, with and without a name, until they are retired
     interval: 1m

@@ -211,15 +211,27 @@ groups:
           runbook_url: docs/operations/runbook.md#holdfastgroupwaitstoolong
 
       - alert: HoldfastJobFailed
-        # `increase` misses a run that ends before a server's first scrape, as one that catches up after an outage may.
+        # Works like the next alert. The state comes from the records, so the alert also continues through a restart.
         expr: |
-          sum by (job, namespace, outcome) (
-            increase(holdfast_job_runs_total{outcome!="done"}[1h]) > 0
-            or holdfast_job_runs_total{outcome!="done"} > 0 and on (instance) holdfast_process_uptime_seconds < 3600
+          max by (job, namespace, job_namespace, job_name) (
+            holdfast_jobs_in_trouble{state="failed"} > 0
+            unless on (instance) (holdfast_store_available == 0 or holdfast_intents_available == 0)
+            or (
+              ALERTS{alertname="HoldfastJobFailed",alertstate="firing"}
+              and on (job, namespace) last_over_time(holdfast_jobs_in_trouble{state="failed"}[1h])
+              unless on (job, namespace) (
+                holdfast_jobs_in_trouble{state="failed"}
+                unless on (instance) (holdfast_store_available == 0 or holdfast_intents_available == 0)
+              )
+            )
           )
+        for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "A run of a scheduled job has ended as {{ $labels.outcome }} in the last hour"
+          summary: >-
+            {{ with $labels.job_name }}The job {{ . }} in the namespace {{ $labels.job_namespace }}
+            {{- else }}A job that the metrics do not name{{ end }} has failed: see holdfast jobs.
+            Rerun its tick with holdfast tick NAME --rerun TIME, or if it was removed, run holdfast jobs NAME --retire
           runbook_url: docs/operations/runbook.md#holdfastjobfailed
 
       - alert: HoldfastJobOffSchedule
@@ -227,7 +239,7 @@ groups:
         # Only servers whose stores work count. While there is none, a firing alert continues, so that it pages once.
         expr: |
           max by (job, namespace, state, job_namespace, job_name) (
-            holdfast_jobs_in_trouble > 0
+            holdfast_jobs_in_trouble{state!="failed"} > 0
             unless on (instance) (holdfast_store_available == 0 or holdfast_intents_available == 0)
             or (
               ALERTS{alertname="HoldfastJobOffSchedule",alertstate="firing"}

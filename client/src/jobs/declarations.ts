@@ -32,12 +32,20 @@ export class Declarations {
     private readonly send: Send,
   ) {}
 
-  /** Declares a job now and then daily, until the client closes or the returned function is called. */
-  keep(name: string, { cron = '', everyMs = 0, since, timeZone = '' }: DeclaredJob): () => void {
+  /**
+   * Declares a job now and then daily, until the client closes or the returned function is called. `startedForMs` is the
+   * tick for which a scheduler has started this process.
+   */
+  keep(name: string, { cron = '', everyMs = 0, since, timeZone = '' }: DeclaredJob, startedForMs = 0): () => void {
     if (this.closing.aborted) return () => undefined;
     const { clock, random } = this.ports;
     const times = { cron, timeZone, everyMs: BigInt(everyMs), sinceMs: BigInt(since.getTime()) };
-    const request = { namespace: this.namespace, name, ...times };
+    const request = {
+      namespace: this.namespace,
+      name,
+      ...times,
+      startedForMs: startedForMs > 0 ? BigInt(startedForMs) : undefined,
+    };
     const ended = new AbortController();
     let timer: Timer | undefined;
     const declare = (): void => {

@@ -1,16 +1,10 @@
 import { AccessDeniedError } from '../errors.js';
-import { leaseName } from '../once/once.js';
-import type { JobHost } from './host.js';
-import type { JobOptions } from './schedule-options.js';
-import { tickKey } from './tick-key.js';
 
-/** Adds all the rules that a job needs to a denial, which names only the first lock. Passes other errors on. @internal */
-export function withPermissionLines(error: unknown, host: JobHost, name: string, { catchUp }: JobOptions): unknown {
+/** Adds the rule that a job needs to a denial, which names only the first lock. Passes other errors on. @internal */
+export function withPermissionLine(error: unknown, namespace: string, name: string): unknown {
   if (!(error instanceof AccessDeniedError && error.reason === 'NOT_PERMITTED')) return error;
-  const names = [encode(name), `${encode(name)}/tick/*`];
-  if (catchUp !== undefined) names.push(encode(leaseName(tickKey(name, 0))).replace(/\d+$/, '*'));
-  const lines = names.map((each) => `\n<identity> acquire ${encode(host.namespace).replaceAll('/', '%2F')}/${each}`);
-  const message = `${error.message}\nThe job needs these lines in the server's permissions file:${lines.join('')}`;
+  const line = `<identity> schedule ${encode(namespace).replaceAll('/', '%2F')}/${encode(name)}`;
+  const message = `${error.message}\nThe job needs this line in the server's permissions file:\n${line}`;
   return new AccessDeniedError(message, error);
 }
 

@@ -4,7 +4,7 @@ import type { Lease } from '../locks/lease.js';
 import { unlessLostAtRelease } from '../locks/under-lease.js';
 import type { JobHost } from './host.js';
 import { OwedTick, type RunTickOptions } from './owed-tick.js';
-import { withPermissionLines } from './permission-lines.js';
+import { withPermissionLine } from './permission-lines.js';
 import {
   checkCatchUp,
   checkSchedule,
@@ -74,7 +74,7 @@ export async function runTick<T>(
       ? await new OwedTick(host, name, atMs, { ...options, everyMs: nextMs - atMs }, run).run()
       : await runUnrecorded(host, new Tick(host, name, atMs, options, nextMs), new Date(atMs), run);
   } catch (error) {
-    throw hasRun ? error : withPermissionLines(error, host, name, options);
+    throw hasRun ? error : withPermissionLine(error, host.namespace, name);
   }
 }
 

@@ -277,6 +277,29 @@ begin
 end
 $function$;
 
+-- Replaces the failed record of failed_lease with the unfinished one of a new attempt, for the rerun of a tick.
+-- since: 30
+create or replace function holdfast.reopen_intent(
+  keep_ms double precision, in_namespace text, at_key text, by_lease text, by_token numeric, by_identity text,
+  by_client text, failed_lease text
+) returns void language plpgsql volatile
+set enable_seqscan = off
+set jit = off
+as $function$
+declare
+  known holdfast.intents;
+begin
+  perform set_config('synchronous_commit', 'on', true);
+  known := holdfast.intent_for_update(in_namespace, at_key, holdfast.retention_ms(keep_ms));
+  if known.lease_id = failed_lease and holdfast.outcome_kind(known.outcome) = 'failed' then
+    update holdfast.intents i set lease_id = by_lease, token = by_token, identity = by_identity,
+        client_name = by_client, begun_at = clock_timestamp(), finished_at = null,
+        outcome = '{"keepMs":' || holdfast.own_keep_ms(i.outcome) || '}'
+      where i.namespace = in_namespace and i.key = at_key;
+  end if;
+end
+$function$;
+
 -- Inserts the records whose keys are free. Locks keys in the same order as the other intent functions.
 -- since: 14
 create or replace function holdfast.import_intents(

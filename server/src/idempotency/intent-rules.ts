@@ -71,6 +71,20 @@ export function settle(
   return { answer: true, next: { intent: settled } };
 }
 
+/** Replaces the failed record of the lease `failedLeaseId` with that of a new attempt, for the rerun of a tick. */
+export function reopen(
+  record: Intent | undefined,
+  attempt: IntentAttempt,
+  clientName: string,
+  failedLeaseId: string,
+  nowMs: number,
+): Decision<void> {
+  if (record?.end?.outcome.kind !== 'failed' || record.leaseId !== failedLeaseId) return { answer: undefined };
+  const { leaseId, token, identity } = attempt;
+  const intent = { ...record, leaseId, token, identity, clientName, begunAtMs: nowMs, end: undefined };
+  return { answer: undefined, next: { intent } };
+}
+
 /**
  * Whether the record belongs to this attempt. Lease ids are visible in listings, so the identity must match too, unless
  * the attempt began without authentication.

@@ -19,6 +19,8 @@ export interface IntentStore {
   finish(attempt: IntentAttempt, outcome: IntentOutcome | undefined): Promise<boolean>;
   /** Like `finish`, but on behalf of an earlier attempt that never finished. Also see the rule `settle`. */
   settle(attempt: IntentAttempt, outcome: IntentOutcome | undefined): Promise<Settled>;
+  /** Makes a failed record the attempt's own, unfinished one, if its latest attempt is still `failedLeaseId`. */
+  reopen(attempt: IntentAttempt, clientName: string, failedLeaseId: string): Promise<void>;
   /** Adds a record from another store, with its original times. Never overwrites. */
   insert(intent: Intent): Promise<Inserted>;
   /** Lists records. Of their outcomes, only the kind and a result's leading `exitCode` are reliable. */
@@ -33,14 +35,24 @@ export interface IntentStore {
 
 /** Keeps one entry for each job. A call rejects with `IntentsUnavailableError` if its outcome is unknown. */
 export interface JobStore {
-  /** Creates or replaces an entry, which expires after `lifeMs`. Returns false if a new one would exceed a limit. */
-  declare(declaration: JobDeclaration, lifeMs: number): Promise<boolean>;
+  /**
+   * Creates or replaces an entry, which expires after `lifeMs`. Returns false if a new one would exceed a limit. A new
+   * schedule counts as first declared at `fromMs`, if that is past.
+   */
+  declare(declaration: JobDeclaration, lifeMs: number, fromMs?: number): Promise<boolean>;
   /** Deletes an entry, and returns whether there was one. */
   retire(id: IntentId): Promise<boolean>;
   /** Lists entries in the order of records. Returns fewer than `limit` only at the end. */
   list(query: IntentQuery): Promise<readonly JobEntry[]>;
+  /** Lists the jobs that have records, and any other keys with the prefix. Returns fewer than `limit` only at the end. */
+  newestRecords(query: IntentQuery): Promise<readonly NewestRecords[]>;
   /** Reads the store's clock. */
   now(): Promise<number>;
+}
+
+/** The first two records of a job, without any that have expired. `key` is the `pastJob` of theirs. */
+export interface NewestRecords extends IntentId {
+  readonly records: readonly Intent[];
 }
 
 /** The options of `begin`. */

@@ -5,6 +5,7 @@ import { type Failure, printable } from '../core/failure.js';
 import type { Answer } from '../handlers/handler.js';
 import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
 import type { JobSchedule } from './job-entry.js';
+import type { Ticks } from './job-state.js';
 
 const DAY_MS = 86_400_000;
 const LAST_MS = 9_999_999_999_999n;
@@ -60,11 +61,24 @@ export function listTicks(
   }
 }
 
-/** Returns the first tick after a time, or `undefined` if the schedule is invalid, as in a zone that is unknown here. */
-export function tickAfter({ cron, everyMs, timeZone }: JobSchedule, ms: number): number | undefined {
-  if (everyMs > 0) return (Math.floor(ms / everyMs) + 1) * everyMs;
-  const answer = listTicks({ cron, timeZone, atMs: 0n }, ms, MIN_TICKS);
-  return 'failure' in answer ? undefined : Number(answer.response.ticksMs[1]);
+/** Returns the ticks of a stored schedule, or `undefined` if it is invalid, as in a zone that is unknown here. */
+export function ticksOf({ cron, everyMs, timeZone }: JobSchedule): Ticks | undefined {
+  if (everyMs > 0) {
+    const upTo = (ms: number): number => Math.floor(ms / everyMs) * everyMs;
+    return { upTo, after: (ms) => upTo(ms) + everyMs };
+  }
+  const zone = zoneNamed(timeZone);
+  try {
+    const schedule = zone && new CronSchedule(joinFields(splitFields(cron)), zone);
+    return (
+      schedule && {
+        upTo: (ms) => schedule.findNearest(Math.floor(ms) + 1, -1),
+        after: (ms) => schedule.findNearest(Math.floor(ms), 1),
+      }
+    );
+  } catch {
+    return undefined;
+  }
 }
 
 function invalid(field: string, text: string, limit: string): { readonly failure: Failure } {

@@ -1,4 +1,5 @@
 import type { Symptom } from '../core/diagnostics/symptom.js';
+import type { Failure } from '../core/failure.js';
 import type { Clock } from '../core/ports/index.js';
 import type { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import { wasRunning } from '../handlers/intents/intent-listing.js';
@@ -6,6 +7,7 @@ import type { Intent, IntentId } from '../idempotency/intent.js';
 import { type IntentQuery, type IntentStore, IntentsUnavailableError } from '../idempotency/intent-store.js';
 import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
 import {
+  isRetirement,
   JOB_KEY_PREFIX,
   type JobDeclaration,
   type JobEntry,
@@ -13,22 +15,37 @@ import {
   MAX_JOBS,
   MAX_JOBS_PER_IDENTITY,
   parseTickKey,
+  pastJob,
   tickKey,
 } from './job-entry.js';
-import { type JobFacts, type JobVerdict, judgeJob, type Run } from './job-state.js';
+import {
+  isMissed,
+  type JobRuns,
+  type JobTimes,
+  type JobVerdict,
+  judgeJob,
+  listMissed,
+  type MissedTicks,
+  ON_TIME_MS,
+  type Run,
+  repeatsPeriod,
+} from './job-state.js';
 
 const DAY_MS = 86_400_000;
-/** How long an entry outlives the first tick after its latest declaration. */
+/** How long an entry outlives the first tick after its latest declaration, or the records of a retired job. */
 const GRACE_MS = 7 * DAY_MS;
 /** Clients declare daily, so a refusal that has not recurred in this time is over. */
 const REFUSAL_MS = 1.1 * DAY_MS;
 const MAX_WAITING = 2_000;
 const MAX_WAIT_MS = 30_000;
-/** Sorts after the digits of every tick, so a listing that starts here passes over the rest of a job. */
-const AFTER_TICKS = '~';
+/** A scan reads this many jobs with one call of the store, and judges a slice of them in one turn of the event loop. */
+const SCAN_PAGE = 200;
+const SLICE = 10;
+/** How many of a job's records the search for missed ticks reads. */
+const MAX_RECORDS = 500;
 const ALL: IntentQuery = { namespace: '', keyPrefix: JOB_KEY_PREFIX, unfinished: false, after: undefined, limit: 50 };
 
-export type JobReport = IntentId & JobFacts & JobVerdict;
+export type JobReport = IntentId & JobTimes & JobRuns & JobVerdict;
 
 export interface JobPage {
   readonly jobs: readonly JobReport[];
@@ -46,54 +63,96 @@ export class JobCatalog {
   #refused: { readonly id: IntentId; readonly atMs: number } | undefined;
 
   constructor(
-    private readonly store: IntentStore,
+    readonly store: IntentStore,
     private readonly leases: AttemptLeases,
     private readonly clock: Pick<Clock, 'atTurnEnd' | 'nowMs' | 'wallMs'>,
   ) {}
 
-  /** Returns whether the job is watched, or `undefined` if its schedule has no ticks. */
-  async declare(declaration: JobDeclaration): Promise<boolean | undefined> {
+  /** Stores a valid schedule, and returns whether the job is watched. See `DeclareJobRequest` for `startedForMs`. */
+  async declare(declaration: JobDeclaration, startedForMs = 0): Promise<boolean> {
     const { clock, store } = this;
     const overloaded = (): Error => new IntentsUnavailableError('too many declarations of jobs are waiting');
     if (this.#waiting >= MAX_WAITING) throw overloaded();
     const untilMs = clock.nowMs() + MAX_WAIT_MS;
     return await this.#inTurn(async () => {
       if (clock.nowMs() > untilMs) throw overloaded();
-      const { tickAfter } = await import('./cron-ticks.js');
-      const nextMs = tickAfter(declaration, Math.max(clock.wallMs(), declaration.sinceMs));
-      if (nextMs === undefined) return undefined;
-      const isWatched = await store.jobs.declare(declaration, nextMs + GRACE_MS - clock.wallMs());
+      const nowMs = clock.wallMs();
+      const nextMs = (await ticksOf(declaration))?.after(Math.max(nowMs, declaration.sinceMs)) ?? nowMs;
+      // A late tick of a job that has records must stay older than the declaration, or `checkTick` would let it pass.
+      const isExpected =
+        startedForMs > 0 && (nowMs - startedForMs <= ON_TIME_MS || (await this.#records(declaration)).length === 0);
+      const fromMs = isExpected ? startedForMs - 1 : undefined;
+      const isWatched = await store.jobs.declare(declaration, nextMs + GRACE_MS - nowMs, fromMs);
       if (!isWatched) this.#refused = { id: declaration, atMs: clock.nowMs() };
       else if (this.#refused && compareIds(this.#refused.id, declaration) === 0) this.#refused = undefined;
       return isWatched;
     });
   }
 
+  /** Replaces a job's schedule with a mark that outlives its records. Returns false if there is nothing to retire. */
   retire(id: IntentId): Promise<boolean> {
-    return this.#inTurn(() => this.store.jobs.retire(id));
+    const { jobs, keepMs } = this.store;
+    return this.#inTurn(async () => {
+      const [job] = (await this.#page({ ...ALL, namespace: id.namespace, keyPrefix: id.key })).jobs;
+      if (job === undefined || job.state === 'retired') return false;
+      const mark = { ...id, cron: '', timeZone: '', everyMs: 0, sinceMs: Math.ceil(job.nowMs), identity: '' };
+      return (job.latest !== undefined && (await jobs.declare(mark, keepMs + GRACE_MS))) || jobs.retire(id);
+    });
   }
 
-  /** Returns a page of the jobs that have an entry or a record. `ranges` are the keys that the caller may see. */
-  list(
-    filter: Pick<IntentQuery, 'namespace' | 'keyPrefix' | 'after'>,
-    ranges: readonly KeyRange[] | undefined,
-  ): Promise<JobPage> {
+  /** Returns a page of the jobs that have a schedule or a record. `ranges` are the keys that the caller may see. */
+  list(filter: Partial<IntentQuery>, ranges: readonly KeyRange[] | undefined): Promise<JobPage> {
     return this.#inTurn(() => this.#page({ ...ALL, ...filter }, ranges));
   }
 
-  /** Yields the jobs that have an entry. */
-  async *declared(): AsyncGenerator<JobReport, void, void> {
-    const { jobs } = this.store;
+  /** Yields all jobs in the ranges. */
+  async *scan(ranges?: readonly KeyRange[]): AsyncGenerator<JobReport, void, void> {
     let after: IntentId | undefined;
     do {
-      const entries = await this.#inTurn(() => jobs.list({ ...ALL, after }));
-      if (entries.length === 0) return;
-      const nowMs = await this.#inTurn(() => jobs.now());
-      for (const entry of entries) {
-        yield await this.#inTurn(async () => this.#report(entry, entry, await this.#after(entry, entry.key), nowMs));
-      }
-      after = entries[ALL.limit - 1];
+      const page = await this.list({ after, limit: SCAN_PAGE }, ranges);
+      yield* page.jobs;
+      after = page.next;
     } while (after !== undefined);
+  }
+
+  /** Returns `undefined` if the job has no schedule. */
+  missedTicks(job: JobReport): Promise<MissedTicks | undefined> {
+    return this.#inTurn(async () => {
+      const recordedMs = (await this.#records(job, job.nowMs, MAX_RECORDS)).map(({ atMs }) => atMs);
+      return listMissed(job, recordedMs, recordedMs[MAX_RECORDS - 1]);
+    });
+  }
+
+  /** Whether a time that has no record is a missed tick of a job. */
+  isMissed(id: IntentId, atMs: number): Promise<boolean> {
+    return this.#inTurn(async () => {
+      const times = await this.#times(await this.#entry(id), await this.store.jobs.now());
+      return isMissed(times, atMs, (await this.#records(id, times.nowMs))[0]?.atMs);
+    });
+  }
+
+  /** Whether the tick before a job's tick was done. */
+  async followsSuccess(id: IntentId, atMs: number): Promise<boolean> {
+    const [before] = this.#waiting < MAX_WAITING ? await this.#inTurn(() => this.#records(id, atMs - 1)) : [];
+    return before?.intent.end?.outcome.kind === 'done';
+  }
+
+  /** Refuses to begin a late tick whose work an earlier schedule has done. The tick waits, so this takes no turn. */
+  async checkTick({ key, namespace }: IntentId): Promise<Failure | undefined> {
+    const tick = parseTickKey(key);
+    const nowMs = this.clock.wallMs();
+    if (tick === undefined || nowMs - tick.atMs <= ON_TIME_MS) return undefined;
+    if ((await this.store.find({ key, namespace })) !== undefined) return undefined;
+    const id = { namespace, key: tick.job };
+    const [run] = await this.#records(id, nowMs + ON_TIME_MS);
+    const entry = run && (await this.#entry(id));
+    const ticks = await ticksOf(entry);
+    if (!(run && entry && ticks && repeatsPeriod(entry, ticks, tick.atMs, run.atMs))) return undefined;
+    const [late, ran] = [tick, run].map(({ atMs }) => new Date(atMs).toISOString());
+    const message =
+      `period already run: the tick of ${jobName(tick.job)} at ${late} is late, and belongs to another schedule than ` +
+      `the run of ${ran}, whose work it would repeat; the job continues with its next tick`;
+    return { reason: 'ORDER_REFUSED', message };
   }
 
   /** Reports a declaration that a limit has refused lately. */
@@ -108,60 +167,78 @@ export class JobCatalog {
     ];
   }
 
-  /** Merges the entries with the records. Each step takes one job, or passes a key that is not a tick's. */
-  async #page(query: IntentQuery, ranges: readonly KeyRange[] | undefined): Promise<JobPage> {
-    const list = async (each: IntentQuery) => ({ intents: await this.store.jobs.list(each), next: undefined });
-    const entries = [...(await (ranges ? listWithin({ list }, query, ranges) : list(query))).intents];
-    const nowMs = await this.store.jobs.now();
-    const jobs: JobReport[] = [];
-    let { after } = query;
-    for (let step = 0; step < query.limit; step += 1) {
-      const record = await this.#first({ ...query, after }, ranges);
-      const job = record && parseTickKey(record.key)?.job;
-      const recorded = record && { namespace: record.namespace, key: job ?? record.key };
-      const order = compareOptional(entries[0], recorded);
-      const entry = order <= 0 ? entries.shift() : undefined;
-      after = entry ?? recorded;
-      if (after === undefined) break;
-      if (entry === undefined && job === undefined) continue;
-      jobs.push(await this.#report(after, entry, order < 0 ? undefined : record, nowMs));
-      after = { namespace: after.namespace, key: after.key + AFTER_TICKS };
+  /** Merges the entries with the newest records. Reading one more of each shows whether another page follows. */
+  async #page(query: IntentQuery, ranges?: readonly KeyRange[]): Promise<JobPage> {
+    const { jobs } = this.store;
+    const more = { ...query, limit: query.limit + 1 };
+    const entries = await within(jobs.list.bind(jobs), more, ranges);
+    const recorded = (await within(jobs.newestRecords.bind(jobs), more, ranges)).map((each) => ({
+      ...each,
+      records: each.records.filter(({ key }) => parseTickKey(key) !== undefined),
+    }));
+    const nowMs = await jobs.now();
+    const merged: (IntentId & { readonly entry?: JobEntry; readonly records?: readonly Intent[] })[] = [];
+    const positioned = entries.map((entry) => ({ namespace: entry.namespace, key: pastJob(entry.key), entry }));
+    for (const part of [...positioned, ...recorded].sort(compareIds)) {
+      const last = merged.at(-1);
+      merged.push(last && compareIds(last, part) === 0 ? { ...merged.pop(), ...part } : part);
     }
-    return { jobs, next: after };
+    const shown = merged
+      .slice(0, query.limit)
+      .filter(({ entry, records = [] }) => records.length > 0 || (entry && !isRetirement(entry)));
+    // All leases of the page are read together.
+    const runs = await Promise.all(shown.map(({ records = [] }) => this.#runsOf(records)));
+    const reports: JobReport[] = [];
+    for (const [index, { entry, key, namespace }] of shown.entries()) {
+      const id = { namespace, key: key.slice(0, -1) };
+      const found = runs[index] ?? [];
+      const [newest] = found;
+      const due = newest && newest.atMs > nowMs ? await this.#records(id, nowMs, 2) : [];
+      const [latest, previous] = due.length > 0 ? await this.#runsOf(due.map(({ intent }) => intent)) : found;
+      const [times, facts] = [await this.#times(entry, nowMs), { newest, latest, previous }];
+      reports.push({ ...id, ...times, ...facts, ...judgeJob(times, facts) });
+      // The embedded store answers at once, so without this a listing would hold up extensions.
+      if (index % SLICE === SLICE - 1) await this.#nextTurn();
+    }
+    return { jobs: reports, next: merged.length > query.limit ? merged[query.limit - 1] : undefined };
   }
 
-  /** `record` is the job's newest. */
-  async #report(
-    id: IntentId,
-    entry: JobEntry | undefined,
-    record: Intent | undefined,
-    nowMs: number,
-  ): Promise<JobReport> {
-    const { key, namespace } = id;
-    const { tickAfter } = await import('./cron-ticks.js');
-    const newest = await this.#runOf(record);
-    const isAhead = newest !== undefined && newest.atMs > nowMs;
-    const due = isAhead ? await this.#runOf(await this.#after(id, tickKey(key, Math.floor(nowMs) + 1))) : undefined;
-    const facts = { entry, newest, latest: due ?? newest };
-    // The embedded store answers at once, so without this a listing would hold up extensions.
-    await this.#nextTurn();
-    return { namespace, key, ...facts, ...judgeJob(facts, { nowMs, keepMs: this.store.keepMs }, tickAfter) };
-  }
-
-  async #runOf(intent: Intent | undefined): Promise<Run | undefined> {
+  /** Returns the run of a job's first record, and while that is running also the run of the second. */
+  async #runsOf([intent, ...older]: readonly Intent[]): Promise<readonly Run[]> {
     const tick = intent && parseTickKey(intent.key);
-    return tick && { intent, atMs: tick.atMs, isRunning: await wasRunning(intent, this.leases, this.store) };
+    if (intent === undefined || tick === undefined) return [];
+    const isRunning = await wasRunning(intent, this.leases, this.store);
+    return [{ intent, atMs: tick.atMs, isRunning }, ...(isRunning ? await this.#runsOf(older) : [])];
   }
 
-  /** Reads the first record of a job that follows a key. */
-  #after({ key: keyPrefix, namespace }: IntentId, key: string): Promise<Intent | undefined> {
-    return this.#first({ ...ALL, namespace, keyPrefix, after: { namespace, key } });
+  async #times(entry: JobEntry | undefined, nowMs: number): Promise<JobTimes> {
+    return { entry, nowMs, keepMs: this.store.keepMs, ticks: await ticksOf(entry) };
   }
 
-  async #first(query: IntentQuery, ranges?: readonly KeyRange[]): Promise<Intent | undefined> {
-    const one = { ...query, limit: 1 };
-    const { intents, next } = await (ranges ? listWithin(this.store, one, ranges) : this.store.list(one));
-    return intents[0] ?? (next && (await this.#first({ ...query, after: next }, ranges)));
+  async #entry({ key: keyPrefix, namespace }: IntentId): Promise<JobEntry | undefined> {
+    return (await this.store.jobs.list({ ...ALL, namespace, keyPrefix, limit: 1 }))[0];
+  }
+
+  /** Reads the newest records of a job, or the newest of those whose ticks are not after a time. */
+  async #records(
+    { key: keyPrefix, namespace }: IntentId,
+    upToMs?: number,
+    count = 1,
+  ): Promise<readonly Omit<Run, 'isRunning'>[]> {
+    const found: Omit<Run, 'isRunning'>[] = [];
+    let after: IntentId | undefined = {
+      namespace,
+      key: upToMs === undefined ? keyPrefix : tickKey(keyPrefix, Math.floor(upToMs) + 1),
+    };
+    while (after !== undefined && found.length < count) {
+      const page = await this.store.list({ ...ALL, namespace, keyPrefix, after, limit: count - found.length });
+      for (const intent of page.intents) {
+        const tick = parseTickKey(intent.key);
+        if (tick !== undefined) found.push({ intent, atMs: tick.atMs });
+      }
+      after = page.next;
+    }
+    return found;
   }
 
   #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -177,7 +254,21 @@ export class JobCatalog {
   }
 }
 
-/** Orders a missing id last. */
-function compareOptional(one: IntentId | undefined, other: IntentId | undefined): number {
-  return one && other ? compareIds(one, other) : Number(!one) - Number(!other);
+let cronTicks: Promise<typeof import('./cron-ticks.js')> | undefined;
+
+/** The first schedule loads the parser, which most servers never need. */
+async function ticksOf(schedule: JobDeclaration | undefined): Promise<JobTimes['ticks']> {
+  if (schedule === undefined) return undefined;
+  cronTicks ??= import('./cron-ticks.js');
+  return (await cronTicks).ticksOf(schedule);
+}
+
+/** Calls a listing of the store, which returns fewer than `limit` only at its end, for the permitted ranges. */
+async function within<Item extends IntentId>(
+  read: (query: IntentQuery) => Promise<readonly Item[]>,
+  query: IntentQuery,
+  ranges: readonly KeyRange[] | undefined,
+): Promise<readonly Item[]> {
+  const list = async (each: IntentQuery) => ({ intents: await read(each), next: undefined });
+  return (await (ranges ? listWithin({ list }, query, ranges) : list(query))).intents;
 }

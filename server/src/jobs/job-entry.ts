@@ -10,7 +10,7 @@ export const MAX_JOBS = 5_000;
 /** Does not apply without authentication, where all callers have the empty identity. */
 export const MAX_JOBS_PER_IDENTITY = 2_000;
 
-/** Either a cron expression with its zone, or an interval. The other fields are empty or 0. */
+/** A cron expression with its zone, or an interval, or neither for a retired job. Unused fields are empty or 0. */
 export interface JobSchedule {
   readonly cron: string;
   readonly timeZone: string;
@@ -22,7 +22,7 @@ export interface JobDeclaration extends JobSchedule {
   readonly namespace: string;
   /** What the keys of all the job's records begin with. */
   readonly key: string;
-  /** The start date. Only later ticks are expected. */
+  /** The start date, or the time of the retirement. Only later ticks are expected. */
   readonly sinceMs: number;
   /** The caller that created the entry, towards whose limit it counts. */
   readonly identity: string;
@@ -32,6 +32,11 @@ export interface JobDeclaration extends JobSchedule {
 export interface JobEntry extends JobDeclaration {
   /** When the schedule last changed. */
   readonly firstDeclaredAtMs: number;
+}
+
+/** Whether an entry only marks its job as retired. Such entries have limits of their own. */
+export function isRetirement({ cron, everyMs }: JobSchedule): boolean {
+  return cron === '' && everyMs === 0;
 }
 
 export function jobKey(name: string): string {
@@ -50,4 +55,9 @@ export function tickKey(job: string, atMs: number): string {
 export function parseTickKey(key: string): { readonly job: string; readonly atMs: number } | undefined {
   const [, job, inverted] = TICK_KEY.exec(key) ?? [];
   return job === undefined ? undefined : { job, atMs: LAST_TICK_MS - Number(inverted) };
+}
+
+/** Returns the key after which a listing continues with the next job. A tilde sorts after the digits of every tick. */
+export function pastJob(key: string): string {
+  return key.replace(/^(holdfast-job\/[^@]+@)(\d{13})?$/, '$1~');
 }

@@ -1,7 +1,15 @@
-import { type DeclareJobRequest, type Job, Job_State, type ScheduleServiceService } from '@holdfast/protocol';
+import {
+  type DeclareJobRequest,
+  type Job,
+  Job_State,
+  type ListJobsRequest,
+  type ListJobsResponse,
+  type ScheduleServiceService,
+} from '@holdfast/protocol';
 import { intentName } from '../access/intent-permissions.js';
 import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
 import type { Failure } from '../core/failure.js';
+import type { Authorizer } from '../handlers/authorizer.js';
 import type { Answer, Handlers } from '../handlers/handler.js';
 import { audited, type IntentContext } from '../handlers/intents/intent-context.js';
 import { keyRanges } from '../handlers/intents/intent-listing.js';
@@ -10,25 +18,32 @@ import { pageRequest, pageToken } from '../handlers/page-token.js';
 import type { IntentId } from '../idempotency/intent.js';
 import { IntentsUnavailableError } from '../idempotency/intent-store.js';
 import { checkId, checkQuery, invalid } from '../idempotency/intent-validation.js';
+import type { KeyRange } from '../idempotency/key-ranges.js';
 import type { JobCatalog, JobReport } from './job-catalog.js';
-import { JOB_KEY_PREFIX, jobKey, jobName, LAST_TICK_MS, tickKey } from './job-entry.js';
-import type { JobState, Run } from './job-state.js';
+import { jobKey, jobName, LAST_TICK_MS, tickKey } from './job-entry.js';
+import type { JobState, MissedTicks, Run } from './job-state.js';
+import { beginRerun } from './rerun.js';
 
 const MIN_INTERVAL_MS = 100;
 const MAX_INTERVAL_MS = 366 * 86_400_000;
+/** An expression that fires at all fires after any time. */
+const ANY_TIME_MS = Date.UTC(2020, 0);
 const STATES: Readonly<Record<JobState, Job_State>> = {
   ok: Job_State.STATE_OK,
   unwatched: Job_State.STATE_UNWATCHED,
   overdue: Job_State.STATE_OVERDUE,
   hung: Job_State.STATE_HUNG,
   early: Job_State.STATE_EARLY,
+  failed: Job_State.STATE_FAILED,
+  retired: Job_State.STATE_RETIRED,
 };
 
-/** Creates the handlers that declare, list and retire jobs. `catalog` may be the reason why there are no records. */
+/** Creates the handlers that declare, list, retire and rerun jobs. `catalog` may be the reason why there are no records. */
 export function jobHandlers(
   catalog: JobCatalog | string,
-  { auditCommand, authorizer }: Pick<IntentContext, 'auditCommand' | 'authorizer'>,
+  context: Pick<IntentContext, 'auditCommand' | 'authorizer' | 'count' | 'leases'>,
 ): Omit<Handlers<typeof ScheduleServiceService>, 'getTicks'> {
+  const { auditCommand, authorizer } = context;
   const check = (identity: string, permission: 'acquire' | 'admin', name: string, id: IntentId): Failure | undefined =>
     checkName('name', name, MAX_LABEL_BYTES) ??
     checkId('', { ...id, key: tickKey(id.key, 0) }) ??
@@ -39,30 +54,15 @@ export function jobHandlers(
       using(catalog, async (jobs) => {
         const { cron, name, timeZone } = request;
         const id = { namespace: namespaceOf(request.namespace), key: jobKey(name) };
-        const failure = check(identity, 'acquire', name, id) ?? checkInterval(request);
+        const failure = check(identity, 'acquire', name, id) ?? checkInterval(request) ?? (await checkCron(request));
         if (failure !== undefined) return { failure };
         // Some SDKs accept any start date, such as the year 9999 for a job that must not run.
         const sinceMs = Math.min(Math.max(0, Number(request.sinceMs)), LAST_TICK_MS);
         const everyMs = Number(request.everyMs);
-        const watched = await jobs.declare({ ...id, cron, timeZone, everyMs, sinceMs, identity });
-        if (watched !== undefined) return { response: { watched } };
-        return { failure: invalid('cron', 'not a schedule in time_zone', 'what GetTicks accepts') };
+        const declaration = { ...id, cron, timeZone, everyMs, sinceMs, identity };
+        return { response: { watched: await jobs.declare(declaration, Number(request.startedForMs ?? 0)) } };
       }),
-    listJobs: ({ name, namespace, pageToken: token }, { identity }) =>
-      using(catalog, async (jobs) => {
-        const page = pageRequest({ pageSize: 0, pageToken: token });
-        if ('failure' in page) return page;
-        const after = page.after && { namespace: page.after.namespace, key: page.after.name };
-        const filter = { namespace, keyPrefix: name === '' ? JOB_KEY_PREFIX : jobKey(name), after };
-        const failure = authorizer.checkRateLimit(identity) ?? checkQuery(filter);
-        if (failure !== undefined) return { failure };
-        // A job's state tells of all its records, so a rule for only some of them does not count.
-        const scope = authorizer.scope(identity, 'inspect')?.flatMap(keyRanges);
-        const ranges = scope?.filter(({ isPrefix, key }) => isPrefix && !/@./s.test(key));
-        const { jobs: found, next } = await jobs.list(filter, ranges);
-        const nextPageToken = next === undefined ? '' : pageToken({ namespace: next.namespace, name: next.key });
-        return { response: { jobs: found.map(wireJob), nextPageToken } };
-      }),
+    listJobs: (request, { identity }) => using(catalog, (jobs) => listJobs(request, jobs, authorizer, identity)),
     retireJob: ({ name, namespace }, { identity }) =>
       using(catalog, (jobs) => {
         const id = { namespace: namespaceOf(namespace), key: jobKey(name) };
@@ -72,7 +72,35 @@ export function jobHandlers(
           return failure === undefined ? { response: { retired: await jobs.retire(id) } } : { failure };
         });
       }),
+    beginRerun: (request, { identity }) =>
+      using(catalog, (jobs) => beginRerun(request, jobs, { ...context, identity })),
   };
+}
+
+async function listJobs(
+  { name, namePrefix = '', namespace, pageToken: token }: ListJobsRequest,
+  jobs: JobCatalog,
+  authorizer: Authorizer,
+  identity: string,
+): Promise<Answer<ListJobsResponse>> {
+  const page = pageRequest({ pageSize: 0, pageToken: token });
+  if ('failure' in page) return page;
+  if (name && namePrefix) return { failure: invalid('name_prefix', 'set', 'empty if name is set') };
+  const after = page.after && { namespace: page.after.namespace, key: page.after.name };
+  const filter = { namespace, keyPrefix: name ? jobKey(name) : jobKey(namePrefix).slice(0, -1), after };
+  const failure = authorizer.checkRateLimit(identity) ?? checkQuery(filter);
+  if (failure !== undefined) return { failure };
+  const { jobs: found, next } = await jobs.list(filter, jobRanges(authorizer, identity));
+  const listed: Job[] = [];
+  for (const job of found) listed.push(wireJob(job, name ? await jobs.missedTicks(job) : undefined));
+  const nextPageToken = next === undefined ? '' : pageToken({ namespace: next.namespace, name: next.key });
+  return { response: { jobs: listed, nextPageToken } };
+}
+
+/** Returns the jobs that a caller may inspect, or `undefined` for all. That needs a rule for all of a job's records. */
+export function jobRanges(authorizer: Authorizer, identity: string): readonly KeyRange[] | undefined {
+  const scope = authorizer.scope(identity, 'inspect')?.flatMap(keyRanges);
+  return scope?.filter(({ isPrefix, key }) => isPrefix && !/@./s.test(key));
 }
 
 /** Runs an operation, and reports a missing or unavailable store as a failure. */
@@ -96,12 +124,23 @@ function checkInterval({ cron, everyMs, timeZone }: DeclareJobRequest): Failure 
   return invalid('every_ms', String(everyMs), `${MIN_INTERVAL_MS} to ${MAX_INTERVAL_MS}, or 0 with cron and time_zone`);
 }
 
-function wireJob({ early, entry, key, latest, namespace, nextTickMs = 0, state }: JobReport): Job {
+async function checkCron({ cron, everyMs, timeZone }: DeclareJobRequest): Promise<Failure | undefined> {
+  if (everyMs > 0n) return undefined;
+  const answer = (await import('./cron-ticks.js')).listTicks({ cron, timeZone, atMs: 0n }, ANY_TIME_MS, 0);
+  return 'failure' in answer ? answer.failure : undefined;
+}
+
+function wireJob(job: JobReport, missed: MissedTicks | undefined): Job {
+  const { early, entry, key, latest, namespace, nextTickMs = 0, problems, state } = job;
   const { cron = '', everyMs = 0, timeZone = '' } = entry ?? {};
   const wireRun = (run: Run | undefined): Job['latestRun'] =>
     run && wireIntent(run.intent, stateOf(run.intent, run.isRunning), false);
   return {
     ...{ namespace, name: jobName(key), state: STATES[state], cron, timeZone, everyMs: BigInt(everyMs) },
     ...{ nextTickMs: BigInt(nextTickMs), latestRun: wireRun(latest), earlyRun: wireRun(early) },
+    needsAttention: problems.length > 0,
+    missedTicksMs: missed?.ticksMs.map(BigInt) ?? [],
+    missedSinceMs: missed && BigInt(Math.floor(missed.sinceMs)),
+    hasMoreMissed: missed?.hasMore || undefined,
   };
 }

@@ -26,6 +26,8 @@ export class JobRuns {
     private readonly store: Pick<IntentStore, 'find'>,
     private readonly leases: Pick<AttemptLeases, 'isHeld'>,
     private readonly clock: Pick<Clock, 'nowMs'>,
+    /** Told of each run that has failed or has an unknown outcome. */
+    private readonly onFailure?: (attempt: IntentAttempt) => void,
   ) {}
 
   /** Ignores attempts that are not runs of a job. */
@@ -36,7 +38,7 @@ export class JobRuns {
       if (this.#running.size > MAX_RUNS) this.#running.delete(this.#running.keys().next().value ?? '');
     } else if (event === 'done' || event === 'failed') {
       this.#running.delete(attempt.leaseId);
-      this.#outcomes.add(event);
+      this.#count(event, attempt);
     }
   }
 
@@ -60,6 +62,11 @@ export class JobRuns {
     const record = await this.store.find(attempt);
     // A record with another token belongs to a retry, which has its own outcome.
     const isUnknown = record?.token === attempt.token && record.end === undefined;
-    if (this.#running.delete(attempt.leaseId) && isUnknown) this.#outcomes.add('unknown');
+    if (this.#running.delete(attempt.leaseId) && isUnknown) this.#count('unknown', attempt);
+  }
+
+  #count(outcome: 'done' | 'failed' | 'unknown', attempt: IntentAttempt): void {
+    this.#outcomes.add(outcome);
+    if (outcome !== 'done') this.onFailure?.(attempt);
   }
 }

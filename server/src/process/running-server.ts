@@ -102,8 +102,8 @@ export async function runServer(config: ServerConfig, context: ServerContext): P
   agreement?.start(core.peers);
   const messaging = new MessagingMonitor(store, clock, logger);
   const records = monitorRecords(config, opened, core, context);
-  const intentMetrics = observeIntents(intents, new AttemptLeases(core, core.inspection), clock);
   const { jobs, jobGauge } = monitorJobs(config, opened, core, context);
+  const intentMetrics = observeIntents(intents, new AttemptLeases(core, core.inspection), clock, jobGauge);
   rpc = createRpcServer({
     version: VERSION,
     receivesPeerMessages: () => store.messagingFault === undefined,
@@ -246,10 +246,14 @@ function observeIntents(
   intents: IntentStore | string,
   leases: AttemptLeases,
   clock: Clock,
+  gauge: JobGauge | undefined,
 ): { readonly record: (event: IntentEvent, attempt?: IntentAttempt) => void; readonly readings: MetricSource } {
   const events = new IntentMetrics();
   const blocked = typeof intents === 'string' ? undefined : new BlockedKeys(intents, clock);
-  const jobs = typeof intents === 'string' ? undefined : new JobRuns(intents, leases, clock);
+  const jobs =
+    typeof intents === 'string'
+      ? undefined
+      : new JobRuns(intents, leases, clock, (run) => void gauge?.recordFailure(run));
   return {
     record: (event, attempt) => {
       events.counted(event);

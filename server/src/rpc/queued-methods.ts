@@ -33,6 +33,7 @@ export function queueScheduleCalls({ clock, core }: Parts, handlers: ScheduleHan
     ...handlers,
     getTicks: queued({ clock, queue: core.admission.queues.ticks }, handlers.getTicks),
     listJobs: queued({ clock, queue: core.admission.queues.listing }, handlers.listJobs),
+    beginRerun: queued({ clock, queue: core.admission.queues.begin }, handlers.beginRerun),
   };
 }
 

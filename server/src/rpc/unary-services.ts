@@ -26,6 +26,7 @@ import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
 import { getTicks } from '../jobs/get-ticks.js';
 import { JobCatalog } from '../jobs/job-catalog.js';
 import { jobHandlers } from '../jobs/job-handlers.js';
+import { findRecordProblems } from '../jobs/record-findings.js';
 import { wireStatus } from './failure-status.js';
 import { queueAdminCalls, queueIntentCalls, queueLockCalls, queueScheduleCalls } from './queued-methods.js';
 import type { ReportInternalError, RpcSettings } from './rpc-settings.js';
@@ -99,11 +100,12 @@ export function unaryServices(
   const store = options.intents ?? 'this server keeps no intents';
   const leases = new AttemptLeases(core, options.inspection ?? core.inspection);
   const jobs = typeof store === 'string' ? store : (options.jobs ?? new JobCatalog(store, leases, clock));
+  const catalog = typeof jobs === 'string' ? undefined : jobs;
+  const records = { ...common, leases, count: options.onIntentEvent ?? (() => undefined) };
   const intents = intentHandlers({
-    ...common,
+    ...records,
     store,
-    leases,
-    count: options.onIntentEvent ?? (() => undefined),
+    checkTick: catalog?.checkTick.bind(catalog),
     recent: core.recent,
     toStatus: wireStatus,
   });
@@ -113,13 +115,17 @@ export function unaryServices(
     ...common,
     nodes,
     replicas,
-    diagnose: () => diagnose().then((found) => (typeof jobs === 'string' ? found : [...found, ...jobs.symptoms()])),
+    diagnose: () => diagnose().then((found) => [...found, ...(catalog?.symptoms() ?? [])]),
+    diagnoseRecords: async (identity) =>
+      catalog
+        ? findRecordProblems({ ...records, identity, jobs: catalog, store: catalog.store, outage: outage() })
+        : [],
     serviceSettings,
     isDraining,
     outage,
     sharesKeys,
   });
-  const schedule = queueScheduleCalls(common, { getTicks: getTicks(clock, authorizer), ...jobHandlers(jobs, common) });
+  const schedule = queueScheduleCalls(common, { getTicks: getTicks(clock, authorizer), ...jobHandlers(jobs, records) });
   // The `queue…Calls` wrappers make new work wait in admission queues while the server is busy.
   // The console and `doctor` try `list` on every service, so its failures say nothing about the clients.
   const { list, ...recordCalls } = queueIntentCalls(common, intents);

@@ -215,14 +215,14 @@ describe('holdfast tick', () => {
     }
   });
 
-  it('prints the permission lines that a denied job needs', async () => {
+  it('prints the permission line that a denied job needs', async () => {
     const [token, tokens, permissions] = [randomUUID(), join(folder.path, 'tokens'), join(folder.path, 'permissions')];
     writeFileSync(tokens, `biller sha256:${hash('sha256', token)}\n`);
     writeFileSync(permissions, 'biller acquire default/denied\n');
     const secured = await startServer({ args: ['--tokens', tokens, '--permissions', permissions] });
     const denied = await tick('denied', ECHO, ['--access-token', token], secured.address).finally(() => secured.stop());
     expect(denied).to.include({ code: 77, stdout: '' });
-    expect(denied.stderr).to.include('acquire default/intent:holdfast-job/denied@*');
+    expect(denied.stderr).to.include('<identity> schedule default/denied');
   });
 
   it('is the remedy for a --hold-at-least that is too long', async () => {

@@ -82,10 +82,17 @@ describe('the states of jobs on PostgreSQL', () => {
       ...['older unwatched done', 'stuck hung running'],
     ]);
     expect((await holdfast(server, 'jobs')).stdout).to.match(/^dead +overdue +0 \* \* \* \* UTC .* host-a +done$/m);
-    expect((await holdfast(server, 'jobs')).stdout).to.match(/^new@1 +ok +every 24h /m);
+    expect((await holdfast(server, 'jobs')).stdout).to.match(/^new@1 +ok +every 24h .* no recorded run$/m);
     expect((await holdfast(server, 'jobs', 'new@1')).stdout).to.match(/^new@1 +ok +every 24h +\S+T00:00:00.000Z$/m);
     expect(await statesAt(server, 'dead')).to.deep.equal(['dead overdue done']);
     expect(await statesAt(server, 'new@1')).to.deep.equal([]);
+  });
+
+  it('come with the ticks that were missed since the first declaration, also after a later run', async () => {
+    const { stdout } = await holdfast(deployment.server(2), 'jobs', 'healthy');
+    const outcomes = stdout.match(/(?<=^healthy +\d{4}-.* )\w+$/gm);
+    expect(outcomes).to.deep.equal(['done', ...Array(20).fill('missed')]);
+    expect(stdout).to.include('only the latest 20 missed ticks are shown');
   });
 
   it('are named by doctor, with their remedies', async () => {
@@ -102,7 +109,7 @@ describe('the states of jobs on PostgreSQL', () => {
     const fresh = await deployment.launch();
     expect(await gaugeAt(fresh).finally(() => fresh.stop())).to.have.members([
       ...['overdue default dead 1', 'hung default stuck 1', 'early default fast 1'],
-      ...['overdue   0', 'hung   0', 'early   0'],
+      ...['overdue   0', 'hung   0', 'early   0', 'failed   0'],
     ]);
   });
 
@@ -126,7 +133,7 @@ describe('the states of jobs on PostgreSQL', () => {
     const retire = async (): Promise<unknown> =>
       (await holdfast(deployment.server(2), 'jobs', 'dead', '--retire')).code;
     expect([await retire(), await retire()]).to.deep.equal([0, 78]);
-    expect(await statesAt(deployment.server(1), 'dead')).to.deep.equal(['dead unwatched done']);
+    expect(await statesAt(deployment.server(1), 'dead')).to.deep.equal(['dead retired done']);
   });
 
   it('come only from valid schedules', async () => {
@@ -135,6 +142,9 @@ describe('the states of jobs on PostgreSQL', () => {
       const answer = await post(deployment.server(1), 'DeclareJob', { name: 'bad', ...request });
       expect(answer, JSON.stringify(request)).to.include({ code: 'invalid_argument' });
     }
+    expect(await post(deployment.server(1), 'DeclareJob', { name: 'bad', ...HOURLY, cron: '0 25 * * *' }))
+      .to.have.property('message')
+      .that.includes('expected range 0-23');
     const parked = { name: 'parked', ...HOURLY, sinceMs: Date.parse('9999-12-31') };
     expect(await post(deployment.server(1), 'DeclareJob', parked)).to.deep.equal({ watched: true });
     expect((await holdfast(deployment.server(1), 'jobs')).stdout).to.match(/^parked +ok /m);
@@ -166,6 +176,37 @@ describe('the states of jobs on the embedded store', () => {
   });
   afterEach(() => folder.remove());
 
+  it('are never taken for healthy at the previous release, whose unknown keys show after an upgrade', async () => {
+    const dataDir = join(folder.path, 'data');
+    const leave = (server: ServerProcess, key: string): Promise<unknown> =>
+      holdfast(server, 'once', key, '--', 'sh', '-c', 'kill -9 $$');
+    const unknownAt = async (server: ServerProcess): Promise<unknown> => {
+      const { stdout } = await holdfast(server, 'doctor');
+      await server.stop();
+      return stdout.match(/(?<= key )\w+(?=[:,])/g);
+    };
+    const first = await startServer({ dataDir });
+    for (const key of ['kept', 'settled']) await leave(first, key);
+    expect(await unknownAt(first)).to.deep.equal(['kept', 'settled']);
+
+    const old = await PREVIOUS_RELEASE.startServer({ dataDir });
+    try {
+      await leave(old, 'added');
+      expect((await holdfast(old, 'intents', 'settle', 'settled', '--done', '1')).code).to.equal(0);
+      const at = new Date().toISOString();
+      await holdfast(old, 'tick', 'mail', '--at', at, '--within', '1h', '--since', '2026-01-01', '--', 'false');
+      expect(await statesAt(old)).to.deep.equal(['mail failed failed']);
+      expect((await holdfast(old, 'doctor')).stdout).to.match(/^warning +jobs and idempotency keys: not checked/m);
+      for (const time of [at, '2026-01-02']) {
+        const rerun = await holdfast(old, 'tick', 'mail', '--rerun', time, '--', 'echo', 'ran');
+        expect(rerun).to.include({ code: 69, stdout: '' });
+      }
+    } finally {
+      await old.stop();
+    }
+    expect(await unknownAt(await startServer({ dataDir }))).to.deep.equal(['added', 'kept']);
+  });
+
   it('survive kill -9, and a start of the previous release', async () => {
     const dataDir = join(folder.path, 'data');
     const first = await startServer({ dataDir, args: HTTP });
@@ -187,13 +228,17 @@ describe('the states of jobs on the embedded store', () => {
     expect([code, stdout.includes('no recorded ticks')], stderr).to.deep.equal([0, true]);
   });
 
-  it("need the job's own permission to declare, inspect to list, and admin to retire", async () => {
+  it("need the job's own permission to declare, inspect to list or diagnose, and admin to retire", async () => {
     const [tokens, permissions] = [join(folder.path, 'tokens'), join(folder.path, 'permissions')];
     const users = { app: randomUUID(), viewer: randomUUID(), operator: randomUUID() };
     const lines = Object.entries(users).map(([name, token]) => `${name} sha256:${hash('sha256', token)}\n`);
     writeFileSync(tokens, lines.join(''));
     const rule = (who: string, job: string): string => `${who} default/intent:holdfast-job/${job}@*\n`;
-    const rules = [rule('app acquire', 'billing'), rule('app acquire', 'secret'), rule('viewer inspect', 'billing')];
+    const rules = [
+      'app schedule default/billing\n',
+      'app schedule default/secret\n',
+      rule('viewer inspect', 'billing'),
+    ];
     writeFileSync(permissions, [...rules, rule('operator admin', 'billing')].join(''));
     const server = await startServer({ args: [...HTTP, '--tokens', tokens, '--permissions', permissions] });
     try {
@@ -202,6 +247,15 @@ describe('the states of jobs on the embedded store', () => {
       expect(await declare('foreign')).to.include({ code: 'permission_denied' });
       const { stdout } = await holdfast(server, 'jobs', '--access-token', users.viewer);
       expect(stdout.match(/^\S+/gm)).to.deep.equal(['JOB', 'billing']);
+      for (const name of ['billing', 'secret']) {
+        const flags = ['--at', 'now', '--within', '1h', '--since', '2026-01-01', '--access-token', users.app];
+        expect((await holdfast(server, 'tick', name, ...flags, '--', 'false')).code).to.equal(1);
+      }
+      const doctor = await holdfast(server, 'doctor', '--json', '--access-token', users.viewer);
+      const findings = JSON.parse(doctor.stdout).map(
+        ({ cause, subject }: Record<string, string>) => `${subject} ${cause}`,
+      );
+      expect([doctor.code, findings]).to.deep.equal([77, ['job billing job_failed', 'servers not_permitted']]);
       const retire = async (token: string): Promise<unknown> =>
         (await holdfast(server, 'jobs', 'billing', '--retire', '--access-token', token)).code;
       expect([await retire(users.app), await retire(users.operator)]).to.deep.equal([77, 0]);

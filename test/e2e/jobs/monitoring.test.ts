@@ -77,9 +77,13 @@ describe('monitoring jobs', () => {
 
   it("recovers after the guide's rerun of a failed night", async () => {
     const page = 'docs/guides/scheduled-jobs.md';
-    const rerun = blocksOf(page, pageText(page)).find(({ words }) => words.includes('rerun'));
+    const [command, script] = blocksOf(page, pageText(page)).filter(({ words }) => words.includes('rerun'));
+    writeFileSync(join(folder.path, 'billing.mjs'), 'export const bill = (night) => console.log(night.toISOString());');
+    writeFileSync(join(folder.path, 'rerun.mjs'), script?.text ?? expect.fail('the guide has no rerun'));
+    const [, ...args] = (command?.text ?? '').replace(/\S+Z/, longAgo.toISOString()).trim().split(' ');
     expect(await check('billing')).to.equal(80);
-    await import(folder.write(rerun ?? expect.fail('the guide has no rerun'), server.address));
+    const rerun = await holdfast(...args.with(-1, join(folder.path, args.at(-1) ?? '')));
+    expect(rerun).to.include({ code: 0, stdout: `${longAgo.toISOString()}\n` });
     expect(await check('billing')).to.equal(0);
     expect((await holdfast('doctor')).stdout).not.to.include('job billing');
   });

@@ -20,7 +20,8 @@ const blocks = documentPages().flatMap((page) => blocksOf(page, pageText(page)))
 // `e2e/examples/fencing` runs the blocks that are tagged `external`, whose servers and drivers are large.
 // An `excerpt` is part of a program in `examples`, whose test runs the program and compares the two.
 // The tests of `e2e/examples` install the libraries of the blocks that are tagged `bullmq` and `mikro-orm`.
-const RUN_ELSEWHERE = ['external', 'excerpt', 'bullmq', 'mikro-orm'];
+// `e2e/jobs/monitoring.test.ts` runs the blocks that are tagged `rerun`.
+const RUN_ELSEWHERE = ['rerun', 'external', 'excerpt', 'bullmq', 'mikro-orm'];
 const examples = blocks.filter(
   ({ language, words }) => ['ts', 'js'].includes(language) && !words.some((word) => RUN_ELSEWHERE.includes(word)),
 );

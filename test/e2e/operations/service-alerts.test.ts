@@ -105,7 +105,20 @@ describe('the shipped alerts, fed with the metrics of a real service,', () => {
     await Promise.all([...fresh.map((replica) => replica.close({ finishWithinMs: PATIENCE_MS })), ...work]);
   });
 
-  it('fire for callers that give up, runs that fail or are cut short, and a locked table', async () => {
+  it('fire for runs that have failed or were cut short, also after a restart', async () => {
+    const worker = await client('worker');
+    const tick = { at: new Date(), catchUp: CATCH_UP };
+    await worker.runScheduled('billing', tick, () => Promise.reject(new Error('no database'))).catch(() => undefined);
+    await until(/job_runs_total\{outcome="failed"\} 1/);
+    await worker.runScheduled('report', tick, () => worker.close()).catch(() => undefined);
+    await until(/job_runs_total\{outcome="unknown"\} 1/);
+    await deployment.server(1).kill('SIGTERM');
+    await deployment.restart(1);
+    await until(/state="failed".*job_name="billing"\} 1\n.*state="failed".*job_name="report"\} 1/);
+    expect([...new Set(await alerts())]).to.deep.equal(['HoldfastJobFailed']);
+  });
+
+  it('fire for callers that give up, and a locked table', async () => {
     const [hung, front] = [await client('hung'), await client('front')];
     await hung.acquire('accounts/7');
     await eventually(PATIENCE_MS, 'callers that have given up', async () => {
@@ -113,15 +126,9 @@ describe('the shipped alerts, fed with the metrics of a real service,', () => {
       return /problem="gave_up"\} [3-9]/.test((await scrape()).join()) || undefined;
     });
 
-    const tick = { at: new Date(), catchUp: CATCH_UP };
-    await front.runScheduled('billing', tick, () => Promise.reject(new Error('no database'))).catch(() => undefined);
-    await until(/job_runs_total\{outcome="failed"\} 1/);
-    await hung.runScheduled('report', tick, () => hung.close()).catch(() => undefined);
-    await until(/job_runs_total\{outcome="unknown"\} 1/);
-
     await deployment.database.client.query('begin; lock table holdfast.leases');
     await until(/^holdfast_store_available 0/m);
-    const expected = ['GroupWaitsTooLong', 'JobFailed', 'StoreAway', 'WaitsTooLong'];
+    const expected = ['GroupWaitsTooLong', 'StoreAway', 'WaitsTooLong'];
     expect(await alerts()).to.deep.equal(expected.map((name) => `Holdfast${name}`));
     await deployment.database.client.query('rollback');
     await canGrant(deployment.server());

@@ -27,6 +27,11 @@ function attempt(token: number, key = 'invoice 7', changes: Partial<IntentAttemp
   return { namespace: 'default', key, leaseId, token: BigInt(token), identity: 'worker', ...changes };
 }
 
+/** Turns `job@1` into the key of a tick. */
+function tickOf(text: string): string {
+  return `holdfast-job/${text.replace('@', `@${'0'.repeat(12)}`)}`;
+}
+
 function beginning(changes: Partial<BeginOptions> = {}): BeginOptions {
   return { fingerprint: 'f', clientName: 'c', takeOver: false, ...changes };
 }
@@ -52,6 +57,70 @@ export function describeIntentStore(name: string, open: () => Promise<IntentsUnd
       expect(first.intent).to.deep.include({ ...attempt(1), fingerprint: 'f', clientName: 'c', end: undefined });
       expect(await begin(attempt(1))).to.equal('new');
       expect((await found())?.begunAtMs).to.equal(first.intent.begunAtMs);
+    });
+
+    it('reopens only a failed record, and only that of the expected attempt', async () => {
+      const failed: IntentOutcome = { kind: 'failed', message: 'no', json: undefined };
+      const tick = (token: number, time = '1'): IntentAttempt => attempt(token, `holdfast-job/a@${time.repeat(13)}`);
+      const reopen = async (who: IntentAttempt, of: IntentAttempt): Promise<Intent | undefined> => {
+        await subject.store.reopen(who, 'operator', of.leaseId);
+        return await found(who.key);
+      };
+      await begin(tick(1, '2'));
+      await finish(tick(1, '2'), DONE);
+      expect((await reopen(tick(2, '2'), tick(1, '2')))?.end?.outcome).to.deep.equal(DONE);
+      await begin(tick(1));
+      expect(await reopen(tick(2), tick(1))).to.include({ token: 1n });
+      await finish(tick(1), failed);
+      expect(await reopen(tick(2), tick(1))).to.include({ ...tick(2), clientName: 'operator', end: undefined });
+      const unfinished = { namespace: '', keyPrefix: '', unfinished: true, after: undefined, limit: 10 };
+      expect((await subject.store.list(unfinished)).intents.map(({ key }) => key)).to.deep.equal([tick(2).key]);
+      await finish(tick(2), failed);
+      expect((await reopen(tick(3), tick(1)))?.end?.outcome).to.deep.equal(failed);
+      await reopen(tick(3), tick(2));
+      await subject.passTime(KEEP_MS);
+      await subject.swept();
+      expect(await found(tick(3).key)).to.include({ token: 3n, end: undefined });
+    });
+
+    it('lists the two newest records of each job, and passes over its others and over other keys', async () => {
+      const keys = ['a', 'holdfast-job/b', 'z', ...['b@1', 'b@2', 'b@3', 'b-c@1', 'd@1'].map(tickOf)];
+      for (const namespace of ['default', 'zoo']) for (const key of keys) await begin(attempt(1, key, { namespace }));
+      await finish(attempt(1, tickOf('d@1')), DONE);
+      await subject.passTime(KEEP_MS);
+      const list = async (changes: object): Promise<readonly string[]> => {
+        const query = { namespace: '', keyPrefix: 'holdfast-job/', unfinished: false, after: undefined, limit: 10 };
+        const jobs = await subject.store.jobs.newestRecords({ ...query, ...changes });
+        return jobs.map(
+          ({ key, namespace, records }) => `${namespace} ${key.slice(13)} ${records.map((each) => each.key.at(-1))}`,
+        );
+      };
+      const inZoo = ['zoo b b', 'zoo b-c@~ 1', 'zoo b@~ 1,2', 'zoo d@~ 1'];
+      expect(await list({})).to.deep.equal([
+        'default b b',
+        'default b-c@~ 1',
+        'default b@~ 1,2',
+        'default d@~ ',
+        ...inZoo,
+      ]);
+      expect(await list({ namespace: 'zoo' })).to.deep.equal(inZoo);
+      expect(await list({ keyPrefix: 'holdfast-job/b@' })).to.deep.equal(['default b@~ 1,2', 'zoo b@~ 1,2']);
+      const after = { namespace: 'default', key: 'holdfast-job/b@~' };
+      expect(await list({ after, limit: 2 })).to.deep.equal(['default d@~ ', 'zoo b b']);
+    });
+
+    it('dates a new schedule back on request, and no other', async () => {
+      const job = { namespace: 'a', key: 'j@', cron: '', timeZone: '', everyMs: 100, sinceMs: 0, identity: '' };
+      const declare = async (everyMs: number, fromMs: number): Promise<number | undefined> => {
+        await subject.store.jobs.declare({ ...job, everyMs }, KEEP_MS, fromMs);
+        const all = { namespace: '', keyPrefix: '', unfinished: false, after: undefined, limit: 1 };
+        return (await subject.store.jobs.list(all))[0]?.firstDeclaredAtMs;
+      };
+      expect([await declare(100, 7_000), await declare(100, 5_000), await declare(200, 9_000)]).to.deep.equal([
+        7_000, 7_000, 9_000,
+      ]);
+      expect(await declare(300, 9e12)).to.be.at.most((await subject.store.jobs.now()) + 1);
+      await subject.store.jobs.retire(job);
     });
 
     it('keeps the entry of a job apart from the records, until it is retired or expires', async () => {

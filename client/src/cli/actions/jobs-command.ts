@@ -1,9 +1,10 @@
 import { HoldfastError } from '../../errors.js';
-import { jobPrefix } from '../../jobs/tick-key.js';
+import { jobPrefix, parseTickKey } from '../../jobs/tick-key.js';
 import { leaseName } from '../../once/once.js';
 import type { ServerRecords } from '../../once/server-records.js';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { AdminClient } from '../../transport/admin-client.js';
+import type { ServerIntent } from '../../transport/intent-calls.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
 import { UsageError } from '../args/usage-error.js';
@@ -16,7 +17,6 @@ import { firstServer } from '../first-server.js';
 import { withRecords } from '../open-session.js';
 import { escaped } from '../output/escape.js';
 import { type Column, TextTable } from '../output/text-table.js';
-import { PAGE_SIZE, type Run, runOf } from './job-runs.js';
 
 interface JobsOptions extends ServerOptions {
   readonly name: string | undefined;
@@ -24,14 +24,20 @@ interface JobsOptions extends ServerOptions {
   readonly retire: boolean;
 }
 
-/** A tick, a job that has none, or both. */
+/** The record of one tick of a job with `catchUp`. */
+type Run = ServerIntent & { readonly at: Date };
+
+/** A recorded or missed tick, a job that has none, or both. */
 interface Row {
   readonly name: string;
   readonly run?: Run | undefined;
+  readonly missedAt?: Date;
   readonly job?: ListedJob | undefined;
 }
 
 const RECENT_TICKS = 20;
+const PAGE_SIZE = 50;
+const NO_RUN = 'no recorded run';
 
 const NAME_COLUMN: Column<Row> = { head: 'JOB', cell: ({ name }) => escaped(name), align: 'left' };
 const JOB_COLUMNS: readonly Column<Row>[] = [
@@ -40,11 +46,18 @@ const JOB_COLUMNS: readonly Column<Row>[] = [
   { head: 'NEXT', cell: ({ job }) => job?.nextTickAt?.toISOString() ?? '', align: 'left' },
 ];
 const RUN_COLUMNS: readonly Column<Row>[] = [
-  runColumn('TICK', 'left', ({ at }) => at.toISOString()),
+  { head: 'TICK', align: 'left', cell: ({ missedAt, run }) => (run?.at ?? missedAt)?.toISOString() ?? '' },
   runColumn('DELAY', 'right', ({ at, begunAt }) => between(at, begunAt)),
   runColumn('TOOK', 'right', ({ begunAt, finishedAt }) => (finishedAt ? between(begunAt, finishedAt) : '')),
   runColumn('BY', 'left', ({ clientName }) => escaped(clientName)),
-  runColumn('OUTCOME', 'left', (run) => outcomeOf(run) + (run.failure ? `: ${escaped(run.failure.message)}` : '')),
+  {
+    head: 'OUTCOME',
+    align: 'left',
+    cell: ({ missedAt, run }) => {
+      if (run === undefined) return missedAt === undefined ? NO_RUN : 'missed';
+      return outcomeOf(run) + (run.failure ? `: ${escaped(run.failure.message)}` : '');
+    },
+  },
 ];
 
 /** Runs `holdfast jobs`: prints the state and latest tick of every job, or the recent ticks of one, or retires one. */
@@ -82,7 +95,7 @@ async function retire(options: JobsOptions, namespace: string, name: string, io:
     io.output.write(`${io.json ? JSON.stringify({ name, retired: true }) : text}\n`);
     return;
   }
-  const message = `job not monitored: ${name} has no declared schedule in namespace ${JSON.stringify(namespace)}`;
+  const message = `job not monitored: namespace ${JSON.stringify(namespace)} has no job ${name}, or it is retired already`;
   io.logger.log('not_monitored', message, { resource: name });
   process.exitCode = EXIT.refused.code;
 }
@@ -192,9 +205,26 @@ function textOf(rows: readonly Row[], single: ListedJob | undefined): string {
   const table = (columns: readonly Column<Row>[], shown: readonly Row[]): string =>
     new TextTable([NAME_COLUMN, ...columns]).lines(shown).join('\n');
   const none = 'no recorded ticks that you may inspect; only jobs with catchUp leave records';
-  const columns = single || rows[0]?.job === undefined ? RUN_COLUMNS : [...JOB_COLUMNS, ...RUN_COLUMNS];
-  const ticks = rows.length === 0 ? (single ? 'no recorded ticks' : none) : table(columns, rows);
-  return single ? `${ticks}\n\n${table(JOB_COLUMNS, [{ name: single.name, job: single }])}` : ticks;
+  if (single === undefined)
+    return rows.length === 0 ? none : table([...(rows[0]?.job ? JOB_COLUMNS : []), ...RUN_COLUMNS], rows);
+  const { hasMoreMissed, missedTicks, name } = single;
+  const missed = missedTicks.slice(0, RECENT_TICKS).map((missedAt): Row => ({ name, missedAt }));
+  const timeOf = ({ missedAt, run }: Row): number => Number(run?.at ?? missedAt);
+  const ticks = [...rows, ...missed].sort((one, other) => timeOf(other) - timeOf(one));
+  const lines = [
+    ...(ticks.length > 0 ? [table(RUN_COLUMNS, ticks)] : []),
+    ...(rows.length === 0 ? ['no recorded ticks: the job has not run yet, or its records have expired'] : []),
+    ...(missedTicks.length > missed.length ? [`only the latest ${RECENT_TICKS} missed ticks are shown`] : []),
+    ...(hasMoreMissed && missedTicks.length === missed.length
+      ? ['only recent ticks were checked for missed ones']
+      : []),
+  ];
+  return `${lines.join('\n')}\n\n${table(JOB_COLUMNS, [{ name, job: single }])}`;
+}
+
+function runOf(intent: ServerIntent | undefined): Run | undefined {
+  const tick = intent && parseTickKey(intent.key);
+  return tick && { ...intent, at: tick.at };
 }
 
 function scheduleOf({ cron, everyMs, timeZone }: ListedJob): string {

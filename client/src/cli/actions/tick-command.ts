@@ -13,11 +13,11 @@ import { roughDuration } from '../duration.js';
 import { explain } from '../errors.js';
 import { EXIT } from '../exit-codes.js';
 import type { Logger } from '../output/logger.js';
-import { exitCodeOf, KILLED_STEP } from '../run/command-process.js';
-import { HeldCommand, isUnstarted } from '../run/held-command.js';
+import { isUnstarted } from '../run/held-command.js';
 import { Interruption } from '../run/interruption.js';
 import { connectInterruptibly, trapSignals } from '../run/run-command.js';
 import type { SignalTrap } from '../run/signal-trap.js';
+import { runForTick } from './tick-process.js';
 
 /** When the ticks of a job are due. */
 export type TickTimes = Readonly<{ cron: string; timeZone: string } | { everyMs: number } | { atMs: number }>;
@@ -88,9 +88,9 @@ class TickCall {
   constructor(
     private readonly client: Client,
     private readonly options: TickCommandOptions,
-    private readonly environment: NodeJS.ProcessEnv,
+    readonly environment: NodeJS.ProcessEnv,
     private readonly signals: SignalTrap,
-    private readonly logger: Logger,
+    readonly logger: Logger,
   ) {
     this.interruption = new Interruption(signals, () => this.#hasStarted);
   }
@@ -98,7 +98,9 @@ class TickCall {
   async run(startMs: number, untilMs: number): Promise<number> {
     const { catchUp, maxHoldMs, name, times, toleranceMs, ttlMs } = this.options;
     const ticks = await this.#findTicks(untilMs);
-    if (!('atMs' in times)) this.client.declarations.keep(name, { ...times, since: catchUp.since });
+    const isOwed = clock.wallMs() < ticks[0] + catchUp.withinMs && !isEarly(ticks[0], ticks[1]);
+    if (!('atMs' in times))
+      this.client.declarations.keep(name, { ...times, since: catchUp.since }, isOwed ? ticks[0] : undefined);
     const [atMs, nextMs] = await this.#chooseTick(ticks);
     if (startMs - atMs > Math.min(SUSPICIOUS_DELAY_MS, catchUp.withinMs)) {
       this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${REMEDY}`);
@@ -173,19 +175,12 @@ class TickCall {
   }
 
   async #runCommand(lease: Lease, atMs: number): Promise<RunResult> {
-    const { logger, options, signals } = this;
-    const { onTerminating } = signals;
-    const environment = { ...this.environment, HOLDFAST_TICK: new Date(atMs).toISOString() };
-    const end = await new HeldCommand(lease, options, signals, logger).run(environment);
-    signals.onTerminating = onTerminating;
-    const code = end.kind === 'lost' ? EXIT.leaseLost.code : exitCodeOf(end);
-    if (end.kind === 'notStarted') return { kind: 'notStarted', code };
-    const isComplete = end.kind === 'exited' && code !== KILLED_STEP && signals.first === undefined;
-    if (isComplete) return { kind: 'ended', code };
+    const { code, kind } = await runForTick(lease, atMs, this.options, this.signals, this);
+    if (kind !== 'stopped') return { kind, code };
     // A cancelled call leaves the outcome unknown, and does not repeat the run itself.
     this.interruption.abort.abort();
     this.#reportUnknown(atMs, 'was stopped');
-    return { kind: 'ended', code: code || EXIT.outcomeUnknown.code };
+    return { kind: 'ended', code };
   }
 
   /** Waits for the end of a run elsewhere, which can outlast the tick's window. */

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 interface Flag {
   readonly help: string;
   readonly default?: string;
+  /** Does not apply beside a flag that this one conflicts with. */
   readonly required?: true;
   readonly repeatable?: true;
   /** The keys of the flags that cannot be combined with this one. */
@@ -35,6 +36,8 @@ export function addFlags(command: Command, table: FlagTable): void {
 
 /** Names all required flags that a command line lacks, where Commander would name only the first. */
 export function missingFlags(command: Command, table: FlagTable): readonly string[] {
-  const required = Object.entries(table).filter(([, entry]) => typeof entry !== 'string' && entry.required);
-  return required.map(([key]) => key).filter((key) => command.opts()[new Option(key).attributeName()] === undefined);
+  const isGiven = (key: string): boolean => command.opts()[new Option(key).attributeName()] !== undefined;
+  const isMissing = (key: string, entry: string | Flag): boolean =>
+    typeof entry !== 'string' && entry.required === true && ![key, ...(entry.conflicts ?? [])].some(isGiven);
+  return Object.entries(table).flatMap(([key, entry]) => (isMissing(key, entry) ? key : []));
 }

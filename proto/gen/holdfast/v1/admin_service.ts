@@ -87,7 +87,11 @@ export interface LeaseInfo {
     | Permit
     | undefined;
   /** Set if the holder uses `LockService`. Each of its locks then has its own `session_id`. */
-  unary?: boolean | undefined;
+  unary?:
+    | boolean
+    | undefined;
+  /** Set if an operator has revoked the lease, which has not ended yet. */
+  revoked?: boolean | undefined;
 }
 
 /** The state of the holder's session. */
@@ -109,12 +113,19 @@ export enum LeaseInfo_SessionState {
 
 /** Asks for a diagnosis. */
 export interface DiagnoseRequest {
+  /**
+   * Lets a caller without the inspect permission on `*` get the findings on the jobs and keys that it may inspect. A
+   * warning with the cause `not_permitted` then says that the servers were not checked.
+   */
+  allowPartial?: boolean | undefined;
 }
 
 /** The result of a diagnosis. */
 export interface DiagnoseResponse {
   /** Ordered by severity, errors first. */
   symptoms: Symptom[];
+  /** Whether this server looks for problems of jobs and idempotency keys. If not, `symptoms` says nothing about them. */
+  checksRecords?: boolean | undefined;
 }
 
 /** A current or potential problem. */
@@ -869,6 +880,7 @@ function createBaseLeaseInfo(): LeaseInfo {
     mode: undefined,
     permit: undefined,
     unary: undefined,
+    revoked: undefined,
   };
 }
 
@@ -927,6 +939,9 @@ export const LeaseInfo: MessageFns<LeaseInfo> = {
     }
     if (message.unary !== undefined) {
       writer.uint32(136).bool(message.unary);
+    }
+    if (message.revoked !== undefined) {
+      writer.uint32(144).bool(message.revoked);
     }
     return writer;
   },
@@ -1080,6 +1095,14 @@ export const LeaseInfo: MessageFns<LeaseInfo> = {
             message.unary = reader.bool();
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.revoked = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1118,16 +1141,20 @@ export const LeaseInfo: MessageFns<LeaseInfo> = {
       ? Permit.fromPartial(object.permit)
       : undefined;
     message.unary = object.unary ?? undefined;
+    message.revoked = object.revoked ?? undefined;
     return message;
   },
 };
 
 function createBaseDiagnoseRequest(): DiagnoseRequest {
-  return {};
+  return { allowPartial: undefined };
 }
 
 export const DiagnoseRequest: MessageFns<DiagnoseRequest> = {
-  encode(_: DiagnoseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: DiagnoseRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.allowPartial !== undefined) {
+      writer.uint32(8).bool(message.allowPartial);
+    }
     return writer;
   },
 
@@ -1144,6 +1171,14 @@ export const DiagnoseRequest: MessageFns<DiagnoseRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.allowPartial = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1159,20 +1194,24 @@ export const DiagnoseRequest: MessageFns<DiagnoseRequest> = {
   create(base?: DeepPartial<DiagnoseRequest>): DiagnoseRequest {
     return DiagnoseRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<DiagnoseRequest>): DiagnoseRequest {
+  fromPartial(object: DeepPartial<DiagnoseRequest>): DiagnoseRequest {
     const message = createBaseDiagnoseRequest();
+    message.allowPartial = object.allowPartial ?? undefined;
     return message;
   },
 };
 
 function createBaseDiagnoseResponse(): DiagnoseResponse {
-  return { symptoms: [] };
+  return { symptoms: [], checksRecords: undefined };
 }
 
 export const DiagnoseResponse: MessageFns<DiagnoseResponse> = {
   encode(message: DiagnoseResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.symptoms) {
       Symptom.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.checksRecords !== undefined) {
+      writer.uint32(16).bool(message.checksRecords);
     }
     return writer;
   },
@@ -1198,6 +1237,14 @@ export const DiagnoseResponse: MessageFns<DiagnoseResponse> = {
             message.symptoms.push(Symptom.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.checksRecords = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1216,6 +1263,7 @@ export const DiagnoseResponse: MessageFns<DiagnoseResponse> = {
   fromPartial(object: DeepPartial<DiagnoseResponse>): DiagnoseResponse {
     const message = createBaseDiagnoseResponse();
     message.symptoms = object.symptoms?.map((e) => Symptom.fromPartial(e)) || [];
+    message.checksRecords = object.checksRecords ?? undefined;
     return message;
   },
 };
@@ -4782,7 +4830,7 @@ export const AdminServiceService = {
       Buffer.from(RevokeHolderResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RevokeHolderResponse => RevokeHolderResponse.decode(value),
   },
-  /** Checks the store, its environment and the settings of every server for problems. */
+  /** Checks the store, its environment, the settings of every server, the jobs and the idempotency keys for problems. */
   diagnose: {
     path: "/holdfast.v1.AdminService/Diagnose" as const,
     requestStream: false as const,
@@ -4924,7 +4972,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * another reader.
    */
   revokeHolder: handleUnaryCall<RevokeHolderRequest, RevokeHolderResponse>;
-  /** Checks the store, its environment and the settings of every server for problems. */
+  /** Checks the store, its environment, the settings of every server, the jobs and the idempotency keys for problems. */
   diagnose: handleUnaryCall<DiagnoseRequest, DiagnoseResponse>;
   /** Lists the sessions of all servers, page by page, in the order of their ids. */
   listSessions: handleUnaryCall<ListSessionsRequest, ListSessionsResponse>;
@@ -5073,7 +5121,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RevokeHolderResponse) => void,
   ): ClientUnaryCall;
-  /** Checks the store, its environment and the settings of every server for problems. */
+  /** Checks the store, its environment, the settings of every server, the jobs and the idempotency keys for problems. */
   diagnose(
     request: DiagnoseRequest,
     callback: (error: ServiceError | null, response: DiagnoseResponse) => void,

@@ -18,7 +18,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { Intent } from "./idempotency_service.js";
+import { Intent, IntentAttempt } from "./idempotency_service.js";
 
 /** Asks for the ticks of a schedule. */
 export interface GetTicksRequest {
@@ -61,6 +61,11 @@ export interface DeclareJobRequest {
   everyMs: bigint;
   /** The start date, in milliseconds since 1970. Only later ticks are expected. */
   sinceMs: bigint;
+  /**
+   * The tick for which the calling process was started, if that is owed. It is then expected, although it was due before
+   * this declaration: by up to a minute, or by any time if the job has no record.
+   */
+  startedForMs?: bigint | undefined;
 }
 
 /** The result of `DeclareJob`. */
@@ -77,6 +82,8 @@ export interface ListJobsRequest {
   name: string;
   /** The `next_page_token` of the previous page; empty for the first page. */
   pageToken: string;
+  /** Only jobs whose names begin with this; not together with `name`. */
+  namePrefix?: string | undefined;
 }
 
 /** A page of jobs. */
@@ -108,14 +115,28 @@ export interface Job {
     | Intent
     | undefined;
   /** The record of the newest tick, if that began over a minute before its time. */
-  earlyRun?: Intent | undefined;
+  earlyRun?:
+    | Intent
+    | undefined;
+  /** Whether the job is hung, overdue, failed or early. If this is absent, `state` ignores the outcomes of runs. */
+  needsAttention?:
+    | boolean
+    | undefined;
+  /** The ticks that are past and have no record, newest first; at most 100. Only in a listing by `name`. */
+  missedTicksMs: bigint[];
+  /** `missed_ticks_ms` is complete for the ticks after this time. Absent if missed ticks are not known. */
+  missedSinceMs?:
+    | bigint
+    | undefined;
+  /** Whether the search stopped at `missed_since_ms` only because of its limits. */
+  hasMoreMissed?: boolean | undefined;
 }
 
-/** Whether the job keeps to its schedule. The outcome of a run makes no difference. */
+/** How the job is doing. The first that applies of: retired, hung, overdue, failed, early, unwatched and ok. */
 export enum Job_State {
   /** STATE_UNSPECIFIED - Never sent. */
   STATE_UNSPECIFIED = 0,
-  /** STATE_OK - No tick is missing. */
+  /** STATE_OK - No tick is missing, and the latest has not failed. */
   STATE_OK = 1,
   /** STATE_UNWATCHED - No schedule is declared, so a missing tick would go unnoticed. */
   STATE_UNWATCHED = 2,
@@ -125,6 +146,10 @@ export enum Job_State {
   STATE_HUNG = 4,
   /** STATE_EARLY - The newest tick began over a minute before its time: that client's clock is ahead of the store's. */
   STATE_EARLY = 5,
+  /** STATE_FAILED - The latest due tick has failed or has an unknown outcome. While a tick is running, the one before it counts. */
+  STATE_FAILED = 6,
+  /** STATE_RETIRED - The job was retired, and no run has begun since. */
+  STATE_RETIRED = 7,
   UNRECOGNIZED = -1,
 }
 
@@ -138,8 +163,26 @@ export interface RetireJobRequest {
 
 /** The result of `RetireJob`. */
 export interface RetireJobResponse {
-  /** False if the job had no declared schedule. */
+  /** False if the job has neither a declared schedule nor a record, or is retired already. */
   retired: boolean;
+}
+
+/** Starts another attempt at a past tick. */
+export interface BeginRerunRequest {
+  /** The attempt, whose key is the tick's. */
+  attempt?:
+    | IntentAttempt
+    | undefined;
+  /** The caller's display name; at most 256 bytes. */
+  clientName: string;
+  /** Whether to take over from an earlier, unfinished attempt. */
+  takeOver: boolean;
+}
+
+/** The result of `BeginRerun`. */
+export interface BeginRerunResponse {
+  /** The record. Its state is `NEW` if the attempt may run the tick. */
+  intent?: Intent | undefined;
 }
 
 function createBaseGetTicksRequest(): GetTicksRequest {
@@ -309,7 +352,7 @@ export const GetTicksResponse: MessageFns<GetTicksResponse> = {
 };
 
 function createBaseDeclareJobRequest(): DeclareJobRequest {
-  return { namespace: "", name: "", cron: "", timeZone: "", everyMs: 0n, sinceMs: 0n };
+  return { namespace: "", name: "", cron: "", timeZone: "", everyMs: 0n, sinceMs: 0n, startedForMs: undefined };
 }
 
 export const DeclareJobRequest: MessageFns<DeclareJobRequest> = {
@@ -337,6 +380,12 @@ export const DeclareJobRequest: MessageFns<DeclareJobRequest> = {
         throw new globalThis.Error("value provided for field message.sinceMs of type int64 too large");
       }
       writer.uint32(48).int64(message.sinceMs);
+    }
+    if (message.startedForMs !== undefined) {
+      if (BigInt.asIntN(64, message.startedForMs) !== message.startedForMs) {
+        throw new globalThis.Error("value provided for field message.startedForMs of type int64 too large");
+      }
+      writer.uint32(56).int64(message.startedForMs);
     }
     return writer;
   },
@@ -402,6 +451,14 @@ export const DeclareJobRequest: MessageFns<DeclareJobRequest> = {
             message.sinceMs = reader.int64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.startedForMs = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -425,6 +482,9 @@ export const DeclareJobRequest: MessageFns<DeclareJobRequest> = {
     message.timeZone = object.timeZone ?? "";
     message.everyMs = (object.everyMs !== undefined && object.everyMs !== null) ? BigInt(object.everyMs) : 0n;
     message.sinceMs = (object.sinceMs !== undefined && object.sinceMs !== null) ? BigInt(object.sinceMs) : 0n;
+    message.startedForMs = (object.startedForMs !== undefined && object.startedForMs !== null)
+      ? BigInt(object.startedForMs)
+      : undefined;
     return message;
   },
 };
@@ -485,7 +545,7 @@ export const DeclareJobResponse: MessageFns<DeclareJobResponse> = {
 };
 
 function createBaseListJobsRequest(): ListJobsRequest {
-  return { namespace: "", name: "", pageToken: "" };
+  return { namespace: "", name: "", pageToken: "", namePrefix: undefined };
 }
 
 export const ListJobsRequest: MessageFns<ListJobsRequest> = {
@@ -498,6 +558,9 @@ export const ListJobsRequest: MessageFns<ListJobsRequest> = {
     }
     if (message.pageToken !== "") {
       writer.uint32(26).string(message.pageToken);
+    }
+    if (message.namePrefix !== undefined) {
+      writer.uint32(34).string(message.namePrefix);
     }
     return writer;
   },
@@ -539,6 +602,14 @@ export const ListJobsRequest: MessageFns<ListJobsRequest> = {
             message.pageToken = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.namePrefix = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -559,6 +630,7 @@ export const ListJobsRequest: MessageFns<ListJobsRequest> = {
     message.namespace = object.namespace ?? "";
     message.name = object.name ?? "";
     message.pageToken = object.pageToken ?? "";
+    message.namePrefix = object.namePrefix ?? undefined;
     return message;
   },
 };
@@ -641,6 +713,10 @@ function createBaseJob(): Job {
     nextTickMs: 0n,
     latestRun: undefined,
     earlyRun: undefined,
+    needsAttention: undefined,
+    missedTicksMs: [],
+    missedSinceMs: undefined,
+    hasMoreMissed: undefined,
   };
 }
 
@@ -678,6 +754,28 @@ export const Job: MessageFns<Job> = {
     }
     if (message.earlyRun !== undefined) {
       Intent.encode(message.earlyRun, writer.uint32(74).fork()).join();
+    }
+    if (message.needsAttention !== undefined) {
+      writer.uint32(80).bool(message.needsAttention);
+    }
+    if (message.missedTicksMs.length !== 0) {
+      writer.uint32(90).fork();
+      for (const v of message.missedTicksMs) {
+        if (BigInt.asIntN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field missedTicksMs of type int64 is too large");
+        }
+        writer.int64(v);
+      }
+      writer.join();
+    }
+    if (message.missedSinceMs !== undefined) {
+      if (BigInt.asIntN(64, message.missedSinceMs) !== message.missedSinceMs) {
+        throw new globalThis.Error("value provided for field message.missedSinceMs of type int64 too large");
+      }
+      writer.uint32(96).int64(message.missedSinceMs);
+    }
+    if (message.hasMoreMissed !== undefined) {
+      writer.uint32(104).bool(message.hasMoreMissed);
     }
     return writer;
   },
@@ -767,6 +865,48 @@ export const Job: MessageFns<Job> = {
             message.earlyRun = Intent.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.needsAttention = reader.bool();
+            continue;
+          }
+          case 11: {
+            if (tag === 88) {
+              message.missedTicksMs.push(reader.int64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 90) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.missedTicksMs.push(reader.int64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.missedSinceMs = reader.int64() as bigint;
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.hasMoreMissed = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -799,6 +939,12 @@ export const Job: MessageFns<Job> = {
     message.earlyRun = (object.earlyRun !== undefined && object.earlyRun !== null)
       ? Intent.fromPartial(object.earlyRun)
       : undefined;
+    message.needsAttention = object.needsAttention ?? undefined;
+    message.missedTicksMs = object.missedTicksMs?.map((e) => BigInt(e)) || [];
+    message.missedSinceMs = (object.missedSinceMs !== undefined && object.missedSinceMs !== null)
+      ? BigInt(object.missedSinceMs)
+      : undefined;
+    message.hasMoreMissed = object.hasMoreMissed ?? undefined;
     return message;
   },
 };
@@ -925,6 +1071,144 @@ export const RetireJobResponse: MessageFns<RetireJobResponse> = {
   },
 };
 
+function createBaseBeginRerunRequest(): BeginRerunRequest {
+  return { attempt: undefined, clientName: "", takeOver: false };
+}
+
+export const BeginRerunRequest: MessageFns<BeginRerunRequest> = {
+  encode(message: BeginRerunRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.attempt !== undefined) {
+      IntentAttempt.encode(message.attempt, writer.uint32(10).fork()).join();
+    }
+    if (message.clientName !== "") {
+      writer.uint32(18).string(message.clientName);
+    }
+    if (message.takeOver !== false) {
+      writer.uint32(24).bool(message.takeOver);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BeginRerunRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBeginRerunRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.attempt = IntentAttempt.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.clientName = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.takeOver = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BeginRerunRequest>): BeginRerunRequest {
+    return BeginRerunRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BeginRerunRequest>): BeginRerunRequest {
+    const message = createBaseBeginRerunRequest();
+    message.attempt = (object.attempt !== undefined && object.attempt !== null)
+      ? IntentAttempt.fromPartial(object.attempt)
+      : undefined;
+    message.clientName = object.clientName ?? "";
+    message.takeOver = object.takeOver ?? false;
+    return message;
+  },
+};
+
+function createBaseBeginRerunResponse(): BeginRerunResponse {
+  return { intent: undefined };
+}
+
+export const BeginRerunResponse: MessageFns<BeginRerunResponse> = {
+  encode(message: BeginRerunResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.intent !== undefined) {
+      Intent.encode(message.intent, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BeginRerunResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBeginRerunResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.intent = Intent.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<BeginRerunResponse>): BeginRerunResponse {
+    return BeginRerunResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BeginRerunResponse>): BeginRerunResponse {
+    const message = createBaseBeginRerunResponse();
+    message.intent = (object.intent !== undefined && object.intent !== null)
+      ? Intent.fromPartial(object.intent)
+      : undefined;
+    return message;
+  },
+};
+
 /** The times of scheduled jobs, and the monitoring of those that record their ticks. */
 export type ScheduleServiceService = typeof ScheduleServiceService;
 export const ScheduleServiceService = {
@@ -968,8 +1252,8 @@ export const ScheduleServiceService = {
     responseDeserialize: (value: Buffer): ListJobsResponse => ListJobsResponse.decode(value),
   },
   /**
-   * Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-   * no tick. Needs the admin permission on the job's records.
+   * Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+   * records, and stops no tick. Needs the admin permission on the job's records.
    */
   retireJob: {
     path: "/holdfast.v1.ScheduleService/RetireJob" as const,
@@ -979,6 +1263,20 @@ export const ScheduleServiceService = {
     requestDeserialize: (value: Buffer): RetireJobRequest => RetireJobRequest.decode(value),
     responseSerialize: (value: RetireJobResponse): Buffer => Buffer.from(RetireJobResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RetireJobResponse => RetireJobResponse.decode(value),
+  },
+  /**
+   * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   */
+  beginRerun: {
+    path: "/holdfast.v1.ScheduleService/BeginRerun" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: BeginRerunRequest): Buffer => Buffer.from(BeginRerunRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): BeginRerunRequest => BeginRerunRequest.decode(value),
+    responseSerialize: (value: BeginRerunResponse): Buffer => Buffer.from(BeginRerunResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): BeginRerunResponse => BeginRerunResponse.decode(value),
   },
 } as const;
 
@@ -999,10 +1297,16 @@ export interface ScheduleServiceServer extends UntypedServiceImplementation {
    */
   listJobs: handleUnaryCall<ListJobsRequest, ListJobsResponse>;
   /**
-   * Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-   * no tick. Needs the admin permission on the job's records.
+   * Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+   * records, and stops no tick. Needs the admin permission on the job's records.
    */
   retireJob: handleUnaryCall<RetireJobRequest, RetireJobResponse>;
+  /**
+   * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   */
+  beginRerun: handleUnaryCall<BeginRerunRequest, BeginRerunResponse>;
 }
 
 export interface ScheduleServiceClient extends Client {
@@ -1064,8 +1368,8 @@ export interface ScheduleServiceClient extends Client {
     callback: (error: ServiceError | null, response: ListJobsResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-   * no tick. Needs the admin permission on the job's records.
+   * Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+   * records, and stops no tick. Needs the admin permission on the job's records.
    */
   retireJob(
     request: RetireJobRequest,
@@ -1081,6 +1385,26 @@ export interface ScheduleServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RetireJobResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   */
+  beginRerun(
+    request: BeginRerunRequest,
+    callback: (error: ServiceError | null, response: BeginRerunResponse) => void,
+  ): ClientUnaryCall;
+  beginRerun(
+    request: BeginRerunRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: BeginRerunResponse) => void,
+  ): ClientUnaryCall;
+  beginRerun(
+    request: BeginRerunRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: BeginRerunResponse) => void,
   ): ClientUnaryCall;
 }
 

@@ -497,7 +497,9 @@ type LeaseInfo struct {
 	// The semaphore permit; absent for locks. `of` is 0 if no server reported the limit.
 	Permit *Permit `protobuf:"bytes,16,opt,name=permit,proto3" json:"permit,omitempty"`
 	// Set if the holder uses `LockService`. Each of its locks then has its own `session_id`.
-	Unary         *bool `protobuf:"varint,17,opt,name=unary,proto3,oneof" json:"unary,omitempty"`
+	Unary *bool `protobuf:"varint,17,opt,name=unary,proto3,oneof" json:"unary,omitempty"`
+	// Set if an operator has revoked the lease, which has not ended yet.
+	Revoked       *bool `protobuf:"varint,18,opt,name=revoked,proto3,oneof" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,9 +653,19 @@ func (x *LeaseInfo) GetUnary() bool {
 	return false
 }
 
+func (x *LeaseInfo) GetRevoked() bool {
+	if x != nil && x.Revoked != nil {
+		return *x.Revoked
+	}
+	return false
+}
+
 // Asks for a diagnosis.
 type DiagnoseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lets a caller without the inspect permission on `*` get the findings on the jobs and keys that it may inspect. A
+	// warning with the cause `not_permitted` then says that the servers were not checked.
+	AllowPartial  bool `protobuf:"varint,1,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,11 +700,20 @@ func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_service_proto_rawDescGZIP(), []int{3}
 }
 
+func (x *DiagnoseRequest) GetAllowPartial() bool {
+	if x != nil {
+		return x.AllowPartial
+	}
+	return false
+}
+
 // The result of a diagnosis.
 type DiagnoseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ordered by severity, errors first.
-	Symptoms      []*Symptom `protobuf:"bytes,1,rep,name=symptoms,proto3" json:"symptoms,omitempty"`
+	Symptoms []*Symptom `protobuf:"bytes,1,rep,name=symptoms,proto3" json:"symptoms,omitempty"`
+	// Whether this server looks for problems of jobs and idempotency keys. If not, `symptoms` says nothing about them.
+	ChecksRecords bool `protobuf:"varint,2,opt,name=checks_records,json=checksRecords,proto3" json:"checks_records,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -732,6 +753,13 @@ func (x *DiagnoseResponse) GetSymptoms() []*Symptom {
 		return x.Symptoms
 	}
 	return nil
+}
+
+func (x *DiagnoseResponse) GetChecksRecords() bool {
+	if x != nil {
+		return x.ChecksRecords
+	}
+	return false
 }
 
 // A current or potential problem.
@@ -3394,7 +3422,7 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x12ListLeasesResponse\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.holdfast.v1.LeaseInfoR\x06leases\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12-\n" +
-	"\x12unanswered_servers\x18\x03 \x03(\tR\x11unansweredServers\"\xd5\x06\n" +
+	"\x12unanswered_servers\x18\x03 \x03(\tR\x11unansweredServers\"\x80\a\n" +
 	"\tLeaseInfo\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -3416,7 +3444,8 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x05value\x18\x0e \x01(\tH\x00R\x05value\x88\x01\x01\x12.\n" +
 	"\x04mode\x18\x0f \x01(\x0e2\x15.holdfast.v1.LockModeH\x01R\x04mode\x88\x01\x01\x12+\n" +
 	"\x06permit\x18\x10 \x01(\v2\x13.holdfast.v1.PermitR\x06permit\x12\x19\n" +
-	"\x05unary\x18\x11 \x01(\bH\x02R\x05unary\x88\x01\x01\"\xb5\x01\n" +
+	"\x05unary\x18\x11 \x01(\bH\x02R\x05unary\x88\x01\x01\x12\x1d\n" +
+	"\arevoked\x18\x12 \x01(\bH\x03R\arevoked\x88\x01\x01\"\xb5\x01\n" +
 	"\fSessionState\x12\x1d\n" +
 	"\x19SESSION_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16SESSION_STATE_ATTACHED\x10\x01\x12\x1a\n" +
@@ -3426,10 +3455,14 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x15SESSION_STATE_UNKNOWN\x10\x05B\b\n" +
 	"\x06_valueB\a\n" +
 	"\x05_modeB\b\n" +
-	"\x06_unary\"\x11\n" +
-	"\x0fDiagnoseRequest\"D\n" +
+	"\x06_unaryB\n" +
+	"\n" +
+	"\b_revoked\"6\n" +
+	"\x0fDiagnoseRequest\x12#\n" +
+	"\rallow_partial\x18\x01 \x01(\bR\fallowPartial\"k\n" +
 	"\x10DiagnoseResponse\x120\n" +
-	"\bsymptoms\x18\x01 \x03(\v2\x14.holdfast.v1.SymptomR\bsymptoms\"\xf4\x02\n" +
+	"\bsymptoms\x18\x01 \x03(\v2\x14.holdfast.v1.SymptomR\bsymptoms\x12%\n" +
+	"\x0echecks_records\x18\x02 \x01(\bR\rchecksRecords\"\xf4\x02\n" +
 	"\aSymptom\x129\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Symptom.SeverityR\bseverity\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x18\n" +

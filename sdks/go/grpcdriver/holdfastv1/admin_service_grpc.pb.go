@@ -66,7 +66,7 @@ type AdminServiceClient interface {
 	// Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
 	// another reader.
 	RevokeHolder(ctx context.Context, in *RevokeHolderRequest, opts ...grpc.CallOption) (*RevokeHolderResponse, error)
-	// Checks the store, its environment and the settings of every server for problems.
+	// Checks the store, its environment, the settings of every server, the jobs and the idempotency keys for problems.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
 	// Lists the sessions of all servers, page by page, in the order of their ids.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
@@ -281,7 +281,7 @@ type AdminServiceServer interface {
 	// Like `RevokeLease`, for one lease. Refused if that lease does not hold the name, so it never ends a successor or
 	// another reader.
 	RevokeHolder(context.Context, *RevokeHolderRequest) (*RevokeHolderResponse, error)
-	// Checks the store, its environment and the settings of every server for problems.
+	// Checks the store, its environment, the settings of every server, the jobs and the idempotency keys for problems.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
 	// Lists the sessions of all servers, page by page, in the order of their ids.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)

@@ -21,13 +21,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Whether the job keeps to its schedule. The outcome of a run makes no difference.
+// How the job is doing. The first that applies of: retired, hung, overdue, failed, early, unwatched and ok.
 type Job_State int32
 
 const (
 	// Never sent.
 	Job_STATE_UNSPECIFIED Job_State = 0
-	// No tick is missing.
+	// No tick is missing, and the latest has not failed.
 	Job_STATE_OK Job_State = 1
 	// No schedule is declared, so a missing tick would go unnoticed.
 	Job_STATE_UNWATCHED Job_State = 2
@@ -37,6 +37,10 @@ const (
 	Job_STATE_HUNG Job_State = 4
 	// The newest tick began over a minute before its time: that client's clock is ahead of the store's.
 	Job_STATE_EARLY Job_State = 5
+	// The latest due tick has failed or has an unknown outcome. While a tick is running, the one before it counts.
+	Job_STATE_FAILED Job_State = 6
+	// The job was retired, and no run has begun since.
+	Job_STATE_RETIRED Job_State = 7
 )
 
 // Enum value maps for Job_State.
@@ -48,6 +52,8 @@ var (
 		3: "STATE_OVERDUE",
 		4: "STATE_HUNG",
 		5: "STATE_EARLY",
+		6: "STATE_FAILED",
+		7: "STATE_RETIRED",
 	}
 	Job_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -56,6 +62,8 @@ var (
 		"STATE_OVERDUE":     3,
 		"STATE_HUNG":        4,
 		"STATE_EARLY":       5,
+		"STATE_FAILED":      6,
+		"STATE_RETIRED":     7,
 	}
 )
 
@@ -222,7 +230,10 @@ type DeclareJobRequest struct {
 	// The ticks are the multiples of this many milliseconds since 1970: from 100 up to 366 days.
 	EveryMs int64 `protobuf:"varint,5,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`
 	// The start date, in milliseconds since 1970. Only later ticks are expected.
-	SinceMs       int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	SinceMs int64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// The tick for which the calling process was started, if that is owed. It is then expected, although it was due before
+	// this declaration: by up to a minute, or by any time if the job has no record.
+	StartedForMs  int64 `protobuf:"varint,7,opt,name=started_for_ms,json=startedForMs,proto3" json:"started_for_ms,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +310,13 @@ func (x *DeclareJobRequest) GetSinceMs() int64 {
 	return 0
 }
 
+func (x *DeclareJobRequest) GetStartedForMs() int64 {
+	if x != nil {
+		return x.StartedForMs
+	}
+	return 0
+}
+
 // The result of `DeclareJob`.
 type DeclareJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -353,7 +371,9 @@ type ListJobsRequest struct {
 	// Only jobs with this name; empty for all.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The `next_page_token` of the previous page; empty for the first page.
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only jobs whose names begin with this; not together with `name`.
+	NamePrefix    string `protobuf:"bytes,4,opt,name=name_prefix,json=namePrefix,proto3" json:"name_prefix,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,6 +425,13 @@ func (x *ListJobsRequest) GetName() string {
 func (x *ListJobsRequest) GetPageToken() string {
 	if x != nil {
 		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetNamePrefix() string {
+	if x != nil {
+		return x.NamePrefix
 	}
 	return ""
 }
@@ -484,7 +511,15 @@ type Job struct {
 	// The record of the newest tick that is due, or else of the newest tick; absent if the job has no record.
 	LatestRun *Intent `protobuf:"bytes,8,opt,name=latest_run,json=latestRun,proto3" json:"latest_run,omitempty"`
 	// The record of the newest tick, if that began over a minute before its time.
-	EarlyRun      *Intent `protobuf:"bytes,9,opt,name=early_run,json=earlyRun,proto3" json:"early_run,omitempty"`
+	EarlyRun *Intent `protobuf:"bytes,9,opt,name=early_run,json=earlyRun,proto3" json:"early_run,omitempty"`
+	// Whether the job is hung, overdue, failed or early. If this is absent, `state` ignores the outcomes of runs.
+	NeedsAttention *bool `protobuf:"varint,10,opt,name=needs_attention,json=needsAttention,proto3,oneof" json:"needs_attention,omitempty"`
+	// The ticks that are past and have no record, newest first; at most 100. Only in a listing by `name`.
+	MissedTicksMs []int64 `protobuf:"varint,11,rep,packed,name=missed_ticks_ms,json=missedTicksMs,proto3" json:"missed_ticks_ms,omitempty"`
+	// `missed_ticks_ms` is complete for the ticks after this time. Absent if missed ticks are not known.
+	MissedSinceMs *int64 `protobuf:"varint,12,opt,name=missed_since_ms,json=missedSinceMs,proto3,oneof" json:"missed_since_ms,omitempty"`
+	// Whether the search stopped at `missed_since_ms` only because of its limits.
+	HasMoreMissed bool `protobuf:"varint,13,opt,name=has_more_missed,json=hasMoreMissed,proto3" json:"has_more_missed,omitempty"` // Optional.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -582,6 +617,34 @@ func (x *Job) GetEarlyRun() *Intent {
 	return nil
 }
 
+func (x *Job) GetNeedsAttention() bool {
+	if x != nil && x.NeedsAttention != nil {
+		return *x.NeedsAttention
+	}
+	return false
+}
+
+func (x *Job) GetMissedTicksMs() []int64 {
+	if x != nil {
+		return x.MissedTicksMs
+	}
+	return nil
+}
+
+func (x *Job) GetMissedSinceMs() int64 {
+	if x != nil && x.MissedSinceMs != nil {
+		return *x.MissedSinceMs
+	}
+	return 0
+}
+
+func (x *Job) GetHasMoreMissed() bool {
+	if x != nil {
+		return x.HasMoreMissed
+	}
+	return false
+}
+
 // The job to retire.
 type RetireJobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -640,7 +703,7 @@ func (x *RetireJobRequest) GetName() string {
 // The result of `RetireJob`.
 type RetireJobResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if the job had no declared schedule.
+	// False if the job has neither a declared schedule nor a record, or is retired already.
 	Retired       bool `protobuf:"varint,1,opt,name=retired,proto3" json:"retired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -683,6 +746,116 @@ func (x *RetireJobResponse) GetRetired() bool {
 	return false
 }
 
+// Starts another attempt at a past tick.
+type BeginRerunRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The attempt, whose key is the tick's.
+	Attempt *IntentAttempt `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The caller's display name; at most 256 bytes.
+	ClientName string `protobuf:"bytes,2,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
+	// Whether to take over from an earlier, unfinished attempt.
+	TakeOver      bool `protobuf:"varint,3,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRerunRequest) Reset() {
+	*x = BeginRerunRequest{}
+	mi := &file_holdfast_v1_schedule_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRerunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRerunRequest) ProtoMessage() {}
+
+func (x *BeginRerunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_schedule_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRerunRequest.ProtoReflect.Descriptor instead.
+func (*BeginRerunRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_schedule_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BeginRerunRequest) GetAttempt() *IntentAttempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+func (x *BeginRerunRequest) GetClientName() string {
+	if x != nil {
+		return x.ClientName
+	}
+	return ""
+}
+
+func (x *BeginRerunRequest) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
+	}
+	return false
+}
+
+// The result of `BeginRerun`.
+type BeginRerunResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The record. Its state is `NEW` if the attempt may run the tick.
+	Intent        *Intent `protobuf:"bytes,1,opt,name=intent,proto3" json:"intent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRerunResponse) Reset() {
+	*x = BeginRerunResponse{}
+	mi := &file_holdfast_v1_schedule_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRerunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRerunResponse) ProtoMessage() {}
+
+func (x *BeginRerunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_schedule_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRerunResponse.ProtoReflect.Descriptor instead.
+func (*BeginRerunResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_schedule_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *BeginRerunResponse) GetIntent() *Intent {
+	if x != nil {
+		return x.Intent
+	}
+	return nil
+}
+
 var File_holdfast_v1_schedule_service_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
@@ -694,24 +867,27 @@ const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\"G\n" +
 	"\x10GetTicksResponse\x12\x19\n" +
 	"\bticks_ms\x18\x01 \x03(\x03R\aticksMs\x12\x18\n" +
-	"\awarning\x18\x02 \x01(\tR\awarning\"\xac\x01\n" +
+	"\awarning\x18\x02 \x01(\tR\awarning\"\xd2\x01\n" +
 	"\x11DeclareJobRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04cron\x18\x03 \x01(\tR\x04cron\x12\x1b\n" +
 	"\ttime_zone\x18\x04 \x01(\tR\btimeZone\x12\x19\n" +
 	"\bevery_ms\x18\x05 \x01(\x03R\aeveryMs\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\".\n" +
+	"\bsince_ms\x18\x06 \x01(\x03R\asinceMs\x12$\n" +
+	"\x0estarted_for_ms\x18\a \x01(\x03R\fstartedForMs\".\n" +
 	"\x12DeclareJobResponse\x12\x18\n" +
-	"\awatched\x18\x01 \x01(\bR\awatched\"b\n" +
+	"\awatched\x18\x01 \x01(\bR\awatched\"\x83\x01\n" +
 	"\x0fListJobsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"`\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vname_prefix\x18\x04 \x01(\tR\n" +
+	"namePrefix\"`\n" +
 	"\x10ListJobsResponse\x12$\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x10.holdfast.v1.JobR\x04jobs\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb0\x03\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa9\x05\n" +
 	"\x03Job\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +
@@ -723,7 +899,12 @@ const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
 	"nextTickMs\x122\n" +
 	"\n" +
 	"latest_run\x18\b \x01(\v2\x13.holdfast.v1.IntentR\tlatestRun\x120\n" +
-	"\tearly_run\x18\t \x01(\v2\x13.holdfast.v1.IntentR\bearlyRun\"u\n" +
+	"\tearly_run\x18\t \x01(\v2\x13.holdfast.v1.IntentR\bearlyRun\x12,\n" +
+	"\x0fneeds_attention\x18\n" +
+	" \x01(\bH\x00R\x0eneedsAttention\x88\x01\x01\x12&\n" +
+	"\x0fmissed_ticks_ms\x18\v \x03(\x03R\rmissedTicksMs\x12+\n" +
+	"\x0fmissed_since_ms\x18\f \x01(\x03H\x01R\rmissedSinceMs\x88\x01\x01\x12&\n" +
+	"\x0fhas_more_missed\x18\r \x01(\bR\rhasMoreMissed\"\x9a\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bSTATE_OK\x10\x01\x12\x13\n" +
@@ -731,18 +912,31 @@ const file_holdfast_v1_schedule_service_proto_rawDesc = "" +
 	"\rSTATE_OVERDUE\x10\x03\x12\x0e\n" +
 	"\n" +
 	"STATE_HUNG\x10\x04\x12\x0f\n" +
-	"\vSTATE_EARLY\x10\x05\"D\n" +
+	"\vSTATE_EARLY\x10\x05\x12\x10\n" +
+	"\fSTATE_FAILED\x10\x06\x12\x11\n" +
+	"\rSTATE_RETIRED\x10\aB\x12\n" +
+	"\x10_needs_attentionB\x12\n" +
+	"\x10_missed_since_ms\"D\n" +
 	"\x10RetireJobRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"-\n" +
 	"\x11RetireJobResponse\x12\x18\n" +
-	"\aretired\x18\x01 \x01(\bR\aretired2\xbe\x02\n" +
+	"\aretired\x18\x01 \x01(\bR\aretired\"\x87\x01\n" +
+	"\x11BeginRerunRequest\x124\n" +
+	"\aattempt\x18\x01 \x01(\v2\x1a.holdfast.v1.IntentAttemptR\aattempt\x12\x1f\n" +
+	"\vclient_name\x18\x02 \x01(\tR\n" +
+	"clientName\x12\x1b\n" +
+	"\ttake_over\x18\x03 \x01(\bR\btakeOver\"A\n" +
+	"\x12BeginRerunResponse\x12+\n" +
+	"\x06intent\x18\x01 \x01(\v2\x13.holdfast.v1.IntentR\x06intent2\x8d\x03\n" +
 	"\x0fScheduleService\x12G\n" +
 	"\bGetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponse\x12M\n" +
 	"\n" +
 	"DeclareJob\x12\x1e.holdfast.v1.DeclareJobRequest\x1a\x1f.holdfast.v1.DeclareJobResponse\x12G\n" +
 	"\bListJobs\x12\x1c.holdfast.v1.ListJobsRequest\x1a\x1d.holdfast.v1.ListJobsResponse\x12J\n" +
-	"\tRetireJob\x12\x1d.holdfast.v1.RetireJobRequest\x1a\x1e.holdfast.v1.RetireJobResponseBC\n" +
+	"\tRetireJob\x12\x1d.holdfast.v1.RetireJobRequest\x1a\x1e.holdfast.v1.RetireJobResponse\x12M\n" +
+	"\n" +
+	"BeginRerun\x12\x1e.holdfast.v1.BeginRerunRequest\x1a\x1f.holdfast.v1.BeginRerunResponseBC\n" +
 	"\vholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\vHoldfast.V1\xca\x02\vHoldfast\\V1b\x06proto3"
 
 var (
@@ -758,7 +952,7 @@ func file_holdfast_v1_schedule_service_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_schedule_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_v1_schedule_service_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_v1_schedule_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_holdfast_v1_schedule_service_proto_goTypes = []any{
 	(Job_State)(0),             // 0: holdfast.v1.Job.State
 	(*GetTicksRequest)(nil),    // 1: holdfast.v1.GetTicksRequest
@@ -770,26 +964,33 @@ var file_holdfast_v1_schedule_service_proto_goTypes = []any{
 	(*Job)(nil),                // 7: holdfast.v1.Job
 	(*RetireJobRequest)(nil),   // 8: holdfast.v1.RetireJobRequest
 	(*RetireJobResponse)(nil),  // 9: holdfast.v1.RetireJobResponse
-	(*Intent)(nil),             // 10: holdfast.v1.Intent
+	(*BeginRerunRequest)(nil),  // 10: holdfast.v1.BeginRerunRequest
+	(*BeginRerunResponse)(nil), // 11: holdfast.v1.BeginRerunResponse
+	(*Intent)(nil),             // 12: holdfast.v1.Intent
+	(*IntentAttempt)(nil),      // 13: holdfast.v1.IntentAttempt
 }
 var file_holdfast_v1_schedule_service_proto_depIdxs = []int32{
 	7,  // 0: holdfast.v1.ListJobsResponse.jobs:type_name -> holdfast.v1.Job
 	0,  // 1: holdfast.v1.Job.state:type_name -> holdfast.v1.Job.State
-	10, // 2: holdfast.v1.Job.latest_run:type_name -> holdfast.v1.Intent
-	10, // 3: holdfast.v1.Job.early_run:type_name -> holdfast.v1.Intent
-	1,  // 4: holdfast.v1.ScheduleService.GetTicks:input_type -> holdfast.v1.GetTicksRequest
-	3,  // 5: holdfast.v1.ScheduleService.DeclareJob:input_type -> holdfast.v1.DeclareJobRequest
-	5,  // 6: holdfast.v1.ScheduleService.ListJobs:input_type -> holdfast.v1.ListJobsRequest
-	8,  // 7: holdfast.v1.ScheduleService.RetireJob:input_type -> holdfast.v1.RetireJobRequest
-	2,  // 8: holdfast.v1.ScheduleService.GetTicks:output_type -> holdfast.v1.GetTicksResponse
-	4,  // 9: holdfast.v1.ScheduleService.DeclareJob:output_type -> holdfast.v1.DeclareJobResponse
-	6,  // 10: holdfast.v1.ScheduleService.ListJobs:output_type -> holdfast.v1.ListJobsResponse
-	9,  // 11: holdfast.v1.ScheduleService.RetireJob:output_type -> holdfast.v1.RetireJobResponse
-	8,  // [8:12] is the sub-list for method output_type
-	4,  // [4:8] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	12, // 2: holdfast.v1.Job.latest_run:type_name -> holdfast.v1.Intent
+	12, // 3: holdfast.v1.Job.early_run:type_name -> holdfast.v1.Intent
+	13, // 4: holdfast.v1.BeginRerunRequest.attempt:type_name -> holdfast.v1.IntentAttempt
+	12, // 5: holdfast.v1.BeginRerunResponse.intent:type_name -> holdfast.v1.Intent
+	1,  // 6: holdfast.v1.ScheduleService.GetTicks:input_type -> holdfast.v1.GetTicksRequest
+	3,  // 7: holdfast.v1.ScheduleService.DeclareJob:input_type -> holdfast.v1.DeclareJobRequest
+	5,  // 8: holdfast.v1.ScheduleService.ListJobs:input_type -> holdfast.v1.ListJobsRequest
+	8,  // 9: holdfast.v1.ScheduleService.RetireJob:input_type -> holdfast.v1.RetireJobRequest
+	10, // 10: holdfast.v1.ScheduleService.BeginRerun:input_type -> holdfast.v1.BeginRerunRequest
+	2,  // 11: holdfast.v1.ScheduleService.GetTicks:output_type -> holdfast.v1.GetTicksResponse
+	4,  // 12: holdfast.v1.ScheduleService.DeclareJob:output_type -> holdfast.v1.DeclareJobResponse
+	6,  // 13: holdfast.v1.ScheduleService.ListJobs:output_type -> holdfast.v1.ListJobsResponse
+	9,  // 14: holdfast.v1.ScheduleService.RetireJob:output_type -> holdfast.v1.RetireJobResponse
+	11, // 15: holdfast.v1.ScheduleService.BeginRerun:output_type -> holdfast.v1.BeginRerunResponse
+	11, // [11:16] is the sub-list for method output_type
+	6,  // [6:11] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_schedule_service_proto_init() }
@@ -798,13 +999,14 @@ func file_holdfast_v1_schedule_service_proto_init() {
 		return
 	}
 	file_holdfast_v1_idempotency_service_proto_init()
+	file_holdfast_v1_schedule_service_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_schedule_service_proto_rawDesc), len(file_holdfast_v1_schedule_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

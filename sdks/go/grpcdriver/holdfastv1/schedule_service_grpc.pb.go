@@ -23,6 +23,7 @@ const (
 	ScheduleService_DeclareJob_FullMethodName = "/holdfast.v1.ScheduleService/DeclareJob"
 	ScheduleService_ListJobs_FullMethodName   = "/holdfast.v1.ScheduleService/ListJobs"
 	ScheduleService_RetireJob_FullMethodName  = "/holdfast.v1.ScheduleService/RetireJob"
+	ScheduleService_BeginRerun_FullMethodName = "/holdfast.v1.ScheduleService/BeginRerun"
 )
 
 // ScheduleServiceClient is the client API for ScheduleService service.
@@ -40,9 +41,13 @@ type ScheduleServiceClient interface {
 	// Lists the jobs that have a declared schedule or a record, by namespace and the keys of their records. Leaves out
 	// jobs whose records the caller may not inspect.
 	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
-	// Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-	// no tick. Needs the admin permission on the job's records.
+	// Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+	// records, and stops no tick. Needs the admin permission on the job's records.
 	RetireJob(ctx context.Context, in *RetireJobRequest, opts ...grpc.CallOption) (*RetireJobResponse, error)
+	// Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+	// hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+	BeginRerun(ctx context.Context, in *BeginRerunRequest, opts ...grpc.CallOption) (*BeginRerunResponse, error)
 }
 
 type scheduleServiceClient struct {
@@ -93,6 +98,16 @@ func (c *scheduleServiceClient) RetireJob(ctx context.Context, in *RetireJobRequ
 	return out, nil
 }
 
+func (c *scheduleServiceClient) BeginRerun(ctx context.Context, in *BeginRerunRequest, opts ...grpc.CallOption) (*BeginRerunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginRerunResponse)
+	err := c.cc.Invoke(ctx, ScheduleService_BeginRerun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ScheduleServiceServer is the server API for ScheduleService service.
 // All implementations must embed UnimplementedScheduleServiceServer
 // for forward compatibility.
@@ -108,9 +123,13 @@ type ScheduleServiceServer interface {
 	// Lists the jobs that have a declared schedule or a record, by namespace and the keys of their records. Leaves out
 	// jobs whose records the caller may not inspect.
 	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
-	// Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-	// no tick. Needs the admin permission on the job's records.
+	// Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+	// records, and stops no tick. Needs the admin permission on the job's records.
 	RetireJob(context.Context, *RetireJobRequest) (*RetireJobResponse, error)
+	// Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+	// hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+	BeginRerun(context.Context, *BeginRerunRequest) (*BeginRerunResponse, error)
 	mustEmbedUnimplementedScheduleServiceServer()
 }
 
@@ -132,6 +151,9 @@ func (UnimplementedScheduleServiceServer) ListJobs(context.Context, *ListJobsReq
 }
 func (UnimplementedScheduleServiceServer) RetireJob(context.Context, *RetireJobRequest) (*RetireJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetireJob not implemented")
+}
+func (UnimplementedScheduleServiceServer) BeginRerun(context.Context, *BeginRerunRequest) (*BeginRerunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginRerun not implemented")
 }
 func (UnimplementedScheduleServiceServer) mustEmbedUnimplementedScheduleServiceServer() {}
 func (UnimplementedScheduleServiceServer) testEmbeddedByValue()                         {}
@@ -226,6 +248,24 @@ func _ScheduleService_RetireJob_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ScheduleService_BeginRerun_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginRerunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScheduleServiceServer).BeginRerun(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScheduleService_BeginRerun_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScheduleServiceServer).BeginRerun(ctx, req.(*BeginRerunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ScheduleService_ServiceDesc is the grpc.ServiceDesc for ScheduleService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -248,6 +288,10 @@ var ScheduleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RetireJob",
 			Handler:    _ScheduleService_RetireJob_Handler,
+		},
+		{
+			MethodName: "BeginRerun",
+			Handler:    _ScheduleService_BeginRerun_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -5,13 +5,21 @@
 export type Cause =
   | 'channel_denied'
   | 'clock_offset'
+  | 'job_early'
+  | 'job_failed'
+  | 'job_hung'
+  | 'job_overdue'
   | 'longer_ttl'
   | 'memory_low'
+  | 'not_permitted'
   | 'past_outage'
   | 'pooler'
   | 'quarantine'
+  | 'single_server'
   | 'slow'
-  | 'tokens_ahead';
+  | 'tokens_ahead'
+  | 'unchecked'
+  | 'unknown_outcome';
 
 /** A diagnostic finding, with its remedy for the operator. */
 export interface Symptom {

@@ -34,6 +34,8 @@ export interface ListedLease {
   readonly suspectedDeadlock: readonly CircularWait[];
   /** Set for a unary lock. */
   readonly unary?: true | undefined;
+  /** Set once an operator has revoked the lease. */
+  readonly revoked?: true | undefined;
   /** The value that the holder publishes. */
   readonly value?: string | undefined;
 }
@@ -111,6 +113,7 @@ export function listed(
     suspectedDeadlock: [],
     value: holder.value,
     unary: owner.rules.isUnary || undefined,
+    revoked: holder.revokedUntilMs !== undefined || undefined,
     ...(slot !== undefined && { slot }),
   };
 }

@@ -54,7 +54,7 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
   // `() => true` hides no name: this serves `Diagnose`, whose callers must be allowed to inspect every name.
   const explain = (key: ResourceKey): Promise<ExplainResourceResponse> => explainer.explain(key, () => true);
   const timeouts = new TimedOutWaits(core, replicas, explain, () => clock.wallMs());
-  const health = new ServiceHealth(parts, losses, timeouts);
+  const health = new ServiceHealth(parts, losses, timeouts, sessions);
   const cluster = new NodeAdministration(nodes, replicas, parts.sharesKeys);
   const checks = new Checks(parts);
   return {
@@ -72,7 +72,12 @@ export function adminHandlers(parts: AdminParts): Handlers<typeof AdminServiceSe
         },
       })),
     ),
-    diagnose: checks.query(async () => ({ response: await health.diagnose() })),
+    diagnose: checks.rateLimited(async ({ allowPartial }, { identity }) => {
+      const denied = parts.authorizer.checkGlobalPermission(identity, 'inspect', { isCounted: false });
+      if (denied === undefined) return { response: await health.diagnose(identity) };
+      if (!allowPartial || parts.authorizer.scope(identity, 'inspect')?.length === 0) return { failure: denied };
+      return { response: await health.diagnoseRecords(identity, denied.message) };
+    }),
     listServers: checks.query(async () => ({ response: await health.listServers() })),
     listSessions: checks.query((request) => sessions.list(request)),
     listWaits: checks.query((request) => waits.list(request)),

@@ -53,6 +53,7 @@ export function leaseInfo(lease: ListedLease): LeaseInfo {
     waiters,
     value,
     unary: lease.unary,
+    revoked: lease.revoked,
     sessionState: STATES[lease.sessionState],
     grantedAt: timestamp(lease.grantedAtWallMs),
     mode: use && lockMode(use.mode),

@@ -1,4 +1,5 @@
 import type { RecentProblems } from '../../core/diagnostics/recent-problems.js';
+import type { Failure } from '../../core/failure.js';
 import type { IntentAttempt } from '../../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../../idempotency/intent-store.js';
 import type { Authorizer } from '../authorizer.js';
@@ -14,6 +15,8 @@ export interface IntentContext {
   readonly store: IntentStore;
   readonly leases: AttemptLeases;
   readonly authorizer: Authorizer;
+  /** Refuses the tick of a scheduled job that must not begin. Default: every tick may. */
+  readonly checkTick?: ((attempt: IntentAttempt) => Promise<Failure | undefined>) | undefined;
   /** Counts an event for the metrics. */
   readonly count: (event: IntentEvent, attempt?: IntentAttempt) => void;
   /** Remembers reused keys and refused calls for `holdfast doctor`. */

@@ -22,6 +22,7 @@ import type { StoredJob } from '../../../../server/src/store/embedded/intents/in
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const cron = (text: string, timeZone = 'UTC'): Partial<JobDeclaration> => ({ cron: text, timeZone });
 const HOURLY = cron('0 * * * *');
+const BILLING = { namespace: 'default', key: jobKey('billing') };
 
 /** Ends its turns by itself, and counts them. */
 class Calendar extends VirtualClock {
@@ -53,18 +54,32 @@ class Jobs {
     return this;
   }
 
-  declare(fields: Partial<JobDeclaration>, name = 'billing'): Promise<boolean | undefined> {
+  declare(fields: Partial<JobDeclaration>, name = 'billing', startedFor?: string): Promise<boolean> {
     const empty = { cron: '', timeZone: '', everyMs: 0, sinceMs: 0, identity: '' };
-    return this.catalog.declare({ namespace: 'default', key: jobKey(name), ...empty, ...fields });
+    return this.catalog.declare(
+      { namespace: 'default', key: jobKey(name), ...empty, ...fields },
+      startedFor === undefined ? 0 : timeOf(startedFor),
+    );
   }
 
   /** Records a tick now. */
-  async run(tick: string, end: 'done' | 'running' | 'crashed' = 'done', name = 'billing'): Promise<void> {
+  async run(
+    tick: string,
+    end: 'done' | 'failed' | 'running' | 'crashed' = 'done',
+    name = 'billing',
+  ): Promise<IntentId> {
     const key = tickKey(jobKey(name), timeOf(tick));
     const attempt = { namespace: 'default', key, leaseId: 'l', token: 1n, identity: '' };
     await this.store.begin(attempt, { fingerprint: '', clientName: 'host', takeOver: false });
     if (end === 'running') this.held.add(key);
     if (end === 'done') await this.store.finish(attempt, { kind: 'done', json: undefined });
+    if (end === 'failed') await this.store.finish(attempt, { kind: 'failed', message: 'no', json: undefined });
+    return attempt;
+  }
+
+  /** Returns whether the tick may begin now. */
+  async admits(tick: string): Promise<boolean> {
+    return (await this.catalog.checkTick({ ...BILLING, key: tickKey(BILLING.key, timeOf(tick)) })) === undefined;
   }
 
   async list(ranges?: readonly KeyRange[]): Promise<readonly JobReport[]> {
@@ -204,10 +219,114 @@ describe('the state of a job', () => {
     expect(await jobs.states('01-01T02:30')).to.equal('ok');
   });
 
+  it('is failed from a failed or unknown tick until a later one has succeeded, also without a schedule', async () => {
+    await jobs.run('01-01T00:00', 'failed');
+    expect(await jobs.states('01-01T00:30')).to.equal('failed');
+    await jobs.run('01-01T00:10', 'running');
+    expect(await jobs.states('01-01T00:30')).to.equal('failed');
+    await jobs.run('01-01T00:20');
+    await jobs.run('01-01T00:25', 'running');
+    expect(await jobs.states('01-01T00:30')).to.equal('unwatched');
+    jobs.held.clear();
+    expect(await jobs.states('01-01T00:30')).to.equal('failed');
+  });
+
+  it('is not failed by an unknown tick that has outlived the record of a later success', async () => {
+    await jobs.run('01-01T00:00', 'crashed');
+    await jobs.goTo('01-01T01:00').run('01-01T01:00');
+    expect(await jobs.states('01-08T00:59', '01-08T01:01')).to.equal('unwatched unwatched');
+  });
+
+  it('has both problems if it stops after a failure', async () => {
+    await jobs.declare(HOURLY);
+    await jobs.goTo('01-01T01:00').run('01-01T01:00', 'failed');
+    expect((await jobs.goTo('01-01T02:05').list())[0]?.problems).to.deep.equal(['overdue', 'failed']);
+  });
+
+  it('is retired whatever its earlier runs did, also without a schedule, until it runs again', async () => {
+    await jobs.run('01-01T00:00', 'crashed');
+    expect([await jobs.catalog.retire(BILLING), await jobs.catalog.retire(BILLING)]).to.deep.equal([true, false]);
+    expect(await jobs.states('01-01T00:31', '01-09T00:00', '02-01T00:00')).to.equal('retired retired unwatched');
+    await jobs.catalog.retire(BILLING);
+    await jobs.goTo('02-01T01:00').run('02-01T01:00', 'failed');
+    expect(await jobs.states('02-01T01:01')).to.equal('failed');
+    await jobs.catalog.retire(BILLING);
+    expect(await jobs.states('02-01T01:01')).to.equal('retired');
+  });
+
+  it('expects the tick for which it was started, unless that is late and the job has run before', async () => {
+    await jobs.declare(HOURLY, 'billing', '01-01T00:00');
+    await jobs.run('01-01T00:10', 'done', 'mail');
+    await jobs.declare(cron('20 * * * *'), 'mail', '01-01T00:20');
+    await jobs.run('01-01T00:10', 'done', 'report');
+    await jobs.declare(cron('30 * * * *'), 'report', '01-01T00:30');
+    expect((await jobs.goTo('01-01T00:35').list()).map(({ state }) => state)).to.deep.equal([
+      'overdue',
+      'ok',
+      'overdue',
+    ]);
+  });
+
+  it('comes with its missed ticks, back to the first declaration and at most 100', async () => {
+    const missed = async (time: string) => jobs.catalog.missedTicks((await jobs.goTo(time).list())[0] as JobReport);
+    await jobs.declare(HOURLY);
+    for (const time of ['01-01T02:00', '01-01T05:00']) await jobs.goTo(time).run(time);
+    const ticksMs = ['04', '03', '01'].map((hour) => timeOf(`01-01T${hour}:00`));
+    expect(await missed('01-01T06:04')).to.deep.equal({ ticksMs, sinceMs: timeOf('01-01T00:30'), hasMore: false });
+    const times = ['00:00', '01:00', '01:01', '06:00'].map((time) => timeOf(`01-01T${time}`));
+    expect(await Promise.all(times.map((ms) => jobs.catalog.isMissed(BILLING, ms)))).to.deep.equal([
+      false,
+      true,
+      false,
+      false,
+    ]);
+    expect(await missed('01-06T00:05')).to.include({ sinceMs: timeOf('01-01T20:00'), hasMore: true });
+  });
+
   it('is unwatched if this server cannot compute the stored schedule', async () => {
     const entry = { namespace: 'default', key: jobKey('billing'), everyMs: 0, sinceMs: 0, identity: '' };
     await jobs.store.jobs.declare({ ...entry, cron: '@daily', timeZone: 'Mars/Olympus' }, DAY);
     expect(await jobs.states('01-01T02:30')).to.equal('unwatched');
+  });
+});
+
+describe('a late tick without a record', () => {
+  let jobs: Jobs;
+  beforeEach(async () => {
+    jobs = new Jobs();
+    await jobs.declare(cron('0 3 * * *'));
+    await jobs.goTo('01-01T03:00').run('01-01T03:00');
+  });
+
+  it('is refused after a move within the night, before and after the new declaration', async () => {
+    const admitted = async (): Promise<readonly boolean[]> => [
+      await jobs.admits('01-01T02:00'),
+      await jobs.admits('01-01T03:00'),
+    ];
+    jobs.goTo('01-01T05:00');
+    expect(await admitted()).to.deep.equal([false, true]);
+    await jobs.declare(cron('0 2 * * *'), 'billing', '01-01T02:00');
+    expect(await admitted()).to.deep.equal([false, true]);
+  });
+
+  it('runs if its night has not, or if it is on time', async () => {
+    expect(await jobs.goTo('01-01T04:01').admits('01-01T04:00')).to.equal(true);
+    await jobs.goTo('01-02T02:30').declare(cron('0 2 * * *'));
+    expect(await jobs.admits('01-02T02:00')).to.equal(true);
+  });
+
+  it('runs on a Friday, although Monday is far away, and after an extra run by hand', async () => {
+    await jobs.goTo('01-07T03:00').run('01-07T03:00');
+    await jobs.goTo('01-08T05:00').declare(cron('0 3 * * 1-5'));
+    expect(await jobs.admits('01-08T03:00')).to.equal(true);
+    await jobs.goTo('01-11T04:00').run('01-11T04:00');
+    expect(await jobs.admits('01-11T03:00')).to.equal(true);
+  });
+
+  it('is not decided while the declaration cannot be read, which a tick on time never needs', async () => {
+    jobs.store.jobs.list = () => Promise.reject(new IntentsUnavailableError('down'));
+    expect(await jobs.goTo('01-02T03:01').admits('01-02T03:00')).to.equal(true);
+    expect(await jobs.admits('01-02T02:00').catch((error) => error)).to.be.instanceOf(IntentsUnavailableError);
   });
 });
 
@@ -231,6 +350,13 @@ describe('the catalog of jobs', () => {
       isPrefix: true,
     }));
     expect((await jobs.list(ranges)).map(({ key }) => jobName(key))).to.deep.equal([...names(20).slice(10), 'j0100']);
+  });
+
+  it('ends a listing without an empty page', async () => {
+    const jobs = new Jobs();
+    for (const name of names(50))
+      await Promise.all([jobs.declare(HOURLY, name), jobs.run('01-01T00:00', 'done', name)]);
+    expect(await jobs.catalog.list({}, undefined)).to.include({ next: undefined });
   });
 
   it('makes one call at a time, and refuses declarations that have waited long', async () => {
@@ -278,55 +404,87 @@ describe('the catalog of jobs', () => {
     expect(await jobs.declare(HOURLY)).to.equal(false);
     expect(await jobs.declare({ ...HOURLY, identity: 'ann' }, 'mail')).to.equal(true);
     expect(jobs.catalog.symptoms()[0]?.finding).to.include('unwatched, such as "billing"');
-    expect(await jobs.goTo('01-02T01:00').declare(HOURLY)).to.equal(true);
+    await jobs.run('01-01T00:00', 'done', 'mail');
+    await jobs.catalog.retire({ namespace: 'default', key: jobKey('mail') });
+    expect(await jobs.declare(HOURLY)).to.equal(true);
+    expect(await jobs.declare(HOURLY, 'mail')).to.equal(false);
+    expect(await jobs.goTo('01-02T01:00').declare(HOURLY, 'mail')).to.equal(true);
     expect(jobs.catalog.symptoms()).to.deep.equal([]);
   });
 
   describe('as a gauge', () => {
     /** Returns a function that scrapes, waits for the scan that this may start, and scrapes again. */
-    function scraper({ catalog, clock }: Jobs, showsNames: boolean): () => Promise<readonly string[]> {
+    function scraper({ catalog, clock }: Jobs, showsNames: boolean): (failed?: IntentId) => Promise<readonly string[]> {
       let scan: Promise<void> | undefined;
-      async function* declared(): AsyncGenerator<JobReport, void, void> {
+      async function* scanAll(): AsyncGenerator<JobReport, void, void> {
         let end = (): void => undefined;
         scan = new Promise((resolve) => {
           end = resolve;
         });
         try {
-          yield* catalog.declared();
+          yield* catalog.scan();
         } finally {
           end();
         }
       }
-      const gauge = new JobGauge({ declared }, showsNames, clock, (error) => expect.fail(String(error)));
-      return async () => {
+      const gauge = new JobGauge(
+        { scan: scanAll, followsSuccess: catalog.followsSuccess.bind(catalog) },
+        showsNames,
+        clock,
+        (error) => expect.fail(String(error)),
+      );
+      return async (failed) => {
+        if (failed !== undefined) await gauge.recordFailure(failed);
         gauge.readings();
         await scan;
         await clock.settle();
         const series = gauge.readings().map((each) => [...Object.values(each.labels), 'value' in each && each.value]);
-        return series.map((each) => each.join());
+        return series.map((each) => each.join()).filter((each) => !/^(hung|early),,,0$/.test(each));
       };
     }
 
-    it('names 97 of 1,000 jobs and counts the rest, with a turn of the event loop for each', async () => {
+    it('names 96 of 1,000 jobs and counts the rest, with a turn of the event loop for every ten', async () => {
       const jobs = new Jobs();
       await Promise.all(names(1_000).map((name) => jobs.declare({ everyMs: HOUR }, name)));
       await jobs.goTo('01-01T02:00').run('06-01T00:00', 'done', 'undeclared');
       const before = jobs.clock.turns;
-      const named = names(97).map((name) => `overdue,default,${name},1`);
-      expect(await scraper(jobs, true)()).to.deep.equal([...named, 'overdue,,,903', 'hung,,,0', 'early,,,0']);
-      expect(jobs.clock.turns - before).to.be.above(1_000);
+      const named = names(96).map((name) => `overdue,default,${name},1`);
+      expect(await scraper(jobs, true)()).to.deep.equal([...named, 'overdue,,,904', 'failed,,,0']);
+      expect(jobs.clock.turns - before).to.be.above(100);
+    });
+
+    it('names a job that keeps failing between successes for an hour, or until it is retired', async () => {
+      const jobs = new Jobs();
+      const scrape = scraper(jobs, true);
+      const isNamedAfter = async (minute: number, ...ends: readonly ('done' | 'failed')[]): Promise<boolean> => {
+        for (const [second, end] of ends.entries()) {
+          const time = `01-01T01:${minute}:0${second}`;
+          const run = await jobs.goTo(time).run(time, end);
+          await scrape(end === 'failed' ? run : undefined);
+        }
+        jobs.clock.stall(3 * MINUTE);
+        return (await scrape()).includes('failed,default,billing,1');
+      };
+      expect(await isNamedAfter(10, 'done', 'failed', 'failed', 'failed')).to.equal(true);
+      expect(await isNamedAfter(20, 'done')).to.equal(false);
+      expect(await isNamedAfter(30, 'failed', 'done')).to.equal(true);
+      jobs.goTo('01-01T02:08');
+      expect(await isNamedAfter(0)).to.equal(false);
+      await scrape(await jobs.run('01-01T02:10', 'failed'));
+      await jobs.catalog.retire(BILLING);
+      expect(await isNamedAfter(0)).to.equal(false);
     });
 
     it('can leave out names, scans every two minutes, and shows nothing while the store is unavailable', async () => {
       const jobs = new Jobs();
       await jobs.declare(HOURLY);
       const scrape = scraper(jobs.goTo('01-01T01:04'), false);
-      expect(await scrape()).to.deep.equal(['overdue,,,0', 'hung,,,0', 'early,,,0']);
+      expect(await scrape()).to.deep.equal(['overdue,,,0', 'failed,,,0']);
       jobs.goTo('01-01T01:05:59');
       expect(await scrape()).to.include('overdue,,,0');
       jobs.goTo('01-01T01:06');
-      expect(await scrape()).to.deep.equal(['overdue,,,1', 'hung,,,0', 'early,,,0']);
-      jobs.goTo('01-01T01:08').store.list = () => Promise.reject(new IntentsUnavailableError('down'));
+      expect(await scrape()).to.deep.equal(['overdue,,,1', 'failed,,,0']);
+      jobs.goTo('01-01T01:08').store.jobs.now = () => Promise.reject(new IntentsUnavailableError('down'));
       expect(await scrape()).to.deep.equal([]);
     });
   });

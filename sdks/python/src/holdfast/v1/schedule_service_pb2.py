@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 from holdfast.v1 import idempotency_service_pb2 as holdfast_dot_v1_dot_idempotency__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"holdfast/v1/schedule_service.proto\x12\x0bholdfast.v1\x1a%holdfast/v1/idempotency_service.proto\"A\n\x0fGetTicksRequest\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"5\n\x10GetTicksResponse\x12\x10\n\x08ticks_ms\x18\x01 \x03(\x03\x12\x0f\n\x07warning\x18\x02 \x01(\t\"y\n\x11\x44\x65\x63lareJobRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x11\n\ttime_zone\x18\x04 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x05 \x01(\x03\x12\x10\n\x08since_ms\x18\x06 \x01(\x03\"%\n\x12\x44\x65\x63lareJobResponse\x12\x0f\n\x07watched\x18\x01 \x01(\x08\"F\n\x0fListJobsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\npage_token\x18\x03 \x01(\t\"K\n\x10ListJobsResponse\x12\x1e\n\x04jobs\x18\x01 \x03(\x0b\x32\x10.holdfast.v1.Job\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\xde\x02\n\x03Job\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12%\n\x05state\x18\x03 \x01(\x0e\x32\x16.holdfast.v1.Job.State\x12\x0c\n\x04\x63ron\x18\x04 \x01(\t\x12\x11\n\ttime_zone\x18\x05 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x06 \x01(\x03\x12\x14\n\x0cnext_tick_ms\x18\x07 \x01(\x03\x12\'\n\nlatest_run\x18\x08 \x01(\x0b\x32\x13.holdfast.v1.Intent\x12&\n\tearly_run\x18\t \x01(\x0b\x32\x13.holdfast.v1.Intent\"u\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x0c\n\x08STATE_OK\x10\x01\x12\x13\n\x0fSTATE_UNWATCHED\x10\x02\x12\x11\n\rSTATE_OVERDUE\x10\x03\x12\x0e\n\nSTATE_HUNG\x10\x04\x12\x0f\n\x0bSTATE_EARLY\x10\x05\"3\n\x10RetireJobRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"$\n\x11RetireJobResponse\x12\x0f\n\x07retired\x18\x01 \x01(\x08\x32\xbe\x02\n\x0fScheduleService\x12G\n\x08GetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponse\x12M\n\nDeclareJob\x12\x1e.holdfast.v1.DeclareJobRequest\x1a\x1f.holdfast.v1.DeclareJobResponse\x12G\n\x08ListJobs\x12\x1c.holdfast.v1.ListJobsRequest\x1a\x1d.holdfast.v1.ListJobsResponse\x12J\n\tRetireJob\x12\x1d.holdfast.v1.RetireJobRequest\x1a\x1e.holdfast.v1.RetireJobResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"holdfast/v1/schedule_service.proto\x12\x0bholdfast.v1\x1a%holdfast/v1/idempotency_service.proto\"A\n\x0fGetTicksRequest\x12\x0c\n\x04\x63ron\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\r\n\x05\x61t_ms\x18\x03 \x01(\x03\"5\n\x10GetTicksResponse\x12\x10\n\x08ticks_ms\x18\x01 \x03(\x03\x12\x0f\n\x07warning\x18\x02 \x01(\t\"\x91\x01\n\x11\x44\x65\x63lareJobRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x11\n\ttime_zone\x18\x04 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x05 \x01(\x03\x12\x10\n\x08since_ms\x18\x06 \x01(\x03\x12\x16\n\x0estarted_for_ms\x18\x07 \x01(\x03\"%\n\x12\x44\x65\x63lareJobResponse\x12\x0f\n\x07watched\x18\x01 \x01(\x08\"[\n\x0fListJobsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\npage_token\x18\x03 \x01(\t\x12\x13\n\x0bname_prefix\x18\x04 \x01(\t\"K\n\x10ListJobsResponse\x12\x1e\n\x04jobs\x18\x01 \x03(\x0b\x32\x10.holdfast.v1.Job\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"\x9a\x04\n\x03Job\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12%\n\x05state\x18\x03 \x01(\x0e\x32\x16.holdfast.v1.Job.State\x12\x0c\n\x04\x63ron\x18\x04 \x01(\t\x12\x11\n\ttime_zone\x18\x05 \x01(\t\x12\x10\n\x08\x65very_ms\x18\x06 \x01(\x03\x12\x14\n\x0cnext_tick_ms\x18\x07 \x01(\x03\x12\'\n\nlatest_run\x18\x08 \x01(\x0b\x32\x13.holdfast.v1.Intent\x12&\n\tearly_run\x18\t \x01(\x0b\x32\x13.holdfast.v1.Intent\x12\x1c\n\x0fneeds_attention\x18\n \x01(\x08H\x00\x88\x01\x01\x12\x17\n\x0fmissed_ticks_ms\x18\x0b \x03(\x03\x12\x1c\n\x0fmissed_since_ms\x18\x0c \x01(\x03H\x01\x88\x01\x01\x12\x17\n\x0fhas_more_missed\x18\r \x01(\x08\"\x9a\x01\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x0c\n\x08STATE_OK\x10\x01\x12\x13\n\x0fSTATE_UNWATCHED\x10\x02\x12\x11\n\rSTATE_OVERDUE\x10\x03\x12\x0e\n\nSTATE_HUNG\x10\x04\x12\x0f\n\x0bSTATE_EARLY\x10\x05\x12\x10\n\x0cSTATE_FAILED\x10\x06\x12\x11\n\rSTATE_RETIRED\x10\x07\x42\x12\n\x10_needs_attentionB\x12\n\x10_missed_since_ms\"3\n\x10RetireJobRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"$\n\x11RetireJobResponse\x12\x0f\n\x07retired\x18\x01 \x01(\x08\"h\n\x11\x42\x65ginRerunRequest\x12+\n\x07\x61ttempt\x18\x01 \x01(\x0b\x32\x1a.holdfast.v1.IntentAttempt\x12\x13\n\x0b\x63lient_name\x18\x02 \x01(\t\x12\x11\n\ttake_over\x18\x03 \x01(\x08\"9\n\x12\x42\x65ginRerunResponse\x12#\n\x06intent\x18\x01 \x01(\x0b\x32\x13.holdfast.v1.Intent2\x8d\x03\n\x0fScheduleService\x12G\n\x08GetTicks\x12\x1c.holdfast.v1.GetTicksRequest\x1a\x1d.holdfast.v1.GetTicksResponse\x12M\n\nDeclareJob\x12\x1e.holdfast.v1.DeclareJobRequest\x1a\x1f.holdfast.v1.DeclareJobResponse\x12G\n\x08ListJobs\x12\x1c.holdfast.v1.ListJobsRequest\x1a\x1d.holdfast.v1.ListJobsResponse\x12J\n\tRetireJob\x12\x1d.holdfast.v1.RetireJobRequest\x1a\x1e.holdfast.v1.RetireJobResponse\x12M\n\nBeginRerun\x12\x1e.holdfast.v1.BeginRerunRequest\x1a\x1f.holdfast.v1.BeginRerunResponseBC\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
 
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, globals())
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.v1.schedule_service_pb2', globals())
@@ -26,22 +26,26 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _GETTICKSREQUEST._serialized_end=155
   _GETTICKSRESPONSE._serialized_start=157
   _GETTICKSRESPONSE._serialized_end=210
-  _DECLAREJOBREQUEST._serialized_start=212
-  _DECLAREJOBREQUEST._serialized_end=333
-  _DECLAREJOBRESPONSE._serialized_start=335
-  _DECLAREJOBRESPONSE._serialized_end=372
-  _LISTJOBSREQUEST._serialized_start=374
-  _LISTJOBSREQUEST._serialized_end=444
-  _LISTJOBSRESPONSE._serialized_start=446
-  _LISTJOBSRESPONSE._serialized_end=521
-  _JOB._serialized_start=524
-  _JOB._serialized_end=874
-  _JOB_STATE._serialized_start=757
-  _JOB_STATE._serialized_end=874
-  _RETIREJOBREQUEST._serialized_start=876
-  _RETIREJOBREQUEST._serialized_end=927
-  _RETIREJOBRESPONSE._serialized_start=929
-  _RETIREJOBRESPONSE._serialized_end=965
-  _SCHEDULESERVICE._serialized_start=968
-  _SCHEDULESERVICE._serialized_end=1286
+  _DECLAREJOBREQUEST._serialized_start=213
+  _DECLAREJOBREQUEST._serialized_end=358
+  _DECLAREJOBRESPONSE._serialized_start=360
+  _DECLAREJOBRESPONSE._serialized_end=397
+  _LISTJOBSREQUEST._serialized_start=399
+  _LISTJOBSREQUEST._serialized_end=490
+  _LISTJOBSRESPONSE._serialized_start=492
+  _LISTJOBSRESPONSE._serialized_end=567
+  _JOB._serialized_start=570
+  _JOB._serialized_end=1108
+  _JOB_STATE._serialized_start=914
+  _JOB_STATE._serialized_end=1068
+  _RETIREJOBREQUEST._serialized_start=1110
+  _RETIREJOBREQUEST._serialized_end=1161
+  _RETIREJOBRESPONSE._serialized_start=1163
+  _RETIREJOBRESPONSE._serialized_end=1199
+  _BEGINRERUNREQUEST._serialized_start=1201
+  _BEGINRERUNREQUEST._serialized_end=1305
+  _BEGINRERUNRESPONSE._serialized_start=1307
+  _BEGINRERUNRESPONSE._serialized_end=1364
+  _SCHEDULESERVICE._serialized_start=1367
+  _SCHEDULESERVICE._serialized_end=1764
 # @@protoc_insertion_point(module_scope)

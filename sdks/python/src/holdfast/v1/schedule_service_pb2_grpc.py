@@ -35,6 +35,11 @@ class ScheduleServiceStub(object):
                 request_serializer=holdfast_dot_v1_dot_schedule__service__pb2.RetireJobRequest.SerializeToString,
                 response_deserializer=holdfast_dot_v1_dot_schedule__service__pb2.RetireJobResponse.FromString,
                 )
+        self.BeginRerun = channel.unary_unary(
+                '/holdfast.v1.ScheduleService/BeginRerun',
+                request_serializer=holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunRequest.SerializeToString,
+                response_deserializer=holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunResponse.FromString,
+                )
 
 
 class ScheduleServiceServicer(object):
@@ -66,8 +71,17 @@ class ScheduleServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RetireJob(self, request, context):
-        """Deletes a job's declared schedule, which ends its monitoring until it is declared again. Keeps its records, and stops
-        no tick. Needs the admin permission on the job's records.
+        """Ends the monitoring of a job until it is declared again: its schedule and its earlier runs no longer count. Keeps its
+        records, and stops no tick. Needs the admin permission on the job's records.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BeginRerun(self, request, context):
+        """Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
+        Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
+        hold the job's lock, and ends the attempt with `Complete` or `Fail`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -95,6 +109,11 @@ def add_ScheduleServiceServicer_to_server(servicer, server):
                     servicer.RetireJob,
                     request_deserializer=holdfast_dot_v1_dot_schedule__service__pb2.RetireJobRequest.FromString,
                     response_serializer=holdfast_dot_v1_dot_schedule__service__pb2.RetireJobResponse.SerializeToString,
+            ),
+            'BeginRerun': grpc.unary_unary_rpc_method_handler(
+                    servicer.BeginRerun,
+                    request_deserializer=holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunRequest.FromString,
+                    response_serializer=holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -172,5 +191,22 @@ class ScheduleService(object):
         return grpc.experimental.unary_unary(request, target, '/holdfast.v1.ScheduleService/RetireJob',
             holdfast_dot_v1_dot_schedule__service__pb2.RetireJobRequest.SerializeToString,
             holdfast_dot_v1_dot_schedule__service__pb2.RetireJobResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def BeginRerun(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/holdfast.v1.ScheduleService/BeginRerun',
+            holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunRequest.SerializeToString,
+            holdfast_dot_v1_dot_schedule__service__pb2.BeginRerunResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

@@ -16,12 +16,14 @@ import type { Authorizer } from '../../authorizer.js';
 import { uint64 } from '../../wire-integers.js';
 import { jsonCodec } from '../json-codec.js';
 import { type LossListings, repeatedLosses } from '../listings/loss-listing.js';
+import type { SessionListings } from '../listings/session-listing.js';
 import { type Gather, OLDEST_REPLICA, type ReplicaIdentity, type Replicas } from '../replicas.js';
 import { longHeldSymptoms, maxHoldSymptoms } from './hold-symptoms.js';
 import { namesClockJump, PastOutages } from './past-outages.js';
 import { limitSymptoms, overloadSymptoms, rejectionSymptoms } from './refusal-symptoms.js';
 import { RepeatedProblems } from './repeated-problems.js';
 import { SettingsComparison } from './settings-comparison.js';
+import { similarNamespaces } from './similar-namespaces.js';
 import type { TimedOutWaits } from './timed-out-waits.js';
 
 /** A diagnosis opens new connections to the store, so it takes longer than other queries. */
@@ -38,17 +40,30 @@ const SEVERITIES: Readonly<Record<Symptom['severity'], Symptom_Severity>> = {
   note: Symptom_Severity.SEVERITY_NOTE,
 };
 
+const SINGLE_SERVER: Symptom = {
+  severity: 'note',
+  subject: 'service',
+  cause: 'single_server',
+  finding: 'only one server is running, so no lease can be granted or extended while it is down',
+  remedy: 'run a second server on this store; see holdfast servers',
+};
+
 /** Checks this server, its store and its settings. */
 export type Diagnose = () => Promise<readonly Symptom[]>;
 
 export interface HealthParts {
-  readonly core: Pick<ServerCoreApi, 'admission' | 'listSessions' | 'recent' | 'settings' | 'sizes' | 'unaryClients'>;
+  readonly core: Pick<
+    ServerCoreApi,
+    'admission' | 'listSessions' | 'peers' | 'recent' | 'settings' | 'sizes' | 'unaryClients'
+  >;
   /** Returns why this server grants nothing, or `undefined` if it does. */
   readonly outage: () => string | undefined;
   readonly replicas: Replicas;
   readonly authorizer: Pick<Authorizer, 'quotas'>;
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly diagnose: Diagnose;
+  /** Checks the jobs and idempotency keys that an identity may inspect. All replicas share those, so one does this. */
+  readonly diagnoseRecords: (identity: string) => Promise<readonly Symptom[]>;
   /** Returns the current settings that all replicas should share, by flag. */
   readonly serviceSettings: () => Readonly<Record<string, string>>;
   readonly isDraining: () => boolean;
@@ -73,6 +88,7 @@ export class ServiceHealth {
     private readonly parts: HealthParts,
     private readonly losses: LossListings,
     private readonly timeouts: TimedOutWaits,
+    sessions: SessionListings,
   ) {
     const { clock, core, diagnose, replicas } = parts;
     this.#startedAtMs = clock.nowMs();
@@ -90,7 +106,7 @@ export class ServiceHealth {
         ...rejectionSymptoms(core),
         ...longHeldSymptoms(core),
         ...maxHoldSymptoms(core),
-        ...(await diagnose()),
+        ...(await Promise.all([similarNamespaces(core, sessions), diagnose()])).flat(),
       ].map((symptom) => toWire(symptom, [replicas.self.name])),
     }));
   }
@@ -109,8 +125,23 @@ export class ServiceHealth {
     return { servers, unansweredServers: unanswered, unaryClients: new Set(unary.replies.flat()).size };
   }
 
+  async diagnose(identity: string): Promise<DiagnoseResponse> {
+    const [ofServers, ofRecords] = await Promise.all([this.#diagnoseServers(), this.parts.diagnoseRecords(identity)]);
+    const symptoms = [...ofRecords.map((each) => toWire(each, [])), ...ofServers];
+    const rank = ({ preventsGrants, severity }: WireSymptom): number => (preventsGrants ? 0 : severity);
+    return { symptoms: symptoms.sort((one, other) => rank(one) - rank(other)), checksRecords: true };
+  }
+
+  /** Answers a caller that may inspect only some names. `denial` says which permission it lacks. */
+  async diagnoseRecords(identity: string, denial: string): Promise<DiagnoseResponse> {
+    const finding = 'only the jobs and idempotency keys that you may inspect were checked';
+    const rest: Symptom = { severity: 'warning', subject: 'servers', cause: 'not_permitted', finding, remedy: denial };
+    const symptoms = [...(await this.parts.diagnoseRecords(identity)), rest];
+    return { symptoms: symptoms.map((each) => toWire(each, [])), checksRecords: true };
+  }
+
   /** Reports each symptom once, naming the affected replicas unless it affects all that replied. */
-  async diagnose(): Promise<DiagnoseResponse> {
+  async #diagnoseServers(): Promise<readonly WireSymptom[]> {
     // The quick queries find dead replicas, so that the slow one does not wait for them.
     const [, ofStore, ofRecords] = await Promise.all([
       this.#statuses({}),
@@ -129,17 +160,17 @@ export class ServiceHealth {
     const reported = merge(replies).filter((each) => !(ttlsDiffer && hasCause(each, 'longer_ttl')));
     const isSilenceExplained = reported.some((each) => hasCause(each, 'pooler') || hasCause(each, 'channel_denied'));
     const outages = [...this.#storeOutages.describe(ofStore), ...this.#recordsOutages.describe(ofRecords)];
+    const isAlone = this.parts.core.peers.isShared && replies.length === 1 && unanswered.length === 0;
     // Within a severity, what clients suffer now comes first, and what all servers say about their setup comes last.
-    const symptoms = [
+    return [
       ...outages.map((each) => toWire(each, [...each.servers])),
       ...[...timeouts, ...repeatedLosses(losses), ...repeats].map((each) => toWire(each, [])),
       ...this.parts.replicas.tooOld().map(oldServer),
       ...unanswered.filter((server) => !(isSilenceExplained && server === '*')).map(noReply),
       ...reported.sort((one, other) => other.servers.length - one.servers.length),
       ...differences.map((each) => toWire(each, [])),
+      ...(isAlone ? [toWire(SINGLE_SERVER, [])] : []),
     ];
-    const rank = ({ preventsGrants, severity }: WireSymptom): number => (preventsGrants ? 0 : severity);
-    return { symptoms: symptoms.sort((one, other) => rank(one) - rank(other)) };
   }
 
   #status(): ServerInfo {

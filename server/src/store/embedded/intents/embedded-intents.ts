@@ -1,7 +1,7 @@
 import { invariant } from '../../../core/invariant.js';
 import type { Clock, Timer } from '../../../core/ports/index.js';
 import type { Intent, IntentAttempt, IntentId, IntentOutcome } from '../../../idempotency/intent.js';
-import { begin, type Decision, finish, settle } from '../../../idempotency/intent-rules.js';
+import { begin, type Decision, finish, reopen, settle } from '../../../idempotency/intent-rules.js';
 import {
   type BeginOptions,
   type BeginResult,
@@ -11,8 +11,10 @@ import {
   type IntentStore,
   IntentsUnavailableError,
   type JobStore,
+  type NewestRecords,
   type Settled,
 } from '../../../idempotency/intent-store.js';
+import { parseTickKey, pastJob } from '../../../jobs/job-entry.js';
 import { EmbeddedJobs } from './embedded-jobs.js';
 import {
   type IntentChange,
@@ -70,7 +72,12 @@ export class EmbeddedIntents implements IntentStore {
 
   constructor(private readonly options: EmbeddedIntentsOptions) {
     const readJobs = (): Iterable<StoredJob> => this.#openLog().jobs?.() ?? [];
-    this.jobs = new EmbeddedJobs(options.clock, readJobs, (changes) => this.#writeJobs(changes));
+    this.jobs = new EmbeddedJobs(
+      options.clock,
+      readJobs,
+      (changes) => this.#writeJobs(changes),
+      async (query) => this.#newestRecords(query),
+    );
     this.#sweepAfter(BUSY_SWEEP_MS);
   }
 
@@ -103,6 +110,11 @@ export class EmbeddedIntents implements IntentStore {
     return { settled, before };
   }
 
+  async reopen(attempt: IntentAttempt, clientName: string, failedLeaseId: string): Promise<void> {
+    const nowMs = this.options.clock.wallMs();
+    await this.#decide(attempt, (known) => reopen(known, attempt, clientName, failedLeaseId, nowMs));
+  }
+
   /** Imports an intent from another store. Never overwrites an existing intent. */
   async insert(intent: Intent): Promise<Inserted> {
     const { answer } = await this.#decide<Inserted>(intent, (existing) => {
@@ -123,6 +135,22 @@ export class EmbeddedIntents implements IntentStore {
       await (this.#writing ?? this.#upcoming)?.durable.catch(() => undefined);
     }
     this.#failure ??= 'the server is stopping';
+  }
+
+  #newestRecords(query: IntentQuery): readonly NewestRecords[] {
+    const found: NewestRecords[] = [];
+    while (found.length < query.limit) {
+      const { intents } = intentPage(
+        this.#openLog(),
+        { ...query, after: found.at(-1) ?? query.after, limit: 2 },
+        () => false,
+      );
+      if (intents[0] === undefined) break;
+      const [namespace, key] = [intents[0].namespace, pastJob(intents[0].key)];
+      const records = intents.filter((each) => each.namespace === namespace && pastJob(each.key) === key);
+      found.push({ namespace, key, records: records.filter((each) => !this.#isExpired(each)) });
+    }
+    return found;
   }
 
   /**
@@ -157,6 +185,8 @@ export class EmbeddedIntents implements IntentStore {
   #checkOpen(before: Intent | undefined, after: Intent | undefined): void {
     // An operator may delete an intent with its own retention period.
     if (before?.keepMs !== undefined && after === undefined) return;
+    // A failed tick may be rerun.
+    if (before?.end?.outcome.kind === 'failed' && after && !after.end && parseTickKey(before.key)) return;
     try {
       invariant(before?.end === undefined, 'S7', () => `${before?.key} would end twice`);
     } catch (error) {
@@ -293,7 +323,7 @@ function intentPage(log: IntentLog, query: IntentQuery, isExpired: (intent: Inte
   while (start !== undefined) {
     const from: IntentId = start;
     start = undefined;
-    for (const { intent, bytes } of log.from(from)) {
+    for (const { intent, bytes } of log.from(from, unfinished)) {
       if (namespace !== '' && intent.namespace !== namespace) break;
       if (!intent.key.startsWith(keyPrefix)) {
         start = nextSeek(intent, query);

@@ -2,7 +2,7 @@ import type { Clock } from '../../../core/ports/index.js';
 import type { IntentId } from '../../../idempotency/intent.js';
 import type { IntentQuery, JobStore } from '../../../idempotency/intent-store.js';
 import { compareIds } from '../../../idempotency/key-ranges.js';
-import { type JobDeclaration, MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../jobs/job-entry.js';
+import { isRetirement, type JobDeclaration, MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../jobs/job-entry.js';
 import type { JobChange, StoredJob } from './intent-log.js';
 
 /** Keeps the entries of jobs in memory, and passes each change on to be written. */
@@ -14,22 +14,25 @@ export class EmbeddedJobs implements JobStore {
     private readonly clock: Pick<Clock, 'wallMs'>,
     private readonly read: () => Iterable<StoredJob>,
     private readonly write: (changes: readonly JobChange[]) => Promise<void>,
+    readonly newestRecords: JobStore['newestRecords'],
   ) {}
 
-  async declare(declaration: JobDeclaration, lifeMs: number): Promise<boolean> {
+  async declare(declaration: JobDeclaration, lifeMs: number, fromMs = Infinity): Promise<boolean> {
     const { cron, everyMs, timeZone } = declaration;
     const nowMs = this.clock.wallMs();
     const expired = this.#remove(({ expiresAtMs }) => expiresAtMs <= nowMs);
     const entries = this.#entries;
     const known = entries.find((each) => isSameJob(each, declaration));
-    const { identity } = known ?? declaration;
-    const owned = identity === '' ? 0 : entries.filter((each) => each.identity === identity).length;
-    if (known === undefined && (entries.length >= MAX_JOBS || owned >= MAX_JOBS_PER_IDENTITY)) {
+    const alike = entries.filter((each) => isRetirement(each) === isRetirement(declaration));
+    const isCounted = known !== undefined && alike.includes(known);
+    const { identity } = isCounted ? known : declaration;
+    const owned = identity === '' ? 0 : alike.filter((each) => each.identity === identity).length;
+    if (!isCounted && (alike.length >= MAX_JOBS || owned >= MAX_JOBS_PER_IDENTITY)) {
       await this.write(expired);
       return false;
     }
     const isUnchanged = known?.cron === cron && known.timeZone === timeZone && known.everyMs === everyMs;
-    const firstDeclaredAtMs = isUnchanged ? known.firstDeclaredAtMs : nowMs;
+    const firstDeclaredAtMs = isUnchanged ? known.firstDeclaredAtMs : Math.min(nowMs, fromMs);
     const entry = { ...declaration, identity, firstDeclaredAtMs, declaredAtMs: nowMs, expiresAtMs: nowMs + lifeMs };
     const index = known ? entries.indexOf(known) : entries.findLastIndex((each) => compareIds(each, entry) < 0) + 1;
     entries.splice(index, known ? 1 : 0, entry);

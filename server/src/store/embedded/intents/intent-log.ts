@@ -37,8 +37,11 @@ export interface JobChange {
 export interface IntentLog {
   /** Reads a committed intent. */
   read(id: IntentId): Intent | undefined;
-  /** Yields intents and their stored sizes, ordered by namespace and key, from `start` inclusive. */
-  from(start: IntentId): Iterable<{ readonly intent: Intent; readonly bytes: number }>;
+  /**
+   * Yields intents and their stored sizes, ordered by namespace and key, from `start` inclusive. With `unfinished`, may
+   * skip the finished ones.
+   */
+  from(start: IntentId, unfinished?: boolean): Iterable<{ readonly intent: Intent; readonly bytes: number }>;
   /** Yields the index entries from `fromMs` to `atMs`, oldest first. See `indexTimeOf`. */
   finishedBy(atMs: number, fromMs?: number): Iterable<{ readonly id: IntentId; readonly endedAtMs: number }>;
   /** Yields the entries of jobs, ordered by namespace and key. Absent if the log does not keep them. */
