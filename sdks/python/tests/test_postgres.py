@@ -66,6 +66,14 @@ class Guard(unittest.TestCase):
         self.assertRaises(holdfast.LeaseLostError, self.write, released)
         self.assertEqual(self.rows(), [])
 
+    def test_a_dict_needs_the_namespace_in_which_its_name_has_a_token(self):
+        self.write({"a": 2}, namespace="shop")
+        self.write({"b": 1})
+        for name, transaction in TRANSACTIONS.items():
+            with self.subTest(name), self.assertRaisesRegex(ValueError, "namespace missing"):
+                transaction({"a": 1}, within=PATIENCE)
+        self.write({"a": 1}, namespace="default")
+
     def test_the_limit_ends_the_transaction_of_a_frozen_holder(self):
         frozen = self.enterContext(psycopg.connect(DATABASE))
         fence(frozen, {"a": 1}, within=1)
