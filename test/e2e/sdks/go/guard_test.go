@@ -29,7 +29,7 @@ func TestGuard(t *testing.T) {
 	expect(t, err, nil)
 	client := connect(t, holdfast.Config{Namespace: "shop"})
 	withGORM := func(lease *holdfast.Lease) error {
-		return orm.Transaction(func(tx *gorm.DB) error { return lease.FenceWithin(ctx, tx.Statement.ConnPool, lease.Remaining()) })
+		return orm.Transaction(func(tx *gorm.DB) error { return lease.FenceWithin(ctx, tx.Statement.ConnPool, time.Minute) })
 	}
 	for _, driver := range []struct {
 		guarded    func(*holdfast.Lease) error
