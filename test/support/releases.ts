@@ -73,7 +73,6 @@ export const PREVIOUS_RELEASE = findRelease(ALL.at(-1)?.version);
 
 // Only the previous release may run beside the current one. Tests use earlier ones for the data that they store.
 export const V0_2 = findRelease('0.2.0');
-export const V0_6 = findRelease('0.6.0');
 export const V0_8 = findRelease('0.8.0');
 export const V0_10 = findRelease('0.10.0');
 export const V0_11 = findRelease('0.11.0');

@@ -6,7 +6,7 @@ import pg from 'pg';
 import { errorOf } from '#support/postgres/ledger.js';
 import { startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { endPool, sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
-import { V0_6 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { startServer } from '#support/server-process.js';
 
 const LIMITS = `select array_agg(setting::int) as ms from pg_settings
@@ -40,7 +40,7 @@ describe('the limits of a fenced transaction', () => {
     pool = new pg.Pool({ connectionString: database.url });
     pool.on('connect', (client) => client.on('error', () => undefined));
     // The limits need no upgrade of the schema.
-    await V0_6.postgresClient().installGuard(pool);
+    await PREVIOUS_RELEASE.postgresClient().installGuard(pool);
   });
   beforeEach(() => pool.query('truncate holdfast_guard.tokens'));
   after(async () => {
