@@ -1,4 +1,4 @@
-"""The SQL text that `postgres.fence` and `postgres.once` share."""
+"""Pieces of SQL text for `postgres.fence` and `postgres.once`."""
 
 import re
 

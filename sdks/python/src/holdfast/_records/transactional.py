@@ -28,7 +28,7 @@ from .._errors import (
 from .._locks.sequencer import is_sequencer
 from .._refusal import sqlstate
 from .._runtime.clock import Duration, monotonic, seconds, time_limit
-from .._sql import MARK_TRANSACTION, literal
+from .._sql import literal
 from .encoding import fingerprint_of, fingerprints_match, from_json, stored_key, to_json
 from .once import Answer
 
@@ -44,10 +44,10 @@ PAUSE, WORK_PAUSE, COMMIT_PAUSE = "'idle_in_transaction_session_timeout'", "'300
 
 # Claims a key that has no record, or that of an unfinished transactional attempt. A claim also sets the limits that end
 # a frozen caller, unless the transaction has its own. `claim` sets the one on pauses too, so that is read before it.
-# One column of text suits every driver and row factory.
+# The seal checks the mark, which ends with the transaction. One column of text suits every driver and row factory.
 LOOK_UP = f"""select json_build_object(
   'record', record,
-  'is_open', current_setting('holdfast.guard', true) = 'on',
+  'mark', set_config('holdfast.guard', 'on', true),
   'can_wait', current_setting('transaction_isolation') in ('read committed', 'read uncommitted'),
   'barriers', (select count(*) from pg_cursors where starts_with(name, 'holdfast ')),
   'is_abandoned', (record ->> 'begun_at')::timestamptz < clock_timestamp() - interval '10 minutes',
@@ -212,7 +212,6 @@ class _Call:
 
     async def run(self) -> Answer:
         deadline, pause = monotonic() + self._wait, FIRST_PAUSE
-        await self._transaction.execute(MARK_TRANSACTION)
         while True:
             found = await self._look_up()
             if (record := found["record"]) and (answer := self._replay(record, found["is_abandoned"])):
@@ -236,8 +235,6 @@ class _Call:
                 remedy = "apply holdfast.postgres.RECORDS_SCHEMA or records-schema.sql in a migration"
                 raise HoldfastError(f"records schema missing or outdated: {remedy}") from error
             raise
-        if not found["is_open"]:
-            raise ValueError(NO_TRANSACTION)
         return found
 
     def _replay(self, record: dict[str, Any], is_abandoned: bool) -> Answer | None:
@@ -259,7 +256,7 @@ class _Call:
     async def _attempt(self, fingerprint: str, number: int) -> Answer:
         transaction = self._transaction
         try:
-            await transaction.execute(BARRIER.format(number))
+            await self._raise_barrier(number)
             result = await self._invoke(number)
             await self._seal({"fingerprint": fingerprint, "state": "done", "result": result}, number)
         except GeneratorExit:
@@ -273,6 +270,15 @@ class _Call:
             raise
         transaction.check_commit()
         return Answer(from_json(result), replayed=False)
+
+    async def _raise_barrier(self, number: int) -> None:
+        try:
+            await self._transaction.execute(BARRIER.format(number))
+        except Exception as error:
+            # In autocommit, the barrier stops the commit of its own statement.
+            if sqlstate(error) == "42704":
+                raise ValueError(NO_TRANSACTION) from None
+            raise
 
     async def _invoke(self, number: int) -> str:
         """Runs the work, sends a session's pending changes, and returns the result as JSON."""
