@@ -17,6 +17,8 @@ import { requireTools } from '#support/tools.js';
 import { unknownVariables } from '../../../server/src/config/resolve.js';
 
 const PAGE = 'docs/operations/deployment.md';
+const UPGRADING = 'docs/operations/upgrading.md';
+const REDIS_PAGE = 'docs/operations/redis.md';
 const PORTS = /\b(638[123]|74[245][012])\b/g;
 const SERVER = join(ROOT, 'server/dist/main.js');
 
@@ -33,11 +35,11 @@ for (const store of ['postgres', 'redis']) {
       text.replace(PORTS, (port) => String(ports.get(port))).replaceAll('0.0.0.0', '127.0.0.1');
     const readFile = (name: string): string => readFileSync(join(folder, name), 'utf8');
 
-    function blocksBelow(heading: string, language: string): readonly string[] {
-      const sections = pageText(PAGE).split(/^## /m);
+    function blocksBelow(heading: string, language: string, page = PAGE): readonly string[] {
+      const sections = pageText(page).split(/^## /m);
       const section = sections.find((text) => text.startsWith(`${heading}\n`)) ?? expect.fail(`no heading ${heading}`);
       const applies = (block: Block): boolean => block.language === language && (block.words[0] ?? store) === store;
-      return blocksOf(PAGE, section).flatMap((block) => (applies(block) ? [block.text] : []));
+      return blocksOf(page, section).flatMap((block) => (applies(block) ? [block.text] : []));
     }
 
     /** Runs commands in the shell, and returns their output. A failed command ends the shell. */
@@ -68,7 +70,8 @@ for (const store of ['postgres', 'redis']) {
 
     before(async () => {
       requireTools('curl', 'openssl', 'promtool', 'redis-server');
-      for (const port of new Set(pageText(PAGE).match(PORTS))) ports.set(port, await freePort());
+      for (const port of new Set((pageText(PAGE) + pageText(REDIS_PAGE)).match(PORTS)))
+        ports.set(port, await freePort());
       folder = mkdtempSync(join(tmpdir(), 'holdfast-deployment-'));
       mkdirSync(join(folder, 'node_modules/.bin'), { recursive: true });
       install('holdfast', join(ROOT, 'client/dist/cli/main.js'));
@@ -89,11 +92,12 @@ for (const store of ['postgres', 'redis']) {
 
     it('starts two servers, about which doctor has no warning', async () => {
       const [start = '', ...rest] = blocksBelow('Start the servers', 'sh');
-      await run(...blocksBelow('Certificates and tokens', 'sh'), ...blocksBelow('Settings', 'sh'), start);
+      const [nodes = '', init = ''] = blocksBelow('Deployment', 'sh', REDIS_PAGE);
+      await run(...blocksBelow('Certificates and tokens', 'sh'), ...blocksBelow('Settings', 'sh'), nodes, start);
       if (store === 'redis') {
         await run(`until [ "$(holdfast ls --nodes | grep -cE '^[abc] +\\S+ +quarantined')" = 3 ]; do sleep 1; done`);
       }
-      await run(...rest);
+      await run(init, ...rest);
       await expectNoWarning();
     });
 
@@ -170,10 +174,13 @@ for (const store of ['postgres', 'redis']) {
         (await run('holdfast servers')).split(` ${PREVIOUS_RELEASE.version} `).length - 1;
 
       install('holdfast-server', PREVIOUS_RELEASE.program);
-      await run(...blocksBelow('Rolling deploys', 'sh'));
+      const [start = ''] = /^start\(\).*^\}/ms.exec(blocksBelow('Start the servers', 'sh').join('')) ?? [];
+      const [, flag = '', node] = /In place of `(.*?)`, start .* with `(.*?)`/.exec(pageText(UPGRADING)) ?? [];
+      const oldStart = start.replace(`holdfast-server ${flag}`, `${node} node_modules/.bin/holdfast-server`);
+      await run(oldStart, ...blocksBelow('Rolling deploys', 'sh'));
       expect(await countOldServers()).to.equal(2);
       install('holdfast-server', SERVER);
-      const check = blocksOf('', pageText('docs/operations/upgrading.md')).map(({ text }) => text);
+      const check = blocksOf('', pageText(UPGRADING)).map(({ text }) => text);
       expect(check.join('')).to.include('--check');
       await run(...check, ...blocksBelow('Rolling deploys', 'sh'));
       expect(await countOldServers()).to.equal(0);
@@ -215,7 +222,7 @@ describe('the documented deployment', () => {
   });
 
   it('uses only known environment variables', () => {
-    const text = pageText(PAGE) + pageText('docs/operations/containers.md');
+    const text = pageText(PAGE) + pageText(REDIS_PAGE) + pageText('docs/operations/containers.md');
     const named = [...text.matchAll(/HOLDFAST_\w+/g)].map(([name]) => [name, 'x'] as const);
     expect(named).to.have.length.above(2);
     expect(unknownVariables(Object.fromEntries(named))).to.deep.equal([]);
