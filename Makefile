@@ -112,7 +112,7 @@ queue: tools build
 
 test-overload: tools $(INSTALLED) ### send rushes of CALLERS=3000 callers to each store, and check that no holder loses its lease
 	@scripts/build
-	@ALL_RELEASES=1 SDK_SUITE=robustness/overload scripts/test-sdks
+	@SDK_SUITE=robustness/overload scripts/test-sdks
 
 test-failover: tools $(INSTALLED) ### fail PostgreSQL over, also under a real Patroni, and check the history; installs Patroni
 	@scripts/checks/test-failover

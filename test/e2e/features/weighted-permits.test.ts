@@ -86,7 +86,7 @@ feature('weighted permits', (deployment) => {
     await clients[1].acquire({ name, permits: 3, of: 3 }, { waitMs: 10_000 });
   });
 
-  it('refuse a weight that cannot be granted, or that an older server would misread', async () => {
+  it('refuse a weight that cannot be granted, or that comes with `of` in place of `capacity`', async () => {
     for (const [permits, of] of [
       [0, 9],
       [10, 9],

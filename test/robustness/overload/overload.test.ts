@@ -110,9 +110,7 @@ describe('holders of every SDK keep their leases, and probes pass (L7), while', 
     });
     const rush = deployment.own(startRush({ kind: 'HTTP locks', callers: CALLERS, address, httpUrl, heldNames: [] }));
     await untilQueued(100, server);
-    const newcomers = [...SDKS, 'python-0.5.0' as const, 'go-0.5.0' as const].map(
-      (sdk) => new Worker(sdk, [server], { names: [`new/${sdk}`] }),
-    );
+    const newcomers = SDKS.map((sdk) => new Worker(sdk, [server], { names: [`new/${sdk}`] }));
     const failed = await failedProbes(server);
     const { stdout } = await startHoldfast(['doctor'], { server: address }).ended;
     await rush.stop();

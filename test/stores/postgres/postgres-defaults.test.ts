@@ -15,7 +15,7 @@ const UNUSUAL = '-c default_transaction_isolation=serializable -c extra_float_di
 describe('the PostgreSQL store under other defaults', () => {
   let database: TestDatabase;
   let store: PostgresStore;
-  /** Calls the functions as a server up to 0.3.0 does: with the session's settings. */
+  /** Calls the functions with the session's settings. */
   let released: pg.Client;
   const on = new StoreOperations(() => store);
 

@@ -93,7 +93,6 @@ describe('hand-offs and waiters on a Redis node', () => {
       await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4'))));
       expect(await redis.client.exists(wantKey(KEY), bookkeeping('want'))).to.equal(0);
       await other.vote('acquire', nodeEntry(KEY, nextValue(hashOf('d4')), { waits: true }));
-      // With a lower second field, servers up to 0.8.0 would leave the lock to this one, and get too few grants.
       expect(await redis.client.get(wantKey(KEY))).to.match(/^server-2 9007199254740991 \d+\n$/);
       expect(await redis.client.pttl(bookkeeping('want'))).to.be.at.least(await redis.client.pttl(wantKey(KEY)));
       const handed = await rig.vote('hand_off', passing(KEY, [held], next));

@@ -1,6 +1,6 @@
 {{/*
 `helm upgrade --reuse-values` keeps the defaults of the installed chart. The templates must therefore work when a value
-that was added after 0.5.0 is absent, which is why they write (.Values.service).type.
+that a later chart has added is absent, which is why they write (.Values.service).type.
 */}}
 
 {{/* The name of all resources. It leaves room for the suffixes that Kubernetes adds to a StatefulSet's. */}}
