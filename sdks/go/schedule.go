@@ -260,7 +260,7 @@ func (s *schedule) report(err error, at time.Time) {
 
 var permissionEscaper = strings.NewReplacer("%", "%25", " ", "%20", "#", "%23", "*", "%2A")
 
-// explainDenial adds the permissions that the job needs to a denial.
+// explainDenial adds the permission that the job needs to a denial.
 func (s *schedule) explainDenial(err error) error {
 	if denial := (*Error)(nil); !errors.As(err, &denial) || denial.Reason != "NOT_PERMITTED" {
 		return err
@@ -269,13 +269,8 @@ func (s *schedule) explainDenial(err error) error {
 	if namespace == "" {
 		namespace = "default"
 	}
-	line, name := "\n<identity> acquire "+namespace+"/", permissionEscaper.Replace(s.template.name)
-	lines := line + name + line + name + "/tick/*"
-	if s.CatchUp != nil {
-		keyName := permissionEscaper.Replace(jobNameEscaper.Replace(s.template.name))
-		lines += line + "intent:holdfast-job/" + keyName + "@*"
-	}
-	return fmt.Errorf("%w\nThe job needs these lines in the server's permissions file:%s", err, lines)
+	return fmt.Errorf("%w\nThe job needs this line in the server's permissions file:\n<identity> schedule %s/%s",
+		err, namespace, permissionEscaper.Replace(s.template.name))
 }
 
 // isInvalid recognizes a mistake in a job's options, or in the client's configuration.

@@ -139,17 +139,16 @@ func TestAMissingRouteIsReportedEveryMinute(t *testing.T) {
 	expect(t, <-result, nil)
 }
 
-func TestADenialNamesThePermissionsAndTheScheduleGoesOn(t *testing.T) {
+func TestADenialNamesThePermissionAndTheScheduleGoesOn(t *testing.T) {
 	denied := reply(403, failure("permission_denied", "NOT_PERMITTED", "holdfast"))
 	f := start(t, map[string]http.HandlerFunc{"Get": denied})
 	f.wall.Store(int64(time.Hour))
 	job := Job{Every: time.Hour, CatchUp: &CatchUp{Within: time.Hour, Since: time.Unix(0, 0)}}
 	reports, result := f.startJob(context.Background(), job, idle)
-	const lines = "\n<identity> acquire default/a@b%20c\n<identity> acquire default/a@b%20c/tick/*" +
-		"\n<identity> acquire default/intent:holdfast-job/a%2540b%20c@*"
+	const line = "\n<identity> schedule default/a@b%20c"
 	for _, origin := range []string{"the check", "the tick"} {
 		err := <-reports
-		if expect(t, err, ErrRefused); !strings.HasSuffix(err.Error(), lines) {
+		if expect(t, err, ErrRefused); !strings.HasSuffix(err.Error(), line) {
 			t.Fatal(origin, err)
 		}
 	}
