@@ -52,6 +52,7 @@ export class JobRuns {
     const options = {
       ...{ cron, timeZone, everyMs: ms(step.every), toleranceMs: ms(step.tolerance) },
       ...{ ttlMs: ms(step.ttl), maxHoldMs: ms(step.maxHold), signal: this.#cancel.signal },
+      ...(cron && !step.omitsCatchUp && { catchUp: false }),
       ...(within && { catchUp: { withinMs: within * 1_000, since: new Date(since), ifUnknown } }),
       onError: (error: unknown) => reporter.emit('error', reporter.describe(error)),
     } as ScheduleOptions;
@@ -77,7 +78,8 @@ export class JobRuns {
       if (act === 'close') await this.#close?.();
       if (act === 'leave') void this.#client?.[Symbol.asyncDispose]();
       if (act === 'cancel') this.#cancel.abort();
-      if (act === 'await-revocation') await until(() => lease.revoked);
+      if (act === 'await-revocation') await until(() => lease.state === 'atRisk');
+      if (act === 'await-stop') await until(() => lease.revoked || this.#client?.closing.aborted === true);
       if (act === 'await-loss') await until(() => lease.signal.aborted);
     }
     return 'ran';

@@ -207,6 +207,12 @@ async function hold(client: Client, lease: Lease): Promise<void> {
     return !lease.signal.aborted;
   });
   emit('stopped', { trustedAt });
+  if (job.lingers) await takeSteps(client, lease);
+}
+
+async function holdInBlock(client: Client): Promise<void> {
+  await using lease = await client.acquire(wanted, options);
+  await hold(client, lease);
 }
 
 async function outstay(client: Client): Promise<void> {
@@ -240,7 +246,7 @@ async function contend(client: Client): Promise<void> {
 async function run(client: Client): Promise<void> {
   switch (job.command) {
     case 'hold':
-      return await client.using(wanted, options, (lease) => hold(client, lease));
+      return await (job.declares ? holdInBlock(client) : client.using(wanted, options, (lease) => hold(client, lease)));
     case 'outstay':
       return await outstay(client);
     case 'campaign':
