@@ -45,6 +45,7 @@ export class AdminRig {
       replicas: this.replicas,
       authorizer: new Authorizer(() => this.permissions),
       diagnose: async () => this.symptoms,
+      diagnoseRecords: async () => [],
       serviceSettings: () => this.settings,
       isDraining: () => false,
       outage: () => nodes && grantProblem(nodes),

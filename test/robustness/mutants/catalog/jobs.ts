@@ -42,6 +42,18 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     test: 'a daily time is one tick: the first of a repeated time, or when a skipped one would have come',
   },
   {
+    id: 'period-repeated',
+    title: 'a changed schedule does not repeat a period',
+    edits: [{ file: 'server/src/jobs/job-state.ts', original: ' || atMs < entry.firstDeclaredAtMs', replacement: '' }],
+    test: 'is refused after a move within the night, before and after the new declaration',
+  },
+  {
+    id: 'rerun-any-time',
+    title: 'a rerun accepts a time without a record only if its tick was missed',
+    edits: [{ file: 'server/src/jobs/rerun.ts', original: 'found === undefined && ', replacement: 'false && ' }],
+    test: 'counts the first tick of a command that cannot start as missed, and reruns no other time',
+  },
+  {
     id: 'tick-until-decided',
     title: 'a request for a tick is not abandoned before it is decided',
     edits: [{ file: TICK, original: 'Math.max(0, Math.ceil(this.#leftMs()))', replacement: 'undefined' }],

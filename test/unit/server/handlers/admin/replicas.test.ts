@@ -194,6 +194,29 @@ describe('admin handlers on three replicas', () => {
     ]);
   });
 
+  it('note that only one server is left', async () => {
+    const causes: unknown[] = [];
+    for (const { replicas } of admins.slice(1)) {
+      replicas.leave();
+      await pass();
+      for (const each of rigs.slice(1, causes.length + 2)) each.store.listener = undefined;
+      causes.push((await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ cause }) => cause));
+    }
+    expect(causes).to.deep.equal([[], ['single_server']]);
+  });
+
+  it('report namespaces that differ only by quotes, also at different replicas', async () => {
+    const open = async (rig: CoreRig, namespace: string, sessionId: string): Promise<void> => {
+      Object.assign(new ManualClient(rig, 'shop', sessionId), { namespace }).open();
+      await pass();
+    };
+    await open(rigs[1], '"shop"', '01890000-0000-7000-8000-0000000000a1');
+    const findings = async () => (await admin.call(admin.handlers.diagnose, {})).symptoms.map(({ subject }) => subject);
+    expect(await findings()).to.deep.equal([]);
+    await open(rigs[2], 'shop', '01890000-0000-7000-8000-0000000000a2');
+    expect(await findings()).to.deep.equal(['namespaces']);
+  });
+
   it('merge findings by their cause, and those without one by their text', async () => {
     const plain = { severity: 'warning', subject: 'a', finding: '53 s left', remedy: 'wait' } as const;
     const merged = async () =>
@@ -427,6 +450,8 @@ describe('admin handlers on three replicas', () => {
     }
     const tokens = (await admin.list({ namePrefix: 'api' })).leases.map(({ token }) => token);
     await revoke('report', false);
+    const marks = (await admin.list()).leases.map(({ name, revoked }) => `${name} ${revoked}`);
+    expect([...new Set(marks)]).to.have.members(['api undefined', 'report true']);
     const { nextToken = 0n } = await revoke('api', true);
     expect(tokens.map((token) => token < nextToken)).to.deep.equal([true, true, true]);
     expect(clients.map((client) => client.all('revoke_requested').length)).to.deep.equal([1, 1, 1]);
