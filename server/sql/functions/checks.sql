@@ -62,7 +62,7 @@ end
 $function$;
 
 -- Returns the latest time from which an extension or adoption may count its TTL. The calling statement sets it, because
--- the functions keep their parameters. It is null for servers up to 0.10.0, and least() ignores a null.
+-- the functions keep their parameters. Without that setting it is null, which least() ignores.
 -- since: 23
 create or replace function holdfast.latest_start() returns timestamptz language sql stable as $function$
   select to_timestamp(nullif(current_setting('holdfast.latest_start_ms', true), '')::double precision / 1000)
