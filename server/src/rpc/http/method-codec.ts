@@ -10,40 +10,27 @@ import {
 } from '@bufbuild/protobuf';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { decodeStrictly } from '../strict-reader.js';
-import { flatJsonReader, flatJsonWriter } from './flat-json.js';
 
 /** An unknown field is refused, because a misspelt `ttlMs` or `namespace` would silently change the lock. */
 export const JSON_OPTIONS = { ignoreUnknownFields: false };
 
-const NO_FIELDS = Buffer.alloc(0);
-
 /** Converts the messages of one method between protobuf-es, which reads and writes JSON, and the handlers' types. */
 export class MethodCodec {
-  /** Fast paths for messages without nested messages. They return `undefined` if protobuf-es has to do the work. */
-  readonly #readFlat: (json: string) => unknown;
-  readonly #writeFlat: (response: unknown) => JsonObject | undefined;
-
   constructor(
     readonly method: DescMethod,
     readonly definition: MethodDefinition<unknown, unknown>,
     /** Has the types of the error details, which the answer to a batch can contain. */
     private readonly registry?: Registry,
-  ) {
-    this.#readFlat = flatJsonReader(method.input, () => definition.requestDeserialize(NO_FIELDS));
-    this.#writeFlat = flatJsonWriter(method.output);
-  }
+  ) {}
 
   /** Throws if the text is not a valid request. */
   requestFromJson(json: string): unknown {
-    return this.#readFlat(json) ?? this.toRequest(fromJsonString(this.method.input, json, JSON_OPTIONS));
+    return this.toRequest(fromJsonString(this.method.input, json, JSON_OPTIONS));
   }
 
   responseToJson(response: unknown): JsonObject {
     const { method, registry } = this;
-    return (
-      this.#writeFlat(response) ??
-      (toJson(method.output, this.fromResponse(response), registry && { registry }) as JsonObject)
-    );
+    return toJson(method.output, this.fromResponse(response), registry && { registry }) as JsonObject;
   }
 
   /** The two libraries' types differ, so this method and `fromResponse` convert through the binary format. */
