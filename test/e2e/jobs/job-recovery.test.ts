@@ -78,7 +78,7 @@ describe('the states of jobs', () => {
     await runTick(before, 'behind');
     await holdfast(before, 'jobs', 'removed', '--retire');
     await declare(before, 'added');
-    expect(await statesAt(before)).to.deep.equal(['added ok', 'behind ok', 'healthy ok', 'removed unwatched']);
+    expect(await statesAt(before)).to.deep.equal(['added ok', 'behind ok', 'healthy ok', 'removed retired']);
     await before.stop();
 
     await sql(primary, 'create database restored');
