@@ -65,7 +65,9 @@ describe('the recipes for operators, repeated and with a failing step', () => {
 
     const results: string[] = [];
     for (const name of made) {
-      const restored = await serve({ dataDir: join(folder, 'backups', name) });
+      // A copy grants nothing for --max-ttl.
+      const args = ['--max-ttl', '2s', '--default-ttl', '2s'];
+      const restored = await serve({ dataDir: join(folder, 'backups', name), args });
       results.push(`${await pay(restored, 'first')} ${await pay(restored, 'second')}`);
     }
     expect(results).to.deep.equal(['replayed paid', 'replayed replayed']);

@@ -177,6 +177,9 @@ for (const store of ['postgres', 'redis']) {
       const [start = ''] = /^start\(\).*^\}/ms.exec(blocksBelow('Start the servers', 'sh').join('')) ?? [];
       const [, flag = '', node] = /In place of `(.*?)`, start .* with `(.*?)`/.exec(pageText(UPGRADING)) ?? [];
       const oldStart = start.replace(`holdfast-server ${flag}`, `${node} node_modules/.bin/holdfast-server`);
+      const jobNames = ['billing', 'billing/tick/*', 'intent:holdfast-job/billing@*'];
+      const rules = jobNames.map((name) => `app acquire default/${name}`).join('\n');
+      writeFileSync(join(folder, 'permissions'), readFile('permissions').replace(/^app +schedule .*$/m, rules));
       await run(oldStart, ...blocksBelow('Rolling deploys', 'sh'));
       expect(await countOldServers()).to.equal(2);
       install('holdfast-server', SERVER);

@@ -228,6 +228,8 @@ describe('an installation that is known to be unsafe', () => {
         listen: '127.0.0.1:0',
         metricsListen: 'off',
         store: 'redlock',
+        maxTtl: '4s',
+        defaultTtl: '4s',
         redisNodes: `a=${node.url}`,
       } as const;
       expect(await startInProcess(options).catch(String)).to.include('redisReplicaNeverPromoted: true');

@@ -71,8 +71,9 @@ describe('a deleted or replaced data directory', () => {
       await deletes();
       await on.granted('after', grantee('after'));
       expect(kinds()).to.deep.equal(['rewritten']);
-      // A second server finds the directory locked.
-      expect(await refusalOf(directory)).to.include(`is in use by process ${process.pid}`);
+      // A second server finds the directory locked. Only a new lock writes the file that names its owner.
+      const owner = what.startsWith('all') ? 'another process' : `process ${process.pid}`;
+      expect(await refusalOf(directory)).to.include(`is in use by ${owner}`);
       await on.granted('later', grantee('later'));
       await store.close();
       const next = await open();
