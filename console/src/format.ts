@@ -24,6 +24,15 @@ export function age(timestamp: string | undefined, asOfMs: number): string {
   return timestamp === undefined ? 'unknown' : duration(serverNowMs() - Date.now() + asOfMs - Date.parse(timestamp));
 }
 
+/** Formats a time with the name of its zone, which is the browser's unless it knows `timeZone`. */
+export function time(at: number | string, timeZone?: string): string {
+  try {
+    return new Date(at).toLocaleString(undefined, { timeZoneName: 'short', ...(timeZone && { timeZone }) });
+  } catch {
+    return time(at);
+  }
+}
+
 /** Makes invisible and direction-changing characters visible, so that one name cannot pose as another. */
 export function visible(text = ''): string {
   return text.replace(

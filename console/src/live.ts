@@ -21,15 +21,19 @@ export interface Live<T> {
   readonly refresh: () => void;
 }
 
-type Snapshot<T> = Omit<Live<T>, 'refresh'> & { readonly key: string };
+type Snapshot<T> = Omit<Live<T>, 'refresh'> & { readonly key: string; readonly cause: string };
 
-/** Calls `load` repeatedly while the page is visible. A new `key` discards the data and starts again. */
+/**
+ * Calls `load` repeatedly while the page is visible. A new `key` discards the data and starts again. A new `cause` also
+ * starts again, but keeps the data as stale.
+ */
 export function useLive<T>(
   key: string,
   load: (signal: AbortSignal) => Promise<T>,
   intervalMs = DEFAULT_INTERVAL_MS,
+  cause = '',
 ): Live<T> {
-  const empty: Snapshot<T> = { key, data: undefined, error: undefined, loadedAtMs: 0, staleAtMs: Infinity };
+  const empty: Snapshot<T> = { key, cause, data: undefined, error: undefined, loadedAtMs: 0, staleAtMs: Infinity };
   const [snapshot, setSnapshot] = useState(empty);
   const [refreshes, setRefreshes] = useState(0);
   const lastLoadMs = useRef(0);
@@ -44,10 +48,10 @@ export function useLive<T>(
       lastLoadMs.current = tookMs;
       const pauseMs = Math.min(Math.max(intervalMs, PAUSE_FACTOR * costMs), MAX_PAUSE_MS);
       const staleAtMs = loadedAtMs + pauseMs + 2 * tookMs + OVERDUE_MS;
-      if (!signal.aborted) setSnapshot({ key, data, error: undefined, loadedAtMs, staleAtMs });
+      if (!signal.aborted) setSnapshot({ key, cause, data, error: undefined, loadedAtMs, staleAtMs });
       return pauseMs;
-    } catch (cause) {
-      const error = toApiError(cause);
+    } catch (thrown) {
+      const error = toApiError(thrown);
       if (!signal.aborted) setSnapshot((last) => ({ ...(last.key === key && !error.isDenied ? last : empty), error }));
       // Repeating a refused call would only fill the server's log.
       return error.isDenied ? MAX_PAUSE_MS : RETRY_MS;
@@ -59,8 +63,25 @@ export function useLive<T>(
       while (!stop.signal.aborted) await sleep(document.hidden ? DEFAULT_INTERVAL_MS : await poll(stop.signal));
     })();
     return () => stop.abort();
-  }, [key, refreshes]);
-  return { ...(snapshot.key === key ? snapshot : empty), refresh: () => setRefreshes((count) => count + 1) };
+  }, [key, cause, refreshes]);
+  const shown = snapshot.key === key ? snapshot : empty;
+  const staleAtMs = shown.cause === cause ? shown.staleAtMs : 0;
+  return { ...shown, staleAtMs, refresh: () => setRefreshes((count) => count + 1) };
+}
+
+export function isStale({ error, staleAtMs }: Live<unknown>, nowMs: number): boolean {
+  return error !== undefined || nowMs > staleAtMs;
+}
+
+/** Reads pages until one has rows, because the server may end a page before it has found any. */
+export async function firstRows<Page extends { readonly nextPageToken?: string }>(
+  start: string,
+  read: (pageToken: string) => Promise<Page>,
+  rowsOf: (page: Page) => unknown,
+): Promise<Page> {
+  let page = await read(start);
+  while (rowsOf(page) === undefined && page.nextPageToken) page = await read(page.nextPageToken);
+  return page;
 }
 
 /** Returns the current time, and renders the component again every second. */

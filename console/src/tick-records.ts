@@ -1,97 +1,80 @@
-/** Reads the records of scheduled ticks. docs/internals/jobs.md has the format of their keys. */
-import { ApiError, call } from './api.js';
+/** Reads jobs and the records of their ticks. docs/internals/jobs.md has the format of their keys. */
+import { call } from './api.js';
+import { firstRows } from './live.js';
 import type { Intent, Job } from './wire.js';
 
 const PREFIX = 'holdfast-job/';
-const TICK_KEY = /^holdfast-job\/([^@]+)@(\d{13})$/;
+const TICK_KEY = /^holdfast-job\/[^@]+@(\d{13})$/;
 const LAST_TICK_MS = 9_999_999_999_999;
 const ROWS = 20;
 
-export type Run = Intent & { readonly name: string; readonly atMs: number };
+export type Run = Intent & { readonly atMs: number };
 
-/** A tick, a job that has none, or both. Servers before 0.16.0 know only ticks. */
+/** A job with one of its ticks. A tick without a `run` was missed, and a job without `atMs` has no record. */
 export interface JobRow {
-  readonly job?: Job;
-  readonly run?: Run | undefined;
+  readonly job: Job;
+  readonly atMs: number | undefined;
+  readonly run: Run | undefined;
 }
 
-/**
- * Loads a page of jobs with their latest ticks, or the jobs with one name and a page of their ticks, newest first. An
- * empty namespace selects all. `start` and `next` are page tokens.
- */
+export interface JobRows {
+  readonly rows: readonly JobRow[];
+  /** The `start` of the next page. */
+  readonly next: string | undefined;
+}
+
+/** Loads a page of jobs with their latest ticks. An empty namespace selects all. */
 export async function loadJobs(
   namespace: string,
-  name: string | undefined,
+  prefix: string,
   start: string,
   signal: AbortSignal,
-): Promise<{
-  readonly rows: readonly JobRow[];
-  readonly named?: readonly JobRow[];
-  readonly next: string | undefined;
-}> {
-  const request = { namespace, name: name ?? '', pageToken: name === undefined ? start : '' };
-  const listing = await call('ScheduleService/ListJobs', request, signal).catch((error: unknown) => {
-    if (error instanceof ApiError && error.code === 'unimplemented') return undefined;
-    throw error;
-  });
-  const jobs = listing?.jobs ?? [];
-  if (listing === undefined || name !== undefined) {
-    const { next, runs } = await loadRuns(namespace, name, start, signal);
-    return { rows: runs.map((run) => ({ run })), named: jobs.map((job) => ({ job })), next };
-  }
-  const rows = jobs.map(async (job) => {
-    const run = runOf(job.latestRun ?? {});
-    return { job, run: run && (await withError(run, signal)) };
-  });
-  return { rows: await Promise.all(rows), next: listing.nextPageToken ?? '' };
+): Promise<JobRows> {
+  const filter = { namespace, ...(prefix && { namePrefix: prefix }) };
+  const { jobs = [], nextPageToken } = await firstRows(
+    start,
+    (pageToken) => call('ScheduleService/ListJobs', { ...filter, pageToken }, signal),
+    (page) => page.jobs,
+  );
+  return { rows: await Promise.all(jobs.map((job) => rowOf(job, job.latestRun, signal))), next: nextPageToken };
 }
 
-/** Loads a page of one job's ticks, or without a name the latest tick of each job. */
-async function loadRuns(
+/** Loads a job and a page of its recorded and missed ticks, newest first. */
+export async function loadTicks(
   namespace: string,
-  name: string | undefined,
+  name: string,
   start: string,
   signal: AbortSignal,
-): Promise<{ readonly runs: readonly Run[]; readonly next: string | undefined }> {
-  const keyPrefix = name === undefined ? PREFIX : `${PREFIX}${name.replace(/[%@]/g, encodeURIComponent)}@`;
-  const runs: Run[] = [];
-  let pageToken = start;
-  do {
-    const request = { namespace, keyPrefix, pageToken, pageSize: ROWS - runs.length };
-    const { intents = [], nextPageToken = '' } = await call('IdempotencyService/List', request, signal);
-    for (const run of intents.flatMap((intent) => runOf(intent) ?? [])) {
-      const previous = runs.at(-1);
-      if (name !== undefined || run.name !== previous?.name || run.namespace !== previous.namespace) runs.push(run);
-    }
-    const last = intents.at(-1);
-    const skipsJob = name === undefined && nextPageToken !== '' && last !== undefined;
-    pageToken = skipsJob ? tokenAfter(last.namespace ?? '', afterJob(last.key ?? '')) : nextPageToken;
-  } while (pageToken !== '' && runs.length < ROWS);
-  return { runs: await Promise.all(runs.map((run) => withError(run, signal))), next: pageToken };
-}
-
-/** A tilde sorts after all digits, so a listing that starts there passes over the job's older ticks. */
-function afterJob(key: string): string {
-  return key.replace(/@\d{13}$/, '@~');
+): Promise<JobRows & { readonly job: Job | undefined }> {
+  // A page starts with the server's token, and the time of the previous page's last record.
+  const [token = '', beforeMs = Infinity] = start.split(' ');
+  const keyPrefix = `${PREFIX}${name.replace(/[%@]/g, encodeURIComponent)}@`;
+  // The job comes first, so that a tick which is caught up meanwhile has its record.
+  const job = (await call('ScheduleService/ListJobs', { namespace, name }, signal)).jobs?.[0];
+  if (job === undefined) return { job, rows: [], next: undefined };
+  const { intents = [], nextPageToken } = await firstRows(
+    token,
+    (pageToken) => call('IdempotencyService/List', { namespace, keyPrefix, pageToken, pageSize: ROWS }, signal),
+    (page) => page.intents,
+  );
+  const recorded = (await Promise.all(intents.map((intent) => rowOf(job, intent, signal)))).filter(({ run }) => run);
+  const afterMs = (nextPageToken && recorded.at(-1)?.atMs) || 0;
+  const missed = (job.missedTicksMs ?? [])
+    .map((atMs) => ({ job, atMs: Number(atMs), run: undefined }))
+    .filter(({ atMs }) => atMs > afterMs && atMs < Number(beforeMs) && !recorded.some((row) => row.atMs === atMs));
+  const rows = [...recorded, ...missed].sort((one, other) => (other.atMs ?? 0) - (one.atMs ?? 0));
+  return { job, rows, next: nextPageToken && `${nextPageToken} ${afterMs}` };
 }
 
 export function runOf(intent: Intent): Run | undefined {
-  const [, name, inverted] = TICK_KEY.exec(intent.key ?? '') ?? [];
-  if (name === undefined) return undefined;
-  return { ...intent, name: name.replace(/%25|%40/g, decodeURIComponent), atMs: LAST_TICK_MS - Number(inverted) };
+  const [, inverted] = TICK_KEY.exec(intent.key ?? '') ?? [];
+  return inverted === undefined ? undefined : { ...intent, atMs: LAST_TICK_MS - Number(inverted) };
 }
 
-/** Listings have no error messages. */
-async function withError(run: Run, signal: AbortSignal): Promise<Run> {
-  if (run.state !== 'STATE_FAILED') return run;
-  const { key = '', namespace = '' } = run;
-  return { ...run, ...(await call('IdempotencyService/Get', { namespace, key }, signal)).intent };
-}
-
-function tokenAfter(namespace: string, key: string): string {
-  const bytes = new TextEncoder().encode(`${namespace}\0${key}`);
-  return btoa(String.fromCharCode(...bytes))
-    .replaceAll('+', '-')
-    .replaceAll('/', '_')
-    .replaceAll('=', '');
+/** Reads a failed run again, because listings have no error messages. */
+async function rowOf(job: Job, listed: Intent | undefined, signal: AbortSignal): Promise<JobRow> {
+  const { key = '', namespace = '', state } = listed ?? {};
+  const found = state === 'STATE_FAILED' ? await call('IdempotencyService/Get', { namespace, key }, signal) : {};
+  const run = runOf(found.intent ?? listed ?? {});
+  return { job, atMs: run?.atMs, run };
 }

@@ -1,7 +1,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { type ApiError, accessToken } from '../api.js';
 import { duration, visible } from '../format.js';
-import { type Live, useNow } from '../live.js';
+import { isStale, type Live, useNow } from '../live.js';
 import { useTokenDialog } from './sign-in.js';
 
 interface LivePanelProps<T> {
@@ -23,7 +23,7 @@ const MENTION_AGE_MS = 5_000;
 
 /** Shows polled data, or why there is none. Stale data is greyed out, below a notice that gives its age. */
 export function LivePanel<T>({ children, live, loading = 'Loading…' }: LivePanelProps<T>): JSX.Element {
-  const { data, error, loadedAtMs, refresh, staleAtMs } = live;
+  const { data, error, loadedAtMs, refresh } = live;
   const nowMs = useNow();
   if (data === undefined) {
     if (error !== undefined) return <Problem error={error} />;
@@ -33,12 +33,12 @@ export function LivePanel<T>({ children, live, loading = 'Loading…' }: LivePan
       </p>
     );
   }
-  const isStale = error !== undefined || nowMs > staleAtMs;
+  const isOld = isStale(live, nowMs);
   return (
     <>
-      {isStale && <Problem error={error} detail={`This is the state of ${duration(nowMs - loadedAtMs)} ago.`} />}
-      <div class={isStale ? 'panel stale' : 'panel'}>{children(data)}</div>
-      {!isStale && nowMs - loadedAtMs > MENTION_AGE_MS && (
+      {isOld && <Problem error={error} detail={`This is the state of ${duration(nowMs - loadedAtMs)} ago.`} />}
+      <div class={isOld ? 'panel stale' : 'panel'}>{children(data)}</div>
+      {!isOld && nowMs - loadedAtMs > MENTION_AGE_MS && (
         <p class="muted">
           Updated {duration(nowMs - loadedAtMs)} ago.{' '}
           <button type="button" onClick={refresh}>
@@ -80,4 +80,9 @@ export function Unanswered({ servers = [] }: { readonly servers: readonly string
   if (servers.length === 0) return null;
   const who = servers.includes('*') ? 'other servers' : visible(servers.join(', '));
   return <p class="notice warn">Incomplete: no reply from {who}. Waiters there are missing.</p>;
+}
+
+/** Words the absence of something that only servers remember, such as waiters, if some did not reply. */
+export function noneAt(unanswered: readonly string[] | undefined, none: string): string {
+  return unanswered?.length ? `${none} at the servers that replied. The rest is unknown.` : `${none}.`;
 }

@@ -4,14 +4,11 @@ import { LivePanel } from '../components/live-panel.js';
 import { Badge, type Column, Table, Text, type Tone } from '../components/table.js';
 import { duration } from '../format.js';
 import { useLive } from '../live.js';
-import { findUnknownOutcomes } from '../unknown-outcomes.js';
-import type { Finding, ResponseOf, Server, StoreNode } from '../wire.js';
-
-/** A diagnosis opens new connections to the store from every replica. */
-const DIAGNOSIS_INTERVAL_MS = 30_000;
+import type { ResponseOf, Server, StoreNode } from '../wire.js';
+import { Findings } from './findings.js';
 
 type Nodes = ResponseOf<'AdminService/ListNodes'>;
-type State = NonNullable<Server['state'] | StoreNode['state'] | Finding['severity']>;
+type State = NonNullable<Server['state'] | StoreNode['state']>;
 
 const STATES: Readonly<Partial<Record<State, readonly [Tone, string]>>> = {
   STATE_SERVING: ['good', 'serving'],
@@ -22,9 +19,6 @@ const STATES: Readonly<Partial<Record<State, readonly [Tone, string]>>> = {
   STATE_ADMITTED: ['good', 'voting'],
   STATE_QUARANTINED: ['warn', 'quarantined'],
   STATE_UNAVAILABLE: ['bad', 'unavailable'],
-  SEVERITY_ERROR: ['bad', 'error'],
-  SEVERITY_WARNING: ['warn', 'warning'],
-  SEVERITY_NOTE: ['plain', 'note'],
 };
 
 function badge(state: State | undefined, labels = STATES): JSX.Element {
@@ -38,7 +32,11 @@ const SERVER_COLUMNS: readonly Column<Server>[] = [
   { head: 'Version', cell: ({ version }) => <Text value={version} /> },
   { head: 'Uptime', isNumber: true, cell: ({ uptimeMs }) => uptimeMs && duration(uptimeMs) },
   { head: 'Sessions', isNumber: true, cell: (server) => countAt(server, server.sessions) },
-  { head: 'Leases', isNumber: true, cell: (server) => countAt(server, server.leases) },
+  {
+    head: 'Leases',
+    isNumber: true,
+    cell: (server) => (server.state === 'STATE_STORE_UNAVAILABLE' ? 'unknown' : countAt(server, server.leases)),
+  },
   { head: 'Waiters', isNumber: true, cell: (server) => countAt(server, server.waiters) },
 ];
 
@@ -86,26 +84,17 @@ function nodeColumns(isQuorum: boolean): readonly Column<StoreNode>[] {
   ];
 }
 
-const FINDING_COLUMNS: readonly Column<Finding>[] = [
-  { head: 'Severity', cell: ({ severity }) => badge(severity) },
-  {
-    head: 'Subject',
-    cell: ({ subject, servers }) => <Text value={servers ? `${subject} at ${servers.join(', ')}` : subject} />,
-  },
-  { head: 'Finding', cell: ({ finding }) => <Text value={finding} /> },
-  { head: 'Remedy', cell: ({ remedy }) => <Text value={remedy} /> },
-];
-
 /** The console page with the state of each server replica and store node, and the findings of `holdfast doctor`. */
 export function HealthView(): JSX.Element {
-  const status = useLive('', (signal) =>
-    Promise.all([call('AdminService/ListServers', {}, signal), listNodes(signal)]),
-  );
+  const status = useLive('', async (signal) => {
+    const [servers, nodes] = await Promise.all([call('AdminService/ListServers', {}, signal), listNodes(signal)]);
+    return { ...servers, nodes };
+  });
   return (
     <>
       <h1>Health</h1>
       <LivePanel live={status}>
-        {([{ servers, unansweredServers }, nodes]) => (
+        {({ nodes, servers, unansweredServers }) => (
           <>
             <h2>Replicas</h2>
             {unansweredServers?.includes('*') && (
@@ -122,7 +111,7 @@ export function HealthView(): JSX.Element {
           </>
         )}
       </LivePanel>
-      {status.data && <Findings />}
+      {status.data && <Findings status={status} />}
     </>
   );
 }
@@ -166,40 +155,5 @@ function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: Nodes }
       {voting >= quorum ? <Badge tone="good">quorum</Badge> : <Badge tone="bad">no quorum</Badge>} Voting nodes:{' '}
       {voting} of {nodes.length}, as the answering replica sees them. A grant needs {quorum}.
     </p>
-  );
-}
-
-/** Makes one row of findings that differ only in their subject, such as a node. */
-function joinSubjects(findings: readonly Finding[] = []): readonly Finding[] {
-  const rows = new Map<string, Finding>();
-  for (const finding of findings) {
-    const key = JSON.stringify({ ...finding, subject: '' });
-    const earlier = rows.get(key);
-    rows.set(key, earlier === undefined ? finding : { ...finding, subject: `${earlier.subject}, ${finding.subject}` });
-  }
-  return [...rows.values()];
-}
-
-/** The findings of `holdfast doctor`. `onlyFailing` omits the servers' notes. */
-export function Findings({ onlyFailing = false }: { readonly onlyFailing?: boolean }): JSX.Element {
-  const live = useLive('', (signal) => call('AdminService/Diagnose', {}, signal), DIAGNOSIS_INTERVAL_MS);
-  const { data: keys = [] } = useLive('', findUnknownOutcomes, DIAGNOSIS_INTERVAL_MS);
-  return (
-    <>
-      <h2>{onlyFailing ? 'Failing checks' : 'Doctor'}</h2>
-      <LivePanel live={live} loading="Checking…">
-        {({ symptoms }) => (
-          <Table
-            label="Findings"
-            columns={FINDING_COLUMNS}
-            rows={joinSubjects(symptoms)
-              .filter(({ severity }) => !onlyFailing || severity !== 'SEVERITY_NOTE')
-              .concat(joinSubjects(keys))}
-            keyOf={(_, index) => String(index)}
-            empty="No problems found."
-          />
-        )}
-      </LivePanel>
-    </>
   );
 }

@@ -7,11 +7,11 @@ import { Outcome } from '../components/outcome.js';
 import { Filters, Pager, usePages } from '../components/paging.js';
 import { Badge, type Column, Table, Text } from '../components/table.js';
 import { age, visible } from '../format.js';
-import { useLive } from '../live.js';
+import { firstRows, useLive } from '../live.js';
 import { link, type Route } from '../route.js';
 import { settle, type Verdict } from '../settle.js';
 import { runOf } from '../tick-records.js';
-import type { Intent } from '../wire.js';
+import type { Intent, ResponseOf } from '../wire.js';
 
 const INTERVAL_MS = 3_000;
 const FILTERS = { prefix: 'Key starts with', namespace: 'Namespace' };
@@ -25,8 +25,13 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
   const unfinished = route.query['show'] !== 'all';
   const filter = JSON.stringify([namespace, keyPrefix, unfinished]);
   const pages = usePages(filter);
-  const request = { namespace, keyPrefix, unfinished, pageToken: pages.token };
-  const live = useLive(filter + pages.token, (signal) => call('IdempotencyService/List', request, signal), INTERVAL_MS);
+  const load = (signal: AbortSignal): Promise<ResponseOf<'IdempotencyService/List'>> =>
+    firstRows(
+      pages.token,
+      (pageToken) => call('IdempotencyService/List', { namespace, keyPrefix, unfinished, pageToken }, signal),
+      ({ intents }) => intents,
+    );
+  const live = useLive(filter + pages.token, load, INTERVAL_MS);
   const [chosen, choose] = useState<Intent | undefined>(undefined);
   const [outcome, setOutcome] = useState('');
   const columns: readonly Column<Intent>[] = [
@@ -37,7 +42,7 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
     {
       head: 'Outcome',
       cell: (intent) =>
-        intent.state === 'STATE_UNKNOWN' ? (
+        intent.state === 'STATE_UNKNOWN' && intent.maySettle !== false ? (
           <>
             <Badge tone="bad">unknown</Badge>{' '}
             <button type="button" aria-label={`Settle ${intent.key}`} onClick={() => choose(intent)}>

@@ -1,6 +1,7 @@
 import type { JSX } from 'preact';
+import { noneAt } from '../components/live-panel.js';
 import { Badge, type Column, Table, Text } from '../components/table.js';
-import { duration, kindOf, visible } from '../format.js';
+import { duration, kindOf, time, visible } from '../format.js';
 import type { ResponseOf } from '../wire.js';
 
 type History = NonNullable<ResponseOf<'AdminService/ExplainResource'>['history']>;
@@ -9,7 +10,7 @@ type EndedLease = NonNullable<History['leases']>[number];
 const COLUMNS: readonly Column<EndedLease>[] = [
   { head: 'Client', cell: ({ clientName }) => <Text value={clientName || 'unknown'} /> },
   { head: 'Kind', cell: kindOf },
-  { head: 'Granted', cell: ({ grantedAt }) => localTime(grantedAt) },
+  { head: 'Granted', cell: ({ grantedAt }) => (grantedAt ? time(grantedAt) : 'unknown') },
   { head: 'Held for', isNumber: true, cell: ({ heldMs }) => duration(heldMs) },
   {
     head: 'End',
@@ -31,16 +32,12 @@ export function LastHolders({ history }: { readonly history: History }): JSX.Ele
         columns={COLUMNS}
         rows={leases}
         keyOf={({ permit, token }) => `${permit?.slot} ${token}`}
-        empty="No lease has ended."
+        empty={noneAt(unansweredServers, 'No lease has ended')}
       />
       <p class="muted">
-        The history of the running servers reaches back to {localTime(since)}.
+        The history of the running servers reaches back to {since ? time(since) : 'an unknown time'}.
         {missing.length > 0 && ` No history from ${missing.join(', ')}.`}
       </p>
     </>
   );
-}
-
-function localTime(timestamp = ''): string {
-  return new Date(timestamp).toLocaleString();
 }

@@ -1,8 +1,8 @@
 import type { JSX } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { call } from '../api.js';
 import { Dialog } from '../components/dialog.js';
-import { LivePanel, Unanswered } from '../components/live-panel.js';
+import { LivePanel, noneAt, Unanswered } from '../components/live-panel.js';
 import { Badge, type Column, LockLink, Table, Text } from '../components/table.js';
 import { count, duration, kindOf, visible } from '../format.js';
 import { useLive } from '../live.js';
@@ -37,12 +37,18 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/ExplainResource', { namespace, name }, signal));
   // The dialog keeps the lease for which it was opened, whoever holds the lock by the time of the click.
   const [target, setTarget] = useState<Lease>();
-  const [outcome, setOutcome] = useState('');
+  const [revoked, setRevoked] = useState<{ readonly token: string; readonly message: string }>();
+  const holders = live.data?.lease ? [live.data.lease, ...(live.data.alsoHeldBy ?? [])] : [];
+  // The message describes the revoked lease, and would mislead beside its successor.
+  const hasPassed = holders.length > 0 && holders.every(({ token }) => token !== revoked?.token);
+  useEffect(() => {
+    if (hasPassed) setRevoked(undefined);
+  }, [hasPassed, revoked]);
   const revoke = async (form: FormData): Promise<void> => {
     const { leaseId = '', token = '0' } = target ?? {};
     const request = { namespace, name, leaseId, token, now: form.has('now') };
     const { message = '' } = await call('AdminService/RevokeHolder', request);
-    setOutcome(message);
+    setRevoked({ token, message });
     live.refresh();
   };
   return (
@@ -55,7 +61,7 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
           in namespace <Text value={namespace} />
         </span>
       </div>
-      <div role="status">{outcome && <p class="notice good">{visible(outcome)}</p>}</div>
+      <div role="status">{revoked && <p class="notice good">{visible(revoked.message)}</p>}</div>
       <LivePanel live={live}>
         {(explanation) => (
           <Details
@@ -154,7 +160,7 @@ function Details({ asOfMs, explanation, name, namespace, onRevoke }: DetailsProp
         columns={queueColumns(namespace, lease?.permit !== undefined)}
         rows={waiters}
         keyOf={(_, index) => String(index)}
-        empty="No client is waiting."
+        empty={noneAt(explanation.unansweredServers, 'No client is waiting')}
       />
       {waiterCount > waiters.length && <p class="muted">And {count(waiterCount - waiters.length, 'more waiter')}.</p>}
       {explanation.history && <LastHolders history={explanation.history} />}

@@ -25,6 +25,7 @@ export function holderColumns(asOfMs: number): readonly Column<Lease>[] {
         <>
           <Text value={lease.clientName || 'unknown'} />{' '}
           {sessionNote(lease) && <Badge tone="warn">{sessionNote(lease)}</Badge>}{' '}
+          {lease.revoked && <Badge tone="warn">revoked</Badge>}{' '}
           {lease.suspectedDeadlock && <Badge tone="bad">suspected deadlock</Badge>}
         </>
       ),

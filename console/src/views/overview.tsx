@@ -3,15 +3,20 @@ import { call } from '../api.js';
 import { LivePanel, Unanswered } from '../components/live-panel.js';
 import { Badge, type Column, LockLink, Table, Text, type Tone } from '../components/table.js';
 import { duration } from '../format.js';
-import { useLive } from '../live.js';
+import { isStale, type Live, useLive, useNow } from '../live.js';
 import { link, type Route } from '../route.js';
 import type { Lease, ResponseOf } from '../wire.js';
-import { Findings } from './health.js';
+import { Findings } from './findings.js';
 import { holderColumns, LocksView } from './locks.js';
 import { WaitTable } from './waits.js';
 
 const INTERVAL_MS = 3_000;
+/** Counting more leases in the store would cost too much, so beyond this number the total is only a lower bound. */
+const MAX_STORED = 100;
+const OLDEST_ROWS = 10;
 
+/** The first leases in the store, or `undefined` while it cannot be read. */
+type Stored = ResponseOf<'AdminService/ListLeases'> | undefined;
 type Loss = NonNullable<ResponseOf<'AdminService/GetOverview'>['recentLosses']>[number];
 
 const LOSS_COLUMNS: readonly Column<Loss>[] = [
@@ -39,21 +44,37 @@ export function OverviewView({ route }: { readonly route: Route }): JSX.Element 
       <>
         <p class="notice plain">The overview needs the permission to inspect every name. These are your locks.</p>
         <LocksView route={route} />
+        <Findings onlyFailing />
       </>
     );
   }
-  // The totals and the checks need no store, so they have their own calls.
   return (
     <>
       <h1>Overview</h1>
-      <LivePanel live={status}>{(data) => <Totals {...data} />}</LivePanel>
-      {status.data && <Findings onlyFailing />}
-      {status.data && <NotableLocks />}
+      {status.data ? <Panels status={status} /> : <LivePanel live={status}>{() => null}</LivePanel>}
     </>
   );
 }
 
-function NotableLocks(): JSX.Element {
+/** Each part has its own call, so that those that need no store outlast its outage. */
+function Panels({ status }: { readonly status: Live<ResponseOf<'AdminService/ListServers'>> }): JSX.Element {
+  // Servers know only the leases of their own clients, and not those whose server has died.
+  const listing = useLive(
+    '',
+    (signal) => call('AdminService/ListLeases', { pageSize: MAX_STORED }, signal),
+    INTERVAL_MS,
+  );
+  const stored = isStale(listing, useNow()) ? undefined : listing.data;
+  return (
+    <>
+      <LivePanel live={status}>{(data) => <Totals {...data} stored={stored} />}</LivePanel>
+      <Findings status={status} onlyFailing />
+      <NotableLocks stored={stored} />
+    </>
+  );
+}
+
+function NotableLocks({ stored }: { readonly stored: Stored }): JSX.Element {
   const live = useLive('', (signal) => call('AdminService/GetOverview', {}, signal), INTERVAL_MS);
   const oldestColumns: readonly Column<Lease>[] = [
     { head: 'Name', cell: (lease) => <LockLink of={lease} /> },
@@ -62,18 +83,18 @@ function NotableLocks(): JSX.Element {
   ];
   return (
     <LivePanel live={live}>
-      {({ mostContended, oldest, recentLosses, unansweredServers }) => (
+      {({ mostContended, oldest = [], recentLosses, unansweredServers }) => (
         <>
           <h2>Most contended</h2>
           <Unanswered servers={unansweredServers} />
-          <WaitTable label="Most contended" resources={mostContended} />
+          <WaitTable label="Most contended" resources={mostContended} unanswered={unansweredServers} />
           <h2>Held longest</h2>
           <Table
             label="Held longest"
             columns={oldestColumns}
-            rows={oldest}
-            keyOf={({ name, namespace, permit }) => JSON.stringify([namespace, name, permit?.slot])}
-            empty="No client holds a lock."
+            rows={withUnreported(oldest, stored)}
+            keyOf={resourceOf}
+            empty={stored ? 'No client holds a lock.' : 'Unknown: the store has not answered.'}
           />
           <h2>Recent losses</h2>
           <Table
@@ -81,7 +102,7 @@ function NotableLocks(): JSX.Element {
             columns={LOSS_COLUMNS}
             rows={recentLosses}
             keyOf={(_, index) => String(index)}
-            empty="No lease was lost in the last ten minutes."
+            empty={'The servers that replied know of no lease that was lost in the last ten minutes.'}
           />
         </>
       )}
@@ -89,16 +110,31 @@ function NotableLocks(): JSX.Element {
   );
 }
 
-function Totals({ servers = [], unaryClients = 0 }: ResponseOf<'AdminService/ListServers'>): JSX.Element {
-  const atLeast = servers.some(({ state }) => state === 'STATE_NO_REPLY') ? '≥ ' : '';
-  const sum = (field: 'leases' | 'waiters' | 'sessions', more = 0): string =>
-    atLeast + servers.reduce((total, server) => total + (server[field] ?? 0), more).toLocaleString('en');
+function resourceOf({ name, namespace, permit }: Lease): string {
+  return JSON.stringify([namespace, name, permit === undefined]);
+}
+
+/** Adds the stored leases that no server has reported. One without a time of its grant comes last. */
+function withUnreported(oldest: readonly Lease[], stored: Stored): readonly Lease[] {
+  const byResource = new Map([...(stored?.leases ?? []), ...oldest].map((lease) => [resourceOf(lease), lease]));
+  const grantedAtMs = ({ grantedAt }: Lease): number => (grantedAt ? Date.parse(grantedAt) : Number.MAX_VALUE);
+  return [...byResource.values()].sort((one, other) => grantedAtMs(one) - grantedAtMs(other)).slice(0, OLDEST_ROWS);
+}
+
+function Totals(props: ResponseOf<'AdminService/ListServers'> & { readonly stored: Stored }): JSX.Element {
+  const { servers = [], stored, unansweredServers, unaryClients = 0 } = props;
+  const sum = (field: 'leases' | 'waiters' | 'sessions'): number =>
+    servers.reduce((total, server) => total + (server[field] ?? 0), 0);
+  const shown = (count: number, isPartial = unansweredServers !== undefined): string =>
+    isPartial && count === 0 ? 'unknown' : `${isPartial ? '≥ ' : ''}${count.toLocaleString('en')}`;
+  const listed = stored?.leases?.length ?? 0;
+  const leases = stored?.nextPageToken ? shown(Math.max(listed, sum('leases')), true) : shown(listed, false);
   const serving = servers.filter(({ state }) => state === 'STATE_SERVING').length;
   const tone = serving === 0 ? 'bad' : serving < servers.length ? 'warn' : undefined;
   const totals: readonly (readonly [label: string, value: string, view: string, tone?: Tone | undefined])[] = [
-    ['Leases', sum('leases'), 'locks'],
-    ['Waiters', sum('waiters'), 'waits'],
-    ['Active clients', sum('sessions', unaryClients), 'health'],
+    ['Leases', stored ? leases : 'unknown', 'locks'],
+    ['Waiters', shown(sum('waiters')), 'waits'],
+    ['Active clients', shown(sum('sessions') + unaryClients), 'health'],
     ['Replicas serving', `${serving} of ${servers.length}`, 'health', tone],
   ];
   return (

@@ -68,7 +68,8 @@ export function Timeline({ name, namespace }: TimelineProps): JSX.Element {
           })}
       </ul>
       <p class="muted" hidden={!history.hasBegun}>
-        Holders since {new Date(startMs).toLocaleTimeString()}. Very short holds may be missing.
+        Holders since {new Date(startMs).toLocaleTimeString(undefined, { timeZoneName: 'short' })}. Very short holds may
+        be missing.
         {clients.length > MAX_LANES && ` Only the latest ${MAX_LANES} of ${clients.length} clients are shown.`}
       </p>
     </section>

@@ -1,7 +1,7 @@
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { call } from '../api.js';
-import { LivePanel, Unanswered } from '../components/live-panel.js';
+import { LivePanel, noneAt, Unanswered } from '../components/live-panel.js';
 import { Badge, type Column, LockLink, Table, Text } from '../components/table.js';
 import { duration } from '../format.js';
 import { useLive } from '../live.js';
@@ -42,7 +42,7 @@ export function WaitsView(): JSX.Element {
           <>
             <Unanswered servers={unansweredServers} />
             {resources && <WaitGraph resources={resources} />}
-            <WaitTable label="Waits" resources={resources} />
+            <WaitTable label="Waits" resources={resources} unanswered={unansweredServers} />
             {truncated && (
               <p class="muted">More locks have waiters. These have suspected deadlocks or the longest waits.</p>
             )}
@@ -56,16 +56,17 @@ export function WaitsView(): JSX.Element {
 interface WaitTableProps {
   readonly label: string;
   readonly resources: readonly Contended[] | undefined;
+  readonly unanswered: readonly string[] | undefined;
 }
 
-export function WaitTable({ label, resources }: WaitTableProps): JSX.Element {
+export function WaitTable({ label, resources, unanswered }: WaitTableProps): JSX.Element {
   return (
     <Table
       label={label}
       columns={COLUMNS}
       rows={resources}
       keyOf={({ namespace, name, semaphore }) => JSON.stringify([namespace, name, semaphore])}
-      empty="No client is waiting for a lock."
+      empty={noneAt(unanswered, 'No client is waiting for a lock')}
     />
   );
 }

@@ -110,7 +110,9 @@ describe('the console at three replicas on Redis', () => {
       .filter({ hasText: /^z\/lost.*late.*revoked/ })
       .waitFor();
     await page.getByRole('heading', { name: 'Failing checks' }).waitFor();
-    await (await open('', TEAM)).getByText('These are your locks').waitFor();
+    const team = await open('', TEAM);
+    await team.getByText('These are your locks').waitFor();
+    await rowsOf(team, 'Findings').getByText('only the jobs and idempotency keys that you may inspect').waitFor();
   });
 
   it('counts and draws a client without a session once, and shows the waits that time out', async () => {
@@ -250,7 +252,13 @@ describe('the console at three replicas on Redis', () => {
     await tabTo('Revoke');
     await page.keyboard.press('Enter');
     await eventually(PATIENCE_MS, 'the revocation', () => lease.revoked || undefined);
+    const notice = page.locator('.notice.good');
+    await notice.waitFor();
+    await rowsOf(await open('locks?prefix=queue'), 'Locks')
+      .getByText('revoked')
+      .waitFor();
     await lease.release();
+    await notice.waitFor({ state: 'detached' });
     const lanes = page.getByRole('region', { name: 'Timeline' }).getByRole('listitem');
     await lanes.filter({ hasText: /^first1 hold$/ }).waitFor();
     await lanes.filter({ hasText: /^(second|third)1 hold, holding$/ }).waitFor();
@@ -288,10 +296,10 @@ describe('the console at three replicas on Redis', () => {
     await viewer.getByText('Held by owner').waitFor();
     expect(await viewer.getByRole('button', { name: 'Revoke…' }).count()).to.equal(0);
     await viewer.goto(`${deployment.httpUrl}/#/idempotency`);
-    await viewer.getByRole('button', { name: 'Settle denied' }).click();
-    await viewer.getByLabel('It was not done').check();
-    await viewer.getByRole('button', { name: 'Settle', exact: true }).click();
-    await viewer.getByRole('dialog').getByText('permission denied').waitFor();
+    await rowsOf(viewer, 'Unfinished records')
+      .filter({ hasText: /^denied.*unknown/ })
+      .waitFor();
+    expect(await viewer.getByText('Settle…').count()).to.equal(0);
 
     const team = await open('locks', TEAM);
     await team.getByRole('link', { name: 'team/a' }).waitFor();
@@ -313,21 +321,14 @@ describe('the console at three replicas on Redis', () => {
     const other = await deployment.connect({ namespace: 'shop', token: ADMIN.token });
     await other.runScheduled('mail', { at: new Date(firstMs), catchUp }, String);
     const page = await open('jobs');
-    const rows = rowsOf(page, 'Ticks');
-    await rows.filter({ hasText: /mail.*biller.*failed <b>no server<\/b>/ }).waitFor();
-    await rows.filter({ hasText: /mail.*shop.*done/ }).waitFor();
-    expect(await rows.count()).to.equal(3);
+    const [jobs, rows] = [rowsOf(page, 'Jobs'), rowsOf(page, 'Ticks')];
+    await jobs.filter({ hasText: /mail.*failed <b>no server<\/b>/ }).waitFor();
+    await jobs.filter({ hasText: /mail.*unwatched.*shop.*done/ }).waitFor();
+    expect(await jobs.count()).to.equal(3);
     await page.getByRole('link', { name: 'billing@ü' }).click();
-    await rows.nth(19).waitFor();
+    await rows.nth(19).getByText('biller').waitFor();
     await page.getByRole('button', { name: 'Next' }).click();
     await eventually(PATIENCE_MS, 'the second page', async () => (await rows.count()) === 5 || undefined);
-    const request = { name: 'unrun', cron: '0 3 * * *', timeZone: 'UTC' };
-    const headers = { 'content-type': 'application/json', authorization: `Bearer ${ADMIN.token}` };
-    const url = `${deployment.httpUrl}/holdfast.v1.ScheduleService/DeclareJob`;
-    await fetch(url, { method: 'POST', headers, body: JSON.stringify(request) });
-    const declared = rowsOf(await open('jobs'), 'Ticks');
-    await declared.filter({ hasText: /unrun.*ok.*0 3 \* \* \* UTC/ }).waitFor();
-    await declared.filter({ hasText: /mail.*shop.*unwatched.*done/ }).waitFor();
   });
 
   it('shows the exit code of a finished command', async () => {
@@ -384,22 +385,14 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('settle/again', {}, () => 1)).to.deep.equal({ result: 1, replayed: false });
   });
 
-  it('warns of an unknown outcome in the overview, and does not repeat a refused listing', async () => {
+  it('warns of an unknown outcome in the overview, and of a server that has not looked for any', async () => {
     await unknownOutcome('blocked/1');
     const page = await open('');
     const finding = (hasText: RegExp) => rowsOf(page, 'Findings').filter({ hasText }).waitFor();
     await finding(/key blocked\/1.*unknown outcome/);
-    let listings = 0;
-    await page.route('**/holdfast.v1.IdempotencyService/List', (route) => {
-      listings += 1;
-      return route.fulfill({ status: 403, json: { code: 'permission_denied', message: 'no entry' } });
-    });
-    for (const name of ['Health', 'Overview']) {
-      await page.getByRole('link', { name, exact: true }).click();
-      await page.getByRole('heading', { name, exact: true }).waitFor();
-      await finding(/not all were checked: no entry/);
-    }
-    expect(listings).to.equal(1);
+    await page.route('**/Diagnose', (route) => route.fulfill({ json: {} }));
+    await page.getByRole('link', { name: 'Health', exact: true }).click();
+    await finding(/jobs and idempotency keys.*not checked/);
   });
 
   it('draws who waits for whom across replicas, and marks only the deadlock', async () => {
@@ -433,7 +426,8 @@ describe('the console at three replicas on Redis', () => {
       .waitFor();
     await page.getByRole('link', { name: 'Overview' }).click();
     await page.getByLabel('Totals').locator('.warn', { hasText: '2 of 3' }).waitFor();
-    await page.getByRole('link', { name: /^≥ \d+ Leases$/ }).waitFor();
+    await page.getByRole('link', { name: /^(≥ \d+|unknown) Waiters$/ }).waitFor();
+    await page.getByRole('link', { name: /^\d+ Leases$/ }).waitFor();
   });
 
   it('greys out its data while its server is frozen or down, and recovers', async () => {

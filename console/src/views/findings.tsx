@@ -1,0 +1,88 @@
+import type { JSX } from 'preact';
+import { call } from '../api.js';
+import { LivePanel } from '../components/live-panel.js';
+import { Badge, type Column, Table, Text, type Tone } from '../components/table.js';
+import { isStale, type Live, useLive, useNow } from '../live.js';
+import type { Finding, ResponseOf } from '../wire.js';
+
+/** A diagnosis opens new connections to the store from every replica, and reads every job. */
+const INTERVAL_MS = 30_000;
+
+const SEVERITIES: Readonly<Record<string, readonly [Tone, string]>> = {
+  SEVERITY_ERROR: ['bad', 'error'],
+  SEVERITY_WARNING: ['warn', 'warning'],
+  SEVERITY_NOTE: ['plain', 'note'],
+};
+
+const COLUMNS: readonly Column<Finding>[] = [
+  {
+    head: 'Severity',
+    cell: ({ severity = '' }) => {
+      const [tone, label] = SEVERITIES[severity] ?? ['warn', 'unknown'];
+      return <Badge tone={tone}>{label}</Badge>;
+    },
+  },
+  {
+    head: 'Subject',
+    cell: ({ subject, servers }) => <Text value={servers ? `${subject} at ${servers.join(', ')}` : subject} />,
+  },
+  { head: 'Finding', cell: ({ finding }) => <Text value={finding} /> },
+  { head: 'Remedy', cell: ({ remedy }) => <Text value={remedy} /> },
+];
+
+const RECORDS_UNCHECKED: Finding = {
+  severity: 'SEVERITY_WARNING',
+  subject: 'jobs and idempotency keys',
+  finding: 'not checked: this server is too old',
+  remedy: 'see the pages Jobs and Idempotency, and finish the upgrade',
+};
+
+interface FindingsProps {
+  /** The servers, which are polled more often. Absent for a caller that may inspect only some names. */
+  readonly status?: Live<ResponseOf<'AdminService/ListServers'>>;
+  /** Omits the notes, except that there is no second server. */
+  readonly onlyFailing?: boolean;
+}
+
+/** The findings of `holdfast doctor`. They are stale when `status` is, and from a change of it until the next check. */
+export function Findings({ onlyFailing = false, status }: FindingsProps): JSX.Element {
+  const { servers = [], unansweredServers } = status?.data ?? {};
+  const cause = JSON.stringify([
+    servers.map(({ serverId, state }) => [serverId, state]),
+    unansweredServers,
+    !status?.error,
+  ]);
+  const request = status === undefined ? { allowPartial: true } : {};
+  const live = useLive('', (signal) => call('AdminService/Diagnose', request, signal), INTERVAL_MS, cause);
+  const nowMs = useNow();
+  const shown = status !== undefined && isStale(status, nowMs) ? { ...live, staleAtMs: 0 } : live;
+  const isShown = ({ cause, severity }: Finding): boolean =>
+    !onlyFailing || severity !== 'SEVERITY_NOTE' || cause === 'single_server';
+  return (
+    <>
+      <h2>{onlyFailing ? 'Failing checks' : 'Doctor'}</h2>
+      <LivePanel live={shown} loading="Checking…">
+        {({ checksRecords, symptoms = [] }) => (
+          <Table
+            label="Findings"
+            columns={COLUMNS}
+            rows={joinSubjects(checksRecords ? symptoms : [...symptoms, RECORDS_UNCHECKED]).filter(isShown)}
+            keyOf={(_, index) => String(index)}
+            empty={isStale(shown, nowMs) ? 'Unknown. The last check found nothing.' : 'No problems found.'}
+          />
+        )}
+      </LivePanel>
+    </>
+  );
+}
+
+/** Makes one row of findings that differ only in their subject, such as a node. */
+function joinSubjects(findings: readonly Finding[]): readonly Finding[] {
+  const rows = new Map<string, Finding>();
+  for (const finding of findings) {
+    const key = JSON.stringify({ ...finding, subject: '' });
+    const earlier = rows.get(key);
+    rows.set(key, earlier === undefined ? finding : { ...finding, subject: `${earlier.subject}, ${finding.subject}` });
+  }
+  return [...rows.values()];
+}
