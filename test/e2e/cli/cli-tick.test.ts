@@ -165,10 +165,11 @@ describe('holdfast tick', () => {
     expect(await tick('ahead', ECHO, ['--tolerance', '500ms'])).to.include({ code: 0, stdout: `ran ${iso(atMs)}\n` });
   });
 
-  it('warns of an expression that other schedulers read differently', async () => {
-    const { code, stderr } = await tick('aws', ECHO, ['--cron', '0 3 * * ? *']);
-    expect(stderr).to.match(/ambiguous schedule: aws: .*"0 3 \* \* \*"/);
-    expect(code).to.equal(0);
+  it("refuses AWS's form of an expression, and warns of others that schedulers read differently", async () => {
+    const aws = await tick('aws', ECHO, ['--cron', '0 3 * * ? *']);
+    expect(aws.stderr).to.include('Write "0 3 * * * *" to keep these ticks, or "0 3 * * *" for the other meaning');
+    expect(aws).to.include({ code: 64, stdout: '' });
+    expect((await tick('days', ECHO, ['--cron', '0 3 */2 * MON'])).stderr).to.include('ambiguous schedule: days');
   });
 
   it('fails if the scheduler starts it two hours before its tick, as with another zone', async () => {
