@@ -1,4 +1,3 @@
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { connectFromEnv } from '@holdfast/client';
 import { expect } from 'chai';
@@ -35,12 +34,11 @@ describe('connectFromEnv', () => {
   });
 
   for (const namespace of ['billing ', '"billing"', "'billing'"]) {
-    it(`keeps the namespace ${namespace}, and warns`, async () => {
+    it(`refuses the namespace ${namespace} in the variable, and keeps it in the option`, async () => {
       process.env['HOLDFAST_NAMESPACE'] = namespace;
-      const warned = once(process, 'warning');
-      await using client = await connectFromEnv();
+      expect(await connectFromEnv().catch(String)).to.include(`${JSON.stringify(namespace)} has blanks or quotes`);
+      await using client = await connectFromEnv({ namespace });
       expect((await client.acquire('a')).namespace).to.equal(namespace);
-      expect(String(await warned)).to.include(`uses ${JSON.stringify(namespace)}`);
     });
   }
 

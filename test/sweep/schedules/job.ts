@@ -103,6 +103,7 @@ export class Job {
     const catchUp = { withinMs, since: new Date(0), ifUnknown: trait === 'retry' ? 'retry' : 'fail' } as const;
     const cancellation = new AbortController();
     const options = { toleranceMs: TOLERANCE_MS, catchUp, signal: cancellation.signal };
+    const { closing } = client;
     let own: Start | undefined;
     const work = async (lease: Lease): Promise<void> => {
       if (this.#clock.wallMs() >= atMs + withinMs) run.fail(`run after the window: ${client.name}`);
@@ -112,8 +113,9 @@ export class Job {
       await run.sleep(task === 'linger' ? 2 * run.ttlMs : WORK_MS);
       if (task === 'cancel') cancellation.abort();
       const throws = task === 'throw' || task === 'cancel';
-      const isDisturbed = cancellation.signal.aborted || client.closing.aborted || lease.revoked;
-      start.state = lease.isLive && !(throws && isDisturbed) ? 'finished' : 'interrupted';
+      // Reading `closing.aborted` or `revoked` would count as seeing the stop, which interrupts even a run that returns.
+      const isDisturbed = throws && (cancellation.signal.aborted || closing.reason !== undefined || lease.revoked);
+      start.state = lease.isLive && !isDisturbed ? 'finished' : 'interrupted';
       if (throws) throw THROWN;
     };
     const answer = await client.runTick(JOB, atMs, Infinity, options, work).then(
