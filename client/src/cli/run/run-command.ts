@@ -6,7 +6,6 @@ import {
   UnavailableError,
   WaitTimeoutError,
 } from '../../index.js';
-import { hasWaitedOut } from '../../locks/wait-timeout.js';
 import { KeepAlive, SystemClock } from '../../runtime/system-clock.js';
 import type { Io } from '../args/definition.js';
 import type { ServerOptions } from '../args/global-flags.js';
@@ -106,7 +105,8 @@ async function acquireLease(client: Client, options: RunOptions, signals: Signal
     logger.log('waiting', `${error.message}; waiting up to ${durationText(waitMs)}`, { resource: names.join(', ') });
     return await acquire(waitMs).catch((ended: unknown) => {
       // A wait that ends in an outage names the last holder that it saw. Only a new answer proves a conflict.
-      if (hasWaitedOut(ended) && options.conflictExitCode !== undefined) return acquire(0);
+      const timeout = ended instanceof UnavailableError ? ended.cause : ended;
+      if (timeout instanceof WaitTimeoutError && options.conflictExitCode !== undefined) return acquire(0);
       throw ended;
     });
   });
