@@ -94,6 +94,7 @@ describe('JWTs from an external issuer', () => {
   it('have their configuration and keys validated by --check', async () => {
     const args = (from: string): string[] => [
       '--check',
+      '--without-permissions',
       '--listen',
       '127.0.0.1:0',
       '--metrics-listen',
