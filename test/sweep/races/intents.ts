@@ -36,15 +36,22 @@ export const INTENTS: Subject = {
     absent: '',
     begun: records('null, null'),
     finished: records(`now(), '${DONE}'`),
+    failed: records(`now(), '{"kind":"failed"}'`),
+    kept: records(`now() + interval '1 h', '{"keepMs":${KEEP_MS},"kind":"done"}'`),
     expired: records(`now() - interval '1 day', '${DONE}'`),
   },
   calls: {
     begin: begin(false),
     'take over': begin(true),
+    'take over and keep': batch('begin_kept_intents', (token) => ['f', token, token, '', '', true, KEEP_MS]),
     finish: finish(DONE),
     abandon: finish(''),
     settle: settle('{"kind":"failed"}'),
     'settle as not run': settle(''),
+    reopen: (place) => {
+      const token = String(TOKEN_BY_PLACE[place]);
+      return { sql: callOf('reopen_intent', [KEEP_MS, 'default', 'a', token, token, '', '', '1']) };
+    },
     import: batch('import_intents', (token) => ['f', 0, token, token, '', '', Date.now(), DONE]),
     forget: () => ({ sql: callOf('forget_intents', [KEEP_MS, '10']) }),
   },
