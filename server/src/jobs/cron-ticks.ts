@@ -4,7 +4,7 @@ import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
 import { type Failure, printable } from '../core/failure.js';
 import type { Answer } from '../handlers/handler.js';
 import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
-import type { JobSchedule } from './job-entry.js';
+import { type JobSchedule, MAX_JOBS } from './job-entry.js';
 import type { Ticks } from './job-state.js';
 
 const DAY_MS = 86_400_000;
@@ -15,6 +15,8 @@ const MAX_TICKS = 101;
 const MAX_GAP_DAYS = 41 * 366;
 /** The zones by their names in lower case, which bounds the map. Creating one costs more than listing its ticks. */
 const ZONES = new Map<string, Intl.DateTimeFormat>();
+/** Parsing would take most of a scan of the jobs. An expression needs about 3 KB. */
+const EXPRESSIONS = new Map<string, CronExpression>();
 
 /** A stretch of time, without its end, whose ticks are the expression's local times less one offset from UTC. */
 interface Span {
@@ -117,7 +119,9 @@ class CronSchedule {
     cron: string,
     private readonly zone: Intl.DateTimeFormat,
   ) {
-    this.#expression = CronExpressionParser.parse(cron, { tz: 'UTC' });
+    this.#expression = EXPRESSIONS.get(cron) ?? CronExpressionParser.parse(cron, { tz: 'UTC' });
+    if (EXPRESSIONS.size > MAX_JOBS) EXPRESSIONS.clear();
+    EXPRESSIONS.set(cron, this.#expression);
   }
 
   /** Returns the first tick after a time, or with the direction -1 the last one before it. */
