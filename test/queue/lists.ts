@@ -35,7 +35,7 @@ const INTEGRATION: readonly Part[] = [
     },
   ),
   part('e2e/{upgrades/possible-holders,jobs/job-{states,recovery},operations/dashboard}', { needs: 'releases' }),
-  part('e2e/upgrades/rolling-upgrade', { titles: /^(?!an upgrade from 0\.6\.0)/, needs: 'releases' }),
+  part('e2e/upgrades/{rolling-upgrade,stored-data}', { needs: 'releases' }),
   part('e2e/examples/generated-client', { titles: /^(?!.* a copy )/ }),
   part('e2e/features/*', { titles: /nginx on PostgreSQL:/, staysTogether: true }),
   part('e2e/console/views', { titles: /lists the locks|as text in every view|revokes|settles/ }),
