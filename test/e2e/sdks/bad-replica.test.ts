@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '@holdfast/client';
 import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
-import { SDKS } from '#support/sdks/clients.js';
+import { CHECKED, SDKS } from '#support/sdks/clients.js';
 import { checking, itIfAllHave, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { canGrant } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
@@ -37,6 +37,17 @@ describe('every SDK, at a bad replica,', () => {
       withEachSdk((sdk) => client.acquire(`${sdk}/released`, { waitMs: 20_000 })),
     );
   });
+
+  if (!CHECKED) {
+    it('reports an outage that outlasts a wait as unavailable, and not as a lock that is held', async () => {
+      const server = deployment.server(1);
+      await canGrant(server);
+      storeOfFirst.cut(true);
+      await withEachSdk((sdk) =>
+        new Worker(sdk, [server], { names: [`${sdk}/free`], wait: 8 }).ends('unavailable'),
+      ).finally(() => storeOfFirst.heal());
+    });
+  }
 
   // This comes last, because it leaves a replica frozen.
   itIfAllHave(

@@ -1,5 +1,6 @@
+import { connect } from '@holdfast/client';
 import { expect } from 'chai';
-import { SDKS, usesHttp } from '#support/sdks/clients.js';
+import { SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import { Worker, withEachSdk } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
@@ -12,21 +13,33 @@ describe('every SDK that is configured from the environment', () => {
   afterEach(() => Worker.killAll());
   after(() => server.stop());
 
-  for (const [namespace, isSuspicious] of [
-    ['billing ', true],
-    ['"billing"', true],
-    ["ada's shop", false],
-  ] as const) {
-    it(`uses the namespace [${namespace}] ${isSuspicious ? 'with' : 'without'} a warning`, () =>
+  const fromEnv = (sdk: Sdk, namespace: string): Worker => {
+    const address = usesHttp(sdk) ? { HOLDFAST_HTTP_SERVER: server.httpUrl } : { HOLDFAST_SERVER: server.address };
+    return new Worker(sdk, [], { names: [sdk], fromEnv: true }, { ...address, HOLDFAST_NAMESPACE: namespace });
+  };
+
+  it('uses a namespace with a blank and a quote inside', () =>
+    withEachSdk(async (sdk) => {
+      const namespace = "ada's shop";
+      const worker = fromEnv(sdk, namespace);
+      await worker.next('held');
+      await new Worker('go', [server], { names: [sdk], namespace, wait: 0 }).ends('held');
+      await worker.finish();
+    }));
+
+  for (const namespace of ['billing ', '"billing"']) {
+    it(`refuses the namespace [${namespace}], but takes it as an option`, () =>
       withEachSdk(async (sdk) => {
-        const address = usesHttp(sdk) ? { HOLDFAST_HTTP_SERVER: server.httpUrl } : { HOLDFAST_SERVER: server.address };
-        const env = { ...address, HOLDFAST_NAMESPACE: namespace };
-        const worker = new Worker(sdk, [], { names: [sdk], fromEnv: true }, env);
+        const { message } = await fromEnv(sdk, namespace).ends('refused');
+        expect(message)
+          .to.contain(`invalid HOLDFAST_NAMESPACE: ${JSON.stringify(namespace)} has blanks or quotes`)
+          .and.to.contain('no locks with "billing"');
+        const worker = new Worker(sdk, [server], { names: [sdk], namespace });
         await worker.next('held');
-        await new Worker('go', [server], { names: [sdk], namespace, wait: 0 }).ends('held');
+        await using client = await connect(server.address, { namespace });
+        expect(await client.holders(sdk), sdk).to.have.lengthOf(1);
         await worker.finish();
-        const warning = `stray characters in the namespace: this client uses ${JSON.stringify(namespace)}`;
-        expect(worker.output.includes(warning), worker.output).to.equal(isSuspicious);
+        expect(worker.log, sdk).to.deep.equal([]);
       }));
   }
 

@@ -40,7 +40,9 @@ const ANSWERS: Readonly<Record<string, Outcome>> = {
 const isPython = (language: Language): boolean => /python|asyncio/.test(language);
 
 function isReachable(language: Language, [ending, meanwhile]: Row): boolean {
-  if (ending === 'stopped early') return isPython(language) || language === 'java';
+  // Only Go's lease tells of a cancellation. Go and NestJS tell a job nothing while they wait for it at a close.
+  if (ending === 'stopped early' && meanwhile === 'a cancellation') return language.startsWith('go');
+  if (ending === 'stopped early' && meanwhile === 'a close') return !language.startsWith('go') && language !== 'nestjs';
   return language !== 'nestjs' || meanwhile !== 'a cancellation';
 }
 
@@ -151,7 +153,8 @@ describe('every SDK follows the table of outcomes:', function () {
     nothing: (job) => job.start(),
     'a close': (job) => job.start().then(() => job.act('close')),
     "a close's deadline": async (job) => {
-      await job.start({ grace: 0.1 });
+      // The lock of a function that outlasts the close has to expire.
+      await job.start({ grace: 0.1, ttl: TTL });
       await job.act('close');
       await job.act('await-loss');
     },

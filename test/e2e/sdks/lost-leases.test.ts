@@ -89,8 +89,8 @@ describe('a lease that a server reports as lost before its deadline, with every 
     'its client closes': (worker) => worker.finish(),
     'its client closes with a grace period': async (worker) => {
       await worker.step({ step: 'close', grace: 60 });
-      // Only TypeScript gives its grace period to the holder of a lost lease.
-      if (worker.sdk === 'typescript') await worker.step({ step: 'release' });
+      // TypeScript gives its grace period to the holder of a lost lease, and Java sees the thread that took it running.
+      if (worker.sdk === 'typescript' || worker.sdk === 'java') await worker.step({ step: 'release' });
       await worker.finish();
     },
   };

@@ -85,6 +85,11 @@ describe('every SDK, on a rare path,', () => {
       }),
     ));
 
+  it('reports a loss at the end of work that has stopped without an error', () =>
+    withEachSdk((sdk) =>
+      new Worker(sdk, [server], { names: [`${sdk}/quiet`], maxHold: 3, declares: true }).ends('lost'),
+    ));
+
   it('reports a loss that only the answer to its release shows, if it has a session', () =>
     awaitAll(
       WITH_SESSION.map(async (sdk) => {

@@ -10,7 +10,7 @@ import { has, SDKS, type Sdk, usesHttp } from '#support/sdks/clients.js';
 import { JobDeployment } from '#support/sdks/job-deployment.js';
 import { startMethodProxy } from '#support/sdks/method-proxy.js';
 import type { Act, ScheduleStep, WorkerEvent } from '#support/sdks/protocol.js';
-import { addressFor, type Endpoint, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
+import { addressFor, type Endpoint, eachSdkWith, proxyFor, Worker, withEachSdk } from '#support/sdks/worker.js';
 import { CURRENT_SERVER, type ServerProcess, startServer } from '#support/server-process.js';
 import { tickKey } from '../../../client/src/jobs/tick-key.js';
 import { makeToken } from '../../../server/src/access/tokens.js';
@@ -24,6 +24,17 @@ const YEARLY = { cron: '0 3 29 2 *', timeZone: 'UTC' };
 const CATCH_UP = { within: 3 * 3_600 };
 /** In seconds. Short enough to outlast in a test, long enough for a busy machine. */
 const TTL = 30;
+
+/** Refused expressions, with the spelling that keeps their ticks, and that of the other scheduler's meaning. */
+const RIGHT_SPELLINGS = {
+  '0 3 * * ? *': ['0 3 * * * *', '0 3 * * *'],
+  '0 3 ? * 2-6 *': ['0 3 * * 2-6 *', '0 3 * * MON-FRI'],
+  '0 3 ? * 2/2 *': ['0 3 * * 2/2 *'],
+  '? 3 * * *': ['* 3 * * *'],
+  '0 3 ? * 1,7': ['0 3 * * 1,7', '0 3 * * SUN,SAT'],
+  '0 0 3 ? * 6#3': ['0 0 3 * * 6#3', '0 0 3 * * FRI#3'],
+  '0 0 3 ? * 0': ['0 0 3 * * 0'],
+};
 
 const modesOf = (sdk: Sdk): readonly Options[] => (has(sdk, 'unrecordedTicks') ? [{}, CATCH_UP] : [CATCH_UP]);
 const latestSecond = (): number => Math.floor(Date.now() / 1_000) * 1_000;
@@ -194,6 +205,16 @@ describe('every SDK follows the rules of schedule:', () => {
       if (sdk !== 'java') await expectRefusals(sdk, [{ cron: EACH_SECOND.cron }, { ...EACH_SECOND, every: 1 }, {}]);
     }));
 
+  it('1: a cron expression must say whether it catches up, and an interval need not', () =>
+    eachSdkWith('unrecordedTicks')(async (sdk) => {
+      const { message, outcome } = await new Job(sdk, { ...EACH_SECOND, omitsCatchUp: true }).next('done');
+      expect(outcome, sdk).to.equal('refused');
+      expect(message).to.match(/catch_?up.*(false|NoCatchUp)/is);
+      const job = new Job(sdk, { every: 1, omitsCatchUp: true });
+      await job.runAfter();
+      await job.end();
+    }));
+
   it('2: it reports a proxy without the route for ticks, and keeps the ticks that it has asked for', async () => {
     const noRoute = await startMethodProxy(server, 'GetTicks', [12, 404]);
     owned.push(noRoute);
@@ -299,18 +320,18 @@ describe('every SDK follows the rules of schedule:', () => {
       await job.end();
     }));
 
-  it('5: a denial names the permissions that cure it, once for each tick', async () => {
+  it('5: a denial names the permission that cures it, once for each tick', async () => {
     const [tokens, permissions] = [join(folder, 'tokens'), join(folder, 'permissions')];
     writeFileSync(tokens, line);
     writeFileSync(permissions, 'jobs acquire default/other\n');
-    const strict = await own(startServer({ args: [...HTTP, '--tokens', tokens, '--permissions', permissions] }));
+    const args = [...HTTP, '--tokens', tokens, '--permissions', permissions];
+    const strict = await own(startServer({ args, program: CURRENT_SERVER }));
     await inBothModes(async (sdk, options) => {
       const startedMs = latestSecond();
       const job = new Job(sdk, { ...options, name: `${sdk} #${jobCount++} @100%*` }, strict);
       const { message, outcome } = await job.error();
       const lines = message.match(/^<identity> .*/gm) ?? [];
-      const locks = 1 + Number(has(sdk, 'unrecordedTicks')) + Number('within' in options);
-      expect([outcome, lines.length], message).to.deep.equal(['refused', locks]);
+      expect([outcome, lines.length], message).to.deep.equal(['refused', 1]);
       appendFileSync(permissions, `${lines.join('\n').replaceAll('<identity>', 'jobs')}\n`);
       await job.next('freed');
       await job.end();
@@ -409,21 +430,33 @@ describe('every SDK follows the rules of schedule:', () => {
     await awaitAll(jobs.map((job) => job.warning('not handled here').then(() => job.end())));
   });
 
-  it('8: it warns of an expression that other schedulers read differently, and takes those of a crontab', async () => {
-    const current = await own(startServer({ args: HTTP, program: CURRENT_SERVER }));
-    await withEachSdk(async (sdk) => {
-      const start = (cron: string): Job => new Job(sdk, { cron, timeZone: 'UTC', ...CATCH_UP }, current);
-      const aws = start('0 3 * * ? *');
-      expect(await aws.warning('ambiguous schedule')).to.include('"0 3 * * *" for the other meaning');
-      expect((await aws.runAfter()) % 3_600_000, aws.name).to.equal(180_000);
-      await aws.end();
-      for (const job of ['@hourly', '0\t*\t* * 0,1-6,7'].map(start)) {
+  it('8: it refuses the expressions of AWS and Quartz without asking a server, and gives their right spellings', () =>
+    withEachSdk(async (sdk) => {
+      const silent = await startMethodProxy(server, 'GetTicks', undefined);
+      owned.push(silent);
+      for (const [cron, [same, other]] of Object.entries(RIGHT_SPELLINGS)) {
+        const job = new Job(sdk, { cron, timeZone: 'UTC', ...CATCH_UP }, silent);
+        const { message, outcome } = await job.next('done');
+        const advice = `Write "${same}" to keep these ticks${other ? `, or "${other}" for the other meaning` : ''}`;
+        expect([outcome, message.slice(-advice.length)], job.name).to.deep.equal(['refused', advice]);
+        expect(message).to.contain(`ambiguous cron expression: in "${cron}"`);
+      }
+    }));
+
+  it('8: it warns of other expressions that schedulers read differently, and takes those that are clear', () =>
+    withEachSdk(async (sdk) => {
+      const start = (cron: string): Job => new Job(sdk, { cron, timeZone: 'UTC', ...CATCH_UP });
+      const step = start('0 * * * 1/1');
+      expect(await step.warning('ambiguous schedule')).to.include('"0 * * * 1-6/1" for the other meaning');
+      expect((await step.runAfter()) % 3_600_000, step.name).to.equal(0);
+      await step.end();
+      const clear = ['@hourly', '0\t*\t* * 0,1-6,7', '0 0 * * * ?', '0 * ? * SUN-SAT', '0 0 * ? * */1'];
+      for (const job of clear.map(start)) {
         expect((await job.runAfter()) % 3_600_000, job.name).to.equal(0);
         await job.end();
         expect(job.warnings('ambiguous')).to.deep.equal([]);
       }
-    });
-  });
+    }));
 
   it('a run that ends during an outage does not block later ticks', async () => {
     await sleep(Math.max(0, outage.startedMs + (TTL + 2) * 1_000 - Date.now()));

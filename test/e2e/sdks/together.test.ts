@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Client } from '@holdfast/client';
+import { type Client, WaitTimeoutError } from '@holdfast/client';
 import { fencedTransaction, installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
 import fc from 'fast-check';
@@ -86,6 +86,17 @@ describe('every SDK, together with the others,', function () {
         expect(written.rows.map(({ writer }) => writer)).to.deep.equal([...stale.map(() => 'stale'), sdk]);
         await successor.finish();
       }
+    });
+
+    it('keeps a call without a namespace from its names, but not a lease of the default namespace', async () => {
+      const write = { step: 'write', database: deployment.database.url } as const;
+      await withEachSdk(async (sdk) => {
+        const names = [`two-teams/${sdk}`];
+        await start(sdk, { names }).does(write, 'ok');
+        const pass = `set local holdfast.guard = 'on'; select holdfast_guard.pass('{${names}}', '{1}')`;
+        expect(await database.query(pass).catch(String), sdk).to.contain('namespace missing');
+        await start(sdk, { names, namespace: 'default' }).does(write, 'ok');
+      });
     });
 
     it('writes for the sequencer of a TypeScript holder, and refuses it once a successor has written', async () => {
@@ -486,6 +497,23 @@ describe('every SDK, together with the others,', function () {
           await worker.finish();
           await successor.next('held');
         }),
+      );
+    });
+
+    it('frees no lock whose work goes on after a close, or after the end of its grace period', async () => {
+      const check = async (sdk: Sdk, grace: number, declares = false): Promise<void> => {
+        const name = `lingering/${sdk}/${grace}/${declares}`;
+        const worker = start(sdk, { names: [name], lingers: true, declares });
+        await worker.next('held');
+        worker.send({ step: 'close', grace });
+        await worker.next('stopped');
+        // This wait outlasts that of every client's close.
+        const early = await client.acquire(name, { waitMs: 7_000 }).catch((error: unknown) => error);
+        expect(early, worker.output).to.be.instanceOf(WaitTimeoutError);
+        await worker.finish('lost');
+      };
+      await withEachSdk((sdk) =>
+        awaitAll([check(sdk, 0), check(sdk, 0.5), ...(sdk === 'typescript' ? [check(sdk, 0, true)] : [])]),
       );
     });
 
