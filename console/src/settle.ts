@@ -19,7 +19,8 @@ export async function settle({ key = '', namespace = '', token: judged }: Intent
   try {
     const { leaseId = '', token = '' } = await call('LockService/Acquire', { ...lock, value, clientName: CLIENT_NAME });
     const { intent } = await call('IdempotencyService/Get', { namespace, key });
-    if (intent?.token !== judged) throw changed();
+    // The judged attempt can still record its result, which "not done" would delete if it is a command's.
+    if (intent?.token !== judged || intent?.finishedAt !== undefined) throw changed();
     const attempt = { namespace, key, leaseId, token };
     const { settled } = await call('IdempotencyService/Settle', { attempt, clientName: CLIENT_NAME, ...verdict });
     if (!settled) throw changed();

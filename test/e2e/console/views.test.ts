@@ -385,6 +385,28 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('settle/again', {}, () => 1)).to.deep.equal({ result: 1, replayed: false });
   });
 
+  it('keeps the record of a command whose result arrives while the dialog is open', async () => {
+    const call = async (method: string, request: object): Promise<Record<string, unknown>> => {
+      const headers = { authorization: `Bearer ${ADMIN.token}`, 'content-type': 'application/json' };
+      const url = `${deployment.httpUrl}/holdfast.v1.IdempotencyService/${method}`;
+      const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(request) });
+      expect(response.status).to.equal(200);
+      return (await response.json()) as Record<string, unknown>;
+    };
+    const client = await connect('migrator');
+    const lease = await client.acquire('intent:late');
+    const attempt = { key: 'late', leaseId: lease.id, token: String(lease.token) };
+    await call('Begin', { attempt, keepMs: '86400000' });
+    await lease.release();
+    const page = await open('idempotency?prefix=late');
+    await page.getByRole('button', { name: 'Settle late' }).click();
+    await page.getByLabel('It was not done').check();
+    expect(await call('Complete', { attempt, result: { json: '1' } })).to.deep.equal({ recorded: true });
+    await page.getByRole('button', { name: 'Settle', exact: true }).click();
+    await page.getByText(/the record has changed|Settled late/).waitFor();
+    expect(await client.once('late', {}, () => 2)).to.deep.equal({ result: 1, replayed: true });
+  });
+
   it('warns of an unknown outcome in the overview, and of a server that has not looked for any', async () => {
     await unknownOutcome('blocked/1');
     const page = await open('');
