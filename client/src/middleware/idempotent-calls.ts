@@ -38,7 +38,9 @@ interface KeyedRequest<Request> {
 
 /** The size limit of a response that is recorded inside the work's transaction. */
 export const MAX_TRANSACTIONAL_BYTES = 8 * 1_024 * 1_024;
-const CREDENTIAL = /^(?:bearer|basic|digest|dpop) \S|\beyJ[\w-]+\.[\w-]+\.|^[sr]k_(?:live|test)_/i;
+/** An `Authorization` header, a JWT or an API key. A word of letters is no token, so `Basic Foods` can be a caller. */
+const CREDENTIAL =
+  /^(?:bearer|dpop) \S+$|^basic (?![a-z]{1,15}$)\S+$|^digest \w+=|\beyJ[\w-]+\.[\w-]+\.|^[sr]k_(?:live|test)_/i;
 const CALLER_IS_CREDENTIAL =
   'caller is a credential: it would be stored, and a retry with a refreshed one would repeat the work. ' +
   'Return a stable user id, and move existing records with renameCallers()';

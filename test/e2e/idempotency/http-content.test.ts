@@ -314,6 +314,9 @@ describe('requests and responses of idempotent routes', () => {
       expect(refusal).to.include('caller is a credential').and.not.include('secret');
     }
     expect(await ledger.paid('moved')).to.equal(0);
+    for (id of ['Basic Foods', 'Basic Foods Ltd', 'Digest Weekly']) {
+      expect((await post(undefined, { 'idempotency-key': 'name' })).status, id).to.equal(201);
+    }
     // These records stand for those that an earlier release has stored.
     for (id of ['secret/1', 'secret/2']) await post(undefined, { 'idempotency-key': 'k/1' });
     id = 'user 7';
