@@ -56,7 +56,7 @@ export class SessionContext {
   readonly secrets: SecretSource;
   /** Every request from its sending until it is denied, released or expired, by the frame id of its Acquire. */
   readonly requests = new IdTable<SentRequest>();
-  /** The requests whose release a server has answered with `unknown`. They stay only to be listed in a resume. */
+  /** The requests whose release a server has not confirmed. They stay only to be listed in a resume. */
   readonly unconfirmed = new Set<SentRequest>();
   /** Operations awaiting a reply on the current stream, by frame id. */
   readonly replies = new IdTable<Reply>();

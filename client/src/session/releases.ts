@@ -5,6 +5,7 @@ import { afterReading } from './timeout.js';
 /**
  * Releases a session's leases and cancels its pending requests. Either way the request enters the stage `givenUp`, in
  * which the session reports it again after each reconnection, until a server confirms its end or one TTL has passed.
+ * A lease whose TTL ends during an outage stays for one more resume.
  */
 export class Releases {
   constructor(private readonly ctx: SessionContext) {}
@@ -52,12 +53,11 @@ export class Releases {
    * stays listed for the next one. The limit on such requests keeps a resume within the server's limit on entries.
    */
   answered(request: SentRequest, outcome: ReleaseOutcome): void {
-    const { limits, requests, unconfirmed } = this.ctx;
+    const { requests, unconfirmed } = this.ctx;
     const { stage } = request;
     if (stage.kind !== 'givenUp' || requests.get(request.id) !== request) return;
-    const hasRoom = unconfirmed.has(request) || unconfirmed.size < (limits?.maxRequestsPerSession ?? 0) / 2;
     // A lease that `close` has ended has no `forgetAtMs`.
-    if (outcome === 'unknown' && hasRoom && Number.isFinite(stage.forgetAtMs)) {
+    if (outcome === 'unknown' && this.#hasRoomFor(request) && Number.isFinite(stage.forgetAtMs)) {
       unconfirmed.add(request);
       this.#reportUnknown(request, stage);
     } else this.forget(request, outcome);
@@ -78,9 +78,21 @@ export class Releases {
   }
 
   #unanswered(request: SentRequest): void {
-    if (request.stage.kind !== 'givenUp' || this.ctx.requests.get(request.id) !== request) return;
-    if (this.ctx.clock.nowMs() >= request.stage.forgetAtMs) this.forget(request, 'unknown');
-    else this.#reportUnknown(request, request.stage);
+    const { clock, outbox, requests, unconfirmed } = this.ctx;
+    const { stage } = request;
+    if (stage.kind !== 'givenUp' || requests.get(request.id) !== request) return;
+    if (clock.nowMs() < stage.forgetAtMs) this.#reportUnknown(request, stage);
+    else if (!outbox.open && stage.heldSinceMs !== undefined && this.#hasRoomFor(request)) {
+      // The embedded store restores a lease for a whole TTL at a restart, so the next resume must still release it.
+      unconfirmed.add(request);
+      request.stage = { ...stage, ended: undefined };
+      stage.ended?.('unknown');
+    } else this.forget(request, 'unknown');
+  }
+
+  #hasRoomFor(request: SentRequest): boolean {
+    const { limits, unconfirmed } = this.ctx;
+    return unconfirmed.has(request) || unconfirmed.size < (limits?.maxRequestsPerSession ?? 0) / 2;
   }
 
   /** Ends the caller's wait. The request stays tracked until `forgetAtMs`. */

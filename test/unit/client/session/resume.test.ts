@@ -117,7 +117,7 @@ describe('client: resume', () => {
     expect((await pending).token).to.equal(BigInt(id));
   });
 
-  it('lists unconfirmed cancellations and releases for one TTL', async () => {
+  it('lists unconfirmed cancellations for one TTL, and releases also after a longer outage', async () => {
     const harness = await ClientHarness.connected({ maxBackoffMs: 10 });
     const { lease, id: released } = await harness.hold('released', { ttlMs: 10_000 });
     const aborting = new AbortController();
@@ -136,8 +136,9 @@ describe('client: resume', () => {
     ]);
     stream.close();
     await harness.clock.advance(10_001);
-    harness.stream.ready();
-    expect(harness.stream.last('open').value.resume).to.equal(false);
+    harness.stream.close();
+    const later = (await harness.reconnect()).last('resume').value.entries;
+    expect(later.map(({ claim, requestId }) => [claim, Number(requestId)])).to.deep.equal([[GIVEN_UP, released]]);
   });
 
   it('resolves a release by what Resumed says', async () => {
