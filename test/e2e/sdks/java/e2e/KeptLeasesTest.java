@@ -10,6 +10,7 @@ import holdfast.client.Request;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -59,6 +60,24 @@ class KeptLeasesTest extends JpaFixture {
                 }))
                 .hasMessage("declined");
         assertThat(wasFree).containsExactly(true);
+    }
+
+    @Test
+    void theEndOfATransactionBeginsAllReleasesBeforeItWaitsForOne() throws Exception {
+        Thread holder = Thread.currentThread();
+        var leases = List.of(bean.acquire(name), bean.acquire(name + "/second"));
+        var thaw = new CompletableFuture<Boolean>();
+        loopOf(bean).execute(thaw::join);
+        var wasSecondHeld = inThread(() -> {
+            try {
+                eventually(() -> !leases.get(0).isHeld() && holder.getState() == Thread.State.TIMED_WAITING);
+                return leases.get(1).isHeld();
+            } finally {
+                thaw.complete(true);
+            }
+        });
+        service.write(() -> leases.forEach(Lease::close));
+        assertThat(wasSecondHeld.get()).isFalse();
     }
 
     @Test

@@ -67,8 +67,9 @@ final class TransactionLocks implements TransactionSynchronization {
     @Override
     public void afterCommit() {
         keptByName.clear();
-        kept.forEach(lease -> ignoreLoss(lease::endUse));
+        List<Runnable> waits = kept.stream().map(LeaseKeeper.Kept::endUse).toList();
         kept.clear();
+        waits.forEach(Runnable::run);
     }
 
     @Override
@@ -101,7 +102,7 @@ final class TransactionLocks implements TransactionSynchronization {
             lease.request().names().forEach(name -> locks.keptByName.put(new Name(this, name), lease));
             if (!locks.kept.add(lease)) {
                 // The transaction has a use already.
-                ignoreLoss(lease::endUse);
+                lease.endUse().run();
             }
             return true;
         }

@@ -12,8 +12,11 @@ public interface LeaseKeeper {
 
     /** A lease that is released when its holder and every transaction that keeps it have ended their uses. */
     interface Kept extends Lease {
-        /** Throws as {@link Lease#close} does. */
-        void endUse();
+        /**
+         * Ends a transaction's use, and throws nothing after a loss. Returns the wait for the release. Its limit counts
+         * from this call, so that the limits of several leases do not add up.
+         */
+        Runnable endUse();
     }
 
     /** Returns whether the thread's transaction takes over the holder's use of a lease. */
