@@ -72,9 +72,11 @@ export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns)
   const isRunning = latest?.isRunning === true;
   const ended = isRunning ? previous : latest;
   // An unfinished record never expires, so an old one may have outlived the records of later runs that succeeded.
-  const hasFailed = ({ begunAtMs, end }: Intent): boolean =>
-    end === undefined ? begunAtMs > nowMs - keepMs : end.outcome.kind === 'failed';
-  const failed = counts(ended) && !ended.isRunning && hasFailed(ended.intent) ? ended : undefined;
+  const hasFailed = ({ atMs, intent: { begunAtMs, end } }: Run): boolean =>
+    end === undefined
+      ? Math.max(begunAtMs, (ticks?.after(atMs) ?? 0) - ON_TIME_MS) > nowMs - keepMs
+      : end.outcome.kind === 'failed';
+  const failed = counts(ended) && !ended.isRunning && hasFailed(ended) ? ended : undefined;
   const ranMs = latest !== undefined && latest.atMs <= nowMs ? latest.atMs : 0;
   // No later tick has run while a run holds its lease, so the retention period then hides none.
   const nextTickMs = ticks?.after(Math.max(ranMs, expectedAfter(isRunning ? { ...times, keepMs: Infinity } : times)));

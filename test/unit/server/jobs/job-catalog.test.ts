@@ -237,6 +237,16 @@ describe('the state of a job', () => {
     expect(await jobs.states('01-08T00:59', '01-08T01:01')).to.equal('unwatched unwatched');
   });
 
+  it('stays failed by an unknown tick for as long as no later tick can have lost its record', async () => {
+    await jobs.declare(cron('0 3 1 * *'));
+    await jobs.goTo('01-01T03:00').run('01-01T03:00', 'crashed');
+    await jobs.goTo('01-07T00:00').declare(cron('0 3 1 * *'));
+    expect(await jobs.states('01-09T00:00', '01-31T00:00')).to.equal('failed failed');
+    await jobs.goTo('02-01T03:00').run('02-01T03:00');
+    await jobs.declare(cron('0 3 1 * *'));
+    expect(await jobs.states('02-08T02:59', '02-08T03:01')).to.equal('ok ok');
+  });
+
   it('has both problems if it stops after a failure', async () => {
     await jobs.declare(HOURLY);
     await jobs.goTo('01-01T01:00').run('01-01T01:00', 'failed');
