@@ -9,7 +9,7 @@ import {
 } from '../core/name-range.js';
 import { jobKey } from '../jobs/job-entry.js';
 import { IDENTITY_FORM, isIdentity } from './identity.js';
-import { intentName } from './intent-permissions.js';
+import { intentLeaseName, intentName } from './intent-names.js';
 import { parseLimits } from './limits.js';
 import { decodeTextFile } from './text-file.js';
 import { InvalidFileError } from './watched-files.js';
@@ -167,4 +167,22 @@ function parsePermissionList(text: string): readonly Permission[] {
 /** Percent-encodes only the characters that are special in the file, so that names stay readable. */
 function percentEncode(text: string): string {
   return text.replace(/[\s%#*]/g, (character) => encodeURIComponent(character).replace('*', '%2A'));
+}
+
+/**
+ * Whether an identity may take the lease of an idempotency key: to run the work, or as an admin to record the outcome
+ * of an unfinished attempt. For a hashed name, the client proves which key it means by sending the key as the lease's
+ * value.
+ */
+export function allowsIntentLease(
+  permissions: Permissions,
+  identity: string,
+  { namespace, name }: { readonly namespace: string; readonly name: string },
+  value: string | undefined,
+): boolean {
+  if (!name.startsWith(intentName(''))) return false;
+  const fullName = value !== undefined && intentLeaseName(value) === name ? intentName(value) : name;
+  return (['acquire', 'admin'] as const).some((permission) =>
+    permissions.allows(identity, permission, namespace, fullName),
+  );
 }

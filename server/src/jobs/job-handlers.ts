@@ -6,7 +6,7 @@ import {
   type ListJobsResponse,
   type ScheduleServiceService,
 } from '@holdfast/protocol';
-import { intentName } from '../access/intent-permissions.js';
+import { intentName } from '../access/intent-names.js';
 import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
 import type { Failure } from '../core/failure.js';
 import type { Authorizer } from '../handlers/authorizer.js';

@@ -1,5 +1,5 @@
 import { type BeginRerunRequest, type BeginRerunResponse, Intent_State as WireState } from '@holdfast/protocol';
-import { intentName } from '../access/intent-permissions.js';
+import { intentName } from '../access/intent-names.js';
 import { printable } from '../core/failure.js';
 import type { Answer } from '../handlers/handler.js';
 import type { IntentContext } from '../handlers/intents/intent-context.js';

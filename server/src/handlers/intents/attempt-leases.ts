@@ -1,4 +1,4 @@
-import { intentLeaseName } from '../../access/intent-permissions.js';
+import { intentLeaseName } from '../../access/intent-names.js';
 import type { Failure } from '../../core/failure.js';
 import { NO_SESSION } from '../../core/leases/minimum-hold.js';
 import { type ResourceKey, resourceKey } from '../../core/names.js';

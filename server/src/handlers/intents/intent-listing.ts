@@ -1,5 +1,5 @@
 import { type ListRequest, type ListResponse, Intent_State as WireState } from '@holdfast/protocol';
-import { intentName } from '../../access/intent-permissions.js';
+import { intentName } from '../../access/intent-names.js';
 import type { Intent } from '../../idempotency/intent.js';
 import type { IntentStore } from '../../idempotency/intent-store.js';
 import { checkQuery } from '../../idempotency/intent-validation.js';

@@ -11,11 +11,16 @@ import {
 } from '../../access/certificates.js';
 import { ClientTrust, parseBundle } from '../../access/client-trust.js';
 import { type Authenticate, authenticator } from '../../access/identity.js';
-import { allowsIntentLease } from '../../access/intent-permissions.js';
 import type { JwtVerifier } from '../../access/jwt.js';
 import type { FetchedKeys, JwtKeys } from '../../access/jwt-keys.js';
 import { formatLimits } from '../../access/limits.js';
-import { formatRule, type Permissions, RULE_FORM, readPermissions } from '../../access/permissions.js';
+import {
+  allowsIntentLease,
+  formatRule,
+  type Permissions,
+  RULE_FORM,
+  readPermissions,
+} from '../../access/permissions.js';
 import { readTokens, type TokenNames } from '../../access/tokens.js';
 import type { WatchedFiles } from '../../access/watched-files.js';
 import { flagOf } from '../../config/options.js';

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
-import { allowsIntentLease, intentLeaseName } from '../../../../server/src/access/intent-permissions.js';
+import { intentLeaseName } from '../../../../server/src/access/intent-names.js';
 import { formatLimits } from '../../../../server/src/access/limits.js';
-import { formatRule, readPermissions } from '../../../../server/src/access/permissions.js';
+import { allowsIntentLease, formatRule, readPermissions } from '../../../../server/src/access/permissions.js';
 
 describe('The permissions file', () => {
   const read = (text: string) => readPermissions('permissions', Buffer.from(text));
