@@ -98,6 +98,7 @@ describe('ListLeases', () => {
         waiters: 3,
         suspectedDeadlock: CYCLE,
         ...{ mode: LockMode.LOCK_MODE_EXCLUSIVE, permit: undefined, value: undefined, unary: undefined },
+        revoked: undefined,
       },
     ]);
   });
