@@ -25,7 +25,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'server',
-    /^index\.(mjs|d\.mts)$|^THIRD-PARTY-LICENSES$|^dist\/((main|process\/[\w-]+)\.js|commonjs\/.+\.c?js|console\/.+|commonjs\/(((config|process)\/)?[\w-]+|core\/name-range)\.d\.ts|commonjs\/package\.json)$/,
+    /^index\.(mjs|d\.mts)$|^THIRD-PARTY-LICENSES$|^monitoring\/(alerts\.yml|holdfast\.json)$|^dist\/((main|process\/[\w-]+)\.js|commonjs\/.+\.c?js|console\/.+|commonjs\/(((config|process)\/)?[\w-]+|core\/name-range)\.d\.ts|commonjs\/package\.json)$/,
   ],
   ['testing', /^index\.(mjs|d\.mts)$|^dist\/(.+\.js|(index|test-server)\.d\.ts|package\.json)$/],
 ]);
@@ -122,6 +122,10 @@ describe('packages', () => {
       expect(manifest).not.to.match(/"scripts"|@holdfast\/source/);
     });
   }
+
+  it('server: has the alert rules and the dashboard', async () => {
+    expect(await readdir(installed('server', 'monitoring'))).to.have.members(['alerts.yml', 'holdfast.json']);
+  });
 
   for (const command of ['holdfast', 'holdfast-server']) {
     it(`${command}: prints its version`, async () => {

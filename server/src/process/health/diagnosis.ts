@@ -123,7 +123,7 @@ function ownSymptoms(
       'note',
       flagOf('metricsListen'),
       'without metrics no alert can fire',
-      'set an address, and load ops/prometheus/alerts.yml into Prometheus',
+      'set an address, and load alerts.yml into Prometheus',
     );
   }
   if (core.longHeldMs === undefined) {
