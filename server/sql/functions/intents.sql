@@ -169,6 +169,7 @@ set enable_seqscan = off
 set jit = off
 as $function$
 begin
+  perform set_config('synchronous_commit', 'on', true);
   for entry, state, namespace, key, fingerprint, begun_ms, lease_id, token, identity, client_name, finished_ms, outcome in
     select * from holdfast.begin_intents(
       keep_ms, namespaces, keys, fingerprints, lease_ids, tokens, identities, client_names, take_overs)

@@ -3,7 +3,7 @@ import type { ClockFloor } from './clock-floor.js';
 
 /** Matches the calls that commit synchronously, whose results must survive a failover. A test checks the list. */
 export const NEEDS_STANDBY =
-  /holdfast\.(acquire\w*|adopt\w*|extend\w*|hand_off|release_shared|forget|seal|(begin|finish|import|probe|settle)_intents?)\(|'synchronous_commit', 'on'/;
+  /holdfast\.(acquire\w*|adopt\w*|extend\w*|hand_off|release_shared|forget|seal|(begin|begin_kept|finish|import|probe|reopen|settle)_intents?)\(|'synchronous_commit', 'on'/;
 /** A lane whose last call failed is reused only once this many exist: a stalled backend may still lock its row. */
 const SPARE_LANES = 256;
 
