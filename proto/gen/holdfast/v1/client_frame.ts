@@ -283,7 +283,7 @@ export interface Acquire {
   perhapsUnder?:
     | LeaseIds
     | undefined;
-  /** The mode for all resources; absent means exclusive. Servers without `Limits.max_permits` ignore this and `permit`. */
+  /** The mode for all resources; absent means exclusive. */
   mode?:
     | LockMode
     | undefined;

@@ -322,7 +322,7 @@ export interface WatchResponse {
   parts: WatchedPart[];
   /**
    * The server sends a response, possibly an empty one, this often. After several intervals of silence, call again.
-   * 0 if the caller did not ask for `progress` or the server does not support it.
+   * 0 if the caller did not ask for `progress`.
    */
   progressIntervalMs: number;
 }

@@ -109,19 +109,19 @@ export interface Limits {
   maxRequestsPerSession: number;
   /** How long a disconnected session keeps its queue positions. */
   graceMs: number;
-  /** Maximum resources per `Acquire`. If absent, the server supports only one, and neither `under` nor `max_hold_ms`. */
+  /** Maximum resources per `Acquire`. */
   maxNamesPerLease?:
     | number
     | undefined;
-  /** Maximum `Permit.of`. If absent, the server supports neither semaphores nor shared locks. */
+  /** Maximum `Permit.of`. */
   maxPermits?:
     | number
     | undefined;
-  /** Maximum length of `Acquire.value`, in bytes. If absent, the server does not support values. */
+  /** Maximum length of `Acquire.value`, in bytes. */
   maxValueBytes?:
     | number
     | undefined;
-  /** Maximum `Permit.weight`. If absent, the server does not support weights. */
+  /** Maximum `Permit.weight`. */
   maxWeight?: number | undefined;
 }
 

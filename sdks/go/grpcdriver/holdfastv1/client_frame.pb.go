@@ -1016,7 +1016,7 @@ type Acquire struct {
 	// Like `under`, but inferred by the client from its call context. A cycle of such waits fails no request. After one
 	// second it is reported as a suspected deadlock in `Denied`, `LeaseInfo` and the server's log.
 	PerhapsUnder *LeaseIds `protobuf:"bytes,12,opt,name=perhaps_under,json=perhapsUnder,proto3" json:"perhaps_under,omitempty"`
-	// The mode for all resources; absent means exclusive. Servers without `Limits.max_permits` ignore this and `permit`.
+	// The mode for all resources; absent means exclusive.
 	Mode *LockMode `protobuf:"varint,13,opt,name=mode,proto3,enum=holdfast.v1.LockMode,oneof" json:"mode,omitempty"`
 	// Requests a semaphore permit instead of a lock. Requires exactly one resource.
 	Permit *Permit `protobuf:"bytes,14,opt,name=permit,proto3" json:"permit,omitempty"`

@@ -1568,7 +1568,7 @@ type WatchResponse struct {
 	// Changes of individual semaphore permits and shared leases.
 	Parts []*WatchedPart `protobuf:"bytes,3,rep,name=parts,proto3" json:"parts,omitempty"`
 	// The server sends a response, possibly an empty one, this often. After several intervals of silence, call again.
-	// 0 if the caller did not ask for `progress` or the server does not support it.
+	// 0 if the caller did not ask for `progress`.
 	ProgressIntervalMs uint32 `protobuf:"varint,4,opt,name=progress_interval_ms,json=progressIntervalMs,proto3" json:"progress_interval_ms,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

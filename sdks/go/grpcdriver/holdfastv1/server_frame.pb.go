@@ -697,13 +697,13 @@ type Limits struct {
 	MaxRequestsPerSession uint32 `protobuf:"varint,7,opt,name=max_requests_per_session,json=maxRequestsPerSession,proto3" json:"max_requests_per_session,omitempty"`
 	// How long a disconnected session keeps its queue positions.
 	GraceMs uint32 `protobuf:"varint,8,opt,name=grace_ms,json=graceMs,proto3" json:"grace_ms,omitempty"`
-	// Maximum resources per `Acquire`. If absent, the server supports only one, and neither `under` nor `max_hold_ms`.
+	// Maximum resources per `Acquire`.
 	MaxNamesPerLease *uint32 `protobuf:"varint,9,opt,name=max_names_per_lease,json=maxNamesPerLease,proto3,oneof" json:"max_names_per_lease,omitempty"`
-	// Maximum `Permit.of`. If absent, the server supports neither semaphores nor shared locks.
+	// Maximum `Permit.of`.
 	MaxPermits *uint32 `protobuf:"varint,10,opt,name=max_permits,json=maxPermits,proto3,oneof" json:"max_permits,omitempty"`
-	// Maximum length of `Acquire.value`, in bytes. If absent, the server does not support values.
+	// Maximum length of `Acquire.value`, in bytes.
 	MaxValueBytes *uint32 `protobuf:"varint,11,opt,name=max_value_bytes,json=maxValueBytes,proto3,oneof" json:"max_value_bytes,omitempty"`
-	// Maximum `Permit.weight`. If absent, the server does not support weights.
+	// Maximum `Permit.weight`.
 	MaxWeight     *uint32 `protobuf:"varint,12,opt,name=max_weight,json=maxWeight,proto3,oneof" json:"max_weight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
