@@ -66,6 +66,7 @@ describe('the comparison of client types with a release', () => {
       const manifest = join(folder, 'manifest.json');
       const exports = changes.map(([name]) => [`./${name}`, { require: { types: `./dist/${name}/index.d.ts` } }]);
       writeFileSync(manifest, JSON.stringify({ exports: Object.fromEntries(exports) }));
+      writeFileSync(join(folder, 'breaks.txt'), '');
       symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
       await runNode('--import', 'tsx', 'scripts/checks/compare-types.ts', folder, manifest, manifest);
       const { stdout } = spawnSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', '.'], { cwd: folder, encoding: 'utf8' });

@@ -21,7 +21,7 @@ const CONTENTS: ReadonlyMap<string, RegExp> = new Map([
   ],
   [
     'client',
-    /^(fetch|grpc|index|nestjs|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|grpc|jobs|locks|middleware|nestjs|once|postgres|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
+    /^(fetch|grpc|index|nestjs|postgres)\.(mjs|d\.mts)$|^dist\/(.+\.c?js|((arguments|fetch|grpc|jobs|locks|middleware|nestjs|once|postgres(\/gen)?|session|settings|sql|unary|watching)\/)?[\w-]+\.d\.ts|package\.json)$/,
   ],
   [
     'server',

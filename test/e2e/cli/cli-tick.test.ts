@@ -254,7 +254,7 @@ describe('holdfast tick', () => {
       return run('sh', '-c', script);
     }
 
-    it('runs a night once from a crontab, a timer and a CronJob, and again by hand', async () => {
+    it('runs a night once from a crontab, a timer and a CronJob', async () => {
       const { spec } = parse(block('kind: CronJob'));
       const [{ command, args }] = spec.jobTemplate.spec.template.spec.containers;
       expect(args).to.include.members([spec.schedule, spec.timeZone]);
@@ -267,8 +267,17 @@ describe('holdfast tick', () => {
       const outputs: string[] = [];
       for (const line of lines) outputs.push(await runLine(line ?? expect.fail('a snippet has changed')));
       expect(outputs.join('')).to.match(/^ran \S+\n$/);
-      expect(await runLine(block('holdfast tick billing --at'))).to.match(/^ran \S+\n$/);
-      expect((await records('billing')).map(({ outcome }) => outcome)).to.deep.equal(['done', 'done']);
+      expect((await records('billing')).map(({ outcome }) => outcome)).to.deep.equal(['done']);
+    });
+
+    it('reruns a failed night by hand', async () => {
+      expect((await tick('invoices', 'exit 3')).code).to.equal(3);
+      const line = block('holdfast tick billing --rerun').replace(
+        /billing --rerun \S+/,
+        `invoices --rerun ${iso(atMs)}`,
+      );
+      expect(await runLine(line)).to.equal(`ran ${iso(atMs)}\n`);
+      expect((await records('invoices')).map(({ outcome }) => outcome)).to.deep.equal(['done']);
     });
   });
 });

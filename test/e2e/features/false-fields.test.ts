@@ -35,7 +35,7 @@ const locks = ({ name, key }: Own): object[] =>
 const resource = ({ name }: Own): object => ({ namespace, name });
 const record = (): object => ({
   ...{ namespace, key: randomUUID(), state: 4, fingerprint: 'a', leaseId: randomUUID(), token: 1, clientName: 'a' },
-  ...{ begunAt: new Date(), finishedAt: new Date(), result, exitCode: 1 },
+  ...{ begunAt: new Date(), finishedAt: new Date(), result, exitCode: 1, keepMs: 60_000, maySettle: true },
 });
 
 /** Valid requests of each method, which together have all its fields. */
@@ -54,7 +54,8 @@ const REQUESTS: Readonly<Record<string, (own: Own) => readonly object[]>> = {
     { namePrefix: 'a' },
     { leases: { namePrefix: 'a', allNamespaces: true } },
   ],
-  Begin: ({ attempt }) => [{ attempt: { ...attempt }, fingerprint: 'a', clientName: 'a', takeOver: true }],
+  Begin: ({ attempt }) => [{ attempt, fingerprint: 'a', clientName: 'a', takeOver: true, keepMs: 60_000 }],
+  BeginRerun: ({ attempt }) => [{ attempt, clientName: 'a', takeOver: true }],
   Complete: ({ attempt }) => [
     { attempt, result },
     { attempt, result: { missing: 'a' } },
@@ -84,11 +85,11 @@ const REQUESTS: Readonly<Record<string, (own: Own) => readonly object[]>> = {
   // These come last, because they show what the other calls have left behind.
   ExplainResource: (own) => [resource(own)],
   ListLeases: () => [{ namespace: '', namePrefix: '', ...page }],
-  ListJobs: () => [{ namespace: '', name: '', pageToken: '' }],
+  ListJobs: () => [{ namespace: '', name: '', namePrefix: '', pageToken: '' }],
   ListSessions: () => [page],
   ListWaits: () => [{ mostWaitersFirst: true }],
   GetOverview: () => [{}],
-  Diagnose: () => [{}],
+  Diagnose: () => [{ allowPartial: true }],
 };
 
 const METHODS = [
@@ -140,8 +141,8 @@ feature(
       return JSON.parse(text);
     }
 
-    async function begin(space: string): Promise<Own> {
-      const key = randomUUID();
+    async function begin(space: string, method?: string): Promise<Own> {
+      const key = method === 'BeginRerun' ? `holdfast-job/${randomUUID()}@8000000000000` : randomUUID();
       const name = `intent:${key}`;
       const { leaseId, token } = await succeed(0, 'Acquire', { namespace: space, names: [name], key, ttlMs: 60_000 });
       const attempt = { namespace: space, key, leaseId, token: Number(token) };
@@ -168,11 +169,11 @@ feature(
 
     for (const [name, requestsOf] of Object.entries(REQUESTS)) {
       it(`of ${name} fail no other call, and are no fault of the server or the store`, async () => {
-        const own = await begin(namespace);
+        const own = await begin(namespace, name);
         for (const [index, request] of requestsOf(own).entries()) {
           const vary = async (path: readonly string[], at: number): Promise<unknown> =>
             // Each variant gets a new name or attempt, so that the store does not refuse it as a repetition.
-            extremesAt(requestsOf('attempt' in request ? await begin(namespace) : own)[index], path)[at];
+            extremesAt(requestsOf('attempt' in request ? await begin(namespace, name) : own)[index], path)[at];
           const variants = await Promise.all(
             pathsIn(request).flatMap((path) => extremesAt(request, path).map((_, at) => vary(path, at))),
           );

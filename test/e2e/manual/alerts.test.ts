@@ -35,8 +35,8 @@ const RATES: Readonly<Record<string, readonly [faulty: string, healthy?: string]
   HoldfastWaitsTooLong: ['wait_problems_total{problem="slow",', 'acquires_total{outcome="granted",'],
   HoldfastGroupWaitsTooLong: ['group_wait_problems_total{group="g",', 'group_acquires_total{group="g",'],
 };
-/** These fire for a single event, or for a job. */
-const NO_RATES = ['PostgresCommitsLost', 'JobFailed', 'LeasesLost', 'Deadlocks', 'LimitNear'];
+/** These fire for a single event. */
+const NO_RATES = ['PostgresCommitsLost', 'LeasesLost', 'Deadlocks', 'LimitNear'];
 
 /** Returns the series of a server named `name`, which has `faultsAt(minute)` faults and 10 other calls in each scrape. */
 function seriesOf(alert: string, name: string, faultsAt: (minute: number) => number): readonly object[] {

@@ -63,7 +63,7 @@ describe('behind Pgpool-II, which sends every read to a standby,', function () {
     const adapter = (text: string): Promise<unknown> => pool.query(text);
     const options = { records: postgresRecords(adapter), requireCompletion: true, waitMs: 0 };
 
-    await client.once('outside', { ...options, ifUnknown: 'fail' }, () => 1);
+    await client.once('outside', { ...options, requireCompletion: false, ifUnknown: 'fail' }, () => 1);
     // The pool has one connection, so the adapter joins this transaction.
     await pool.query('begin');
     await client.once('inside', options, async (attempt) => {
