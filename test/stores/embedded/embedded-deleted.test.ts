@@ -141,6 +141,20 @@ describe('a deleted or replaced data directory', () => {
     expect(kinds()).to.deep.equal(['empty', 'copied']);
   });
 
+  it('is a copy at each restore, also if the file gets the inode of the one before (S1)', async () => {
+    const backup = join(parent, 'backup');
+    await (await open()).close();
+    for (let restore = 1; restore <= 5; restore += 1) {
+      await cp(directory, backup, { recursive: true });
+      await rm(directory, { recursive: true });
+      await cp(backup, directory, { recursive: true });
+      const store = await openDirectory(directory, { maxTtlMs: 10 });
+      const pause = store.pause ?? expect.fail(`restore ${restore} has no pause`);
+      await new Promise<void>((resolve) => pause.onEnd(resolve));
+      await store.close();
+    }
+  });
+
   for (const defersFlush of [false, true]) {
     it(`pauses grants and hand-offs as a copy, at each start until one pause has ended${defersFlush ? ', with --defer-flush' : ''} (S1)`, async () => {
       const original = await openDirectory(join(parent, 'original'));

@@ -1,3 +1,4 @@
+import type { BigIntStats } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { readLastPage } from './lmdb-tree.js';
@@ -77,6 +78,10 @@ export class FileReserve {
       // A failed write is an error only if the current batch does not fit.
       if (this.bytes < used + needed) throw error;
     }
+  }
+
+  stat(): Promise<BigIntStats> {
+    return this.file.stat({ bigint: true });
   }
 
   close(): Promise<void> {
