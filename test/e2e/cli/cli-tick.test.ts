@@ -272,10 +272,7 @@ describe('holdfast tick', () => {
 
     it('reruns a failed night by hand', async () => {
       expect((await tick('invoices', 'exit 3')).code).to.equal(3);
-      const line = block('holdfast tick billing --rerun').replace(
-        /billing --rerun \S+/,
-        `invoices --rerun ${iso(atMs)}`,
-      );
+      const line = block('Z -- /opt/billing/run').replace(/billing --rerun \S+/, `invoices --rerun ${iso(atMs)}`);
       expect(await runLine(line)).to.equal(`ran ${iso(atMs)}\n`);
       expect((await records('invoices')).map(({ outcome }) => outcome)).to.deep.equal(['done']);
     });

@@ -73,7 +73,7 @@ const REQUESTS: Readonly<Record<string, (own: Own) => readonly object[]>> = {
   GetTicks: () => [{ cron: '0 0 29 2 *', timeZone: 'Europe/Berlin', atMs: 1 }],
   DeclareJob: () => [
     { namespace, name: 'a', cron: '0 0 29 2 *', timeZone: 'Europe/Berlin', sinceMs: 1 },
-    { namespace, name: 'b', everyMs: 1_000 },
+    { namespace, name: 'b', everyMs: 1_000, startedForMs: 1 },
   ],
   RetireJob: () => [{ namespace, name: 'b' }],
   RevokeLease: (own) => [{ ...resource(own), now: false }],

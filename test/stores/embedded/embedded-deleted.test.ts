@@ -1,3 +1,4 @@
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -141,17 +142,19 @@ describe('a deleted or replaced data directory', () => {
     expect(kinds()).to.deep.equal(['empty', 'copied']);
   });
 
-  it('is a copy at each restore, also if the file gets the inode of the one before (S1)', async () => {
-    const backup = join(parent, 'backup');
+  it('records the birth time of a restored file, because the next restore may get its inode (S1)', async () => {
+    const file = join(directory, 'leases.mdb');
     await (await open()).close();
     for (let restore = 1; restore <= 5; restore += 1) {
-      await cp(directory, backup, { recursive: true });
-      await rm(directory, { recursive: true });
-      await cp(backup, directory, { recursive: true });
+      const backup = readFileSync(file);
+      await rm(file);
+      writeFileSync(file, backup);
       const store = await openDirectory(directory, { maxTtlMs: 10 });
       const pause = store.pause ?? expect.fail(`restore ${restore} has no pause`);
       await new Promise<void>((resolve) => pause.onEnd(resolve));
       await store.close();
+      const { ino, birthtimeNs } = statSync(file, { bigint: true });
+      expect(readFileSync(file).includes(`${ino} ${birthtimeNs}`), `restore ${restore}`).to.equal(true);
     }
   });
 

@@ -163,7 +163,7 @@ export class DishonestClient {
     const records = {
       begin: {
         ...{ attempt, fingerprint: this.#or('ten', TEXTS), clientName: text, takeOver: random.chance(0.5) },
-        keepMs: this.#or(random.pick([undefined, 60_000n]), UNSIGNED),
+        keepMs: this.#or(random.chance(0.5) ? undefined : 60_000n, UNSIGNED),
       },
       complete: { attempt, result },
       fail: { attempt, failure: random.chance(0.5) ? undefined : { message: text, json: this.#or('0', TEXTS) } },
