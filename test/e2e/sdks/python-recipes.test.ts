@@ -102,7 +102,9 @@ describe("the manual's Python recipe", () => {
   if (process.env['SDK_TOOLS'] !== 'debian') {
     it('for FastAPI reports only a payment that has committed, and gives a late commit ten minutes', async () => {
       const { program, url } = await serve('payments', 'payments:app', { DATABASE_URL: database.url });
-      const post = (path: string) => fetch(`${url}/${path}`, { method: 'POST', headers: { 'Idempotency-Key': 'a' } });
+      // After an exception, uvicorn closes the connection without saying so in its response.
+      const headers = { 'Idempotency-Key': 'a', Connection: 'close' };
+      const post = (path: string) => fetch(`${url}/${path}`, { method: 'POST', headers });
       expect((await post('pay-and-ignore-an-error/50')).status).to.equal(500);
       expect(await paymentsOf(50)).to.deep.equal([]);
       for (const _ of [1, 2]) expect([await (await post('pay/50')).json()]).to.deep.equal(await paymentsOf(50));
