@@ -20,7 +20,7 @@ const LAST_MOVE_MS = 5_000;
 
 /**
  * Asks the sessions of a stopping server to move: some at first, and then one for each that has left. Asked together,
- * thousands would overload the next server, time out there, and drop the streams that still extend their leases.
+ * thousands would time out at the next server and make twice as many attempts, so that more would miss the drain's end.
  * Asks all the rest at once if no session arrives at another server, or if one has left and not arrived. Such clients
  * wait for this server's restart, which must then come as soon as possible.
  */
