@@ -1,4 +1,4 @@
-import { connect, type Wanted } from '@holdfast/client';
+import { connect, type Lease, type Wanted } from '@holdfast/client';
 import { LockClient } from '@holdfast/client/fetch';
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
@@ -23,6 +23,15 @@ const STORES: Readonly<Record<string, DeploymentConfig>> = {
 };
 
 const crash = (): Promise<never> => Promise.reject(new Error('crashed'));
+
+/** A server asks for a retry while the store has yet to confirm a resumed lease. */
+const extendWhenResumed = (lease: Lease): Promise<unknown> =>
+  eventually(PATIENCE_MS, 'an extension', () =>
+    lease.extend().then(
+      () => true,
+      (error: Error) => (error.message.includes('not confirmed yet') ? undefined : Promise.reject(error)),
+    ),
+  );
 
 describe('stored data', () => {
   let deployment: Deployment;
@@ -67,7 +76,7 @@ describe('stored data', () => {
         for (const wanted of ['exclusive', 'first of two', 'second of two', 'read', PERMIT]) {
           expect(await rival.tryAcquire(wanted), JSON.stringify(wanted)).to.equal(undefined);
         }
-        await Promise.all(leases.map((lease) => lease.extend()));
+        await Promise.all(leases.map(extendWhenResumed));
         expect(leases.map(({ token }) => token)).to.deep.equal(tokens);
         for (const lease of leases) expect(await lease.release()).to.include({ outcome: 'released' });
         const latest = { freed, exclusive: tokens[0], 'second of two': tokens[1], read: tokens[3] };
