@@ -51,7 +51,7 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     id: 'rerun-any-time',
     title: 'a rerun accepts a time without a record only if its tick was missed',
     edits: [{ file: 'server/src/jobs/rerun.ts', original: 'found === undefined && ', replacement: 'false && ' }],
-    test: 'counts the first tick of a command that cannot start as missed, and reruns no other time',
+    test: 'begins only at a time that the job has missed',
   },
   {
     id: 'tick-until-decided',

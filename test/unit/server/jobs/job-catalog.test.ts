@@ -1,6 +1,8 @@
+import { randomUUID } from 'node:crypto';
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
 import type { AttemptLeases } from '../../../../server/src/handlers/intents/attempt-leases.js';
+import type { IntentContext } from '../../../../server/src/handlers/intents/intent-context.js';
 import type { Intent, IntentId } from '../../../../server/src/idempotency/intent.js';
 import { IntentsUnavailableError } from '../../../../server/src/idempotency/intent-store.js';
 import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js';
@@ -16,6 +18,7 @@ import {
   tickKey,
 } from '../../../../server/src/jobs/job-entry.js';
 import { JobGauge } from '../../../../server/src/jobs/job-gauge.js';
+import { beginRerun } from '../../../../server/src/jobs/rerun.js';
 import { EmbeddedIntents } from '../../../../server/src/store/embedded/intents/embedded-intents.js';
 import type { StoredJob } from '../../../../server/src/store/embedded/intents/intent-log.js';
 
@@ -497,5 +500,28 @@ describe('the catalog of jobs', () => {
       jobs.goTo('01-01T01:08').store.jobs.now = () => Promise.reject(new IntentsUnavailableError('down'));
       expect(await scrape()).to.deep.equal([]);
     });
+  });
+});
+
+describe('a rerun of a tick without a record', () => {
+  it('begins only at a time that the job has missed', async () => {
+    const jobs = new Jobs();
+    await jobs.declare(cron('0 3 * * *'));
+    await jobs.goTo('01-01T03:00').run('01-01T03:00');
+    jobs.goTo('01-02T12:00');
+    const allow = (): undefined => undefined;
+    const context = {
+      authorizer: { checkRateLimit: allow, checkPermission: allow },
+      leases: { checkHeld: allow },
+      count: allow,
+    } as unknown as IntentContext;
+    const rerun = async (tick: string): Promise<string> => {
+      const key = tickKey(BILLING.key, timeOf(tick));
+      const attempt = { namespace: 'default', key, leaseId: randomUUID(), token: 2n };
+      const answer = await beginRerun({ attempt, clientName: 'host', takeOver: false }, jobs.catalog, context);
+      return 'failure' in answer ? answer.failure.reason : 'begun';
+    };
+    for (const tick of ['01-02T03:01', '01-03T03:00']) expect(await rerun(tick), tick).to.equal('ORDER_REFUSED');
+    expect(await rerun('01-02T03:00')).to.equal('begun');
   });
 });
