@@ -57,10 +57,10 @@ export function jobHandlers(
         const failure = check(identity, 'acquire', name, id) ?? checkInterval(request) ?? (await checkCron(request));
         if (failure !== undefined) return { failure };
         // Some SDKs accept any start date, such as the year 9999 for a job that must not run.
-        const sinceMs = Math.min(Math.max(0, Number(request.sinceMs)), LAST_TICK_MS);
+        const sinceMs = clampTime(request.sinceMs);
         const everyMs = Number(request.everyMs);
         const declaration = { ...id, cron, timeZone, everyMs, sinceMs, identity };
-        return { response: { watched: await jobs.declare(declaration, Number(request.startedForMs ?? 0)) } };
+        return { response: { watched: await jobs.declare(declaration, clampTime(request.startedForMs)) } };
       }),
     listJobs: (request, { identity }) => using(catalog, (jobs) => listJobs(request, jobs, authorizer, identity)),
     retireJob: ({ name, namespace }, { identity }) =>
@@ -116,6 +116,10 @@ async function using<Response>(
     const message = `jobs cannot be recorded or looked up: ${error.message}`;
     return { failure: { reason: 'STORE_UNAVAILABLE', message, retryAfterMs: 1_000 } };
   }
+}
+
+function clampTime(ms = 0n): number {
+  return Math.min(Math.max(0, Number(ms)), LAST_TICK_MS);
 }
 
 function checkInterval({ cron, everyMs, timeZone }: DeclareJobRequest): Failure | undefined {
