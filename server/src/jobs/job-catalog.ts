@@ -142,12 +142,12 @@ export class JobCatalog {
     const tick = parseTickKey(key);
     const nowMs = this.clock.wallMs();
     if (tick === undefined || nowMs - tick.atMs <= ON_TIME_MS) return undefined;
-    if ((await this.store.find({ key, namespace })) !== undefined) return undefined;
     const id = { namespace, key: tick.job };
     const [run] = await this.#records(id, nowMs + ON_TIME_MS);
     const entry = run && (await this.#entry(id));
     const ticks = await ticksOf(entry);
     if (!(run && entry && ticks && repeatsPeriod(entry, ticks, tick.atMs, run.atMs))) return undefined;
+    if ((await this.store.find({ key, namespace })) !== undefined) return undefined;
     const [late, ran] = [tick, run].map(({ atMs }) => new Date(atMs).toISOString());
     const message =
       `period already run: the tick of ${jobName(tick.job)} at ${late} is late, and belongs to another schedule than ` +
