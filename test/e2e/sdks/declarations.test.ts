@@ -63,7 +63,7 @@ describe('every SDK declares the schedule of a job with records:', () => {
     const worker = new Worker(sdk, [first, endpoint], { command: 'steps' });
     const name = `${sdk}-${jobCount++}`;
     // A JVM's first connection can take longer than the period, and the first tick would be reported as missed.
-    await worker.does({ step: 'lock', name: `warm-up/${name}` }, 'ok');
+    if (sdk === 'java') await worker.does({ step: 'lock', name: `warm-up/${name}` }, 'ok');
     worker.send({ step: 'schedule', name, every: 1, ...CATCH_UP });
     let latestMs = (await worker.next('held', name)).at;
     return {
