@@ -41,6 +41,7 @@ const REQUIRED = {
   GetHoldersRequest: ['name'],
   IntentAttempt: ['key', 'leaseId', 'token'],
   BeginRequest: ['attempt'],
+  BeginRerunRequest: ['attempt'],
   CompleteRequest: ['attempt'],
   FailRequest: ['attempt'],
   SettleRequest: ['attempt'],

@@ -37,6 +37,7 @@ describe('the OpenAPI description', () => {
     const page = pageText('docs/reference/http-methods.md');
     const examples = [...page.matchAll(/^### (?!Watch)(\w+)$.*?^> ([^\n]+)/gms)].map(([, ...rest]) => rest);
     examples.push(['Acquire', JSON.stringify({ permit: { name: 'pool', of: 2 }, key: crypto.randomUUID() })]);
+    examples.push(['BeginRerun', /^\| `BeginRerun` \| `(.*?)`/m.exec(page)?.[1] ?? '']);
     const [required, refused]: string[][] = [[], []];
     for (const [method = '', request = ''] of examples) {
       const url = server.httpUrl + Object.keys(paths).find((path) => path.endsWith(`/${method}`));
