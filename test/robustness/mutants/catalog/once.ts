@@ -302,7 +302,7 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
   {
     id: 'nested-failed-commit',
     title: 'the rollback after a failed nested commit is reported',
-    edits: [{ file: SCOPE, original: '      this.#isMismatched = true;', replacement: '' }],
+    edits: [{ file: SCOPE, original: 'return wasOpen;', replacement: 'return true;' }],
     tests: [ERRORS_TEST],
     test: 'fails after a failed nested commit',
   },
