@@ -135,9 +135,9 @@ describe(`the Java client of ${PAGE}`, function () {
 
       const redis = await new Deployment({ store: 'redis', servers: 1, args: HTTP }).start();
       try {
-        relayTo(redis.server());
         // A healthy cluster refuses some of these orders, and the client must read that answer too.
         for (const [, method = '', request = ''] of page.matchAll(/^\| `(\w+)` \| `(.*?)`/gm)) {
+          relayTo(method === 'BeginRerun' ? server : redis.server());
           const read = await callUnchanged(method, request.replace('"a"', '"redis-1"'));
           expect(read['code'], method).to.be.oneOf([undefined, 'failed_precondition']);
         }
