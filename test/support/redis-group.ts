@@ -72,8 +72,14 @@ export class RedisGroup {
   /** Runs `SENTINEL FAILOVER`, and resolves to the new primary. */
   async failOver(): Promise<RedisServer> {
     const old = await this.primary();
-    // A Sentinel refuses until it has recent news of a replica.
-    await eventually(WITHIN_MS, 'the start of a failover', () => askSentinel(this.sentinels[0], 'FAILOVER'));
+    let isOrdered = false;
+    // A Sentinel refuses until it has recent news of a replica, and forgets the order if it is killed.
+    await eventually(WITHIN_MS, 'a promotion', async () => {
+      const [named] = await this.#named();
+      if (named !== old) return isOrdered ? named : undefined;
+      if (await askSentinel(this.sentinels[0], 'FAILOVER')) isOrdered = true;
+      return undefined;
+    });
     return this.primary(old);
   }
 
